@@ -29,6 +29,8 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (33, "column outbox_limits.rate_burst"),
     (34, "table outbox_schedule_runs"),
     (36, "table outbox_snoozes"),
+    (38, "outbox_create_endpoints"),
+    (39, "column outbox_queues.deferred_blocks"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

@@ -9,7 +9,13 @@ use sqlx::postgres::PgSslMode;
 use crate::options::PostgresOptions;
 
 /// Fragments of certificate errors from rustls and PostgreSQL, each with the suggested fix.
-const HINTS: [(&[&str], &str); 3] = [
+const HINTS: [(&[&str], &str); 4] = [
+    (
+        &["UnsupportedCertVersion"],
+        "the server has an X.509 version 1 certificate, such as the one that Citus generates, and the relay \
+         supports only version 3: replace the server's certificate, or add sslmode=disable to the URL if the \
+         network is trusted",
+    ),
     (
         &["UnknownIssuer"],
         "set sslrootcert=FILE in the URL to the certificate authority (CA) that signed the server's \

@@ -249,16 +249,12 @@ impl PostgresClaimer {
                 Ok(None)
             }
             "Empty" => {
-                self.nonempty_claims = 0;
+                self.sleep_if_armed();
                 Ok(Some(Claimed::Empty { next_due }))
             }
             "Busy" | "Unknown" => Ok(Some(Claimed::Busy)),
             "Held" => {
-                self.nonempty_claims = 0;
-                // Claims are slower while rows are in flight, so do not poll if notifications are already on.
-                if self.sleeper.as_ref().is_some_and(Sleeper::is_armed) {
-                    self.poll_interval = self.poll_interval.max(SLEEP_THRESHOLD);
-                }
+                self.sleep_if_armed();
                 Ok(Some(Claimed::Held))
             }
             "Paused" => Ok(Some(Claimed::Paused)),
@@ -314,6 +310,14 @@ impl PostgresClaimer {
         self.scan_failure_logged = false;
         self.safety_scan.restart_after_scan(elapsed);
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
+    }
+
+    /// Updates the polling state after a claim has found nothing. Polling is pointless if notifications are on.
+    fn sleep_if_armed(&mut self) {
+        self.nonempty_claims = 0;
+        if self.sleeper.as_ref().is_some_and(Sleeper::is_armed) {
+            self.poll_interval = self.poll_interval.max(SLEEP_THRESHOLD);
+        }
     }
 
     /// Updates the polling state after a claim has returned rows. Turns notifications off if the queue stays

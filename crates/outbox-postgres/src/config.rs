@@ -13,6 +13,7 @@ use crate::error::store_error;
 use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
 use crate::options::PostgresOptions;
 use crate::password::PasswordCache;
+use crate::pool_size::ConnectionLimits;
 use crate::server::Server;
 use crate::sql::Schema;
 use crate::store::PostgresStore;
@@ -86,8 +87,13 @@ impl Config {
         address: &Address,
         relay: &str,
         password: Option<Arc<PasswordCache>>,
+        limits: Option<ConnectionLimits>,
     ) -> Result<Arc<dyn Store>, StoreError> {
-        let options = PostgresOptions { relay: relay.to_owned(), ..self.options(&address.url)? };
+        let mut options = PostgresOptions { relay: relay.to_owned(), ..self.options(&address.url)? };
+        if let Some(limits) = limits {
+            options.max_connections = limits.quick;
+            options.wake_up &= limits.has_listener;
+        }
         Ok(Arc::new(PostgresStore::build(options, address.read_again.clone(), password)?))
     }
 
@@ -141,7 +147,7 @@ impl Database for Config {
         relay: &str,
         _create: bool,
     ) -> Result<Arc<dyn Store>, StoreError> {
-        self.open_with(address, relay, None)
+        self.open_with(address, relay, None, None)
     }
 
     async fn enqueue(&self, url: &str, event: NewEvent) -> Result<Enqueued, StoreError> {

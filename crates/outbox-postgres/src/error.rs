@@ -14,6 +14,11 @@ const POOLER_HINT: &str = "the relay appears to be behind a connection pooler: s
 /// The advice added to authentication failures.
 const LOGIN_HINT: &str = "check the user and password in the database URL (store.url or store.url_file)";
 
+/// The server, database, role or pooler has reached its limit of connections.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct TooManyConnections(String);
+
 /// The state of a connection after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionState {
@@ -112,6 +117,10 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
             "{message}; run `outbox check` to list the privileges that the relay's database role is missing. \
              See \"Privileges\" in docs/databases/postgres.md"
         )),
+        _ if message.starts_with("operation is not allowed on this node") => StoreError::Unfit(format!(
+            "{message}; this is a Citus worker node, so run the command with \
+             PGOPTIONS='-c citus.enable_ddl_propagation=off'. See \"Citus\" in docs/scaling.md"
+        )),
         _ => match code.get(..2) {
             // These SQLSTATE classes cover connection errors, authorization, insufficient resources, and
             // shutdown.
@@ -140,7 +149,14 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     if code.starts_with("28") || pooler_reports("authentication failed") || pooler_reports("no such user") {
         return Refused(format!("{message}; {LOGIN_HINT}")).into();
     }
+    if code == "53300" || pooler_reports("no more connections allowed") {
+        return StoreError::Unavailable(Box::new(TooManyConnections(message.to_owned())));
+    }
     store_error(error)
+}
+
+pub(crate) fn is_too_many_connections(error: &StoreError) -> bool {
+    matches!(error, StoreError::Unavailable(cause) if cause.is::<TooManyConnections>())
 }
 
 /// Adapts an error from opening a connection to a password that came from `store.password_command`.

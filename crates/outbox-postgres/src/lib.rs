@@ -16,15 +16,18 @@ mod diagnostics;
 mod encoding;
 mod error;
 mod event;
+mod extended_config;
+mod idle_connections;
 mod idle_poller;
 mod jobs;
 mod limits;
 mod migrations;
 mod options;
 mod password;
-mod password_database;
 mod pool;
+mod pool_size;
 mod read_claim;
+mod routing;
 mod safety_scan;
 mod scan_cursor;
 mod schedules;
@@ -41,6 +44,8 @@ mod wire;
 
 pub use config::{Config, Pooler, WakeUp};
 pub use error::store_error;
+#[doc(hidden)]
+pub use extended_config::ExtendedConfig;
 pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub use options::PostgresOptions;
 pub use store::PostgresStore;

@@ -18,7 +18,8 @@ pub struct PostgresOptions {
     /// Name of the relay, written into its claims.
     pub relay: String,
     /// The maximum number of connections for short statements, such as those that claim or settle a batch.
-    /// The store opens up to two more for slow statements.
+    /// The store opens one more for wake-ups, and up to two for slow statements (one if this value is 1 or 2).
+    /// Connections are opened on demand, and closed after 30 idle seconds.
     pub max_connections: u32,
     /// The timeout for claiming or settling a batch. This value is also used as the server's
     /// `statement_timeout`. Full scans, statistics and operator commands may take ten times as long.

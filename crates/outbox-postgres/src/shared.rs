@@ -28,9 +28,9 @@ pub(crate) struct Inner {
     pub(crate) statements: Statements,
     pub(crate) relay: String,
     /// The pool for short statements, such as those that claim or settle a batch.
-    pub(crate) quick: Pool,
+    pub(crate) quick: Arc<Pool>,
     /// The pool for full scans, sweeps, statistics and operator commands. It has a longer timeout.
-    pub(crate) slow: Pool,
+    pub(crate) slow: Arc<Pool>,
     /// `None` if notifications are disabled or the relay is behind a pooler.
     pub(crate) wake_up: Option<Arc<Waker>>,
     pub(crate) safety_scan: Duration,
@@ -108,7 +108,7 @@ impl Inner {
 
     pub(crate) async fn rows(
         &self,
-        pool: &Pool,
+        pool: &Arc<Pool>,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<Vec<PgRow>, StoreError> {
         let mut pooled = pool.acquire().await?;
@@ -122,7 +122,7 @@ impl Inner {
     }
 
     /// Runs a query that returns a single boolean.
-    pub(crate) async fn boolean(&self, pool: &Pool, query: PgQuery) -> Result<bool, StoreError> {
+    pub(crate) async fn boolean(&self, pool: &Arc<Pool>, query: PgQuery) -> Result<bool, StoreError> {
         let rows = self.rows(pool, query).await?;
         rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
     }
@@ -130,7 +130,7 @@ impl Inner {
     /// Runs a query that returns a single count.
     pub(crate) async fn count(
         &self,
-        pool: &Pool,
+        pool: &Arc<Pool>,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<u64, StoreError> {
         let rows = self.rows(pool, query).await?;

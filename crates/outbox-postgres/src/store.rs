@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use outbox_store::adoption::AdoptionStore;
 use outbox_store::jobs::JobStore;
 use outbox_store::limits::QueueLimits;
+use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     AdminStore, Change, Claim, Claimer, FailedEvent, OrphansFrom, PurgeBatch, PurgeCursor, QueueAlarm,
@@ -26,6 +27,7 @@ use crate::migrations::{self, Migrator};
 use crate::options::PostgresOptions;
 use crate::password::PasswordCache;
 use crate::pool::Pool;
+use crate::pool_size::ConnectionLimits;
 use crate::server::Server;
 use crate::shared::{Inner, ScanStarts};
 use crate::sql::{Schema, Statements};
@@ -34,9 +36,6 @@ use crate::{diagnostics, limits};
 
 /// The timeout of slow statements, as a multiple of the regular statement timeout.
 const SLOW_TIMEOUT_FACTOR: u32 = 10;
-
-/// The size of the pool for slow statements, in addition to `max_connections`.
-const SLOW_CONNECTIONS: u32 = 2;
 
 /// An outbox store on PostgreSQL 13 or newer.
 ///
@@ -97,6 +96,7 @@ impl PostgresStore {
         let quick_timeout = options.statement_timeout;
         let slow_timeout = quick_timeout * SLOW_TIMEOUT_FACTOR;
         let statements = Statements::new(&schema);
+        let limits = ConnectionLimits::with_quick(options.max_connections);
         let server = Arc::new(Server::new(options.clone(), url).with_password(password));
         let wake_up = (options.wake_up && !options.behind_pooler).then(|| {
             let (lock, unlock) = (statements.wake_up_lock.clone(), statements.wake_up_unlock.clone());
@@ -106,8 +106,8 @@ impl PostgresStore {
         let inner = Inner {
             statements,
             wake_up,
-            quick: Pool::new(Arc::clone(&server), options.max_connections, quick_timeout),
-            slow: Pool::new(Arc::clone(&server), SLOW_CONNECTIONS, slow_timeout).probed(),
+            quick: Pool::quick(Arc::clone(&server), limits.quick, quick_timeout),
+            slow: Pool::slow(Arc::clone(&server), limits.slow, slow_timeout),
             relay: options.relay,
             safety_scan: options.safety_scan,
             scan_starts: ScanStarts::default(),
@@ -261,6 +261,10 @@ impl Store for PostgresStore {
 
     fn schedules(&self) -> Option<&dyn ScheduleStore> {
         Some(&*self.inner)
+    }
+
+    fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
+        Ok(&*self.inner)
     }
 
     fn adoptions(&self) -> Option<&dyn AdoptionStore> {

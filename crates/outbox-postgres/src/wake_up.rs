@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::error::store_error;
+use crate::idle_connections::Counted;
 use crate::server::Server;
 
 const CHANNEL: &str = "outbox_wake_up";
@@ -81,6 +82,7 @@ impl Waker {
                 lock,
                 unlock,
                 listener: None,
+                counted: None,
                 connecting: None,
                 asleep: Vec::new(),
                 reconnect_at: None,
@@ -149,6 +151,8 @@ struct Session {
     lock: SqlStr,
     unlock: SqlStr,
     listener: Option<PgListener>,
+    /// Set together with `listener`.
+    counted: Option<Counted>,
     /// The connection attempt in progress. Claimers keep polling until the listener is connected.
     connecting: Option<JoinHandle<Result<PgListener, StoreError>>>,
     asleep: Vec<Arc<WakeSignal>>,
@@ -217,7 +221,7 @@ impl Session {
         if self.reconnect_at.take().is_some() {
             tracing::info!("wake-up notifications are available again");
         }
-        self.listener = Some(listener);
+        (self.listener, self.counted) = (Some(listener), Some(Counted::new()));
     }
 
     fn connect(&mut self) {
@@ -251,7 +255,7 @@ impl Session {
     /// Drops the connection, which releases all its locks, and wakes every claimer so that it resumes
     /// polling.
     fn reset(&mut self) {
-        self.listener = None;
+        (self.listener, self.counted) = (None, None);
         self.reconnect_at = Some(Instant::now() + RECONNECT_DELAY);
         for signal in self.asleep.drain(..) {
             *signal.lock() = None;

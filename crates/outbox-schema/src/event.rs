@@ -27,6 +27,7 @@ pub struct NewEvent {
     pub(crate) delay: Option<Duration>,
     pub(crate) max_retries: Option<u32>,
     pub(crate) priority: i16,
+    pub(crate) unique_key: Option<String>,
 }
 
 #[derive(Clone)]
@@ -66,6 +67,7 @@ impl NewEvent {
             delay: None,
             max_retries: None,
             priority: 0,
+            unique_key: None,
         }
     }
 
@@ -91,7 +93,7 @@ impl NewEvent {
     #[must_use]
     pub fn event_type(mut self, event_type: impl Into<String>) -> Self {
         self.event_type = Some(event_type.into());
-        self
+        self.with_unique_aggregate()
     }
 
     /// Sets the payload to `value`, serialised as JSON.
@@ -188,22 +190,6 @@ impl NewEvent {
     pub fn priority(mut self, priority: i16) -> Self {
         self.priority = priority;
         self
-    }
-
-    /// Adds the current span's `traceparent` header, unless the header is already set or no trace is active.
-    ///
-    /// `enqueue` does this automatically. Call it yourself if you build the event in one span and enqueue it
-    /// in another.
-    #[cfg(feature = "opentelemetry")]
-    #[must_use]
-    pub fn traced(self) -> Self {
-        if self.headers.iter().any(|(name, _)| name == "traceparent") {
-            return self;
-        }
-        match crate::trace::current_traceparent() {
-            Some(traceparent) => self.header("traceparent", traceparent),
-            None => self,
-        }
     }
 
     /// Returns the id that the event will be inserted with.

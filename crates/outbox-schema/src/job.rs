@@ -10,6 +10,11 @@ use crate::{EnqueueError, NewEvent};
 /// This type is reserved. Jobs that have it are not ordered, even if they have the same `aggregate_id`.
 pub const KEYLESS_JOB_TYPE: &str = "outbox-job";
 
+/// The `aggregate_type` of a unique job. Its `aggregate_id` is the job's type, a slash and its unique key.
+///
+/// This type is reserved. When such a job starts, its waiting duplicates are merged into it.
+pub const UNIQUE_JOB_TYPE: &str = "outbox-unique";
+
 /// The arguments of one type of background job. They are stored as the job's JSON payload.
 ///
 /// To enqueue the job with [`NewEvent::job`], also implement `Serialize`. To run it with the `outbox-worker`
@@ -68,5 +73,60 @@ impl NewEvent {
         self.aggregate_type = aggregate_type.into();
         self.aggregate_id = aggregate_id.into();
         self
+    }
+
+    /// Makes the job unique: when it starts, the waiting jobs with the same queue, type and `key` are merged into it.
+    ///
+    /// Unlike an idempotency key, this never drops a request that arrives during a run. Add a [`delay`](Self::delay) to
+    /// collect a burst into one run. A unique job needs a type, and cannot have an ordering key, an idempotency key or
+    /// a priority.
+    #[must_use]
+    pub fn unique_key(mut self, key: impl Into<String>) -> Self {
+        self.unique_key = Some(key.into());
+        self.with_unique_aggregate()
+    }
+
+    /// Derives a unique job's aggregate. An ordering key stays, so that validation can report the conflict.
+    pub(crate) fn with_unique_aggregate(self) -> Self {
+        match (&self.unique_key, &self.event_type, self.aggregate_type.as_str()) {
+            (Some(key), Some(job_type), KEYLESS_JOB_TYPE | UNIQUE_JOB_TYPE) => {
+                let id = format!("{job_type}/{key}");
+                self.aggregate(UNIQUE_JOB_TYPE, id)
+            }
+            _ => self,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unique_key_gives_the_same_row_in_any_order_of_calls() {
+        for job in [
+            NewEvent::keyless().event_type("a").unique_key("1"),
+            NewEvent::keyless().unique_key("1").event_type("a"),
+        ] {
+            assert_eq!(
+                (&*job.aggregate_type, &*job.aggregate_id, job.delay_us()),
+                (UNIQUE_JOB_TYPE, "a/1", Some(0))
+            );
+        }
+    }
+
+    #[test]
+    fn a_unique_key_excludes_other_keys_and_priorities() {
+        let job = || NewEvent::keyless().event_type("a");
+        for (job, expected) in [
+            (job().unique_key("1").aggregate("User", "1"), "an ordering key"),
+            (job().aggregate("User", "1").unique_key("1"), "an ordering key"),
+            (job().unique_key("1").idempotency_key("1"), "an idempotency key"),
+            (job().unique_key("1").priority(1), "a priority"),
+            (NewEvent::keyless().unique_key("1"), "needs a job type"),
+        ] {
+            let error = job.validate().unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 }

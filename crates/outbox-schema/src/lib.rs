@@ -96,7 +96,7 @@ pub use enqueue::{Connection, Outbox, enqueue, enqueue_all};
 pub use enqueued::Enqueued;
 pub use error::EnqueueError;
 pub use event::{NewEvent, idempotent_id};
-pub use job::{JobArgs, KEYLESS_JOB_TYPE};
+pub use job::{JobArgs, KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE};
 pub use limits::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_CONTENT_TYPE_BYTES, MAX_DELAY,
     MAX_DESTINATION_BYTES, MAX_EVENT_TYPE_BYTES, MAX_HEADER_NAME_BYTES, MAX_HEADER_VALUE_BYTES, MAX_HEADERS,

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use crate::EnqueueError;
 use crate::event::{NewEvent, Payload};
+use crate::{EnqueueError, UNIQUE_JOB_TYPE};
 
 /// Maximum length of `aggregate_type`, in bytes.
 pub const MAX_AGGREGATE_TYPE_BYTES: usize = 255;
@@ -51,6 +51,7 @@ fn check(event: &NewEvent) -> Result<(), EnqueueError> {
     if event.event_id().is_nil() {
         return Err(invalid("id", "must not be the nil UUID, which usually means that the id was never set"));
     }
+    check_unique_key(event)?;
     check_text("aggregate_type", Some(&event.aggregate_type), MAX_AGGREGATE_TYPE_BYTES)?;
     check_text("aggregate_id", Some(&event.aggregate_id), MAX_AGGREGATE_ID_BYTES)?;
     check_text("event_type", event.event_type.as_deref(), MAX_EVENT_TYPE_BYTES)?;
@@ -69,6 +70,20 @@ fn check(event: &NewEvent) -> Result<(), EnqueueError> {
         return Err(too_large("max_retries", retries.into(), MAX_RETRIES.into(), "retries"));
     }
     check_payload(&event.payload)
+}
+
+fn check_unique_key(event: &NewEvent) -> Result<(), EnqueueError> {
+    let Some(key) = &event.unique_key else { return Ok(()) };
+    let job_type = event.event_type.as_ref().ok_or_else(|| invalid("unique_key", "needs a job type"))?;
+    let conflicts = [
+        (event.aggregate_type != UNIQUE_JOB_TYPE, "an ordering key"),
+        (event.key().is_some(), "an idempotency key"),
+        (event.priority != 0, "a priority"),
+    ];
+    if let Some((_, other)) = conflicts.into_iter().find(|(is_set, _)| *is_set) {
+        return Err(invalid("unique_key", format!("cannot be combined with {other}; remove one of them")));
+    }
+    check_text("unique_key", Some(key), MAX_AGGREGATE_ID_BYTES.saturating_sub(job_type.len() + 1))
 }
 
 fn check_text(field: &'static str, text: Option<&str>, limit: usize) -> Result<(), EnqueueError> {

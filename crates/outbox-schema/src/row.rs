@@ -1,5 +1,7 @@
 //! Converts an event's fields to column values.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use crate::NewEvent;
@@ -15,14 +17,19 @@ impl NewEvent {
         self.payload.len()
     }
 
+    /// The stores find the duplicates of a unique job only among rows that have an `available_at`.
+    fn stored_delay(&self) -> Option<Duration> {
+        self.delay.or(self.unique_key.is_some().then_some(Duration::ZERO))
+    }
+
     /// Returns the delay in PostgreSQL's resolution. The cast cannot overflow for a validated event.
     pub(crate) fn delay_us(&self) -> Option<i64> {
-        self.delay.map(|delay| delay.as_micros() as i64)
+        self.stored_delay().map(|delay| delay.as_micros() as i64)
     }
 
     /// Returns the delay in SQLite's resolution, rounded up. The cast cannot overflow for a validated event.
     pub(crate) fn delay_ms(&self) -> Option<i64> {
-        self.delay.map(|delay| delay.as_nanos().div_ceil(1_000_000) as i64)
+        self.stored_delay().map(|delay| delay.as_nanos().div_ceil(1_000_000) as i64)
     }
 
     /// Returns the headers as a JSON object in insertion order, or `None` if there are no headers.

@@ -3,13 +3,35 @@
 use opentelemetry::trace::TraceContextExt;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// Returns the current span as a W3C `traceparent`, or `None` if no trace is active.
-pub(crate) fn current_traceparent() -> Option<String> {
+use crate::{MAX_HEADER_VALUE_BYTES, MAX_HEADERS, NewEvent};
+
+impl NewEvent {
+    /// Adds the current span's `traceparent` and `tracestate` headers, unless `traceparent` is set or no trace is active.
+    ///
+    /// `enqueue` does this automatically. Call it yourself if you build the event in one span and enqueue it
+    /// in another.
+    #[must_use]
+    pub fn traced(self) -> Self {
+        if self.headers.iter().any(|(name, _)| name == "traceparent") {
+            return self;
+        }
+        let Some((parent, state)) = current_headers() else { return self };
+        // The state comes from the request, and must not make the event invalid.
+        let has_room = self.headers.len() + 2 <= MAX_HEADERS
+            && (1..=MAX_HEADER_VALUE_BYTES).contains(&state.len())
+            && !state.contains(char::is_control)
+            && self.headers.iter().all(|(name, _)| name != "tracestate");
+        self.header("traceparent", parent).headers(has_room.then_some(("tracestate", state)))
+    }
+}
+
+/// Returns the current span as a W3C `traceparent` and `tracestate`, or `None` if no trace is active.
+fn current_headers() -> Option<(String, String)> {
     let context = tracing::Span::current().context();
     let span = context.span();
     let span = span.span_context();
-    span.is_valid()
-        .then(|| format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), span.trace_flags().to_u8()))
+    let parent = || format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), span.trace_flags().to_u8());
+    span.is_valid().then(|| (parent(), span.trace_state().header()))
 }
 
 #[cfg(test)]

@@ -10,6 +10,11 @@ use crate::rows;
 /// The maximum number of blocked keys to read in one query. Above this, it is cheaper to look up each key.
 const MAX_BULK_READ_BLOCKS: usize = 64;
 
+/// Returns whether the queue has any entry in `outbox_blocked_keys`.
+pub(crate) fn exist(conn: &Connection, queue: &str) -> Result<bool, Error> {
+    Ok(conn.prepare_cached(include_str!("sql/queue_has_blocks.sql"))?.query_row([queue], |row| row.get(0))?)
+}
+
 /// Returns all of the queue's entries in `outbox_blocked_keys`, or `None` if there are more than
 /// [`MAX_BULK_READ_BLOCKS`].
 pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key, Block)>>, Error> {

@@ -188,7 +188,7 @@ fn claim(
     relay: &str,
     sent_at: Instant,
 ) -> Result<(Claimed, Option<Duration>), Error> {
-    let found = match select(conn, policy, limits)? {
+    let found = match select(conn, policy, limits, None)? {
         Selection::Rows(found) => found,
         Selection::Nothing(reason) => return Ok((reason, None)),
         Selection::Limited(wait) => return Ok((Claimed::Held, Some(wait))),

@@ -6,7 +6,7 @@
 //! same SQLite library, so an application can use both crates.
 //!
 //! `claim`, `settle`, `sweep` and `jobs` implement the delivery protocol. `select` reads a claim's candidates,
-//! and `claim_plan` chooses among them. `admin`, `stats` and `diagnostics` serve operator commands and
+//! and `claim_plan` or `per_key` chooses among them. `admin`, `stats` and `diagnostics` serve operator commands and
 //! monitoring. All of the store's write transactions go through `writer`.
 //!
 //! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
@@ -26,8 +26,10 @@ mod file_identity;
 mod jobs;
 mod keys;
 mod limits;
+mod merge;
 mod migrations;
 mod options;
+mod per_key;
 mod retention;
 mod rows;
 mod schedules;
@@ -41,6 +43,7 @@ mod turns;
 mod url;
 mod wal;
 mod watch;
+mod write_budget;
 mod writer;
 
 pub use config::Config;

@@ -83,6 +83,18 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0012_snoozes.sql"),
     },
+    Migration {
+        version: 13,
+        name: "routing",
+        breaking: false,
+        sql: include_str!("../migrations/0013_routing.sql"),
+    },
+    Migration {
+        version: 14,
+        name: "unique_jobs",
+        breaking: false,
+        sql: include_str!("../migrations/0014_unique_jobs.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

@@ -10,7 +10,6 @@ use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{Claimed, OnFailed, Ordering, QueuePolicy};
 use rusqlite::{Connection, OptionalExtension, Row, ToSql, params};
 
-use crate::blocks;
 use crate::claim_plan::{
     BatchLimits, Candidate, FollowerState, KeyState, MIN_JOB_KEYS, ParkedRow, ScanSummary, ScanWindows,
     UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
@@ -18,8 +17,11 @@ use crate::claim_plan::{
 use crate::error::Error;
 use crate::keys::{Key, Keys};
 use crate::limits::{self, Admission};
-use crate::rows;
 use crate::turns::CandidateKind;
+use crate::{blocks, merge, per_key, rows};
+
+/// The most delayed rows that one scan skips in its search for parked rows. The unblocked keys get equal shares.
+const MAX_SKIPPED_DELAYED_ROWS: usize = 4096;
 
 pub(crate) enum Selection {
     Rows(SelectedRows),
@@ -30,10 +32,13 @@ pub(crate) enum Selection {
 }
 
 /// Selects the rows that can be claimed now. The caller must claim them in the same transaction.
+///
+/// `max_per_key` is a job queue's `max_in_flight_per_key`.
 pub(crate) fn select(
     conn: &Connection,
     policy: &QueuePolicy,
     mut limits: BatchLimits,
+    max_per_key: Option<u32>,
 ) -> Result<Selection, Error> {
     let now = rows::now(conn)?;
     let (paused, was_ordered, is_limited): (bool, Option<bool>, bool) = conn
@@ -59,11 +64,20 @@ pub(crate) fn select(
         // Scan anyway, so that an empty queue is reported as empty.
         Some(Admission::Wait(_)) => 1,
     };
-    let found = match policy.ordering {
-        Ordering::Key => {
-            select_ordered(conn, policy, limits, now, !matches!(admission, Some(Admission::Wait(_))))?
+    let is_admitted = !matches!(admission, Some(Admission::Wait(_)));
+    let found = match (policy.ordering, max_per_key) {
+        (Ordering::Key, _) => select_ordered(conn, policy, limits, now, is_admitted)?,
+        (Ordering::None, None) => select_unordered(conn, policy, limits, now)?,
+        (Ordering::None, Some(max_per_key)) => {
+            let found = per_key::select(conn, &policy.name, limits, max_per_key, now, is_admitted)?;
+            SelectedRows {
+                picked: found.seqs.into_iter().map(|seq| (seq, false)).collect(),
+                ready_range: None,
+                claim_again: found.made_progress,
+                held: blocks::exist(conn, &policy.name)?,
+                more: false,
+            }
         }
-        Ordering::None => select_unordered(conn, policy, limits, now)?,
     };
     if found.picked.is_empty() {
         return empty_result(conn, policy, now, &found).map(Selection::Nothing);
@@ -152,7 +166,7 @@ fn select_ordered(
     loop {
         let scan = Scan::new(conn, policy, limits, now, windows)?;
         let ready_end = scan.ready_end();
-        let plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
+        let mut plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
         let seen = ScanSummary {
             ready: scan.ready,
             due: scan.due,
@@ -164,6 +178,10 @@ fn select_ordered(
         if let Some(larger) = windows.grown(limits, seen) {
             windows = larger;
             continue;
+        }
+        if limits.is_jobs {
+            let seqs: Vec<_> = plan.pick.iter().map(|&index| scan.candidates[index].seq).collect();
+            plan.pick.truncate(merge::startable_count(conn, &seqs)?);
         }
         scan.park(&plan.park)?;
         let backlog = if windows.is_grown { &plan.backlog[..] } else { &[] };
@@ -212,7 +230,7 @@ struct Scan<'c> {
     more_followers: bool,
     /// Whether any unblocked key has rows in flight, or parked rows that can now be claimed.
     walked_any: bool,
-    /// Whether the scan deleted a key from `outbox_blocked_keys`, or found a new blocking event for a key.
+    /// Whether the scan deleted a key from `outbox_blocked_keys`, found its new blocking event, or got past its delayed rows.
     cleared: bool,
 }
 
@@ -240,9 +258,7 @@ impl<'c> Scan<'c> {
             walked_any: false,
             cleared: false,
         };
-        let blocks: bool = conn
-            .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
-            .query_row([&policy.name], |row| row.get(0))?;
+        let blocks = blocks::exist(conn, &policy.name)?;
         if blocks {
             scan.walk_released_keys()?;
             // The keys of jobs take turns, whereas the oldest parked event goes first.
@@ -340,24 +356,41 @@ impl<'c> Scan<'c> {
     /// remaining keys get no [`FollowerState`], so none of their rows are claimed this time.
     fn walk_released_keys(&mut self) -> Result<(), Error> {
         let mut room = 2 * self.windows.all_followers;
-        for (index, follow_from) in self.released_keys()? {
+        let keys = self.released_keys()?;
+        let max_delayed = MAX_SKIPPED_DELAYED_ROWS.div_ceil(keys.len().max(1));
+        for (index, follow_from) in keys {
             if room == 0 {
                 break;
             }
-            let parked = self.parked(index, follow_from, room.min(self.windows.followers))?;
+            let (parked, unread_from) =
+                self.parked(index, follow_from, room.min(self.windows.followers), max_delayed)?;
+            let failed = match self.policy.on_failed {
+                OnFailed::Block => self.first_failed(index, follow_from)?,
+                OnFailed::Skip => None,
+            };
+            // So far, the key has only delayed rows. The next scan continues the search.
+            if let Some(seq) =
+                unread_from.filter(|&seq| parked.is_empty() && failed.is_none_or(|at| at > seq))
+            {
+                self.cleared = true;
+                self.update_block_at(include_str!("sql/block_follow_from.sql"), index, seq)?;
+                continue;
+            }
             // The rows of a key that is in flight must not use up the share of the other keys.
             let is_busy = self.limits.spreads() && parked.first().is_some_and(|row| row.in_flight);
             room -= if is_busy { 1 } else { parked.len() as u64 };
-            self.walk_key(index, follow_from, &parked)?;
+            self.walk_key(index, follow_from, &parked, failed)?;
         }
         Ok(())
     }
 
-    fn walk_key(&mut self, index: usize, follow_from: i64, parked: &[ParkedRow]) -> Result<(), Error> {
-        let failed = match self.policy.on_failed {
-            OnFailed::Block => self.first_failed(index, follow_from)?,
-            OnFailed::Skip => None,
-        };
+    fn walk_key(
+        &mut self,
+        index: usize,
+        follow_from: i64,
+        parked: &[ParkedRow],
+        failed: Option<i64>,
+    ) -> Result<(), Error> {
         match walk(parked, failed) {
             WalkOutcome::Unblock => {
                 self.cleared = true;
@@ -420,22 +453,39 @@ impl<'c> Scan<'c> {
         Ok(keys)
     }
 
-    fn parked(&self, index: usize, follow_from: i64, limit: u64) -> Result<Vec<ParkedRow>, Error> {
+    /// Reads up to `limit` parked and retried rows of a key. If it has to stop after skipping `max_delayed` delayed rows, it
+    /// also returns the seq at which it stopped.
+    fn parked(
+        &self,
+        index: usize,
+        follow_from: i64,
+        limit: u64,
+        max_delayed: usize,
+    ) -> Result<(Vec<ParkedRow>, Option<i64>), Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
         let mut statement = self.conn.prepare_cached(include_str!("sql/walk.sql"))?;
-        let found = statement.query_map(
-            params![self.policy.name, aggregate_type, aggregate_id, follow_from, limit],
-            |row| {
-                Ok(ParkedRow {
-                    seq: row.get(0)?,
+        let mut found =
+            statement.query(params![self.policy.name, aggregate_type, aggregate_id, follow_from])?;
+        let (mut parked, mut skipped) = (Vec::new(), 0);
+        while (parked.len() as u64) < limit
+            && let Some(row) = found.next()?
+        {
+            let (seq, is_delayed): (i64, bool) = (row.get(0)?, row.get(5)?);
+            if !is_delayed {
+                parked.push(ParkedRow {
+                    seq,
                     in_flight: row.get(1)?,
                     retried: row.get(2)?,
                     lost_count: rows::count(row.get(3)?),
                     bytes: row.get(4)?,
-                })
-            },
-        )?;
-        Ok(found.collect::<Result<_, _>>()?)
+                });
+            } else if skipped == max_delayed {
+                return Ok((parked, Some(seq)));
+            } else {
+                skipped += 1;
+            }
+        }
+        Ok((parked, None))
     }
 
     fn first_failed(&self, index: usize, follow_from: i64) -> Result<Option<i64>, Error> {
@@ -538,10 +588,7 @@ fn select_unordered(
     limits: BatchLimits,
     now: i64,
 ) -> Result<SelectedRows, Error> {
-    let blocks: bool = conn
-        .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
-        .query_row([&policy.name], |row| row.get(0))?;
-    if blocks {
+    if blocks::exist(conn, &policy.name)? {
         conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?
             .execute(params![policy.name, limits.rows])?;
         conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
@@ -565,7 +612,10 @@ fn select_unordered(
     // Urgent rows come first, and are not limited to that half.
     found.truncate((limits.rows as usize - due.len()).max(found.partition_point(|row| row.priority > 0)));
     found.append(&mut due);
-    let picked = pick_unordered(found, limits);
+    let mut picked = pick_unordered(found, limits);
+    if limits.is_jobs {
+        picked.truncate(merge::startable_count(conn, &picked)?);
+    }
     let ready = || picked.iter().copied().filter(|seq| ready_seqs.contains(seq));
     let held = picked.is_empty()
         && conn

@@ -32,6 +32,8 @@ mod policy;
 mod retention;
 mod retry;
 #[doc(hidden)]
+pub mod routing;
+#[doc(hidden)]
 pub mod schedules;
 mod stats;
 mod store;
@@ -99,6 +101,10 @@ pub const INVALID_CONFIGURATION: &str = "invalid configuration: ";
 /// The header that a replay adds to an event. Its value differs for each replay.
 #[doc(hidden)]
 pub const REPLAY_HEADER: &str = "x-outbox-replay";
+
+/// The header that has the relay's `store.name`.
+#[doc(hidden)]
+pub const STORE_HEADER: &str = "outbox-store";
 
 /// The value of the `receipt` column for a dead letter that an operator discarded.
 pub const DISCARDED: &str = "discarded";

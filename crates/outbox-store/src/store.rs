@@ -11,6 +11,7 @@ use crate::admin::dead_letters;
 use crate::adoption::AdoptionStore;
 use crate::jobs::JobStore;
 use crate::limits::QueueLimits;
+use crate::routing::RoutingStore;
 use crate::schedules::ScheduleStore;
 use crate::{
     AdminStore, Change, Claim, ClaimLimits, Claimed, FailedEvent, OrphansFrom, PurgeBatch, PurgeCursor,
@@ -264,6 +265,15 @@ pub trait Store: Send + Sync {
     #[doc(hidden)]
     fn schedules(&self) -> Option<&dyn ScheduleStore> {
         None
+    }
+
+    /// Returns the store's interface for fan-out and endpoints.
+    ///
+    /// # Errors
+    /// The default implementation returns [`StoreError::Unfit`].
+    #[doc(hidden)]
+    fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
+        Err(StoreError::Unfit("this store supports neither fan-out nor endpoints".to_owned()))
     }
 
     /// Returns the store's interface for adopting an application's table, or `None` if it has none.

@@ -4,6 +4,7 @@
 create or replace function {schema}.outbox_ack_jobs_v1(p_ids uuid[], p_tokens bigint[], p_results text[])
   returns table (n bigint, queue text, job_type text, retry_count int, seconds float8) language plpgsql
   set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan
+  set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
 declare v_positions bigint[]; v_jobs {schema}.outbox_acked[]; v_changed_keys {schema}.outbox_changed_keys[];
 begin
@@ -15,7 +16,12 @@ begin
     perform from {schema}.outbox_queues q
     where q.queue = any(array(select distinct changed_key.queue from unnest(v_changed_keys) changed_key))
     order by q.queue for update;
-    perform {schema}.outbox_rebuild_blocks_v1(v_changed_keys);
+    -- A key whose block is still deferred has nothing to unblock.
+    perform {schema}.outbox_rebuild_blocks_v1(array(
+      select changed_key from unnest(v_changed_keys) changed_key
+      where (select no from {schema}.outbox_blocked_keys b
+        where b.queue = changed_key.queue and b.aggregate_type = changed_key.aggregate_type
+          and b.aggregate_id = changed_key.aggregate_id order by no desc limit 1) is not null));
   end if;
   return query select * from unnest(v_positions, v_jobs);
 end $outbox$;

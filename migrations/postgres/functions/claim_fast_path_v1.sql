@@ -31,6 +31,14 @@ begin
     where queue = p_queue and seq >= v_scan_from and settled_at is null and available_at is null
       and (select nothing_is_due from due)
     order by seq limit p_plan.fast_window_rows),
+  -- The rows beyond their key's share of a batch that spreads over keys.
+  surplus as materialized (
+    select seq from (
+      select seq, row_number() over (partition by key_type collate "C", key_id collate "C" order by seq) as position_in_key
+      from ready
+      where p_plan.spreads and (key_type, key_id) in (
+        select key_type, key_id from ready group by key_type, key_id having count(*) > p_plan.max_key_rows)) busy_keys
+    where position_in_key > p_plan.max_key_rows),
   scanned as (
     select count(*) as ready_count, count(*) filter (where is_pending) as pending_count, min(seq) as first_scanned_seq
     from ready),
@@ -41,6 +49,7 @@ begin
     from (
       select row_location, seq, may_be_locked, lost_count, payload_size from ready
       where is_pending and (key_type, key_id) not in (select key_type, key_id from ready where not is_pending)
+        and (not p_plan.spreads or seq not in (select seq from surplus))
       order by seq limit least(p_plan.max_rows, p_plan.batch_size)) claimable)
   select batch, first_ready_seq, last_ready_seq, null::bigint[] as blocking_seqs, may_be_locked,
     pg_current_snapshot() as scan_snapshot, v_scan_from as scan_from, v_scan_due_from as scan_due_from,
@@ -49,13 +58,13 @@ begin
     greatest(ready_count - pending_count, batch_count) as held_rows,
     0::bigint as missed_count,
     case when batch_count = p_plan.max_rows then pending_count else batch_count end as claimable_count,
-    ready_count >= p_plan.window_rows as has_more,
+    ready_count >= p_plan.fast_window_rows as has_more,
     false as should_retry,
     ready_count > pending_count as has_waiting_keys
   into v_selection
   from due, scanned, selected
-  where nothing_is_due and batch_fits and case
-    when p_plan.spreads then ready_count < p_plan.fast_window_rows and batch_count <= p_plan.max_key_rows
-    else ready_count < p_plan.fast_window_rows or batch_count >= p_plan.min_claimable end;
+  where nothing_is_due and batch_fits and (ready_count < p_plan.fast_window_rows
+    -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
+    or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
   return v_selection;
 end $outbox$;

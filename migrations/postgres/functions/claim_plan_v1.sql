@@ -39,6 +39,7 @@ begin
   -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
   -- rows that cannot be parked yet would pile up in it.
   min_claimable := (max_rows + 3) / 4;
+  allows_fast_path := not is_full_scan;
 
   if is_jobs then
     -- The scan limits must not shrink to nothing when a worker wants a single job.
@@ -53,7 +54,6 @@ begin
     key_followers := 1;
     max_key_followers := 1;
     may_defer_followers := false;
-    allows_fast_path := false;
     return;
   end if;
 
@@ -66,9 +66,8 @@ begin
     key_followers := max_key_rows;
     max_key_followers := max_key_rows;
     may_defer_followers := false;
-    -- The fast path cannot limit the rows per key, so it is only worth trying on a nearly empty queue.
-    fast_window_rows := least(batch_size + 1, 64);
-    allows_fast_path := not is_full_scan and p_window <= batch_size + fast_window_rows;
+    -- Such claims are often much smaller than a batch. Read the rows in flight, and then twice as many as are wanted.
+    fast_window_rows := least(window_rows - batch_size + 2 * max_rows + 16, window_rows);
   else
     -- One key with a large backlog leaves most of the batch to the others. Many keys that were unblocked together still
     -- catch up quickly.
@@ -78,6 +77,5 @@ begin
     -- A window of two batches means that the previous claim was full, so the queue is busy without its followers.
     may_defer_followers := turn <> 'follower' and p_window >= 2 * batch_size;
     fast_window_rows := window_rows;
-    allows_fast_path := not is_full_scan;
   end if;
 end $outbox$;

@@ -1,5 +1,5 @@
 -- Internal. Stage 3 of outbox_claim_unordered_v1: locks up to p_limit rows and selects the batch from them. The result has the
--- columns of the final SELECT.
+-- columns of the final SELECT. If p_bytes is NULL, the caller selects the batch itself, and gets p_limit rows of any size and weight.
 --
 -- This must remain one statement, so that the scan's start, the scan and the list of open transactions share a snapshot.
 -- Otherwise the cursor could pass the rows of a producer that commits in between.
@@ -90,7 +90,9 @@ begin
     from candidates
     window batch_order as (order by greatest(priority, 0) desc, is_ready <> p_ready_goes_first, seq rows unbounded preceding)),
   -- The first row always fits, whatever its size.
-  selected as (select * from running_totals where rows_so_far = 1 or weight_so_far <= p_limit and bytes_so_far <= p_bytes)
+  selected as (
+    select * from running_totals
+    where rows_so_far = 1 or p_bytes is null and rows_so_far <= p_limit or weight_so_far <= p_limit and bytes_so_far <= p_bytes)
 
   select array_agg(row_location) as batch,
     min(seq) filter (where is_ready) as first_ready_seq,

@@ -1,5 +1,6 @@
 -- Claims up to p_limit events from an unordered queue, or selects jobs from it. It locks the rows instead of the queue, so
--- any number of claims can run at once, and a retried row holds up no other rows.
+-- any number of claims can run at once, and a retried row holds up no other rows. Only a job queue with max_in_flight_per_key is
+-- locked, because its claims count the running jobs and park the waiting ones.
 --
 -- The terms, parameters, cursor and outcomes are those of outbox_claim_v2. In addition, next_due_us is 0 with the outcome
 -- Rows if a small claim has left further claimable events.
@@ -27,6 +28,7 @@ declare
   v_is_paused boolean;
   v_is_ordered boolean;
   v_is_limited boolean;
+  v_max_per_key bigint;
   v_admitted int;
   v_wait_us bigint;
   v_scan record;
@@ -36,11 +38,20 @@ begin
   -- Stage 1: check the queue. The commit need not wait for the disk, because a claim that a crash undoes is made again.
   perform set_config('synchronous_commit', 'off', true);
   select case when is_called then last_value else 0 end into v_last_seq from {schema}.outbox_tasks_seq_seq;
-  select paused or held_until > now(), ordered, limited into v_is_paused, v_is_ordered, v_is_limited
+  select paused or held_until > now(), ordered, limited,
+    case when p_lease_ms is null then job_policy::json ->> 'max_in_flight_per_key' end
+  into v_is_paused, v_is_ordered, v_is_limited, v_max_per_key
   from {schema}.outbox_queues where queue = p_queue;
   if not found then outcome := 'Unknown'; return next; return; end if;
   -- A paused queue keeps its blocks, because ordering may be turned on again before anything is claimed.
   if v_is_paused then outcome := 'Paused'; return next; return; end if;
+  if v_max_per_key is not null then
+    if p_full then perform {schema}.outbox_release_unlisted_v1(p_queue); end if;
+    -- Nothing is found either if the limit has just changed.
+    select ordered into v_is_ordered from {schema}.outbox_queues
+    where queue = p_queue and (job_policy::json ->> 'max_in_flight_per_key')::bigint = v_max_per_key for update skip locked;
+    if not found then outcome := 'Busy'; return next; return; end if;
+  end if;
   if v_is_ordered is not false then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
 
   -- Stage 2: prepare the scan, and reset the cursor if the table was truncated with RESTART IDENTITY or the clock was set back.
@@ -49,17 +60,28 @@ begin
   -- Take a transaction id after reading the sequence and before the scan's snapshot. Every seq up to v_last_seq was then
   -- assigned to a transaction with a lower id, which the scan either sees or adds to the cursor.
   perform pg_current_xact_id();
-  -- Rows that are still parked from a time when the queue was ordered would otherwise wait for ever.
-  if p_full then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
+  -- Rows that are still parked from a time when the queue was ordered or limited per key would otherwise wait for ever.
+  if v_max_per_key is null and p_lease_ms is null
+      and exists (select from {schema}.outbox_blocked_keys where queue = p_queue and released) then
+    perform {schema}.outbox_set_ordering_v1(p_queue, false);
+    outcome := 'Busy'; return next; return;
+  end if;
+  if v_max_per_key is null and p_full then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
   if v_is_limited then
     select * into v_admitted, v_wait_us from {schema}.outbox_admit_v1(p_queue, p_limit);
     -- Scan even if nothing is admitted, so that an empty queue is reported as empty.
     p_limit := greatest(v_admitted, 1);
   end if;
 
-  -- Stage 3: select and lock the batch. No rows are parked, so due rows also take the turn of followers.
-  v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_limit, p_bytes, p_full, p_from, p_due_from,
-    p_watch, p_watch_from, p_watch_due_from, p_ready_goes_first => p_token % 3 = 2);
+  -- Stage 3: select and lock the batch. If the queue's limits admit nothing, no key must lose its turn.
+  if v_max_per_key is null or v_admitted = 0 then
+    -- No rows are parked, so due rows also take the turn of followers.
+    v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_limit, p_bytes, p_full, p_from, p_due_from,
+      p_watch, p_watch_from, p_watch_due_from, p_ready_goes_first => p_token % 3 = 2);
+  else
+    v_scan := {schema}.outbox_claim_per_key_v1(p_queue, p_limit, p_bytes, p_full, p_from, p_due_from,
+      p_watch, p_watch_from, p_watch_due_from, (p_token % 3)::int, v_max_per_key);
+  end if;
   v_batch := v_scan.batch;
 
   -- Stage 4: advance the cursor. A seq above v_last_seq may belong to a newer transaction, which the cursor does not watch.
@@ -70,6 +92,7 @@ begin
   next_watch_due_from := coalesce(v_scan.watch_due_from, '{}');
 
   -- Stage 5: stop if there is nothing to claim, or if the queue's limits admit nothing.
+  if v_batch = '{}' then outcome := 'Busy'; return next; return; end if;
   if v_batch is null then
     if v_scan.first_due_at is not null or exists (
         select from {schema}.outbox_tasks
@@ -77,6 +100,8 @@ begin
           and status = 'PENDING') then
       -- There are claimable rows, but other claims or an application have locked them.
       outcome := 'Busy'; next_from := null; next_due_from := null;
+    elsif v_max_per_key is not null and exists (select from {schema}.outbox_blocked_keys where queue = p_queue and released) then
+      outcome := 'Held'; next_due_us := case when v_admitted = 0 then v_wait_us end;
     elsif exists (select from {schema}.outbox_claims where queue = p_queue and job_id is null) then
       outcome := 'Held';
     else

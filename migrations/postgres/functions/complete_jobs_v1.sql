@@ -7,15 +7,17 @@
 -- outbox_ack calls this inside an application's transaction, so it must not lock the queue or change any transaction setting.
 --
 -- That transaction may be SERIALIZABLE. An index scan then takes a predicate lock on a whole index page, which conflicts with
--- every insert into that page. Acks and enqueues insert into the primary key, so the row is found through the index outbox_due
--- instead.
+-- every insert into that page. Acks and enqueues insert into the primary key, so such a transaction finds the row through
+-- the index outbox_due instead. That is slower, because all jobs of a claim have the same available_at.
 create or replace function {schema}.outbox_complete_jobs_v1(p_ids uuid[], p_tokens bigint[], p_results text[])
   returns table (n bigint, job {schema}.outbox_acked, unblock {schema}.outbox_changed_keys) language plpgsql
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
   set enable_mergejoin = off set enable_hashjoin = off set enable_sort = off set jit = off
 as $outbox$
-declare v_now timestamptz := clock_timestamp();
+declare
+  v_now timestamptz := clock_timestamp();
+  v_is_serializable boolean := current_setting('transaction_isolation') = 'serializable';
 begin
   return query
     with running as materialized (
@@ -30,8 +32,8 @@ begin
           where ctid = coalesce(
               -- With `=` and no ORDER BY, the planner could choose to scan outbox_parked.
               (select ctid from {schema}.outbox_tasks
-               where queue = c.queue and available_at between c.lease_until and c.lease_until and seq = c.seq_from
-                 and settled_at is null and available_at < 'infinity'
+               where v_is_serializable and queue = c.queue and available_at between c.lease_until and c.lease_until
+                 and seq = c.seq_from and settled_at is null and available_at < 'infinity'
                order by available_at limit 1),
               -- available_at differs from the lease after a manual change, or if a heartbeat found the row locked.
               (select ctid from {schema}.outbox_tasks where id = c.job_id))

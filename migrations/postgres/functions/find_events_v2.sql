@@ -3,8 +3,8 @@
 -- or cancelled).
 --
 -- A NULL argument matches everything, and an empty p_type matches events without a type. p_key_type and p_key_id are an ordering
--- key. p_text matches an aggregate id or part of a type, and p_id_prefix is an alternative to it. p_before_at and p_before_seq
--- identify the last event of the previous page.
+-- key, or only its aggregate type. p_text matches an aggregate id or part of a type, and p_id_prefix is an alternative to it.
+-- p_before_at and p_before_seq identify the last event of the previous page.
 --
 -- `place` is the row's ctid. `found_at` is the time by which events are sorted, and to which p_since and p_until apply: failed_at
 -- for 'failed' rows, settled_at for 'settled' rows, and otherwise created_at.
@@ -41,13 +41,13 @@ begin
         from {schema}.outbox_tasks
         where p_kind = 'parked' and queue = p_queue and settled_at is null and available_at is not null
           and (status = 'PROCESSING' and claim_token in (select token from jobs)) is not true
-          and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
+          and (p_key_type is null or aggregate_type = p_key_type and (p_key_id is null or aggregate_id = p_key_id))
         order by aggregate_type desc, aggregate_id desc, seq desc limit p_window)
       union all
       (select ctid, id, seq, failed_at, status, event_type, aggregate_type, aggregate_id, last_error
         from {schema}.outbox_tasks
         where p_kind = 'failed' and queue = p_queue and failed_at is not null
-          and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
+          and (p_key_type is null or aggregate_type = p_key_type and (p_key_id is null or aggregate_id = p_key_id))
         order by aggregate_type desc, aggregate_id desc, seq desc limit p_window)
       union all
       -- Events that were settled together have the same settled_at, and the index does not order them by seq. Read all
@@ -62,7 +62,7 @@ begin
     matching as (
       select row_location, event_time, seq from scanned
       where (p_statuses is null or status::text = any(p_statuses)) and (p_type is null or coalesce(event_type, '') = p_type)
-        and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
+        and (p_key_type is null or aggregate_type = p_key_type and (p_key_id is null or aggregate_id = p_key_id))
         and (p_error is null or strpos(lower(last_error), lower(p_error)) > 0)
         and (p_since is null or event_time >= p_since) and (p_until is null or event_time < p_until)
         and (p_text is null or aggregate_id = p_text or strpos(lower(event_type), lower(p_text)) > 0

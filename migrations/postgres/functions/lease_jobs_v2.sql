@@ -1,10 +1,10 @@
 -- Internal. Leases the rows p_rows as jobs, and returns them. A relay or worker process calls this for the rows that a claim
 -- function has just selected in the same transaction. Row n gets a claim of its own, with the token p_token + n, the worker
--- p_workers[n] and the lease p_leases_ms[n].
+-- p_workers[n] and the lease p_leases_ms[n]. Duplicates of unique jobs are merged first, so fewer rows may be leased.
 --
 -- p_ordered is true for an ordered queue, where a job gives its key a block (a row in outbox_blocked_keys). p_keep is true if an
 -- ack keeps the row instead of deleting it. p_block_from is the claim's next_block_from, which is the lowest `no` to search in
--- that table.
+-- that table. The blocks are left out if the claim has listed these tokens in outbox_queues.deferred_blocks.
 --
 -- A running job looks like a retry that is due when its lease ends. Claims therefore do not scan it, and its key waits for it.
 --
@@ -24,10 +24,15 @@ create or replace function {schema}.outbox_lease_jobs_v2(
   set enable_mergejoin = off set enable_hashjoin = off set jit = off
   set work_mem = '32MB'
 as $outbox$
-declare v_now timestamptz := clock_timestamp(); v_leased_count int;
+declare
+  v_now timestamptz;
+  v_leased_count int;
+  v_defers_blocks boolean := (select p_token + 1 <@ any(deferred_blocks) from {schema}.outbox_queues where queue = p_queue);
 begin
   if p_rows = '{}' then return; end if;
   perform {schema}.outbox_require_flush_v1();
+  p_rows := {schema}.outbox_merge_jobs_v1(p_queue, p_rows, p_keep);
+  v_now := clock_timestamp();
   return query
     with job as materialized (
       select row_location, p_token + job_number as token, worker, lease_ms,
@@ -48,7 +53,7 @@ begin
       select key_type, key_id, seq, (select ctid from {schema}.outbox_blocked_keys
         where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and no >= p_block_from
         order by no desc limit 1) as block_location
-      from job where blocks_key),
+      from job where blocks_key and v_defers_blocks is not true),
     -- Claims visit unblocked keys in the order of `no`, so a new number makes the keys take turns.
     moved_blocks as (
       update {schema}.outbox_blocked_keys b set hold_after = seq, follow_from = seq, released = false, no = default,

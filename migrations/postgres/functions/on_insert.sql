@@ -38,7 +38,10 @@ begin
 
   -- Make the row ready if its time has already passed. The application may have used now(), which is the start of its
   -- transaction. In a long transaction, the relays' scans for due rows may already have moved past that time.
-  if new.available_at <= clock_timestamp() then new.available_at := null; end if;
+  -- A unique job becomes due instead, because outbox_merge_jobs_v1 cannot find ready rows by their key.
+  if new.available_at <= clock_timestamp() then
+    new.available_at := case when new.aggregate_type = 'outbox-unique' then clock_timestamp() end;
+  end if;
 
   -- A sleeping relay holds its queue's advisory lock in exclusive mode. A transaction that inserts an event tries to take the
   -- same lock in shared mode, and keeps it until the transaction ends. It sends a notification only if that fails, which means

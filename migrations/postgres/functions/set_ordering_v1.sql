@@ -1,6 +1,6 @@
 -- Internal. Records whether a queue is ordered, which tells outbox_on_update whether to park rows. It also adapts the waiting
 -- rows and the blocks of their keys (the rows in outbox_blocked_keys) to that ordering. The claim functions call this when the
--- recorded ordering differs from theirs, and during the safety scan of an unordered queue.
+-- recorded ordering differs from theirs, during the safety scan of an unordered queue, and after max_in_flight_per_key is removed.
 create or replace function {schema}.outbox_set_ordering_v1(p_queue text, p_ordered boolean) returns void
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp

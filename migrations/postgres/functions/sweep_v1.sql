@@ -38,6 +38,7 @@ begin
     -- its key, which requires the queue lock.
     if v_claim.task_count = 1 then
       perform from {schema}.outbox_queues where queue = p_queue for update;
+      perform {schema}.outbox_create_deferred_blocks_v1(p_queue);
     end if;
     v_rows := {schema}.outbox_claimed_rows_v1(v_claim);
     -- Skip the claim if another transaction has locked one of its rows. Waiting would hold up the queue and the other claims.

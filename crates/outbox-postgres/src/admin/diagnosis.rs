@@ -24,14 +24,15 @@ const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
 pub(super) async fn outstanding(inner: &Inner, queue: &str) -> Result<OutstandingWork, StoreError> {
     let query = inner.query(&inner.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
     let rows = inner.rows(&inner.slow, query.bind(inner.scan_starts.of(queue)).bind(SNOOZED)).await?;
-    let rows = read(&rows, |row| {
-        let mut found = OutstandingRow::default();
-        (found.id, found.seq) = (row.try_get("id")?, row.try_get("seq")?);
-        found.key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
-        (found.age, found.count) = (seconds(row, "age")?, big_count(row, "count")?);
-        Ok((row.try_get("kind")?, found))
-    })?;
-    Ok(OutstandingWork::from_rows(rows))
+    Ok(OutstandingWork::from_rows(read(&rows, |row| Ok((row.try_get("kind")?, outstanding_row(row)?)))?))
+}
+
+pub(super) fn outstanding_row(row: &sqlx::postgres::PgRow) -> sqlx::Result<OutstandingRow> {
+    let mut found = OutstandingRow::default();
+    (found.id, found.seq) = (row.try_get("id")?, row.try_get("seq")?);
+    found.key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
+    (found.age, found.count) = (seconds(row, "age")?, big_count(row, "count")?);
+    Ok(found)
 }
 
 pub(super) async fn blocked_keys(inner: &Inner, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {

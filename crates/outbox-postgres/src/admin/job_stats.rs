@@ -7,6 +7,7 @@ use outbox_store::{JobQueueStats, JobRun, StoreError};
 use sqlx::Row;
 use uuid::Uuid;
 
+use super::diagnosis::outstanding_row;
 use super::seconds;
 use crate::shared::Inner;
 use crate::wire::{big_count, read};
@@ -20,13 +21,18 @@ pub(super) async fn of_queue(inner: &Inner, queue: &JobQueue) -> Result<JobQueue
         .bind(JobQueueStats::MAX_ROWS)
         .bind(stats.is_ordered())
         .bind(stats.max_retries().map(i64::from))
-        .bind(inner.scan_starts.of(&queue.name));
+        .bind(inner.scan_starts.of(&queue.name))
+        .bind(stats.max_in_flight_per_key().map(i64::from));
     let mut figures = read(&inner.rows(&inner.slow, query).await?, |row| {
         let due_for: Option<f64> = row.try_get("due_for")?;
         let due_for = due_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
         Ok((big_count(row, "last_attempt")?, big_count(row, "priority_ignored")?, due_for))
     })?;
     (stats.last_attempt, stats.priority_ignored, stats.due_for) = figures.pop().unwrap_or_default();
+    if let Some(max) = stats.max_in_flight_per_key() {
+        let query = inner.query(&inner.statements.job_limited_keys).bind(&queue.name).bind(i64::from(max));
+        stats.limited_keys = read(&inner.rows(&inner.slow, query).await?, outstanding_row)?;
+    }
     Ok(stats)
 }
 

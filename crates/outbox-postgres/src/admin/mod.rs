@@ -47,7 +47,7 @@ impl AdminStore for PostgresStore {
             events.retain(|event| filter.fits(event));
             return Ok(FoundEvents::of(events, limit, true));
         }
-        if contains_nul(filter) {
+        if matches_nothing(filter) {
             return Ok(FoundEvents::of(Vec::new(), limit, true));
         }
         // Fetch one extra row to detect whether there are more results.
@@ -79,7 +79,7 @@ impl AdminStore for PostgresStore {
             let events = by_id(inner, &filter.ids).await?;
             return Ok(events.into_iter().filter(|event| filter.fits(event)).map(|event| event.id).collect());
         }
-        if contains_nul(filter) {
+        if matches_nothing(filter) {
             return Ok(Vec::new());
         }
         if filter.phase.is_some() {
@@ -274,10 +274,11 @@ impl AdminStore for PostgresStore {
     }
 }
 
-/// Returns whether the filter has text with a NUL character. PostgreSQL rejects such text, so no row can match it.
-fn contains_nul(filter: &EventFilter) -> bool {
-    let texts = [&filter.queue, &filter.event_type, &filter.error, &filter.text].into_iter().flatten();
-    texts.chain(filter.key.iter().flat_map(|(kind, id)| [kind, id])).any(|text| text.contains('\0'))
+/// Returns whether the filter contradicts itself, or has text with a NUL character, which PostgreSQL rejects.
+fn matches_nothing(filter: &EventFilter) -> bool {
+    let Some((key_type, key_id)) = filter.key_parts() else { return true };
+    let texts = [&filter.queue, &filter.event_type, &filter.error, &filter.text, &key_type, &key_id];
+    texts.into_iter().flatten().any(|text| text.contains('\0'))
 }
 
 /// Binds a filter and its limits to one of the search statements.
@@ -293,7 +294,7 @@ fn search(
     let windows: Vec<i64> = kinds.iter().map(|kind| filter.looks_at(*kind, window, limit)).collect();
     let statuses: Vec<&str> =
         EventState::ALL.into_iter().filter(|state| filter.wants(*state)).map(EventState::status).collect();
-    let (key_type, key_id) = filter.key.clone().unzip();
+    let (key_type, key_id) = filter.key_parts().unwrap_or_default();
     inner
         .query(statement)
         .bind(filter.queue.clone())

@@ -12,7 +12,7 @@ cross join lateral (
   with scanned as materialized (
     select place, id, seq, created_at, fits_kind and status::text = any($3::text[])
       and ($4::text is null or coalesce(event_type, '') = /*unescape*/($4))
-      and ($5::text is null or aggregate_type = /*unescape*/($5) and aggregate_id = /*unescape*/($6::text))
+      and ($5::text is null or aggregate_type = /*unescape*/($5) and ($6::text is null or aggregate_id = /*unescape*/($6)))
       and ($7::text is null or strpos(lower(last_error), lower($7)) > 0)
       and ($8::bigint is null or created_at >= timestamptz 'epoch' + $8 * interval '1 microsecond')
       and ($9::bigint is null or created_at < timestamptz 'epoch' + $9 * interval '1 microsecond')

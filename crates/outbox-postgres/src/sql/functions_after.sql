@@ -36,7 +36,12 @@ begin
     if v_function.proowner <> v_owner then
       execute format('alter function %s owner to %s', v_function.signature, v_owner);
     end if;
-    continue when not v_function.is_new or v_function.proname in ('outbox_enqueue', 'outbox_enqueue_job');
+    continue when not v_function.is_new or v_function.proname = 'outbox_enqueue';
+    -- These functions run with their caller's privileges. A database can revoke the default that lets everyone call them.
+    if v_function.proname in ('outbox_enqueue_job', 'outbox_enqueue_unique_job') then
+      execute format('grant execute on function %s to public', v_function.signature);
+      continue;
+    end if;
     execute format('revoke all on function %s from public', v_function.signature);
     if v_function.proname ~ '_v[0-9]+$' and v_callers is not null then
       execute format('grant execute on function %s to %s', v_function.signature, v_callers);

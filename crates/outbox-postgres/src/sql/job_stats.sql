@@ -1,5 +1,5 @@
 -- Returns the figures for the waiting jobs of queue $1, reading at most $2 rows per index. $3 is true if the
--- queue is ordered, and $4 is its max_retries. The queue has no ready rows below seq $5.
+-- queue is ordered, and $4 is its max_retries. The queue has no ready rows below seq $5. $6 is its max_in_flight_per_key, or NULL.
 with timed as materialized (
   select available_at, aggregate_type, aggregate_id, seq, status, greatest(retry_count, lost_count) as used, max_retries
   from {schema}.outbox_tasks
@@ -21,7 +21,11 @@ due as materialized (
       and seq >= b.follow_from and settled_at is null and available_at is not null
       and (available_at = 'infinity' or last_error is not null)
     order by seq limit 1) first
-  where first.available_at = 'infinity')
+  where first.available_at = 'infinity'),
+full_keys as materialized (
+  select key.* from {schema}.outbox_claims c, lateral (
+    select aggregate_type, aggregate_id from {schema}.outbox_tasks where id = c.job_id offset 0) key
+  where $6::bigint is not null and c.queue = /*unescape*/($1) group by 1, 2 having count(*) >= $6)
 select
   (select count(*) from timed where used > 0 and used >= coalesce(max_retries, $4)) as last_attempt,
   (select count(*) from (
@@ -30,7 +34,7 @@ select
     order by priority desc, seq limit $2) x) as priority_ignored,
   -- Sorting first lets the lookups stop at the first claimable job.
   (select (extract(epoch from now()) - extract(epoch from d.since))::float8
-    from (select * from due order by since offset 0) d
+    from (select * from due where (aggregate_type, aggregate_id) not in (select * from full_keys) order by since offset 0) d
     where not $3 or coalesce(
       (select false from {schema}.outbox_claims
         where queue = /*unescape*/($1) and key_type = d.aggregate_type and key_id = d.aggregate_id),

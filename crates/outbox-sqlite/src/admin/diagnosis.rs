@@ -20,13 +20,17 @@ const MAX_WAITING: u64 = 100_000;
 pub(crate) fn outstanding(conn: &Connection, queue: &str) -> Result<OutstandingWork, Error> {
     let arguments = params![queue, OutstandingWork::MAX_ROWS, rows::now(conn)?, SNOOZED];
     let rows = query_all(conn, include_str!("../sql/outstanding.sql"), arguments, |row| {
-        let mut found = OutstandingRow::default();
-        (found.age, found.count) = (duration(row, 1)?, row.get(2)?);
-        (found.id, found.seq) = (rows::id(row, 3).ok(), row.get(4)?);
-        found.key = (rows::text(row, 5)?, rows::text(row, 6)?);
-        Ok((rows::text(row, 0)?, found))
+        Ok((rows::text(row, 0)?, outstanding_row(row)?))
     })?;
     Ok(OutstandingWork::from_rows(rows))
+}
+
+pub(super) fn outstanding_row(row: &rusqlite::Row<'_>) -> Result<OutstandingRow, Error> {
+    let mut found = OutstandingRow::default();
+    (found.age, found.count) = (duration(row, 1)?, row.get(2)?);
+    (found.id, found.seq) = (rows::id(row, 3).ok(), row.get(4)?);
+    found.key = (rows::text(row, 5)?, rows::text(row, 6)?);
+    Ok(found)
 }
 
 /// Returns up to `limit` blocked keys, starting with those that need operator action.

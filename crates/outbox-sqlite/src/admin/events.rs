@@ -70,7 +70,7 @@ fn search<T>(
         EventState::ALL.into_iter().filter(|state| filter.wants(*state)).map(EventState::status).collect();
     let statuses = serde_json::json!(statuses).to_string();
     let now = rows::now(conn)?;
-    let (key_type, key_id) = filter.key.clone().unzip();
+    let Some((key_type, key_id)) = filter.key_parts() else { return Ok((found, true)) };
     let queues = match &filter.queue {
         Some(queue) => vec![RawText(queue.clone().into_bytes())],
         None => queues(conn)?,

@@ -7,6 +7,7 @@ use outbox_store::{JobQueueStats, JobRun};
 use rusqlite::{Connection, params};
 use uuid::Uuid;
 
+use super::diagnosis::outstanding_row;
 use crate::error::Error;
 use crate::jobs;
 use crate::rows::{self, query_all};
@@ -18,15 +19,25 @@ pub(crate) fn list(conn: &Connection) -> Result<Vec<JobQueueStats>, Error> {
 fn of_queue(conn: &Connection, queue: &JobQueue) -> Result<JobQueueStats, Error> {
     let runs = runs(conn, &queue.name, None)?;
     let mut stats = JobQueueStats::new(queue.name.clone(), queue.policy().ok(), runs);
-    let now = rows::now(conn)?;
-    let arguments =
-        params![queue.name, JobQueueStats::MAX_ROWS, stats.is_ordered(), stats.max_retries(), now];
+    let (now, max_per_key) = (rows::now(conn)?, stats.max_in_flight_per_key());
+    let arguments = params![
+        queue.name,
+        JobQueueStats::MAX_ROWS,
+        stats.is_ordered(),
+        stats.max_retries(),
+        now,
+        max_per_key
+    ];
     conn.prepare_cached(include_str!("../sql/job_stats.sql"))?.query_row(arguments, |row| {
         (stats.last_attempt, stats.priority_ignored) = (row.get(0)?, row.get(1)?);
         let age = |since: i64| Duration::from_millis(now.saturating_sub(since).max(0).cast_unsigned());
         stats.due_for = row.get::<_, Option<i64>>(2)?.map(age);
         Ok(())
     })?;
+    if let Some(max) = max_per_key {
+        let sql = include_str!("../sql/job_limited_keys.sql");
+        stats.limited_keys = query_all(conn, sql, params![queue.name, max, now], outstanding_row)?;
+    }
     Ok(stats)
 }
 

@@ -13,12 +13,14 @@ use super::{policy, report};
 use crate::claim::SqliteClaimer;
 use crate::claim_plan::BatchLimits;
 use crate::error::Error;
+use crate::merge::merge_duplicates;
 use crate::rows;
 use crate::select::{Selection, select};
 
 pub(crate) struct SqliteJobClaimer {
     pub(crate) claimer: SqliteClaimer,
     pub(crate) policy_json: Arc<str>,
+    pub(crate) max_in_flight_per_key: Option<u32>,
 }
 
 #[async_trait]
@@ -29,14 +31,18 @@ impl JobClaimer for SqliteJobClaimer {
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
         let (requests, policy_json) = (requests.to_vec(), Arc::clone(&self.policy_json));
-        let turn = self.claimer.turn;
+        let (turn, max_per_key) = (self.claimer.turn, self.max_in_flight_per_key);
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
                 return Ok(JobsClaimed::PolicyChanged);
             }
             let limits = BatchLimits::for_jobs(requests.len() as u64, queue.batch_bytes, turn);
-            let mut jobs = match select(conn, queue, limits)? {
-                Selection::Rows(found) => lease(conn, queue, relay, &found.picked, &requests)?,
+            let mut jobs = match select(conn, queue, limits, max_per_key)? {
+                Selection::Rows(found) => {
+                    let mut seqs = found.picked.iter().map(|&(seq, _)| seq).collect();
+                    merge_duplicates(conn, queue, &mut seqs)?;
+                    lease(conn, queue, relay, &seqs, &requests)?
+                }
                 Selection::Nothing(reason) => return Ok(JobsClaimed::Nothing(reason)),
                 Selection::Limited(wait) => return Ok(JobsClaimed::Limited(wait)),
             };
@@ -70,15 +76,15 @@ fn lease(
     conn: &Connection,
     queue: &QueuePolicy,
     relay: &str,
-    picked: &[(i64, bool)],
+    seqs: &[i64],
     requests: &[LeaseRequest],
 ) -> Result<Vec<LeasedJob>, Error> {
     let (now, keep) = (rows::now(conn)?, queue.published == Published::Keep);
     let first_token: i64 = rand::random_range(1..1 << 62);
     let mut read = conn.prepare_cached(include_str!("../sql/event.sql"))?;
     let mut insert_claim = conn.prepare_cached(include_str!("../sql/job_claim_insert.sql"))?;
-    let mut jobs = Vec::with_capacity(picked.len());
-    for ((&(seq, _), request), token) in picked.iter().zip(requests).zip(first_token..) {
+    let mut jobs = Vec::with_capacity(seqs.len());
+    for ((&seq, request), token) in seqs.iter().zip(requests).zip(first_token..) {
         let mut found = read.query([seq])?;
         let row = found.next()?.ok_or(rusqlite::Error::QueryReturnedNoRows)?;
         let (mut event, available_at) = (rows::event(row, seq, false)?, row.get::<_, Option<i64>>(12)?);

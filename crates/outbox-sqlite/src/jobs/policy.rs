@@ -38,6 +38,13 @@ pub(crate) fn replace(
         return Ok(PolicyChange::JobsRunning);
     }
     conn.execute(include_str!("../sql/job_policy_set.sql"), params![queue, policy.map(JobPolicy::to_json)])?;
+    if policy.is_some_and(|policy| policy.max_in_flight_per_key.is_some()) {
+        // Keys can still be blocked from a time when the queue was ordered. Only unblocked keys take turns.
+        conn.execute(
+            "UPDATE outbox_blocked_keys SET released = 1 WHERE queue = ?1 AND released = 0",
+            [queue],
+        )?;
+    }
     limits::set(conn, queue, policy.map(JobPolicy::limits).unwrap_or_default())?;
     Ok(PolicyChange::Applied)
 }

@@ -1,6 +1,6 @@
 -- Returns three figures for queue ?1: the jobs on their last attempt, the jobs whose priority is ignored, and
 -- when the oldest claimable job became due. Reads at most ?2 rows per index. ?3 is true if the queue is
--- ordered, ?4 is its max_retries, and ?5 is the current time.
+-- ordered, ?4 is its max_retries, and ?5 is the current time. ?6 is its max_in_flight_per_key, or NULL.
 WITH timed AS MATERIALIZED (
     SELECT available_at, aggregate_type, aggregate_id, seq, status, max(retry_count, lost_count) AS used, max_retries
     FROM outbox_tasks INDEXED BY outbox_due
@@ -23,14 +23,17 @@ due AS (
           AND t.seq >= b.follow_from AND t.settled_at IS NULL AND t.available_at IS NOT NULL
           AND (t.available_at = 9223372036854775807 OR t.last_error IS NOT NULL)
         ORDER BY t.seq LIMIT 1)
-    WHERE f.available_at = 9223372036854775807)
+    WHERE f.available_at = 9223372036854775807),
+full_keys AS (
+    SELECT aggregate_type, aggregate_id FROM outbox_claims AS c CROSS JOIN outbox_tasks AS t ON t.seq = c.seq_from
+    WHERE ?6 IS NOT NULL AND c.queue = ?1 AND job_id IS NOT NULL GROUP BY 1, 2 HAVING count(*) >= ?6)
 SELECT
     (SELECT count(*) FROM timed WHERE used > 0 AND used >= coalesce(max_retries, ?4)),
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_urgent
         WHERE ?3 AND queue = ?1 AND settled_at IS NULL AND available_at IS NULL AND priority > 0 LIMIT ?2)),
     (SELECT min(d.since) FROM due AS d
-     WHERE NOT ?3 OR NOT EXISTS (
+     WHERE NOT ?3 AND (d.aggregate_type, d.aggregate_id) NOT IN full_keys OR ?3 AND NOT EXISTS (
             SELECT 1 FROM outbox_claims WHERE queue = ?1 AND key_type = d.aggregate_type AND key_id = d.aggregate_id)
         AND NOT EXISTS (
             SELECT 1 FROM outbox_blocked_keys AS b

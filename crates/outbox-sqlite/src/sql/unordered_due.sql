@@ -1,4 +1,4 @@
-SELECT seq, priority, lost_count, coalesce(octet_length(payload), 0)
+SELECT seq, priority, lost_count, coalesce(octet_length(payload), 0), aggregate_type, aggregate_id
 FROM outbox_tasks INDEXED BY outbox_due
 WHERE queue = ?1 AND settled_at IS NULL AND available_at < 9223372036854775807 AND available_at <= ?3
   AND status = 'PENDING'

@@ -2,6 +2,7 @@
 
 mod adoption_store;
 mod maintenance;
+mod routing_store;
 mod schedule_store;
 
 use std::collections::HashMap;
@@ -14,6 +15,7 @@ use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
 };
 use outbox_store::limits::{LimitedQueue, QueueLimits};
+use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
@@ -348,6 +350,10 @@ impl Store for SqliteStore {
         Some(self)
     }
 
+    fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
+        Ok(self)
+    }
+
     fn adoptions(&self) -> Option<&dyn AdoptionStore> {
         Some(self)
     }
@@ -396,9 +402,12 @@ impl JobStore for SqliteStore {
     }
 
     fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>, StoreError> {
-        let claimer =
-            SqliteClaimer::new(Arc::clone(&self.shared), Arc::new(queue.policy()?.for_queue(&queue.name)));
-        Ok(Box::new(SqliteJobClaimer { claimer, policy_json: queue.policy_json.as_str().into() }))
+        let policy = queue.policy()?;
+        Ok(Box::new(SqliteJobClaimer {
+            claimer: SqliteClaimer::new(Arc::clone(&self.shared), Arc::new(policy.for_queue(&queue.name))),
+            policy_json: queue.policy_json.as_str().into(),
+            max_in_flight_per_key: policy.max_in_flight_per_key,
+        }))
     }
 
     async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::outstanding::OutstandingRow;
 use crate::{JobPolicy, Ordering};
 
 /// Statistics that only job queues have. Each figure covers at most 10,000 jobs.
@@ -36,6 +37,10 @@ pub struct JobQueueStats {
     /// The jobs counted in `running`, including cancelled jobs that their workers have not stopped yet.
     #[doc(hidden)]
     pub running_ids: Vec<Uuid>,
+    /// The keys that have reached `max_in_flight_per_key` and have parked jobs, with the longest wait first. Each has the id
+    /// of its oldest running job, and the time for which it has been waiting for a free slot.
+    #[doc(hidden)]
+    pub limited_keys: Vec<OutstandingRow>,
 }
 
 /// A worker's running jobs in one queue.
@@ -108,6 +113,12 @@ impl JobQueueStats {
     #[must_use]
     pub fn is_ordered(&self) -> bool {
         self.policy.as_ref().is_none_or(|policy| policy.ordering == Ordering::Key)
+    }
+
+    /// Returns the limit on the running jobs of one key, if the queue has one.
+    #[must_use]
+    pub fn max_in_flight_per_key(&self) -> Option<u32> {
+        self.policy.as_ref()?.max_in_flight_per_key
     }
 
     /// Returns the retry limit for jobs that do not set their own.

@@ -5,6 +5,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::Phase;
+use crate::routing::ENDPOINT_KEY_PREFIX;
 
 /// The state of an event as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -139,6 +140,9 @@ pub struct EventFilter {
     pub event_type: Option<String>,
     /// Matches events with this ordering key (aggregate type and aggregate id).
     pub key: Option<(String, String)>,
+    /// Matches the deliveries to the customer endpoint with this id.
+    #[doc(hidden)]
+    pub endpoint: Option<String>,
     /// Matches events whose last error contains this text, ignoring case.
     pub error: Option<String>,
     /// Matches events in one of these states. An empty list matches all states.
@@ -183,6 +187,17 @@ impl EventFilter {
         self.expired || self.attempts_left.is_some()
     }
 
+    /// Returns the aggregate type and the aggregate id that an event must have. An endpoint determines only the type. Returns
+    /// `None` if the key is not one of the endpoint's, so that nothing can match.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn key_parts(&self) -> Option<(Option<String>, Option<String>)> {
+        let (key_type, key_id) = self.key.clone().unzip();
+        let Some(endpoint) = &self.endpoint else { return Some((key_type, key_id)) };
+        let endpoint_type = format!("{ENDPOINT_KEY_PREFIX}{endpoint}");
+        key_type.is_none_or(|key_type| key_type == endpoint_type).then_some((Some(endpoint_type), key_id))
+    }
+
     /// Returns [`text`](Self::text) in lower case if it has at least four characters and could be the start
     /// of an event id.
     #[must_use]
@@ -222,6 +237,7 @@ impl EventFilter {
     pub fn looks_at(&self, kind: RowKind, window: i64, limit: i64) -> i64 {
         let is_unfiltered = self.event_type.is_none()
             && self.key.is_none()
+            && self.endpoint.is_none()
             && self.error.is_none()
             && self.text.is_none()
             && self.states.is_empty();
@@ -263,6 +279,7 @@ impl EventFilter {
                 .key
                 .as_ref()
                 .is_none_or(|(kind, id)| event.aggregate_type == *kind && event.aggregate_id == *id)
+            && self.endpoint.as_deref().is_none_or(|endpoint| event.endpoint() == Some(endpoint))
             && self.error.as_ref().is_none_or(has_error)
             && self.wants(event.state)
             && self.phase.is_none_or(|phase| event.phase(OffsetDateTime::now_utc()) == Some(phase))
@@ -361,6 +378,13 @@ impl StoredEvent {
             EventState::InFlight => Some(Phase::Running),
             EventState::Delivered | EventState::Failed | EventState::Discarded => None,
         }
+    }
+
+    /// Returns the id of the customer endpoint for which fan-out made this copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn endpoint(&self) -> Option<&str> {
+        self.aggregate_type.strip_prefix(ENDPOINT_KEY_PREFIX)
     }
 
     /// Returns the ordering key formatted for display, such as `Order/101`.

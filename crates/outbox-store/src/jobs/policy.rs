@@ -36,6 +36,10 @@ pub struct JobPolicy {
     /// The maximum number of jobs that run at once, in all processes together. It must be at least 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_in_flight: Option<u32>,
+    /// The maximum number of jobs with the same key that run at once, in all processes together. Keys with waiting jobs then
+    /// take turns. It must be at least 1, and requires [`Ordering::None`]. Jobs without a key are not limited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_in_flight_per_key: Option<u32>,
     /// The maximum rate at which jobs start, in all processes together. Retries count too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limit: Option<RateLimit>,
@@ -89,6 +93,7 @@ impl JobPolicy {
             failed_keep_for,
             batch_bytes,
             max_in_flight: None,
+            max_in_flight_per_key: None,
             rate_limit: None,
             rate_burst: None,
             alert_after_waiting: None,

@@ -1,0 +1,196 @@
+//! The store's interface for fan-out and customers' webhook endpoints. It is internal, and can change in any release.
+#![allow(clippy::exhaustive_structs, reason = "this module is internal")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use crate::StoreError;
+
+/// The header of a copy that has the id of its source event.
+pub const ORIGIN_HEADER: &str = "x-outbox-origin";
+
+/// The header of an endpoint's copy that has the tenant for which it was made. It is never sent.
+pub const TENANT_HEADER: &str = "x-outbox-tenant";
+
+/// The start of the `aggregate_type` of an endpoint's copy. The endpoint's id follows.
+pub const ENDPOINT_KEY_PREFIX: &str = "endpoint:";
+
+/// The start of the `last_error` of a delivery that is snoozed because its endpoint fails. Other processes match this text.
+pub const ENDPOINT_IS_FAILING: &str = "the endpoint is failing";
+
+/// A copy of an event for another queue.
+#[derive(Clone, Debug)]
+pub struct NewCopy {
+    /// The copy's id.
+    pub id: Uuid,
+    /// The id of the event to copy.
+    pub source_id: Uuid,
+    /// The `seq` of that event, because a new event can reuse the id of a deleted one.
+    pub source_seq: i64,
+    /// The target queue.
+    pub queue: Arc<str>,
+    /// The copy's headers, as JSON.
+    pub headers: Arc<str>,
+    /// Whether the copy gets the source's `destination`.
+    pub keeps_destination: bool,
+    /// The endpoint that the copy is for. It becomes the copy's destination and a part of its key.
+    pub endpoint: Option<String>,
+}
+
+/// The events that an enabled endpoint wants.
+#[derive(Clone, Debug)]
+pub struct Subscription {
+    /// The endpoint's id.
+    pub endpoint: String,
+    /// The endpoint's tenant.
+    pub tenant: String,
+    /// A JSON array of event types, or `None` for all types.
+    pub event_types: Option<String>,
+}
+
+/// An endpoint with its secrets. It does not implement `Debug`, so that it cannot be logged.
+pub struct Endpoint {
+    /// The columns that are not secret.
+    pub health: EndpointHealth,
+    /// The URL, which may contain credentials.
+    pub url: String,
+    /// The signing keys, separated by whitespace.
+    pub secret: String,
+}
+
+/// What operators may see of an endpoint.
+#[derive(Clone, Debug)]
+pub struct EndpointHealth {
+    /// The endpoint's id.
+    pub id: String,
+    /// The queue that delivers to it.
+    pub queue: String,
+    /// The tenant whose events it gets.
+    pub tenant: String,
+    /// A JSON array of event types, or `None` for all types.
+    pub event_types: Option<String>,
+    /// When the application or a relay disabled it.
+    pub disabled_at: Option<OffsetDateTime>,
+    /// The time of the first failure since the last success.
+    pub failing_since: Option<OffsetDateTime>,
+    /// The error of the latest failure. A success clears it.
+    pub last_error: Option<String>,
+}
+
+/// The state of an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::exhaustive_enums, reason = "this module is internal")]
+pub enum EndpointState {
+    /// The latest request failed.
+    Failing,
+    /// It gets no requests.
+    Disabled,
+    /// The latest request succeeded, or there was none.
+    Healthy,
+}
+
+impl EndpointState {
+    /// Every state.
+    pub const ALL: [Self; 3] = [Self::Failing, Self::Disabled, Self::Healthy];
+
+    /// Returns the name that SQL statements, metrics and JSON output use.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Failing => "failing",
+            Self::Disabled => "disabled",
+            Self::Healthy => "healthy",
+        }
+    }
+}
+
+impl EndpointHealth {
+    /// Returns the endpoint's state.
+    #[must_use]
+    pub fn state(&self) -> EndpointState {
+        match (self.disabled_at, self.failing_since) {
+            (Some(_), _) => EndpointState::Disabled,
+            (None, Some(_)) => EndpointState::Failing,
+            (None, None) => EndpointState::Healthy,
+        }
+    }
+}
+
+/// Selects endpoints. An endpoint must match every field that is set.
+#[derive(Clone, Debug, Default)]
+pub struct EndpointFilter {
+    /// The endpoint's id.
+    pub id: Option<String>,
+    /// The endpoint's queue.
+    pub queue: Option<String>,
+    /// The endpoint's tenant.
+    pub tenant: Option<String>,
+    /// The endpoint's state.
+    pub state: Option<EndpointState>,
+}
+
+/// The number of a queue's endpoints in each state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EndpointCounts {
+    /// The queue's name.
+    pub queue: String,
+    /// See [`EndpointState::Healthy`].
+    pub healthy: u64,
+    /// See [`EndpointState::Failing`].
+    pub failing: u64,
+    /// See [`EndpointState::Disabled`].
+    pub disabled: u64,
+}
+
+/// The result of the latest request to an endpoint.
+#[derive(Clone, Debug)]
+pub struct EndpointResult {
+    /// The endpoint's id.
+    pub id: String,
+    /// `None` if the request succeeded.
+    pub error: Option<String>,
+}
+
+/// Copies events, and reads and updates endpoints.
+#[async_trait]
+pub trait RoutingStore: Send + Sync {
+    /// Inserts the copies in order and in one durable transaction. Skips those that exist or have no source any more.
+    async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError>;
+
+    /// Returns the largest number of copies for one transaction.
+    fn max_copies(&self) -> usize;
+
+    /// Returns the enabled endpoints of these tenants in a queue, sorted by id within each tenant.
+    async fn subscriptions(&self, queue: &str, tenants: Vec<String>)
+    -> Result<Vec<Subscription>, StoreError>;
+
+    /// Returns those of the endpoints that exist.
+    async fn endpoints(&self, ids: Vec<String>) -> Result<Vec<Endpoint>, StoreError>;
+
+    /// Updates the health of enabled endpoints, and skips those that another transaction has locked. A failure disables an
+    /// endpoint that has been failing for `disable_after`. Returns the ids of the endpoints that were disabled.
+    async fn record_endpoint_results(
+        &self,
+        results: Vec<EndpointResult>,
+        disable_after: Option<Duration>,
+    ) -> Result<Vec<String>, StoreError>;
+
+    /// Returns up to `limit` endpoints: first the failing ones, longest first, then the disabled ones, and then the rest by id.
+    /// Returns nothing if the table does not exist, or the role cannot read it.
+    async fn endpoint_health(
+        &self,
+        filter: &EndpointFilter,
+        limit: u32,
+    ) -> Result<Vec<EndpointHealth>, StoreError>;
+
+    /// Returns the name of the endpoints' table in SQL. If the table does not exist, or the role cannot read the endpoints'
+    /// health, the error has the statement that fixes it.
+    async fn endpoints_table(&self) -> Result<String, StoreError>;
+
+    /// Counts the endpoints of each queue. Returns nothing if the table does not exist, or the role cannot read it.
+    async fn endpoint_counts(&self) -> Result<Vec<EndpointCounts>, StoreError>;
+}
