@@ -8,7 +8,8 @@
 //!
 //! * **Isolated:** the same target accepts other messages.
 //! * **Repeated:** this message has failed before, and the target has accepted others since. A message that has
-//!   already used an attempt is also in this situation for as long as no other key fails.
+//!   already used an attempt is also in this situation for as long as no other key fails. Earlier `Place`, `Sink`
+//!   and `Authentication` errors do not count, because they say nothing about the message.
 //! * **Quiet:** the sink has worked before, and only one or two keys have failed since.
 //! * **Target fails:** only other targets accept messages. Or no message is accepted, but the sink has several
 //!   destinations and at most two of them have failed.
@@ -228,8 +229,13 @@ struct FailureHistory {
     destination: u64,
     /// Whether the target has accepted a message that was sent after a failure of this one.
     was_overtaken: bool,
+    /// Whether the message itself may have caused any of its failures.
+    is_suspect: bool,
     /// When the last failed send started.
     last: Instant,
+    /// When the first failed send since the target's last known success started. Batches overlap, so a success
+    /// may be reported only after further failures.
+    since: Instant,
     times: u32,
 }
 
@@ -330,8 +336,7 @@ impl Classifier {
         let history = self.failures.get(&message.event.id);
         let passed_since =
             history.is_some_and(|history| self.shared_checks.passed_since(report, history.last));
-        let accepted_since =
-            passed_since || history.is_some_and(|history| last_before.is_some_and(|at| at > history.last));
+        let accepted_since = passed_since || history.is_some_and(|history| last_before > Some(history.since));
         Evidence {
             connect_failed: report.connect_failed,
             check_rejects_all: passed.rejects_all(report) && !passed_since,
@@ -343,7 +348,7 @@ impl Classifier {
             is_rate_limited: matches!(&report.seen, SendResult::Refused(error) if error.retry_after.is_some())
                 && recent.has_many_waiting(self.hashes(message).1),
             in_outage: self.in_outage,
-            accepted_since,
+            accepted_since: accepted_since && history.is_some_and(|history| history.is_suspect),
             was_snoozed: false,
             used_attempt: message.event.retry_count > 0,
             was_overtaken: accepted_since || history.is_some_and(|history| history.was_overtaken),
@@ -457,7 +462,11 @@ impl Classifier {
             self.last_invalid_at = Some(report.sent);
         }
         let send_error = send_error.with_hint(fault);
-        let times = self.record_failure(message, report.sent, evidence.was_overtaken);
+        let accepted = self.last_accepted((report.place, destination(message, report.place)));
+        let history = self.record_failure(message, report.sent, accepted);
+        history.was_overtaken = evidence.was_overtaken;
+        history.is_suspect |= may_be_caused_by_message(about);
+        let times = history.times;
         // An ambiguous rejection stays in the history, so that further ones at its destination show an outage.
         if fault == FailureClass::Message && (others_accepted || about != Some(ErrorKind::Content)) {
             self.failures.remove(&message.event.id);
@@ -472,20 +481,39 @@ impl Classifier {
             && self.last_invalid_at.is_some_and(|at| at + INVALID_SERIES_WINDOW >= now)
     }
 
-    /// Records a failure and returns the event's failure count.
-    fn record_failure(&mut self, message: &Message<'_>, sent: Instant, was_overtaken: bool) -> u32 {
+    /// Records a failure and returns the event's history. `accepted` is the target's last success.
+    fn record_failure(
+        &mut self,
+        message: &Message<'_>,
+        sent: Instant,
+        accepted: Option<Instant>,
+    ) -> &mut FailureHistory {
         if self.failures.len() >= MAX_TRACKED_EVENTS {
             // Clearing the history is safe. It only makes each event's next failure count as a first failure.
             self.failures.clear();
         }
         let (key, destination) = self.hashes(message);
-        let first = FailureHistory { key, destination, was_overtaken, last: sent, times: 0 };
-        let history = self.failures.entry(message.event.id).or_insert(first);
-        history.was_overtaken = was_overtaken;
+        let history = self.failures.entry(message.event.id).or_insert(FailureHistory {
+            key,
+            destination,
+            was_overtaken: false,
+            is_suspect: false,
+            last: sent,
+            since: sent,
+            times: 0,
+        });
         history.last = history.last.max(sent);
+        if accepted > Some(history.since) {
+            history.since = history.last;
+        }
         history.times = history.times.saturating_add(1);
-        history.times
+        history
     }
+}
+
+/// Returns `false` for errors that name another cause, such as a missing queue or a refused connection.
+fn may_be_caused_by_message(about: Option<ErrorKind>) -> bool {
+    !matches!(about, Some(ErrorKind::Place | ErrorKind::Sink | ErrorKind::Authentication))
 }
 
 /// Returns whether this kind of error is ambiguous: the cause could be the message or the sink's

@@ -38,6 +38,9 @@ fn push_line(out: &mut Vec<u8>, message: &Message<'_>) {
     let start = out.len();
     out.push(b'{');
     push_metadata(out, message.event, message.queue, message.destination.as_deref());
+    if let Some(store) = message.header(outbox_store::STORE_HEADER) {
+        push_text(out, "store", Some(store));
+    }
     if let Some(content_type) = &message.event.content_type {
         push_text(out, "content_type", Some(content_type));
     }

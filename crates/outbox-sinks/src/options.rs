@@ -77,12 +77,13 @@ const MAX_CONCURRENCY: u32 = 1024;
 /// Returns an error that names the option if one is out of range.
 pub(crate) fn check_request_limits(
     concurrency: u32,
+    default: u32,
     connect_timeout: Duration,
     request_timeout: Duration,
 ) -> Result<(), OptionError> {
     if !(1..=MAX_CONCURRENCY).contains(&concurrency) {
         return Err(format!(
-            "`concurrency` = {concurrency} is out of range; use 1 to {MAX_CONCURRENCY} (the default is 16)"
+            "`concurrency` = {concurrency} is out of range; use 1 to {MAX_CONCURRENCY} (the default is {default})"
         )
         .into());
     }

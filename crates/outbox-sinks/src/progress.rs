@@ -1,6 +1,6 @@
 //! Tracks a batch while it is being sent.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,8 +28,8 @@ struct Shared {
     stopped: AtomicBool,
     on_stop: Notify,
     accepted: Mutex<Vec<Accepted>>,
-    /// The event id and report of each message that has ended without being accepted.
-    failures: Mutex<Vec<(Uuid, Report)>>,
+    /// The event id, report and end of each message that has ended without being accepted.
+    failures: Mutex<Vec<(Uuid, Report, Instant)>>,
     on_result: Notify,
 }
 
@@ -97,7 +97,7 @@ impl Progress {
     /// Records the final report of a message that was not accepted. Later messages with its key stay unsent.
     #[cfg(any(feature = "http", feature = "_aws"))]
     pub(crate) fn failed(&self, message: &Message<'_>, report: &Report) {
-        self.shared.failures.lock().push((message.event.id, report.clone()));
+        self.shared.failures.lock().push((message.event.id, report.clone(), Instant::now()));
         self.shared.on_result.notify_one();
     }
 
@@ -105,7 +105,20 @@ impl Progress {
     #[doc(hidden)]
     #[must_use]
     pub fn failures(&self, skip: usize) -> Vec<(Uuid, Report)> {
-        self.shared.failures.lock().iter().skip(skip).cloned().collect()
+        self.shared.failures.lock().iter().skip(skip).map(|(id, report, _)| (*id, report.clone())).collect()
+    }
+
+    /// Returns when each message of `batch` got its result, if the sink reported that before the batch ended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn end_times(&self, batch: &[Message<'_>]) -> Vec<Option<Instant>> {
+        let failed: HashMap<_, _> =
+            self.shared.failures.lock().iter().map(|(id, _, at)| (*id, *at)).collect();
+        let mut times: Vec<_> = batch.iter().map(|message| failed.get(&message.event.id).copied()).collect();
+        for Accepted { index, report, latency } in self.reports().iter() {
+            times[*index] = Some(report.sent + *latency);
+        }
+        times
     }
 
     /// Returns the number of messages that were accepted or have failed so far.

@@ -82,6 +82,15 @@ pub trait Sink: Send + Sync {
         false
     }
 
+    /// Returns whether the sink's reports already name the cause of each failure, so that they must not be compared.
+    ///
+    /// [`ErrorKind::Message`] then makes a dead letter, [`ErrorKind::Sink`] is an outage, and [`ErrorKind::Place`] postpones an
+    /// unsent event by its `retry_after`. Any other failure uses an attempt.
+    #[doc(hidden)]
+    fn reports_causes(&self) -> bool {
+        false
+    }
+
     /// Checks, without connecting, that the sink could ever deliver to `destination`.
     ///
     /// # Errors

@@ -29,8 +29,9 @@ impl Arrival {
 
 /// Detects out-of-order events, using a table that stores the highest `seq` seen for each aggregate.
 ///
-/// The default table is `processed_seqs`. Use a separate table for each combination of consumer, queue and
-/// producer database. Events are not ordered across queues, and every outbox has its own sequence.
+/// The default table is `processed_seqs`. Use a separate table for each combination of consumer and queue, because
+/// events are not ordered across queues. Every database has its own sequence, so if you consume from several, give each
+/// a `store.name` and pass [`EventMeta::qualified_aggregate_type`](crate::EventMeta::qualified_aggregate_type).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeqGuard {
     table: Table,

@@ -70,7 +70,12 @@ impl Options {
     }
 
     pub(super) fn validate(&self) -> Result<(), OptionError> {
-        check_request_limits(self.concurrency, self.connect_timeout, self.request_timeout)?;
+        check_request_limits(
+            self.concurrency,
+            default_concurrency(),
+            self.connect_timeout,
+            self.request_timeout,
+        )?;
         if self
             .max_message_bytes
             .is_some_and(|bytes| !(MIN_MESSAGE_BYTES..=MAX_MESSAGE_BYTES).contains(&bytes))

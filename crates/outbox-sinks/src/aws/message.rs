@@ -26,8 +26,9 @@ const ENCODING: &str = "outbox-encoding";
 const PACKED_HEADERS: &str = "outbox-headers";
 
 /// The headers that remain attributes first, because consumers and subscription filters depend on them.
-const PREFERRED: [&str; 9] = [
+const PREFERRED: [&str; 10] = [
     ENCODING,
+    outbox_store::STORE_HEADER,
     "outbox-id",
     "ce-id",
     "outbox-event-type",

@@ -32,6 +32,20 @@ fn only_fifo_destinations_get_a_group_and_unusable_keys_are_hashed() {
 }
 
 #[test]
+fn the_deduplication_id_starts_with_the_name_of_the_store() {
+    let event = Event::bare(1, "1");
+    let message = Message {
+        event: &event,
+        queue: "default",
+        destination: Some("orders.fifo".into()),
+        headers: vec![("outbox-store".into(), "eu-1".into())],
+        body: None,
+        claimed_at: event.created_at,
+    };
+    assert_eq!(Entry::new(&message, 1024).unwrap().deduplication_id, Some(format!("eu-1:{}", event.id)));
+}
+
+#[test]
 fn the_size_is_checked_after_encoding() {
     assert_eq!(entry("1", "orders", &[b'x'; 1024]).unwrap().size(), 1024);
     let error = entry("1", "orders", &[0; 768]).unwrap_err();

@@ -28,7 +28,7 @@ pub(super) struct Evidence {
     pub(super) sink_has_worked: bool,
     /// The sink was classified as unavailable and has accepted nothing since.
     pub(super) in_outage: bool,
-    /// This message has failed before, and the target has accepted others since.
+    /// This message may have caused an earlier failure, and the target has accepted others since.
     pub(super) accepted_since: bool,
     /// The event's row shows that it was snoozed for the same error, possibly by another process.
     pub(super) was_snoozed: bool,

@@ -253,6 +253,30 @@ fn a_repeated_timeout_counts_as_an_attempt_except_in_outages() {
 }
 
 #[test]
+fn a_first_timeout_after_an_outage_is_not_an_attempt() {
+    for outage in ["p1 p2", "s1 s2"] {
+        let mut scenario = Scenario::new();
+        scenario.batch(outage);
+        assert_eq!(scenario.batch("+ .1 .2"), "+nn", "{outage}");
+        assert_eq!(scenario.batch("+ .1 +"), "+a+", "{outage}");
+    }
+}
+
+#[test]
+fn a_success_that_is_reported_after_a_later_failure_still_counts() {
+    let mut scenario = Scenario::new();
+    assert_eq!(["+", "51"].map(|batch| scenario.batch(batch)), ["+", "n"]);
+    let slow_send = scenario.now;
+    scenario.wait(1);
+    assert_eq!(scenario.batch("51"), "n");
+    let now = std::mem::replace(&mut scenario.now, slow_send);
+    assert_eq!(scenario.batch("+"), "+");
+    scenario.now = now;
+    assert_eq!(scenario.batch("51"), "a");
+    assert_eq!(scenario.batch("51"), "n", "one success is evidence only once");
+}
+
+#[test]
 fn many_consecutive_timeouts_do_not_count_as_attempts() {
     let mut scenario = Scenario::new();
     let slow = (1..=20).map(|n| format!(".{n} ")).collect::<String>();

@@ -74,11 +74,11 @@ fn concurrency() -> u32 {
     16
 }
 
-fn connect_timeout() -> Duration {
+pub(super) fn connect_timeout() -> Duration {
     Duration::from_secs(5)
 }
 
-fn request_timeout() -> Duration {
+pub(super) fn request_timeout() -> Duration {
     Duration::from_secs(15)
 }
 
@@ -99,8 +99,13 @@ impl Config {
     /// # Errors
     /// Returns an error if an option is invalid. The error names the sink and the option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        options::check_request_limits(self.concurrency, self.connect_timeout, self.request_timeout)
-            .map_err(|problem| format!("sinks.{name}: {problem}"))?;
+        options::check_request_limits(
+            self.concurrency,
+            concurrency(),
+            self.connect_timeout,
+            self.request_timeout,
+        )
+        .map_err(|problem| format!("sinks.{name}: {problem}"))?;
         Ok(Arc::new(Http::new(name, self)?))
     }
 

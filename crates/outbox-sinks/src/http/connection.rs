@@ -12,7 +12,7 @@ use crate::error::OptionError;
 
 /// How long to keep an idle connection. Many servers close idle connections after 5 s, and a request sent at
 /// that moment is lost. A shorter timeout makes the client close the connection first.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The HTTP clients and request settings for one webhook URL.
 pub(super) struct Endpoint {
@@ -44,7 +44,7 @@ impl Endpoint {
 }
 
 /// Builds an HTTP client. `idle` is the maximum number of unused connections in its pool.
-fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client, OptionError> {
+pub(super) fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client, OptionError> {
     // reqwest panics if the process has no default crypto provider.
     crate::install_crypto_provider();
     let builder = Client::builder()

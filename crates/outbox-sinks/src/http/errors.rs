@@ -123,7 +123,7 @@ pub(super) fn causes(error: &reqwest::Error) -> String {
     text
 }
 
-fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
+pub(super) fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
     let mut cause = error.source();
     while let Some(error) = cause {
         if let Some(private) = error.downcast_ref() {
@@ -154,7 +154,7 @@ pub(super) fn hint(status: StatusCode) -> &'static str {
 
 /// Parses `Retry-After` as seconds or as a date. For a date, the delay is measured from the response's `Date`
 /// header, or from `now` if that header is missing or invalid.
-fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Option<Duration> {
+pub(super) fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds));

@@ -99,7 +99,7 @@ impl Template {
             .entry(USER_AGENT)
             .or_insert(HeaderValue::from_static(concat!("outbox/", env!("CARGO_PKG_VERSION"))));
 
-        let (id, timestamp) = (message.event.id.to_string(), now.unix_timestamp());
+        let (id, timestamp) = (message.qualified_id(), now.unix_timestamp());
         let body = message.body.clone().unwrap_or_default();
         if self.signer.signs() {
             headers.insert(

@@ -69,6 +69,12 @@ fn an_event_is_posted_with_its_headers_unchanged() {
 }
 
 #[test]
+fn the_webhook_id_starts_with_the_name_of_the_store() {
+    let request = request(&template("").unwrap(), &[("outbox-store", "eu-1")], None).unwrap();
+    assert_eq!(sent(&request)["webhook-id"], b"eu-1:00000000-0000-0000-0000-000000000007");
+}
+
+#[test]
 fn a_tombstone_has_no_content_type_and_an_empty_body_has_one() {
     let template = template("").unwrap();
     let headers = [("outbox-id", "7"), ("content-type", "application/json")];

@@ -10,6 +10,7 @@ mod check;
 mod concurrency;
 mod config;
 mod connection;
+mod endpoints;
 mod errors;
 mod message;
 mod overload;
@@ -23,6 +24,8 @@ use async_trait::async_trait;
 use tokio::time::Instant;
 
 pub use config::Config;
+#[doc(hidden)]
+pub use endpoints::EndpointOptions;
 
 use crate::answer::answers;
 use crate::error::OptionError;

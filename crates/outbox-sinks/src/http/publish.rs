@@ -191,7 +191,7 @@ impl Http {
 ///
 /// Skips the body if the deadline is near. Waiting for the body could make the request time out even though
 /// its status has already arrived.
-async fn drain(mut response: Response, deadline: Instant) {
+pub(super) async fn drain(mut response: Response, deadline: Instant) {
     let until = Instant::now() + DRAIN_TIMEOUT;
     if until >= deadline {
         return;

@@ -1,9 +1,15 @@
 //! Blocks connections to non-public addresses, to protect against server-side request forgery (SSRF).
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+/// Limits the DNS lookups in progress to half of the runtime's blocking threads, which SQLite needs too. A lookup that
+/// hangs keeps its thread after its request has timed out.
+static LOOKUPS: Semaphore = Semaphore::const_new(256);
 
 /// The error for a host that is, or resolves to, a non-public address.
 #[derive(Debug)]
@@ -39,7 +45,12 @@ impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         let allow_private = self.allow_private;
         Box::pin(async move {
-            let found: Vec<SocketAddr> = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            let (host, permit) = (name.as_str().to_owned(), LOOKUPS.acquire().await?);
+            let look_up = move || {
+                let _permit = permit;
+                (host, 0).to_socket_addrs()
+            };
+            let found: Vec<SocketAddr> = spawn_blocking(look_up).await??.collect();
             let usable: Vec<SocketAddr> =
                 found.iter().copied().filter(|at| allow_private || !is_private(at.ip())).collect();
             match found.first() {

@@ -102,7 +102,13 @@ impl Config {
         let servers = Servers { settings, domain: self.domain.clone() };
         let create = self.new_stream(name)?;
         let (pool, ack_timeout) = (Pool::new(servers), self.ack_timeout);
-        Ok(Arc::new(JetStream { pool, ack_timeout, create, no_ack: Mutex::default() }))
+        Ok(Arc::new(JetStream {
+            pool,
+            ack_timeout,
+            create,
+            no_ack: Mutex::default(),
+            duplicates: Default::default(),
+        }))
     }
 
     fn tls_files(&self) -> TlsFiles<'_> {

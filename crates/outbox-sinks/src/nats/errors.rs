@@ -11,13 +11,17 @@ use crate::{ErrorKind, SendResult};
 struct Reply {
     stream: Option<String>,
     seq: Option<u64>,
+    #[serde(default)]
+    duplicate: bool,
     error: Option<Error>,
 }
 
-/// Converts a publish response to a [`SendResult`]. A duplicate is acknowledged with the position of the
-/// original message.
-pub(super) fn send_result(subject: &str, payload: &[u8]) -> SendResult {
-    match serde_json::from_slice(payload) {
+/// Converts a publish response to a [`SendResult`], and returns whether the message was a duplicate. A duplicate is
+/// acknowledged with the position of the original message.
+pub(super) fn send_result(subject: &str, payload: &[u8]) -> (SendResult, bool) {
+    let reply = serde_json::from_slice(payload);
+    let is_duplicate = matches!(reply, Ok(Reply { duplicate: true, .. }));
+    let result = match reply {
         Ok(Reply { error: Some(error), .. }) => {
             let kind = error_kind(error.code(), error.error_code(), &error.to_string());
             SendResult::refused(kind, format!("subject `{subject}`: {error}"))
@@ -29,7 +33,8 @@ pub(super) fn send_result(subject: &str, payload: &[u8]) -> SendResult {
             ErrorKind::Unclear,
             format!("subject `{subject}`: the response is not a JetStream acknowledgement"),
         ),
-    }
+    };
+    (result, is_duplicate)
 }
 
 /// Errors caused by one message.
@@ -85,7 +90,7 @@ mod tests {
         {
             assert_eq!(
                 send_result("a", json.as_bytes()),
-                SendResult::Accepted { receipt: Some("ORDERS@7".into()) }
+                (SendResult::Accepted { receipt: Some("ORDERS@7".into()) }, json.contains("duplicate"))
             );
         }
     }
@@ -115,7 +120,7 @@ mod tests {
             ("pong".to_owned(), ErrorKind::Unclear),
         ] {
             let SendResult::Refused(SendError { about, error, .. }) =
-                send_result("orders.created", json.as_bytes())
+                send_result("orders.created", json.as_bytes()).0
             else {
                 panic!("{json}")
             };

@@ -3,11 +3,13 @@
 //!
 //! JetStream can reject one message and accept the next, for example at a stream limit or during a leader
 //! change. To preserve order, at most one message per ordering key is in flight. JetStream detects duplicates
-//! by the `Nats-Msg-Id` header, which is the event ID, with a suffix if the event is replayed.
+//! by the `Nats-Msg-Id` header, which is the event ID, with the store's name if it has one and a suffix if the
+//! event is replayed.
 
 mod check;
 mod config;
 mod connection;
+mod duplicates;
 mod errors;
 mod message;
 mod publish;
@@ -33,6 +35,7 @@ struct JetStream {
     create: Option<publish::NewStream>,
     /// Subjects whose streams are known to have `no_ack` set.
     no_ack: Mutex<HashSet<String>>,
+    duplicates: duplicates::Duplicates,
 }
 
 #[async_trait]

@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::connection::{Connection, LOOKUP_TIMEOUT, RequestError};
+use super::duplicates::Duplicates;
 use super::{JetStream, check, errors, message};
 use crate::batch::{BatchReports, deliver_keyed};
 use crate::error::Unreachable;
@@ -41,6 +42,7 @@ pub(super) struct Publisher<'a> {
     pub(super) create: Option<&'a NewStream>,
     /// Subjects whose streams are known to have `no_ack` set.
     pub(super) no_ack: &'a Mutex<HashSet<String>>,
+    duplicates: &'a Duplicates,
 }
 
 /// The `STREAM.NAMES` response, which lists the streams that capture a subject.
@@ -80,6 +82,7 @@ impl JetStream {
             ack_timeout: self.ack_timeout,
             create: self.create.as_ref(),
             no_ack: &self.no_ack,
+            duplicates: &self.duplicates,
         }
     }
 }
@@ -108,7 +111,7 @@ impl Publisher<'_> {
         if let Some(error) = message::too_large(subject, &headers, &body) {
             return Ok(SendResult::refused(ErrorKind::Message, error));
         }
-        self.send_and_wait(subject, headers, body).await.map_err(|error| (subject, error))
+        self.send_and_wait(message, subject, headers, body).await.map_err(|error| (subject, error))
     }
 
     /// Handles a "no responders" error. Resends the message if a stream now exists or can be created.
@@ -153,6 +156,7 @@ impl Publisher<'_> {
     /// `ack_timeout`. Stops waiting if the stream turns out to be missing or to have `no_ack` set.
     async fn send_and_wait(
         &self,
+        message: &Message<'_>,
         subject: &str,
         headers: HeaderMap,
         body: Bytes,
@@ -164,6 +168,7 @@ impl Publisher<'_> {
         {
             return Ok(lookup_failure(subject, found));
         }
+        let is_first_send = self.duplicates.begin_send(message.event);
         let mut request = pin!(self.connection.request(subject, headers, body));
         let answered = match timeout(self.ack_timeout, &mut request).await {
             Ok(answered) => answered,
@@ -172,7 +177,15 @@ impl Publisher<'_> {
                 _ => request.await,
             },
         };
-        answered.map(|payload| errors::send_result(subject, &payload))
+        let payload = answered?;
+        let (result, is_duplicate) = errors::send_result(subject, &payload);
+        if result.is_accepted() {
+            self.duplicates.acknowledged(message.event);
+        }
+        if is_duplicate && is_first_send {
+            self.duplicates.report(message.queue, message.event);
+        }
+        Ok(result)
     }
 
     fn is_no_ack(&self, subject: &str) -> bool {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, LongString, ShortString};
+use outbox_store::STORE_HEADER;
 
 use super::address::{Address, MAX_NAME_BYTES};
 use crate::error::Unsendable;
@@ -52,13 +53,14 @@ impl Outgoing {
     pub(super) fn new(message: &Message<'_>, exchange: &str, frame_max: usize) -> Result<Self, Unsendable> {
         let destination = message.destination.as_deref().unwrap_or_default();
         let address = Address::parse(destination, exchange)?;
-        let message_id = ShortString::from(message.event.id.to_string());
+        let message_id = short("message id", &message.qualified_id())?;
         let seconds = u64::try_from(message.event.created_at.unix_timestamp()).unwrap_or_default();
         let mut properties = BasicProperties::default()
             .with_delivery_mode(PERSISTENT)
             .with_message_id(message_id.clone())
             .with_timestamp(seconds);
-        let mut size = FRAME_OVERHEAD + FIXED_PROPERTIES_BYTES;
+        let mut size =
+            FRAME_OVERHEAD + FIXED_PROPERTIES_BYTES + message.header(STORE_HEADER).map_or(0, str::len);
         if let Some(kind) =
             message.event.event_type.as_deref().and_then(|kind| ShortString::try_new(kind).ok())
         {
@@ -110,4 +112,26 @@ fn short(what: &str, value: &str) -> Result<ShortString, Unsendable> {
     Ok(ShortString::try_new(value).map_err(|_| {
         format!("a {what} has {} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten it", value.len())
     })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use outbox_store::Event;
+
+    use super::*;
+
+    #[test]
+    fn the_message_id_starts_with_the_name_of_the_store() {
+        let event = Event::bare(1, "1");
+        let message = Message {
+            event: &event,
+            queue: "default",
+            destination: Some("orders".into()),
+            headers: vec![(STORE_HEADER.into(), "eu-1".into())],
+            body: None,
+            claimed_at: event.created_at,
+        };
+        let id = Outgoing::new(&message, "events", 4096).unwrap().properties.message_id().clone();
+        assert_eq!(id.unwrap().as_str(), format!("eu-1:{}", event.id));
+    }
 }

@@ -53,6 +53,7 @@ pub(super) struct Headers {
 struct RawEnvelope {
     id: Option<String>,
     seq: Option<String>,
+    store: Option<String>,
     queue: Option<String>,
     aggregate_type: Option<String>,
     aggregate_id: Option<String>,
@@ -69,6 +70,7 @@ pub(super) struct Attributes {
     pub(super) subject: Option<String>,
     pub(super) time: Option<String>,
     pub(super) outboxseq: Option<String>,
+    pub(super) outboxstore: Option<String>,
 }
 
 impl Headers {
@@ -112,12 +114,14 @@ impl Headers {
                 "subject" => Some(&mut attributes.subject),
                 "time" => Some(&mut attributes.time),
                 "outboxseq" => Some(&mut attributes.outboxseq),
+                "outboxstore" => Some(&mut attributes.outboxstore),
                 _ => None,
             };
         }
         match name.to_ascii_lowercase().as_str() {
             "outbox-id" => Some(&mut self.outbox.id),
             "outbox-seq" => Some(&mut self.outbox.seq),
+            "outbox-store" => Some(&mut self.outbox.store),
             "outbox-queue" => Some(&mut self.outbox.queue),
             "outbox-aggregate-type" => Some(&mut self.outbox.aggregate_type),
             "outbox-aggregate-id" => Some(&mut self.outbox.aggregate_id),
@@ -146,6 +150,7 @@ impl RawEnvelope {
         Ok(EventMeta {
             id: id("outbox-id", self.id)?,
             seq: seq("outbox-seq", self.seq)?,
+            store: self.store,
             queue: Some(required("outbox-queue", self.queue)?),
             aggregate_type: required("outbox-aggregate-type", self.aggregate_type)?,
             aggregate_id: required("outbox-aggregate-id", self.aggregate_id)?,
@@ -160,12 +165,14 @@ impl RawEnvelope {
 impl Attributes {
     pub(super) fn meta(self) -> Result<EventMeta, MetaError> {
         let source = required("source", self.source)?;
+        let prefix = self.outboxstore.as_ref().map_or_else(|| "/".to_owned(), |store| format!("//{store}/"));
         let path = source
-            .strip_prefix('/')
+            .strip_prefix(&prefix)
             .ok_or(MetaError::Invalid { name: "source", expected: "`/` followed by an aggregate type" })?;
         Ok(EventMeta {
             id: id("id", self.id)?,
             seq: seq("outboxseq", self.outboxseq)?,
+            store: self.outboxstore,
             queue: None,
             aggregate_type: percent_decoded(path).into_owned(),
             // CloudEvents forbids an empty subject, so the relay omits `subject` when the aggregate id is

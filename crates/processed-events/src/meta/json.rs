@@ -17,6 +17,7 @@ struct Document {
     subject: Option<String>,
     time: Option<String>,
     outboxseq: Option<String>,
+    outboxstore: Option<String>,
     datacontenttype: Option<String>,
 }
 
@@ -24,6 +25,7 @@ struct Document {
 struct Line {
     id: Uuid,
     seq: i64,
+    store: Option<String>,
     queue: String,
     aggregate_type: String,
     aggregate_id: String,
@@ -42,6 +44,7 @@ pub(super) fn from_cloudevent(body: &[u8]) -> Result<EventMeta, MetaError> {
         subject: document.subject,
         time: document.time,
         outboxseq: document.outboxseq,
+        outboxstore: document.outboxstore,
     };
     Ok(EventMeta { content_type: document.datacontenttype, ..attributes.meta()? })
 }
@@ -57,6 +60,7 @@ pub(super) fn from_line(line: &[u8]) -> Result<EventMeta, MetaError> {
         traceparent: header("traceparent"),
         id: line.id,
         seq: line.seq,
+        store: line.store,
         queue: Some(line.queue),
         aggregate_type: line.aggregate_type,
         aggregate_id: line.aggregate_id,

@@ -4,6 +4,8 @@ mod aws;
 mod headers;
 mod json;
 
+use std::fmt::Display;
+
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -63,10 +65,12 @@ pub enum MetaError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EventMeta {
-    /// The event's unique id. Pass it to `once` to deduplicate.
+    /// The event's id, which is unique within its database. See also [`qualified_id`](Self::qualified_id).
     pub id: Uuid,
     /// The event's sequence number in the outbox. Pass it to [`SeqGuard`](crate::SeqGuard) to check ordering.
     pub seq: i64,
+    /// The relay's `store.name`, if it has one. It identifies the database that the event came from.
+    pub store: Option<String>,
     /// The outbox queue's name. `None` for a CloudEvent, because that format omits the queue.
     pub queue: Option<String>,
     /// The type of entity that the event describes, such as `Order`.
@@ -88,6 +92,25 @@ pub struct EventMeta {
 }
 
 impl EventMeta {
+    /// Returns the id to pass to `once`: `STORE:ID` if the store has a name, and otherwise `ID`.
+    ///
+    /// Events of different databases have the same id if they have the same idempotency key or schedule tick.
+    #[must_use]
+    pub fn qualified_id(&self) -> String {
+        self.qualify(self.id)
+    }
+
+    /// Returns the aggregate type to pass to [`SeqGuard`](crate::SeqGuard): `STORE:TYPE` if the store has a name, and
+    /// otherwise `TYPE`. Each database has its own sequence, so an aggregate's `seq` may drop when it moves to another.
+    #[must_use]
+    pub fn qualified_aggregate_type(&self) -> String {
+        self.qualify(&self.aggregate_type)
+    }
+
+    fn qualify(&self, value: impl Display) -> String {
+        self.store.as_ref().map_or_else(|| value.to_string(), |store| format!("{store}:{value}"))
+    }
+
     /// Parses the headers of a Kafka record. If a header's value is null, pass an empty value.
     ///
     /// # Errors

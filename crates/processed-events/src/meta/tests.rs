@@ -33,6 +33,7 @@ fn expected() -> EventMeta {
     EventMeta {
         id: Uuid::from_u128(0x0198_0000_0000_7000_8000_0000_0000_0001),
         seq: 42,
+        store: None,
         queue: Some("default".to_owned()),
         aggregate_type: "Order Item".to_owned(),
         aggregate_id: "Zürich 7%".to_owned(),
@@ -185,4 +186,19 @@ fn damaged_aws_messages_are_errors() {
     assert!(is_invalid(sqs_payload([("outbox-encoding", "gzip")], "1").err()));
     assert!(matches!(sns_payload(b"{}"), Err(MetaError::NotJson { .. })));
     assert_eq!(EventMeta::from_sns(br#"{"Message": "1"}"#), Err(MetaError::NotAnEvent));
+}
+
+#[test]
+fn the_name_of_the_store_qualifies_ids_in_every_format() {
+    let named = |meta| EventMeta { store: Some("eu-1".to_owned()), ..meta };
+    let meta = EventMeta::from_kafka(RAW.into_iter().chain([("outbox-store", "eu-1")])).unwrap();
+    assert_eq!(meta, named(expected()));
+    assert_eq!(meta.qualified_id(), "eu-1:01980000-0000-7000-8000-000000000001");
+    assert_eq!(meta.qualified_aggregate_type(), "eu-1:Order Item");
+    assert_eq!(expected().qualified_id(), expected().id.to_string());
+
+    let own = [("ce_source", "//eu-1/Order%20Item"), ("ce_outboxstore", "eu-1")];
+    let headers =
+        own.map(|(name, value)| (name.to_owned(), value.to_owned())).into_iter().chain(cloudevent("ce_"));
+    assert_eq!(EventMeta::from_kafka(headers), Ok(named(expected_of_a_cloudevent())));
 }

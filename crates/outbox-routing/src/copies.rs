@@ -1,0 +1,121 @@
+//! Decides which copies an event gets, and what they contain.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use outbox_runtime::routing::copy_id;
+use outbox_runtime::trace_context::{TRACEPARENT, TRACESTATE};
+use outbox_sinks::Message;
+use outbox_store::routing::{NewCopy, ORIGIN_HEADER, TENANT_HEADER};
+use outbox_store::{Event, REPLAY_HEADER};
+use serde::Serializer;
+
+use crate::filter::{FanOutSettings, FanOutTarget};
+
+const CONTENT_TYPE: &str = "content-type";
+
+/// PostgreSQL's indexes may not have room for a longer queue name and key together.
+const MAX_KEY_BYTES: usize = 2600;
+
+/// The most that an endpoint adds to a key: the prefix, the endpoint's id and a slash.
+const MAX_ENDPOINT_KEY_BYTES: usize = 74;
+
+/// An event that its filters have accepted.
+pub(crate) struct Routed<'m> {
+    /// The event's position in the batch.
+    pub(crate) index: usize,
+    pub(crate) event: &'m Event,
+    headers: Vec<(&'m str, &'m str)>,
+    pub(crate) targets: Vec<usize>,
+}
+
+/// The endpoints of one tenant, each with its event types unless it wants all.
+pub(crate) type Subscribers = Vec<(String, Option<HashSet<String>>)>;
+
+impl<'m> Routed<'m> {
+    /// Evaluates the filters. The error says why the event must become a dead letter.
+    pub(crate) fn new(
+        index: usize,
+        message: &'m Message<'m>,
+        settings: &FanOutSettings,
+    ) -> Result<Self, String> {
+        let event = message.event;
+        let headers = own_headers(message);
+        let targets = settings.select(message.queue, event, &headers)?;
+        for FanOutTarget { queue, tenant_header, .. } in
+            targets.iter().map(|target| &settings.targets[*target])
+        {
+            let added = queue.len() + tenant_header.as_ref().map_or(0, |_| MAX_ENDPOINT_KEY_BYTES);
+            if added + event.aggregate_type.len() + event.aggregate_id.len() > MAX_KEY_BYTES {
+                return Err(format!(
+                    "the key is too long for a copy in queue {queue:?}; use a shorter aggregate_id"
+                ));
+            }
+        }
+        Ok(Self { index, event, headers, targets })
+    }
+
+    /// No database can store a NUL character in a tenant's name.
+    pub(crate) fn tenant(&self, target: &FanOutTarget) -> Option<&str> {
+        let name = target.tenant_header.as_deref()?;
+        let (_, tenant) = self.headers.iter().rfind(|(header, _)| *header == name)?;
+        (!tenant.contains('\0')).then_some(tenant)
+    }
+
+    pub(crate) fn copies(
+        &self,
+        target: &FanOutTarget,
+        subscribers: &HashMap<String, Subscribers>,
+    ) -> Vec<NewCopy> {
+        let (event, origin) = (self.event, self.event.id.to_string());
+        let own_headers = self.headers.iter().copied();
+        let copy = |headers: &Arc<str>, endpoint: Option<&String>| NewCopy {
+            id: copy_id(&target.queue, event.id, event.seq, endpoint.map(String::as_str)),
+            source_id: event.id,
+            source_seq: event.seq,
+            queue: Arc::clone(&target.queue),
+            headers: Arc::clone(headers),
+            keeps_destination: target.keeps_destination,
+            endpoint: endpoint.cloned(),
+        };
+        if target.tenant_header.is_none() {
+            let is_replaced =
+                |name: &str| [ORIGIN_HEADER, REPLAY_HEADER].iter().any(|own| own.eq_ignore_ascii_case(name));
+            let kept = own_headers.filter(|(name, _)| !is_replaced(name));
+            return vec![copy(&to_json(kept.chain([(ORIGIN_HEADER, &*origin)])), None)];
+        }
+        let Some((tenant, endpoints)) =
+            self.tenant(target).and_then(|tenant| subscribers.get_key_value(tenant))
+        else {
+            return Vec::new();
+        };
+        // The relay's spans need the trace context, which the sink does not send to the endpoint.
+        let is_kept = |name: &str| {
+            name == CONTENT_TYPE || [TRACEPARENT, TRACESTATE].iter().any(|own| own.eq_ignore_ascii_case(name))
+        };
+        // PostgreSQL could not read the delivery log if a header had a NUL character.
+        let kept = own_headers.filter(|(name, value)| is_kept(name) && !value.contains('\0'));
+        let headers = to_json(kept.chain([(ORIGIN_HEADER, &*origin), (TENANT_HEADER, tenant)]));
+        let wants =
+            |types: &HashSet<String>| event.event_type.as_ref().is_some_and(|own| types.contains(own));
+        let matching = endpoints.iter().filter(|(_, types)| types.as_ref().is_none_or(wants));
+        matching.map(|(endpoint, _)| copy(&headers, Some(endpoint))).collect()
+    }
+}
+
+/// Keeps the order of the headers, and any that are repeated.
+fn to_json<'h>(headers: impl Iterator<Item = (&'h str, &'h str)>) -> Arc<str> {
+    let mut json = Vec::new();
+    serde_json::Serializer::new(&mut json).collect_map(headers).expect("strings can be written to memory");
+    String::from_utf8_lossy(&json).into()
+}
+
+/// Returns the application's headers, without those that the relay derives from the event's columns.
+fn own_headers<'m>(message: &'m Message<'m>) -> Vec<(&'m str, &'m str)> {
+    let content_type = message.event.content_type.as_deref().or(message.event.payload.default_content_type());
+    let is_derived = |name: &str, value| {
+        name.starts_with("outbox-") || (name == CONTENT_TYPE && Some(value) == content_type)
+    };
+    let headers = message.headers.iter().map(|(name, value)| (&**name, &**value));
+    headers.filter(|(name, value)| !is_derived(name, *value)).collect()
+}
