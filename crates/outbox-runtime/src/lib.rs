@@ -12,5 +12,7 @@
 pub mod http_server;
 pub mod jobs;
 pub mod process;
+pub mod routing;
 pub mod schedule;
 pub mod settings;
+pub mod trace_context;

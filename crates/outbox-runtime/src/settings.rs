@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use humantime::format_duration;
 use outbox_store::limits::MAX_RATE_BURST;
-use outbox_store::{JobPolicy, RetryPolicy};
+use outbox_store::{JobPolicy, Ordering, RetryPolicy};
 
 /// The upper limit for `retry.max`. A longer delay is probably a typo.
 const MAX_BACKOFF: Duration = Duration::from_hours(366 * 24);
@@ -49,9 +49,23 @@ pub fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     if let Some(limit) = policy.rate_limit.filter(|limit| limit.parts().0 == 0) {
         problems.push(format!("rate_limit = \"{limit}\": it must be at least 1, or `None` for no limit"));
     }
+    problems.extend(per_key_problem(policy));
     problems.extend(alert_time_problems(policy.alert_after_waiting, policy.alert_after_running));
     problems.extend(burst_problem(policy.rate_limit.is_some(), policy.rate_burst));
     problems
+}
+
+/// Describes a `max_in_flight_per_key` that is 0, or that is set in an ordered queue.
+#[must_use]
+pub fn per_key_problem(policy: &JobPolicy) -> Option<String> {
+    let problem = match (policy.max_in_flight_per_key?, policy.ordering) {
+        (0, _) => "it must be at least 1, or `None` for no limit",
+        (_, Ordering::Key) => {
+            "an ordered queue already runs one job per key; set ordering = \"none\", or remove max_in_flight_per_key"
+        }
+        (_, Ordering::None) => return None,
+    };
+    Some(format!("max_in_flight_per_key = {}: {problem}", policy.max_in_flight_per_key?))
 }
 
 /// Describes each of `alert_after_waiting` and `alert_after_running` that is 0.

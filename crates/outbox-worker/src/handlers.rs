@@ -9,7 +9,7 @@ use outbox_runtime::jobs::runner::{ACK_NOT_COMMITTED, Executor};
 use outbox_schema::JobArgs;
 use outbox_store::jobs::Report;
 use serde::de::DeserializeOwned;
-use tracing::{Instrument, info_span};
+use tracing::Instrument;
 
 use crate::decode::decode;
 use crate::job::{Job, Run};
@@ -47,8 +47,10 @@ impl<S: Clone + Send + Sync + 'static> Handlers<S> {
 
     pub(crate) fn into_executor(self, state: S, quoted_schema: Option<Arc<str>>) -> Executor {
         Arc::new(move |job, control| {
-            let span =
-                info_span!("job", id = %job.event.id, r#type = job.event.event_type, attempt = job.attempt);
+            #[cfg(not(feature = "opentelemetry"))]
+            let span = tracing::info_span!("job", id = %job.event.id, r#type = job.event.event_type, attempt = job.attempt);
+            #[cfg(feature = "opentelemetry")]
+            let span = crate::trace::job_span(&job);
             let run = Arc::new(Run::new(control, quoted_schema.clone()));
             let started = span.in_scope(|| self.start(job, Arc::clone(&run), state.clone()));
             Box::pin(finish(started, run).instrument(span))
@@ -69,7 +71,10 @@ impl<S: Clone + Send + Sync + 'static> Handlers<S> {
 
 async fn finish(started: Result<HandlerFuture, String>, run: Arc<Run>) -> Report {
     // A job that cannot be started is retried, because a newer worker may be able to run it.
-    match async { started?.await }.await {
+    let result = async { started?.await }.await;
+    #[cfg(feature = "opentelemetry")]
+    crate::trace::record_result(&result);
+    match result {
         // Only the database knows whether the ack was committed. If it was, this nack has no effect.
         Ok(()) if run.ack_attempted() => JobError::from(ACK_NOT_COMMITTED).report(),
         Ok(()) => Report::Ack { result: None },

@@ -136,8 +136,9 @@ impl<T> Job<T> {
     /// Waits until the job must stop, because it has timed out, its lease is lost, or the grace period of a
     /// shutdown has ended.
     ///
-    /// From then on, the handler's result is ignored. The handler has 10 seconds to clean up before its
-    /// future is dropped.
+    /// The handler has 10 seconds to clean up before its future is dropped. Once this has returned, or
+    /// [`is_cancelled`](Self::is_cancelled) has returned `true`, the handler's result is ignored. A handler that ends
+    /// without having seen the cancellation keeps its result, unless the job has timed out.
     pub async fn cancelled(&self) {
         match &self.run {
             Some(run) => run.control.cancelled().await,

@@ -65,7 +65,8 @@
 //!
 //! Handlers run as tasks on the Tokio runtime that calls [`Worker::run`], inside a `tracing` span named `job`.
 //! Claims, heartbeats, sweeps and WAL checkpoints use a separate thread and separate connections. A handler
-//! that blocks its thread therefore delays other handlers, but no job loses its lease. That thread also logs,
+//! that blocks its thread therefore delays other handlers, but no job loses its lease. While all threads are
+//! blocked, the worker stops claiming, and requeues the jobs that cannot start. The worker's thread also logs,
 //! so a `tracing` subscriber that blocks can delay heartbeats.
 //!
 //! # Features
@@ -79,6 +80,8 @@
 //! * `rusqlite`: rusqlite, with the synchronous `Job::ack_blocking`.
 //! * `sqlite-unbundled`, `rusqlite-unbundled`: for applications that use these features of `outbox-schema`.
 //!   The worker's SQLite store still enables the bundled SQLite for the whole program.
+//!
+//! With the feature `opentelemetry`, each job's span continues the trace in its `traceparent` header.
 
 mod ack;
 mod connect;
@@ -88,6 +91,8 @@ mod job;
 mod job_error;
 mod queue;
 mod schedule;
+#[cfg(feature = "opentelemetry")]
+mod trace;
 mod worker;
 mod worker_error;
 

@@ -58,8 +58,8 @@ impl<S: Clone + Send + Sync + 'static> Queue<S> {
         self
     }
 
-    /// Sets the time after which a job is [cancelled](Job::cancelled) and its attempt fails. By default,
-    /// there is no timeout.
+    /// Sets the time after which a job is [cancelled](Job::cancelled) and its attempt fails, measured from the start of
+    /// its handler. By default, there is no timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self

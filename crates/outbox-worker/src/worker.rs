@@ -122,19 +122,24 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
     ///
     /// `shutdown` can be any future, such as `tokio::signal::ctrl_c()`. When it completes, the worker stops
     /// claiming and waits for running jobs. After the [grace period](Self::grace), the remaining jobs are
-    /// [cancelled](crate::Job::cancelled) and requeued, which does not count as an attempt. Dropping the
-    /// returned future starts the same shutdown in the background.
+    /// [cancelled](crate::Job::cancelled). Those that do not finish are requeued, which does not count as an attempt.
+    /// Dropping the returned future starts the same shutdown in the background.
     ///
     /// # Errors
     ///
     /// Fails if a setting is invalid, the outbox tables are missing or out of date, a relay delivers one of
-    /// the queues to a sink, or the shutdown cannot record all outcomes. During a database outage, the worker
-    /// keeps retrying.
+    /// the queues to a sink, handlers that cannot be stopped block every thread of the runtime, or the shutdown cannot
+    /// record all outcomes. The error is also logged. During a database outage, the worker keeps retrying.
     ///
     /// # Panics
     ///
     /// Panics outside a Tokio runtime.
-    pub async fn run(mut self, shutdown: impl Future) -> Result<(), WorkerError> {
+    pub async fn run(self, shutdown: impl Future) -> Result<(), WorkerError> {
+        // An application that spawns the worker may not look at its result until it exits.
+        self.serve(shutdown).await.inspect_err(|error| tracing::error!(%error, "the worker has failed"))
+    }
+
+    async fn serve(mut self, shutdown: impl Future) -> Result<(), WorkerError> {
         self.validate()?;
         for schedule in &self.runner.schedules {
             for warning in schedule.calendar.warnings() {

@@ -6,3 +6,4 @@ mod lifecycle;
 mod outcomes;
 mod schedules;
 mod startup;
+mod trace;

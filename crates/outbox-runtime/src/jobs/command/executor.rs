@@ -228,6 +228,14 @@ fn environment(job: &ClaimedJob, secrets: &Secrets) -> io::Result<Vec<CString>> 
     let mut variables: BTreeMap<_, _> = std::env::vars_os().collect();
     variables.retain(|name, _| !secrets.hidden_variables.contains(name));
     variables.extend(additions.map(|(name, value)| (name.into(), value.into())));
+    // The command belongs to its job's trace, and never to that of the worker.
+    let context = job.trace_context();
+    let (parent, state) =
+        (context.map(|context| context.traceparent()), context.and_then(|context| context.state));
+    for (name, value) in [("TRACEPARENT", parent.as_deref()), ("TRACESTATE", state)] {
+        variables.remove(&OsString::from(name));
+        variables.extend(value.map(|value| (name.into(), value.into())));
+    }
     let entry = |(name, value): (OsString, OsString)| {
         Ok(CString::new([name.as_encoded_bytes(), b"=", value.as_encoded_bytes()].concat())?)
     };

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::jobs::{JobClaimer, JobsClaimed, LeaseRequest, LeasedJob, Report};
+use outbox_store::jobs::{JobClaimer, JobsClaimed, LeaseRequest, LeasedJob, Report, poison};
 use outbox_store::{Claimed, JobPolicy, StoreError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
@@ -20,10 +20,6 @@ use crate::process::database_errors::CLAIMING;
 
 /// The maximum number of jobs in one claim.
 const MAX_JOBS_PER_CLAIM: usize = 500;
-
-/// The maximum number of jobs in a claim for several workers. Such a claim has room for only one job that
-/// has been lost twice (see [`outbox_store::weight`]), so no HTTP worker gets two of those at once.
-const MAX_JOBS_PER_SHARED_CLAIM: usize = 100;
 
 /// The default for [`ClaimRequest::busy_timeout`].
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -229,14 +225,30 @@ impl ClaimLoop {
     fn distribute(&mut self, jobs: Vec<LeasedJob>, policy: &JobPolicy, leased_at: Instant) {
         let mut jobs = jobs.into_iter();
         for waiter in std::mem::take(&mut self.waiters) {
-            let leased = jobs.by_ref().take(waiter.request.max);
-            let readable: Vec<_> =
-                leased.filter_map(|job| self.prepare(job, &waiter.request, policy, leased_at)).collect();
+            let mut leased: Vec<_> = jobs.by_ref().take(waiter.request.max).collect();
+            if waiter.request.suspect_permit.is_none() {
+                self.defer_surplus_suspects(&mut leased);
+            }
+            let readable: Vec<_> = leased
+                .into_iter()
+                .filter_map(|job| self.prepare(job, &waiter.request, policy, leased_at))
+                .collect();
             if readable.is_empty() {
                 self.waiters.push_back(waiter);
             } else {
                 self.hand_out(waiter, readable);
             }
+        }
+    }
+
+    /// Snoozes and removes all suspects but the first, because an HTTP worker may run all its jobs in one process.
+    fn defer_surplus_suspects(&self, jobs: &mut Vec<LeasedJob>) {
+        let mut has_suspect = false;
+        let surplus = jobs.extract_if(.., |job| {
+            job.event.lost_count >= poison::SUSPECT_LOST_COUNT && std::mem::replace(&mut has_suspect, true)
+        });
+        for job in surplus {
+            drop(self.reporter.submit(vec![(job.token, Report::Snooze { delay: Some(poison::deferral()) })]));
         }
     }
 
@@ -281,10 +293,9 @@ impl ClaimLoop {
 
 /// Returns one request per wanted job, in the order of the waiters.
 fn lease_requests(waiters: &VecDeque<Waiter>, default_lease: Duration) -> Vec<LeaseRequest> {
-    let limit = if waiters.len() == 1 { MAX_JOBS_PER_CLAIM } else { MAX_JOBS_PER_SHARED_CLAIM };
     let wanted = waiters.iter().flat_map(|Waiter { request, .. }| {
         let lease = LeaseRequest::new(Arc::clone(&request.worker), request.lease.unwrap_or(default_lease));
         std::iter::repeat_n(lease, request.max)
     });
-    wanted.take(limit).collect()
+    wanted.take(MAX_JOBS_PER_CLAIM).collect()
 }

@@ -8,6 +8,8 @@ use outbox_store::Event;
 use outbox_store::jobs::JobToken;
 use tokio::time::Instant;
 
+use crate::trace_context::TraceContext;
+
 /// A lease is renewed after this fraction of its length.
 pub(crate) const HEARTBEATS_PER_LEASE: u32 = 3;
 
@@ -32,6 +34,13 @@ pub struct ClaimedJob {
     /// The time just before the claim was sent, or the heartbeat that followed a slow claim. The lease cannot have
     /// started earlier, so deadlines are measured from here.
     pub leased_at: Instant,
+}
+
+impl ClaimedJob {
+    #[must_use]
+    pub fn trace_context(&self) -> Option<TraceContext<'_>> {
+        TraceContext::of(self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    }
 }
 
 /// Sets the event type, content type and headers to `None` if they are empty. A JSON `null` in `headers` also

@@ -19,7 +19,9 @@ use outbox_store::{JobPolicy, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use tracing::info;
 
 use self::claims::{ClaimLoop, Waiter};
 use self::reports::Reporter;
@@ -30,7 +32,10 @@ pub use claims::ClaimRequest;
 pub(super) use job::HEARTBEATS_PER_LEASE;
 pub use job::{ClaimedJob, unset_empty};
 pub use maintenance::SWEEP_DELAY;
+pub use reports::RETRY_LOG_TARGET;
 pub use state::DispatchError;
+
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Claims jobs and records reports, as long as its [`DispatchTasks`] run.
 pub struct Dispatcher {
@@ -128,6 +133,28 @@ impl Dispatcher {
     /// Fails all waiting and future claims. Reports are still recorded.
     pub fn stop_claiming(&self) {
         self.stop_claims.cancel();
+    }
+
+    /// Stops claiming, and waits until the jobs that this process has handed out have ended or their leases have expired.
+    ///
+    /// Only the database knows that, because workers can also report to another process, or ack with SQL.
+    pub async fn drain(&self) {
+        self.stop_claiming();
+        for claim_loop in self.waiters.values() {
+            claim_loop.closed().await;
+        }
+        let mut had_jobs = false;
+        loop {
+            let has_jobs = self.state.has_running_jobs().await.unwrap_or(had_jobs);
+            match (had_jobs, has_jobs) {
+                (false, false) => return,
+                (false, true) => info!("waiting for the workers to finish their running jobs"),
+                // Wait once more after the last job, because a worker follows an ack in SQL with a report.
+                (true, _) => {}
+            }
+            had_jobs = has_jobs;
+            sleep(DRAIN_POLL_INTERVAL).await;
+        }
     }
 
     /// Takes note of a write that the process has made without the dispatcher, which can show that an outage has ended.

@@ -14,6 +14,9 @@ use crate::process::database_errors::SETTLING;
 /// No further submissions are added to a write once it has this many reports.
 const BATCH_SIZE: usize = 500;
 
+/// The log target of the warning about a job that will be retried.
+pub const RETRY_LOG_TARGET: &str = concat!(module_path!(), "::retry");
+
 type Statuses = Result<Vec<JobStatus>, DispatchError>;
 
 struct Submission {
@@ -121,7 +124,7 @@ fn log(JobToken { id, .. }: JobToken, job: &FinishedJob, error: Option<&str>) {
     match job.outcome {
         JobOutcome::Ack => debug!(queue, %id, job_type, attempt, ?duration, "job succeeded"),
         JobOutcome::Nack => {
-            warn!(queue, %id, job_type, attempt, ?duration, error, "job failed; it will be retried");
+            warn!(target: RETRY_LOG_TARGET, queue, %id, job_type, attempt, ?duration, error, "job failed; it will be retried");
         }
         JobOutcome::Failed => {
             warn!(queue, %id, job_type, attempt, ?duration, error, "job moved to dead letters");

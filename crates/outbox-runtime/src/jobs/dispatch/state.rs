@@ -103,6 +103,17 @@ impl State {
         Ok(())
     }
 
+    /// Returns whether a job that this process has claimed still has a lease.
+    pub(super) async fn has_running_jobs(&self) -> Result<bool, StoreError> {
+        let Some(admin) = self.store.operate() else { return Ok(false) };
+        let mut claims = admin.open_claims(Duration::ZERO).await?.into_iter();
+        Ok(claims.any(|claims| {
+            claims.relay == self.process
+                && self.queues.contains_key(&claims.queue)
+                && !claims.expires_in.is_zero()
+        }))
+    }
+
     /// Records the result of a claim or of a batch of reports. `queue` is empty for reports.
     pub(super) fn record_result(&self, operation: &str, queue: &str, error: Option<&StoreError>) {
         let mut errors = self.errors.lock();

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::blocked_threads::BlockedThreads;
 use crate::jobs::dispatch::{ClaimedJob, DispatchError, Dispatcher};
 use crate::schedule::ScheduleError;
 
@@ -37,21 +38,25 @@ pub const ACK_NOT_COMMITTED: &str =
 #[derive(Debug, Default)]
 pub struct JobControl {
     pub(super) cancel: CancellationToken,
+    cancellation_seen: AtomicBool,
     acked: AtomicBool,
     finished: AtomicBool,
 }
 
 impl JobControl {
-    /// Waits until the job must stop, because of a timeout, a shutdown or a lost lease. From then on, the
-    /// executor's report no longer decides the outcome, and its future is dropped after 10 seconds.
+    /// Waits until the job must stop, because of a timeout, a shutdown or a lost lease. The executor's future is
+    /// dropped 10 seconds later. Once this has returned, the executor's report no longer decides the outcome.
     pub async fn cancelled(&self) {
         self.cancel.cancelled().await;
+        self.cancellation_seen.store(true, Ordering::Release);
     }
 
-    /// Returns whether the job must stop.
+    /// Returns whether the job must stop. A result of `true` has the same effect as [`Self::cancelled`].
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.cancel.is_cancelled()
+        let is_cancelled = self.cancel.is_cancelled();
+        self.cancellation_seen.fetch_or(is_cancelled, Ordering::Release);
+        is_cancelled
     }
 
     /// Records whether the executor is acking the job in its own transaction. A failed heartbeat then does not
@@ -64,6 +69,10 @@ impl JobControl {
     /// the timeout or grace period ends first.
     pub fn set_finished(&self) {
         self.finished.store(true, Ordering::Release);
+    }
+
+    pub(super) fn has_seen_cancellation(&self) -> bool {
+        self.cancellation_seen.load(Ordering::Acquire)
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -86,7 +95,7 @@ pub struct QueueRunner {
     pub concurrency: usize,
     /// Replaces the policy's lease in this process.
     pub lease: Option<Duration>,
-    /// The time after which a job is stopped and nacked.
+    /// The time from a job's start after which it is stopped and nacked.
     pub timeout: Option<Duration>,
     pub(super) executor: Executor,
 }
@@ -117,6 +126,12 @@ pub enum RunError {
         "cannot record all job outcomes before exiting; those jobs will run again when their leases expire"
     )]
     OutcomesNotRecorded,
+    /// No job can start any more.
+    #[error(
+        "cannot run jobs, because handlers that ignored their cancellation block every thread of the runtime; \
+         restart the process, and move blocking code to `spawn_blocking`"
+    )]
+    ThreadsBlocked,
     /// The runner's thread could not be started.
     #[error("cannot start the worker's thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -135,4 +150,5 @@ pub(super) struct Context {
     pub(super) grace_ended: CancellationToken,
     /// Held while a job runs that is suspected to be poison. See [`outbox_store::jobs::poison`].
     pub(super) suspect_permit: Arc<Semaphore>,
+    pub(super) blocked_threads: BlockedThreads,
 }

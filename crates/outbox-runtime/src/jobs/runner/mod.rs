@@ -3,7 +3,9 @@
 //! The runner has its own thread, runtime and database connections. Only the executors run on the caller's
 //! runtime, so a handler that blocks cannot delay a heartbeat.
 
+mod blocked_threads;
 mod context;
+mod execution;
 mod queue_loop;
 mod supervise;
 
@@ -20,6 +22,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use self::blocked_threads::BlockedThreads;
 use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use crate::process::{database_replaced, status};
@@ -43,7 +46,7 @@ pub struct Runner {
     pub schedules: Vec<ValidSchedule>,
     /// The file that the schedules come from. Without it, the process cannot tell that one was removed.
     pub schedule_file: Option<PathBuf>,
-    /// How long running jobs may continue after a shutdown begins. They are then stopped and requeued.
+    /// How long running jobs may continue after a shutdown begins. They are then cancelled.
     pub grace: Duration,
     /// Whether to exit as soon as no job is running or claimable.
     pub once: bool,
@@ -73,8 +76,9 @@ impl Runner {
     ///
     /// # Errors
     ///
-    /// Fails if the database is not set up, if a queue has a sink, or if outcomes could not be recorded before
-    /// exiting. An unavailable database is an error only with [`Runner::once`].
+    /// Fails if the database is not set up, if a queue has a sink, if executors that cannot be stopped block every
+    /// thread, or if outcomes could not be recorded before exiting. An unavailable database is an error only with
+    /// [`Runner::once`].
     pub async fn run(self, store: Arc<dyn Store>, shutdown: CancellationToken) -> Result<(), RunError> {
         let (executors, shutdown) = (Handle::current(), shutdown.child_token());
         let _shutdown_on_drop = shutdown.clone().drop_guard();
@@ -120,6 +124,7 @@ impl Runner {
             shutdown,
             grace_ended: CancellationToken::new(),
             suspect_permit: Arc::new(Semaphore::new(1)),
+            blocked_threads: BlockedThreads::default(),
         });
         let (jobs_ended, tasks_ended) = (CancellationToken::new(), CancellationToken::new());
         let jobs = async {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::jobs::{Report, poison};
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
 
@@ -42,7 +43,9 @@ async fn fill_slots(
     running: &mut Running,
 ) -> Result<bool, RunError> {
     let (mut ran_jobs, mut failures) = (false, 0);
-    while !context.shutdown.is_cancelled() {
+    let start_guards = watch::Sender::new(());
+    // While an earlier job is waiting for a thread, more jobs could not start either.
+    while context.shutdown.run_until_cancelled(start_guards.closed()).await.is_some() {
         while let Some(joined) = running.try_join_next() {
             flatten(joined)?;
         }
@@ -73,7 +76,7 @@ async fn fill_slots(
             failures = 0;
             if !jobs.is_empty() || !context.once {
                 ran_jobs |= !jobs.is_empty();
-                start(context, queue, jobs, running).await?;
+                start(context, queue, jobs, &start_guards, running).await?;
                 continue;
             }
         }
@@ -91,6 +94,7 @@ async fn start(
     context: &Arc<Context>,
     queue: &Arc<QueueRunner>,
     jobs: Vec<ClaimedJob>,
+    start_guards: &watch::Sender<()>,
     running: &mut Running,
 ) -> Result<(), RunError> {
     // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
@@ -105,10 +109,11 @@ async fn start(
         }
     }
     for (job, permit) in admitted {
-        let (context, queue) = (Arc::clone(context), Arc::clone(queue));
+        let (context, queue, start_guard) =
+            (Arc::clone(context), Arc::clone(queue), start_guards.subscribe());
         running.spawn(async move {
             let _permit = permit;
-            supervise(&context, &queue, job).await
+            supervise(&context, &queue, job, start_guard).await
         });
     }
     Ok(())

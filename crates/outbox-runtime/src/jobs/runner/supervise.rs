@@ -1,16 +1,15 @@
-//! Runs one job: starts its executor, renews its lease, stops it if necessary, and records its outcome.
+//! Runs one job: renews its lease during the execution, and records its outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::ExponentialBackoff;
-use outbox_store::jobs::{DETAILS_SEPARATOR, JobStatus, JobToken, Report, summary};
-use tokio::task::JoinError;
+use outbox_store::jobs::{JobStatus, JobToken, Report, summary};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
-use tracing::{info, warn};
+use tracing::{error, warn};
 
-use super::context::{ACK_NOT_COMMITTED, Context, JobControl, QueueRunner, RunError, STOP_TIMEOUT};
+use super::context::{ACK_NOT_COMMITTED, Context, JobControl, QueueRunner, RunError};
+use super::execution::{StartGuard, execute};
 use crate::jobs::dispatch::{ClaimedJob, HEARTBEATS_PER_LEASE};
 
 /// The delay before a failed heartbeat is repeated.
@@ -24,56 +23,20 @@ const REPORT_BACKOFF: ExponentialBackoff =
 /// If an outcome cannot be recorded for this long, heartbeats stop. With `once`, the runner also fails.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long to wait for an aborted executor. One that blocks its thread cannot be aborted.
-const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
-
 pub(super) async fn supervise(
     context: &Context,
     queue: &QueueRunner,
     job: ClaimedJob,
+    start_guard: StartGuard,
 ) -> Result<(), RunError> {
     let (token, lease, name, id) = (job.token, job.lease, queue.name.as_str(), job.token.id);
     let mut renewed_at = job.leased_at;
     if renewed_at.elapsed() >= lease {
         // Another worker may already be running the job.
+        drop(start_guard);
         return record(context, token, Report::REQUEUE).await.map(drop);
     }
     let control = Arc::new(JobControl::default());
-    let (executor, signals) = (Arc::clone(&queue.executor), Arc::clone(&control));
-    let mut task =
-        AbortOnDropHandle::new(context.executors.spawn(async move { executor(job, signals).await }));
-    let time_limit = queue.timeout.unwrap_or(Duration::MAX);
-    let execution = async {
-        let mut report = tokio::select! {
-            biased;
-            () = control.cancelled() => Report::REQUEUE,
-            joined = &mut task => return joined.unwrap_or_else(interrupted),
-            () = sleep(time_limit) => {
-                Report::nack(format!("timed out after {}", humantime::format_duration(time_limit)), false)
-            }
-            () = context.grace_ended.cancelled() => {
-                info!(queue = name, %id, "stopping and requeuing a job because the grace period has ended");
-                Report::REQUEUE
-            }
-        };
-        if control.is_finished() {
-            return task.await.unwrap_or_else(interrupted);
-        }
-        control.cancel.cancel();
-        let stopped = timeout(STOP_TIMEOUT, &mut task).await;
-        // The output of a job that has timed out often shows where it was stuck.
-        if let (Report::Nack { error, .. }, Ok(Ok(Report::Nack { error: own, .. }))) = (&mut report, &stopped)
-        {
-            *error = format!("{error}{DETAILS_SEPARATOR}{own}");
-        }
-        if stopped.is_err() {
-            task.abort();
-            if timeout(ABORT_TIMEOUT, &mut task).await.is_err() {
-                warn!(queue = name, %id, "cannot stop a job, because its handler is blocking its thread");
-            }
-        }
-        report
-    };
     // Heartbeats continue while the job is being stopped, so that its key's next job does not start early.
     let heartbeats = async {
         let reason = renew_lease(context, token, lease, &control, &mut renewed_at).await;
@@ -82,7 +45,7 @@ pub(super) async fn supervise(
         std::future::pending().await
     };
     let report = tokio::select! {
-        report = execution => report,
+        report = execute(context, queue, job, &control, start_guard) => report,
         never = heartbeats => never,
     };
     // Keep the lease while the outcome is delayed, but let it expire if the database keeps rejecting the outcome.
@@ -100,13 +63,19 @@ pub(super) async fn supervise(
         JobStatus::Lost => renewed_at.elapsed() >= lease && !control.is_acked(),
         _ => false,
     };
-    if is_discarded && !control.is_cancelled() {
+    if is_discarded && !control.cancel.is_cancelled() {
         warn!(queue = name, %id, "job finished after losing its lease; its outcome was not recorded");
     }
     if let (JobStatus::Lost, false, Report::Nack { error, .. }) = (status, is_discarded, &report)
         && error != ACK_NOT_COMMITTED
     {
         warn!(queue = name, %id, error = summary(error), "job failed after its ack was committed; it stays completed");
+    }
+    if context.blocked_threads.exhaust(&context.executors) && !context.shutdown.is_cancelled() {
+        // The caller may need one of the blocked threads to receive the error.
+        error!(error = %RunError::ThreadsBlocked, "stopping the worker");
+        context.shutdown.cancel();
+        return Err(RunError::ThreadsBlocked);
     }
     Ok(())
 }
@@ -160,12 +129,4 @@ pub(super) async fn record(
         sleep(REPORT_BACKOFF.pause(failures, rand::random())).await;
     }
     Err(RunError::OutcomesNotRecorded)
-}
-
-/// Returns the report for an executor that has panicked, or whose runtime has shut down.
-fn interrupted(error: JoinError) -> Report {
-    let Ok(panic) = error.try_into_panic() else { return Report::REQUEUE };
-    let message =
-        panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-    Report::nack(format!("the handler panicked: {}", message.unwrap_or("no message")), false)
 }

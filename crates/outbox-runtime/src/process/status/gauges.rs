@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metrics::{counter, gauge};
+use outbox_store::routing::EndpointState;
 use outbox_store::{JobQueueStats, QueueStats, Store, StoreError};
 use tokio::time::{Instant, timeout};
 
@@ -37,6 +38,7 @@ pub struct Gauges {
     /// The queues that any process reports in its heartbeat.
     reported_queues: BTreeSet<String>,
     job_queues: BTreeSet<String>,
+    endpoint_queues: BTreeSet<String>,
     stalls: StallGauges,
 }
 
@@ -60,8 +62,12 @@ impl Gauges {
     ///
     /// Returns the error of [`Store::stats`]. The ages of the oldest events then advance by the local clock.
     pub async fn poll(&mut self, store: &dyn Store) -> Result<Polled, StoreError> {
-        let stats = store.stats().await.inspect_err(|_| self.advance_ages())?;
+        let mut stats = store.stats().await.inspect_err(|_| self.advance_ages())?;
         let survey = self.survey(store, &stats).await;
+        if let Ok(survey) = &survey {
+            survey.discount_endpoint_waits(&mut stats);
+            self.record_endpoints(survey);
+        }
         self.record(&stats);
         self.stalls.record(survey.as_ref(), &self.exported);
         Ok(Polled { stats, observations: survey.unwrap_or_default().observations })
@@ -122,6 +128,19 @@ impl Gauges {
             gauge!("outbox_workers", "queue" => queue).set(f64::NAN);
         }
         gauge!("outbox_relays").set(processes.len() as f64);
+    }
+
+    /// Only queues that deliver to endpoints have this gauge, so the alert rules recognise them by it.
+    fn record_endpoints(&mut self, survey: &Survey) {
+        let queues = survey.queues.keys().filter(|queue| survey.endpoints(queue).is_some());
+        let previous = std::mem::replace(&mut self.endpoint_queues, queues.cloned().collect());
+        for queue in self.endpoint_queues.union(&previous) {
+            let summary = survey.endpoints(queue).map(|endpoints| endpoints.summary.unwrap_or_default());
+            for state in EndpointState::ALL {
+                let count = summary.map_or(REMOVED, |summary| summary.count(state) as f64);
+                gauge!("outbox_endpoints", "queue" => queue.clone(), "state" => state.name()).set(count);
+            }
+        }
     }
 
     fn advance_ages(&self) {

@@ -20,7 +20,7 @@ pub use gauges::{Gauges, POLL_INTERVAL, Polled, store_up};
 pub use heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 pub use histogram::DurationHistogram;
 pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK};
-pub use observations::Observations;
+pub use observations::{EndpointSummary, Observations};
 pub(crate) use publish::publish;
 pub use queue_labels::{REMOVED, without_removed_series};
 pub use relay_view::{RelayState, RelayView};

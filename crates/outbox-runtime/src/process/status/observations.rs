@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use outbox_store::routing::EndpointState;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
@@ -16,6 +17,30 @@ pub struct Observations {
     pub(super) first_rows: BTreeMap<String, FirstRow>,
     /// The rows that were not forwarded, by adopted table.
     pub(super) tables: BTreeMap<String, PendingRows>,
+    /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) endpoints: BTreeMap<String, EndpointSummary>,
+}
+
+/// The number of a queue's endpoints in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct EndpointSummary {
+    pub healthy: u64,
+    pub failing: u64,
+    pub disabled: u64,
+    /// How long the endpoints of many tenants have been failing together.
+    pub outage_seconds: Option<u64>,
+}
+
+impl EndpointSummary {
+    pub fn count(self, state: EndpointState) -> u64 {
+        match state {
+            EndpointState::Healthy => self.healthy,
+            EndpointState::Failing => self.failing,
+            EndpointState::Disabled => self.disabled,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]

@@ -70,6 +70,13 @@ impl RelayView {
         self.report.queues.get(queue)?.jobs.as_ref()
     }
 
+    /// Returns the kind of the queue's sink in the newest process that serves the queue.
+    pub fn sink_kind<'p>(processes: &'p [Self], queue: &str) -> Option<&'p str> {
+        let serving = processes.iter().filter(|process| process.serves(queue));
+        let newest = serving.max_by_key(|process| (process.is_alive(), process.heartbeat.started_at))?;
+        newest.sink_of(queue).map(|(_, sink)| sink.kind.as_str())
+    }
+
     /// Returns the name and status of a queue's sink.
     pub fn sink_of(&self, queue: &str) -> Option<(&str, &SinkReport)> {
         let name = &self.report.queues.get(queue).filter(|queue| queue.jobs.is_none())?.sink;

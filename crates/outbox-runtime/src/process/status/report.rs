@@ -127,6 +127,13 @@ pub struct SinkReport {
     pub within: Option<(f64, f64)>,
 }
 
+impl SinkReport {
+    /// The `kind` of the sink that copies events to other queues.
+    pub const FAN_OUT: &str = "fan_out";
+    /// The `kind` of the sink that delivers to customers' endpoints.
+    pub const ENDPOINTS: &str = "endpoints";
+}
+
 /// How a process consumes a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consumer {

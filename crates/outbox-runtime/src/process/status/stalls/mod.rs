@@ -2,6 +2,7 @@
 //!
 //! The gauges export this result, and `outbox-admin` explains it. `docs/internals/diagnostics.md` lists the evidence.
 
+mod endpoints;
 mod progress;
 mod rules;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod rules_tests;
 mod survey;
 mod tables;
 
+pub use endpoints::EndpointProgress;
 pub use progress::{AlertLimits, QueueProgress};
 pub use rules::{Stall, Symptom};
 pub use survey::{Subjects, Survey};

@@ -7,6 +7,7 @@ use outbox_store::limits::LimitedQueue;
 use outbox_store::{JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RateLimit};
 use time::OffsetDateTime;
 
+use super::endpoints::EndpointProgress;
 use crate::process::status::observations::FirstRow;
 use crate::process::status::relay_view::RelayView;
 use crate::process::status::report::QueueReport;
@@ -51,7 +52,11 @@ pub struct QueueProgress {
     pub is_at_rate_limit: bool,
     /// The job that has been running for the longest time.
     pub longest_run: Option<OutstandingRow>,
+    /// Only a queue that delivers to customers' endpoints has this.
+    pub endpoints: Option<EndpointProgress>,
     pub(super) has_jobs: bool,
+    /// Whether any row is pending or in flight.
+    pub(super) has_work: bool,
     pub(super) work: OutstandingWork,
     /// The latest period, whose successes may not have been reported yet.
     pub(super) unreported: Duration,
@@ -68,12 +73,15 @@ pub struct QueueProgress {
 impl QueueProgress {
     pub(super) fn new(
         stats: &QueueStats,
-        work: OutstandingWork,
+        mut work: OutstandingWork,
         jobs: Option<&JobQueueStats>,
         limited: Option<&LimitedQueue>,
         processes: &[RelayView],
         now: OffsetDateTime,
     ) -> Self {
+        if let Some(key) = jobs.and_then(|jobs| jobs.limited_keys.first()) {
+            work.running_blocker = Some(key.clone());
+        }
         let queue = stats.queue.as_str();
         let reports = || reports(processes, queue);
         let live = || reports().filter(|(process, _)| process.is_alive());
@@ -116,7 +124,9 @@ impl QueueProgress {
             is_at_rate_limit: limited.is_some_and(LimitedQueue::is_out_of_tokens)
                 || rate.is_some_and(|rate| last_full_minute as f64 >= LIMITED_RATE_FACTOR * 60.0 * rate),
             longest_run,
+            endpoints: None,
             has_jobs: jobs.is_some(),
+            has_work: stats.pending + stats.processing > 0,
             work,
             unreported,
             token_interval: rate
@@ -128,6 +138,19 @@ impl QueueProgress {
                 .collect(),
             first_row_unchanged: (Duration::ZERO, 0),
         }
+    }
+
+    /// Returns whether the queue delivers to endpoints, and its deliveries that are not due wait only for those.
+    pub(super) fn waits_for_endpoints(&self) -> bool {
+        self.endpoints.as_ref().is_some_and(|endpoints| !endpoints.is_sink_down)
+    }
+
+    /// Returns the row that has waited the longest for a relay or worker, and can show a backlog.
+    pub(super) fn oldest_backlog(&self) -> Option<&OutstandingRow> {
+        // The age of an unblocked row includes the time for which its endpoint was failing. It counts only if no relay runs.
+        let is_recovering = self.waits_for_endpoints() && self.since_start < Duration::MAX;
+        let unblocked = self.work.unblocked.iter().filter(|_| !is_recovering);
+        self.work.ready.iter().chain(&self.work.due).chain(unblocked).max_by_key(|row| row.age)
     }
 
     /// Compares the first ready row with the one that the processes saw earlier. Returns the observation to publish.

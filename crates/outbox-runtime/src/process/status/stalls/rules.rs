@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outbox_store::OutstandingRow;
+use outbox_store::routing::ENDPOINT_KEY_PREFIX;
 
 use super::progress::{AlertLimits, QueueProgress};
 use crate::process::status::schedule_view::ScheduleView;
@@ -10,7 +11,7 @@ use crate::schedule::LATE_THRESHOLD;
 
 /// A queue is failing once its failures span this time, and nothing has succeeded for [`MIN_TIME_WITHOUT_SUCCESS`].
 const MIN_FAILING_TIME: Duration = Duration::from_secs(15);
-const MIN_TIME_WITHOUT_SUCCESS: Duration = Duration::from_secs(30);
+pub(super) const MIN_TIME_WITHOUT_SUCCESS: Duration = Duration::from_secs(30);
 
 /// While other jobs complete, a job may keep snoozing for this long. Jobs often snooze to poll for something.
 const MAX_POLLING_TIME: Duration = Duration::from_hours(1);
@@ -33,6 +34,8 @@ pub enum Symptom {
     KeyBehindFailure,
     /// A key waits for a retry, a snooze or a row that no longer exists.
     KeyBlocked,
+    /// The endpoints of many tenants fail, and none succeeds.
+    EndpointOutage,
     /// Attempts have failed, and none has succeeded since.
     Failing,
     /// Work keeps ending as dead letters, and nothing succeeds.
@@ -58,7 +61,7 @@ pub struct Stall {
     pub symptom: Symptom,
     /// How long the work has not moved.
     pub duration: Duration,
-    /// The row that shows the symptom. It has no id for a schedule or for dead letters.
+    /// The row that shows the symptom. It has no id for a schedule, for dead letters or for endpoints.
     pub row: OutstandingRow,
     pub schedule: Option<String>,
 }
@@ -82,13 +85,14 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
             rules.unless_throttled(work.other_blocker.as_ref()),
             Duration::MAX,
         ),
+        rules.endpoint_outage(),
         rules.failing(),
         rules.dead_letters(),
         rules.snoozing(),
         rules.waiting().or_else(|| rules.skipped()).or_else(|| rules.behind()),
         running,
     ];
-    stalls.into_iter().flatten().collect()
+    stalls.into_iter().flatten().filter(|stall| !rules.is_up_to_endpoints(stall)).collect()
 }
 
 /// The rules for one queue.
@@ -169,7 +173,7 @@ impl Rules<'_> {
 
     fn behind(&self) -> Option<Stall> {
         self.progress.limits.own_wait()?;
-        let oldest = self.oldest_due().filter(|row| self.idle < row.age.min(self.max_idle()));
+        let oldest = self.progress.oldest_backlog().filter(|row| self.idle < row.age.min(self.max_idle()));
         self.held_up(Symptom::Behind, self.unless_throttled(oldest), Duration::MAX)
     }
 
@@ -182,6 +186,29 @@ impl Rules<'_> {
         let work = &self.progress.work;
         work.two_failures_within.filter(|period| self.has_only_failed_for(*period))?;
         self.stall(Symptom::Failing, work.retried.as_ref(), self.unsuccessful_for(), MIN_FAILING_TIME)
+    }
+
+    fn endpoint_outage(&self) -> Option<Stall> {
+        let QueueProgress { endpoints, has_work, dead_letters, .. } = self.progress;
+        let mut first = OutstandingRow::default();
+        first.age = Duration::from_secs(endpoints.as_ref()?.summary?.outage_seconds?);
+        // Without retries, an outage leaves only dead letters.
+        let is_current = (*has_work || !dead_letters.is_empty()) && self.idle >= MIN_TIME_WITHOUT_SUCCESS;
+        let first = is_current.then_some(&first);
+        self.stall(Symptom::EndpointOutage, first, self.unsuccessful_for(), MIN_FAILING_TIME)
+    }
+
+    /// Returns whether a symptom shows only that some customers' endpoints are down. The relay ends such waits by itself, and
+    /// the other symptoms appear if it does not.
+    fn is_up_to_endpoints(&self, stall: &Stall) -> bool {
+        self.progress.waits_for_endpoints()
+            && match stall.symptom {
+                Symptom::KeyBlocked | Symptom::Failing | Symptom::Snoozing => {
+                    stall.row.key.0.starts_with(ENDPOINT_KEY_PREFIX)
+                }
+                Symptom::DeadLetters => !self.progress.endpoints.iter().any(|all| all.has_other_dead_letters),
+                _ => false,
+            }
     }
 
     fn dead_letters(&self) -> Option<Stall> {

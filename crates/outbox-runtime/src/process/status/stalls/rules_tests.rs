@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use outbox_store::duration::FOREVER;
+use outbox_store::routing::EndpointHealth;
 use outbox_store::{
     JobPolicy, JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RelayHeartbeat,
 };
 use time::OffsetDateTime;
 
+use super::endpoints::{EndpointProgress, outage};
 use super::progress::{AlertLimits, QueueProgress};
 use super::rules::{Symptom, of_queue};
+use crate::process::status::observations::EndpointSummary;
 use crate::process::status::relay_view::RelayView;
 
 const fn seconds(count: u64) -> Duration {
@@ -213,4 +216,94 @@ fn a_longer_run_limit_also_extends_the_default_wait() {
         [max_wait(None, 60), max_wait(None, 900), max_wait(Some(10), 900)],
         [300, 900, 10].map(seconds)
     );
+}
+
+/// Returns a queue whose only deliveries have been waiting for a dead endpoint for hours.
+fn with_dead_endpoint(change: impl FnOnce(&mut QueueProgress, &mut EndpointProgress)) -> QueueProgress {
+    queue(90_000, |queue| {
+        let mut delivery = row(9000);
+        delivery.as_mut().unwrap().key.0 = "endpoint:a".to_owned();
+        (queue.has_jobs, queue.has_work, queue.since_start) = (false, true, seconds(90_000));
+        (queue.work.other_blocker, queue.work.snoozed) = (delivery.clone(), delivery.clone());
+        (queue.work.retried, queue.work.two_failures_within) = (delivery, Some(seconds(60)));
+        queue.dead_letters = vec![(seconds(9000), seconds(5))];
+        let mut endpoints = EndpointProgress::default();
+        change(queue, &mut endpoints);
+        queue.endpoints = Some(endpoints);
+    })
+}
+
+#[test]
+fn deliveries_may_wait_for_their_endpoints_but_not_for_the_relay() {
+    use Symptom::*;
+    let (dead, all) = (with_dead_endpoint(|_, _| ()), [KeyBlocked, Failing, DeadLetters, Snoozing]);
+    assert_eq!(symptoms(&dead), []);
+    assert_eq!(symptoms(&QueueProgress { endpoints: None, ..dead }), all);
+    assert_eq!(symptoms(&with_dead_endpoint(|_, endpoints| endpoints.is_sink_down = true)), all);
+    for (progress, expected) in [
+        (with_dead_endpoint(|queue, _| queue.work.due = row(300)), Waiting),
+        (with_dead_endpoint(|queue, _| queue.work.ready = row(300)), Waiting),
+        (with_dead_endpoint(|queue, _| queue.work.unblocked = row(300)), Waiting),
+        (with_dead_endpoint(|queue, _| queue.work.stranded = row(300)), Stranded),
+        (with_dead_endpoint(|queue, _| queue.work.failed_blocker = row(300)), KeyBehindFailure),
+        (with_dead_endpoint(|queue, _| queue.work.snoozed = row(300)), Snoozing),
+        (with_dead_endpoint(|_, endpoints| endpoints.has_other_dead_letters = true), DeadLetters),
+    ] {
+        assert_eq!(symptoms(&progress), [expected]);
+    }
+}
+
+#[test]
+fn the_deliveries_of_a_recovered_endpoint_are_no_backlog() {
+    let moving = |due, unblocked| {
+        with_dead_endpoint(|queue, _| {
+            (queue.since_success, queue.limits.waiting) = (Some(seconds(1)), Some(seconds(60)));
+            (queue.work.due, queue.work.unblocked) = (row(due), row(unblocked));
+        })
+    };
+    assert_only_first_has(Symptom::Behind, &moving(60, 1), &[moving(1, 9000)]);
+}
+
+#[test]
+fn an_outage_of_many_endpoints_is_a_stall_until_one_succeeds() {
+    let down = |outage, idle, has_work| {
+        with_dead_endpoint(|queue, endpoints| {
+            (queue.since_success, queue.has_work, queue.dead_letters) =
+                (Some(seconds(idle)), has_work, vec![]);
+            endpoints.summary = Some(EndpointSummary { outage_seconds: Some(outage), ..Default::default() });
+        })
+    };
+    let healthy = [down(14, 30, true), down(9000, 29, true), down(9000, 9000, false)];
+    assert_only_first_has(Symptom::EndpointOutage, &down(15, 30, true), &healthy);
+}
+
+#[test]
+fn an_outage_needs_new_failures_of_several_tenants() {
+    let now = OffsetDateTime::UNIX_EPOCH;
+    // Each letter is the tenant of an endpoint. The first has been failing for 100 seconds, the next for 99, and so on.
+    let outage_of = |tenants: &str, healthy, idle, has_new_events: bool| {
+        let endpoint = |(tenant, younger): (char, u64)| EndpointHealth {
+            id: younger.to_string(),
+            queue: "mail".to_owned(),
+            tenant: tenant.to_string(),
+            event_types: None,
+            disabled_at: None,
+            failing_since: Some(now - seconds(100 - younger)),
+            last_error: None,
+        };
+        let failing: Vec<_> = tenants.chars().zip(0..).map(endpoint).collect();
+        let ids = failing.iter().filter(|_| has_new_events).map(|endpoint| endpoint.id.as_str());
+        outage(&failing, &ids.collect(), healthy, seconds(idle), now).map(|time| time.as_secs())
+    };
+    assert_eq!(outage_of("abcdef", 900, 200, true), Some(96));
+    assert_eq!(outage_of("abcdef", 900, 99, true), None, "two were failing before the latest success");
+    assert_eq!(
+        outage_of("abcdef", 900, 200, false),
+        None,
+        "they timed out after the rest of a burst had succeeded"
+    );
+    assert_eq!(outage_of("abcdef", 5, 200, false), Some(96));
+    assert_eq!(outage_of("aaaaabcd", 900, 200, true), None);
+    assert_eq!(outage_of("abc", 0, 50, true), Some(98));
+    assert_eq!(outage_of("aab", 0, 200, true), None);
 }

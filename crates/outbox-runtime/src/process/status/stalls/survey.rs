@@ -7,11 +7,13 @@ use outbox_store::limits::LimitedQueue;
 use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store, StoreError};
 use time::OffsetDateTime;
 
+use super::endpoints::{EndpointProgress, EndpointReader};
 use super::progress::{AlertLimits, QueueProgress};
-use super::rules::{self, Stall};
+use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall};
 use super::tables::{self, Caller, StalledTable};
 use crate::process::status::observations::Observations;
 use crate::process::status::relay_view::RelayView;
+use crate::process::status::report::SinkReport;
 use crate::process::status::schedule_view::ScheduleView;
 use crate::schedule::{ScheduleSummary, Snapshot};
 
@@ -56,12 +58,26 @@ impl Survey {
             (now, survey.schedules) = (snapshot.now, ScheduleView::all(schedules, processes, &snapshot));
             survey.schedules.retain(ScheduleView::is_in_use);
         }
+        let mut endpoints = EndpointReader { store, admin, processes, now, counts: None };
         for stats @ QueueStats { queue, pending, processing, paused, .. } in queues {
+            let has_endpoints = RelayView::sink_kind(processes, queue) == Some(SinkReport::ENDPOINTS);
             let has_work = pending + processing > 0 && !paused;
             let work = if has_work { admin.outstanding(queue).await? } else { OutstandingWork::default() };
             let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
             let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
             let mut progress = QueueProgress::new(stats, work, jobs, limited, processes, now);
+            if has_endpoints {
+                let idle = progress.since_success.unwrap_or(Duration::MAX);
+                let mut found =
+                    endpoints.read(stats, (idle >= MIN_TIME_WITHOUT_SUCCESS).then_some(idle)).await?;
+                survey.observations.endpoints.extend(found.summary.map(|summary| (queue.clone(), summary)));
+                if found.summary.is_none() && caller == Caller::Operator {
+                    let mut live = processes.iter().filter(|process| process.is_alive());
+                    found.summary =
+                        live.find_map(|process| process.report.observations.endpoints.get(queue)).copied();
+                }
+                progress.endpoints = Some(found);
+            }
             let first_row = progress.watch_first_row(queue, processes, now);
             survey.observations.first_rows.extend(first_row.map(|row| (queue.clone(), row)));
             survey.queues.insert(queue.clone(), progress);
@@ -93,6 +109,21 @@ impl Survey {
             rules::of_schedule(schedule, self.alert_limits(queue), enabled_for(queue))
         });
         self.stalls = of_queues.chain(of_schedules).collect();
+    }
+
+    /// Removes the time that deliveries spend waiting for their endpoints from the age of each queue's oldest event.
+    pub fn discount_endpoint_waits(&self, queues: &mut [QueueStats]) {
+        for stats in queues.iter_mut().filter(|stats| !stats.paused) {
+            if let Some(progress) = self.queues.get(&stats.queue).filter(|one| one.waits_for_endpoints()) {
+                let backlog = progress.oldest_backlog().map(|row| row.age);
+                stats.oldest_pending_age = stats.oldest_pending_age.min(backlog);
+            }
+        }
+    }
+
+    /// Returns what is known about a queue's endpoints, if it delivers to any.
+    pub fn endpoints(&self, queue: &str) -> Option<&EndpointProgress> {
+        self.queues.get(queue)?.endpoints.as_ref()
     }
 
     pub fn alert_limits(&self, queue: &str) -> AlertLimits {

@@ -8,8 +8,8 @@ use outbox_store::jobs::{JobToken, Report};
 use outbox_store::{JobPolicy, RetryPolicy};
 use serde_json::Value;
 
-use super::error::ApiError;
-use super::fields::Fields;
+use crate::error::ApiError;
+use crate::fields::Fields;
 
 const MAX_JOBS_PER_CLAIM: u8 = 100;
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -17,12 +17,12 @@ const MAX_WORKER_NAME_BYTES: usize = 128;
 const MAX_REPORTS: usize = 1000;
 
 /// Reads the fields that an item of `jobs` has in addition to its token.
-pub(super) type ReportParser = fn(&mut Fields) -> Result<Report, ApiError>;
+pub(crate) type ReportParser = fn(&mut Fields) -> Result<Report, ApiError>;
 
 /// The tokens as the client wrote them, and the reports in the same order.
 type Reports = (Vec<String>, Vec<(JobToken, Report)>);
 
-pub(super) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError> {
+pub(crate) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError> {
     let mut fields = Fields::of_body(body)?;
     let max =
         fields.optional("max", format_args!("a whole number from 1 to {MAX_JOBS_PER_CLAIM}"), |max| {
@@ -42,7 +42,7 @@ pub(super) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError>
 }
 
 /// Parses all items, so that nothing is applied if one of them is invalid.
-pub(super) fn reports(body: &[u8], parser: ReportParser) -> Result<Reports, ApiError> {
+pub(crate) fn reports(body: &[u8], parser: ReportParser) -> Result<Reports, ApiError> {
     let mut fields = Fields::of_body(body)?;
     let items = fields.required(
         "jobs",
@@ -65,11 +65,11 @@ pub(super) fn reports(body: &[u8], parser: ReportParser) -> Result<Reports, ApiE
     items.into_iter().enumerate().map(parse_item).collect()
 }
 
-pub(super) fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
+pub(crate) fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
     Ok(Report::Ack { result: fields.optional("result", "a string", string)? })
 }
 
-pub(super) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
+pub(crate) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
     Ok(Report::Nack {
         error: fields.required("error", "a string that describes the failure", string)?,
         permanent: flag(fields, "permanent")?,
@@ -77,13 +77,13 @@ pub(super) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
     })
 }
 
-pub(super) fn snooze(fields: &mut Fields) -> Result<Report, ApiError> {
+pub(crate) fn snooze(fields: &mut Fields) -> Result<Report, ApiError> {
     let (delay, reason) = (delay(fields)?, fields.optional("reason", "a string", string)?);
     // The default must stay false, because released clients send a plain snooze for suspected poison jobs.
     Ok(Report::snooze(delay, &reason.unwrap_or_default(), flag(fields, "reset_lost_count")?))
 }
 
-pub(super) fn heartbeat(_: &mut Fields) -> Result<Report, ApiError> {
+pub(crate) fn heartbeat(_: &mut Fields) -> Result<Report, ApiError> {
     Ok(Report::Heartbeat)
 }
 

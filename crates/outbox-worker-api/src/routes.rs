@@ -11,28 +11,38 @@ use axum::response::{IntoResponse, Response};
 use outbox_admin::input::hints::quoted;
 use outbox_runtime::http_server::{ClaimSlots, body};
 use outbox_runtime::jobs::dispatch::{DispatchError, Dispatcher};
+use outbox_runtime::process::rejected_tokens::RejectedTokens;
 use outbox_store::jobs::Report;
 use outbox_store::percent_decoded;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, SetOnce};
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
-use super::auth::BearerTokens;
-use super::error::ApiError;
-use super::request::{self, ReportParser};
-use super::response;
-use crate::health::Health;
-use crate::pipeline::{DispatcherHandle, Relay};
+use crate::auth::BearerTokens;
+use crate::error::ApiError;
+use crate::request::{self, ReportParser};
+use crate::response;
 
-const OPENAPI: &str = include_str!("../../openapi.json");
+const OPENAPI: &str = include_str!("../openapi.json");
 
 /// The maximum number of requests in progress other than claims. Claims have their own slots, so that idle workers cannot
 /// keep busy workers from renewing their leases.
 const MAX_OTHER_REQUESTS: usize = 1000;
 
-pub(super) struct Api {
-    pub(super) tokens: Option<BearerTokens>,
-    pub(super) health: Arc<Health>,
-    relay: DispatcherHandle,
+/// Connects the API to a relay. The API starts first, because the relay may have to wait for the database.
+#[derive(Default)]
+pub struct Backend {
+    /// Empty until the relay has declared its job queues.
+    pub dispatcher: Arc<SetOnce<Arc<Dispatcher>>>,
+    /// The requests that a graceful shutdown waits for before it stops the dispatcher.
+    pub requests: TaskTracker,
+    /// The record of failed authentication.
+    pub rejected_tokens: Arc<RejectedTokens>,
+}
+
+pub(crate) struct Api {
+    pub(crate) tokens: Option<BearerTokens>,
+    relay: Backend,
     claim_slots: ClaimSlots,
     other_slots: Semaphore,
 }
@@ -44,7 +54,7 @@ enum Route {
 }
 
 /// One handler serves every path, so that all errors have the API's format.
-pub(super) fn router(api: Arc<Api>) -> Router {
+pub(crate) fn router(api: Arc<Api>) -> Router {
     Router::new().fallback(handle).with_state(api)
 }
 
@@ -90,9 +100,9 @@ async fn handle(
 }
 
 impl Api {
-    pub(super) fn new(tokens: Option<BearerTokens>, relay: &Relay, claim_slots: ClaimSlots) -> Self {
+    pub(crate) fn new(tokens: Option<BearerTokens>, relay: Backend, claim_slots: ClaimSlots) -> Self {
         let other_slots = Semaphore::new(MAX_OTHER_REQUESTS);
-        Self { tokens, health: relay.health(), relay: relay.dispatcher_handle(), claim_slots, other_slots }
+        Self { tokens, relay, claim_slots, other_slots }
     }
 
     /// Runs the checks that do not need the request's body.
@@ -118,7 +128,7 @@ impl Api {
         let Some(Err(cause)) = self.tokens.as_ref().map(|tokens| tokens.authorize(headers)) else {
             return Ok(());
         };
-        self.health.rejected_tokens.record(peer, cause);
+        self.relay.rejected_tokens.record(peer, cause);
         Err(ApiError::Unauthorized)
     }
 
@@ -156,10 +166,9 @@ mod tests {
 
     #[test]
     fn waiting_claims_are_limited_and_block_neither_reports_nor_other_queues() {
-        let relay = DispatcherHandle { dispatcher: Arc::default(), requests: Default::default() };
         let claim_slots = ClaimSlots::new(&Limits::worker_api(), ["a/ä", "mail"].map(str::to_owned).iter());
         let api =
-            Api { tokens: None, health: Arc::default(), relay, claim_slots, other_slots: Semaphore::new(1) };
+            Api { tokens: None, relay: Backend::default(), claim_slots, other_slots: Semaphore::new(1) };
         let admit =
             |path| api.admit(&Request::post(path).body(()).unwrap().into_parts().0, [127, 0, 0, 1].into());
         let busy = "/v1/queues/a%2F%C3%A4/claim";

@@ -12,7 +12,7 @@ const METADATA_BYTES: usize = 512;
 
 /// Encodes claimed jobs. Payloads are copied without being parsed, so large numbers keep their precision.
 /// `received_at` is when the request arrived.
-pub(super) fn jobs(jobs: &[ClaimedJob], received_at: Instant) -> Vec<u8> {
+pub(crate) fn jobs(jobs: &[ClaimedJob], received_at: Instant) -> Vec<u8> {
     let mut out = Vec::with_capacity(jobs.iter().map(|job| METADATA_BYTES + job.event.payload.len()).sum());
     out.extend_from_slice(br#"{"jobs":["#);
     for (index, ClaimedJob { token, queue, event, attempt, max_attempts, lease, leased_at, .. }) in
@@ -35,7 +35,7 @@ pub(super) fn jobs(jobs: &[ClaimedJob], received_at: Instant) -> Vec<u8> {
 }
 
 /// Encodes the status of each report.
-pub(super) fn results(tokens: &[String], statuses: &[JobStatus]) -> Vec<u8> {
+pub(crate) fn results(tokens: &[String], statuses: &[JobStatus]) -> Vec<u8> {
     #[derive(Serialize)]
     struct Body<'a> {
         results: Vec<Item<'a>>,

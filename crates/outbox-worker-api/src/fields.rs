@@ -7,13 +7,13 @@ use std::time::Duration;
 use outbox_admin::input::hints::suggestion;
 use serde_json::{Map, Value};
 
-use super::error::ApiError;
+use crate::error::ApiError;
 
 /// How much of an unknown field's name is quoted and compared with the known names.
 const MAX_NAME_CHARS: usize = 64;
 
 /// The unread fields of a request body, or of one item of its `jobs`. A null counts as an omitted field.
-pub(super) struct Fields {
+pub(crate) struct Fields {
     values: Map<String, Value>,
     /// The index in `jobs`, or `None` for the body itself.
     index: Option<usize>,
@@ -21,7 +21,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    pub(super) fn of_body(body: &[u8]) -> Result<Self, ApiError> {
+    pub(crate) fn of_body(body: &[u8]) -> Result<Self, ApiError> {
         let problem = match serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
             Ok(Value::Object(values)) => return Ok(Self { values, index: None, known: Vec::new() }),
             Err(error) if !body.is_empty() => format!("the request body is not valid JSON: {error}"),
@@ -30,7 +30,7 @@ impl Fields {
         Err(ApiError::InvalidRequest(problem))
     }
 
-    pub(super) fn of_item(index: usize, item: Value) -> Result<Self, ApiError> {
+    pub(crate) fn of_item(index: usize, item: Value) -> Result<Self, ApiError> {
         let Value::Object(values) = item else {
             return Err(ApiError::InvalidRequest(format!(
                 "jobs[{index}] must be an object with a \"token\""
@@ -40,7 +40,7 @@ impl Fields {
     }
 
     /// Reads a field with `convert`, which returns `None` unless the value is as `expected` describes.
-    pub(super) fn optional<T>(
+    pub(crate) fn optional<T>(
         &mut self,
         name: &'static str,
         expected: impl Display,
@@ -53,7 +53,7 @@ impl Fields {
     }
 
     /// Like [`Self::optional`], but fails if the field is omitted.
-    pub(super) fn required<T>(
+    pub(crate) fn required<T>(
         &mut self,
         name: &'static str,
         expected: impl Display,
@@ -64,7 +64,7 @@ impl Fields {
     }
 
     /// Reads an optional number of seconds, which may be fractional.
-    pub(super) fn seconds(
+    pub(crate) fn seconds(
         &mut self,
         name: &'static str,
         range: RangeInclusive<Duration>,
@@ -76,7 +76,7 @@ impl Fields {
     }
 
     /// Fails if the object has a field that was not read.
-    pub(super) fn finish(self) -> Result<(), ApiError> {
+    pub(crate) fn finish(self) -> Result<(), ApiError> {
         let Some(name) = self.values.keys().next() else { return Ok(()) };
         let name: String = name.chars().take(MAX_NAME_CHARS).collect();
         Err(self.error(&name, format_args!("is not a known field: {}", suggestion(&name, &self.known))))

@@ -9,12 +9,10 @@ use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 use tracing::{info, warn};
 
-use crate::config::ConfigError;
-use crate::health::ComponentHealth;
-
 /// The tokens that grant access. While the file is empty or unreadable, every request is rejected.
-pub(crate) struct BearerTokens {
-    file: PathBuf,
+pub struct BearerTokens {
+    /// `None` if the tokens never change.
+    file: Option<PathBuf>,
     cache: Mutex<Cache>,
 }
 
@@ -37,12 +35,18 @@ impl BearerTokens {
     ///
     /// # Errors
     /// Returns an error if the file is unreadable or contains no token.
-    pub(crate) fn open(file: &Path) -> Result<Self, ConfigError> {
-        Ok(Self { file: file.to_owned(), cache: Mutex::new(Cache::new(Ok(read(file)?))) })
+    pub fn open(file: &Path) -> Result<Self, String> {
+        Ok(Self { file: Some(file.to_owned()), ..Self::fixed(read(file)?) })
+    }
+
+    /// Accepts the tokens on the lines of `text`.
+    #[must_use]
+    pub fn fixed(text: String) -> Self {
+        Self { file: None, cache: Mutex::new(Cache::new(Ok(text))) }
     }
 
     /// Returns the cause if the request has no valid token.
-    pub(super) fn authorize(&self, headers: &HeaderMap) -> Result<(), &'static str> {
+    pub(crate) fn authorize(&self, headers: &HeaderMap) -> Result<(), &'static str> {
         let given = Sha256::digest(bearer_token(headers).ok_or("the request has no bearer token")?);
         let found = self
             .reload()
@@ -52,15 +56,15 @@ impl BearerTokens {
         bool::from(found).then_some(()).ok_or("the token is not in workers.token_file")
     }
 
-    pub(super) fn health(&self) -> ComponentHealth {
-        self.reload().text.as_ref().map_or_else(ComponentHealth::down, |_| ComponentHealth::up("available"))
+    /// Returns why the file is unusable, if it is.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.reload().text.as_ref().err().cloned()
     }
 
     /// The file is read every time, which takes microseconds and revokes a removed token immediately.
     fn reload(&self) -> MutexGuard<'_, Cache> {
         let mut cache = self.cache.lock();
-        let text = read(&self.file);
-        if text != cache.text {
+        if let Some(text) = self.file.as_deref().map(read).filter(|text| *text != cache.text) {
             match &text {
                 Ok(_) => info!("reloaded the worker API's tokens"),
                 Err(error) => warn!(%error, "cannot reload the worker API's tokens; rejecting all requests"),

@@ -1,12 +1,12 @@
 //! The worker API's error responses. Their codes are stable across releases.
 
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use outbox_runtime::http_server::body::BodyError;
 use outbox_runtime::jobs::dispatch::DispatchError;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApiError {
+pub(crate) enum ApiError {
     #[error("{0}")]
     InvalidRequest(String),
     #[error(
@@ -17,8 +17,8 @@ pub(super) enum ApiError {
     #[error("the worker API does not accept requests from web pages: remove the Origin header")]
     Forbidden,
     #[error(
-        "this relay has no job queue {queue:?}: use one of {served}, or set `workers = true` for the queue \
-         in the relay's configuration"
+        "this relay has no job queue {queue:?}: use one of {served}, or change the relay's configuration: \
+         add the queue to `workers.queues`, or set `workers = true` for it"
     )]
     UnknownQueue { queue: String, served: String },
     #[error(
@@ -58,13 +58,14 @@ impl IntoResponse for ApiError {
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
             Self::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
         };
-        let extra_header = match self {
-            Self::Unauthorized => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
-            Self::Unavailable(_) => Some([(header::RETRY_AFTER, "1")]),
-            _ => None,
-        };
+        let extra_headers = AppendHeaders(match self {
+            Self::Unauthorized => vec![(header::WWW_AUTHENTICATE, "Bearer")],
+            // A load balancer may send the client's next connection to another relay.
+            Self::Unavailable(_) => vec![(header::RETRY_AFTER, "1"), (header::CONNECTION, "close")],
+            _ => Vec::new(),
+        });
         let body = serde_json::json!({ "error": { "code": code, "message": self.to_string() } });
-        (status, [(header::CONTENT_TYPE, "application/json")], extra_header, format!("{body}\n"))
+        (status, [(header::CONTENT_TYPE, "application/json")], extra_headers, format!("{body}\n"))
             .into_response()
     }
 }

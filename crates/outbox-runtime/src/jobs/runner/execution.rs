@@ -1,0 +1,148 @@
+//! Runs the executor of one job on the application's runtime, stops it if necessary, and decides its outcome.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use outbox_store::jobs::{DETAILS_SEPARATOR, Report};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinError;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{info, warn};
+
+use super::context::{Context, JobControl, QueueRunner, STOP_TIMEOUT};
+use crate::jobs::dispatch::ClaimedJob;
+
+/// How long a claimed job may wait for a thread before it is requeued for other workers.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long to wait for an aborted executor. One that blocks its thread cannot be aborted.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Held until the application's runtime has reached a job's task. The job's queue claims nothing meanwhile.
+pub(super) type StartGuard = watch::Receiver<()>;
+
+/// Runs a job, and returns the report to record.
+pub(super) async fn execute(
+    context: &Context,
+    queue: &QueueRunner,
+    job: ClaimedJob,
+    control: &Arc<JobControl>,
+    start_guard: StartGuard,
+) -> Report {
+    let (name, id) = (queue.name.as_str(), job.token.id);
+    let (mut execution, mut started) = Execution::spawn(context, queue, job, control, start_guard);
+    let has_started = tokio::select! {
+        biased;
+        result = &mut started => result.is_ok(),
+        () = control.cancel.cancelled() => started_in_time(&mut started),
+        () = context.grace_ended.cancelled() => started_in_time(&mut started),
+        () = sleep(START_TIMEOUT) => {
+            warn!(queue = name, %id, "requeuing a job that cannot start, because the runtime's threads are blocked");
+            started_in_time(&mut started)
+        }
+    };
+    if !has_started {
+        return Report::REQUEUE;
+    }
+    let time_limit = queue.timeout.unwrap_or(Duration::MAX);
+    let has_timed_out = tokio::select! {
+        biased;
+        joined = &mut execution.task => return outcome(control, joined),
+        () = control.cancel.cancelled() => false,
+        () = sleep(time_limit) => true,
+        () = context.grace_ended.cancelled() => {
+            info!(queue = name, %id, "stopping a job because the grace period has ended");
+            false
+        }
+    };
+    if control.is_finished() {
+        return outcome(control, execution.task.await);
+    }
+    control.cancel.cancel();
+    let joined = execution.stop().await;
+    if joined.is_none() && execution.is_on_thread.load(Ordering::Acquire) {
+        warn!(queue = name, %id, "cannot stop a job, because its handler is blocking its thread");
+        context.blocked_threads.add(execution.task.abort_handle());
+    }
+    if has_timed_out {
+        timed_out(time_limit, joined.and_then(Result::ok))
+    } else {
+        joined.map_or(Report::REQUEUE, |joined| outcome(control, joined))
+    }
+}
+
+struct Execution {
+    task: AbortOnDropHandle<Report>,
+    /// Tells an executor that blocks a thread from one that is waiting for a thread.
+    is_on_thread: Arc<AtomicBool>,
+}
+
+impl Execution {
+    /// Also returns a receiver for the start. After that receiver is closed, the executor is never called.
+    fn spawn(
+        context: &Context,
+        queue: &QueueRunner,
+        job: ClaimedJob,
+        control: &Arc<JobControl>,
+        start_guard: StartGuard,
+    ) -> (Self, oneshot::Receiver<()>) {
+        let (executor, control) = (Arc::clone(&queue.executor), Arc::clone(control));
+        let (start, started) = oneshot::channel();
+        let mut run = Box::pin(async move {
+            drop(start_guard);
+            if start.send(()).is_ok() { executor(job, control).await } else { Report::REQUEUE }
+        });
+        let is_on_thread = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_on_thread);
+        let task = context.executors.spawn(poll_fn(move |task_context| {
+            flag.store(true, Ordering::Release);
+            let poll = run.as_mut().poll(task_context);
+            flag.store(false, Ordering::Release);
+            poll
+        }));
+        (Self { task: AbortOnDropHandle::new(task), is_on_thread }, started)
+    }
+
+    /// Waits for a cancelled executor, and then aborts it. Returns `None` if it still has not ended.
+    async fn stop(&mut self) -> Option<Result<Report, JoinError>> {
+        if let Ok(joined) = timeout(STOP_TIMEOUT, &mut self.task).await {
+            return Some(joined);
+        }
+        self.task.abort();
+        timeout(ABORT_TIMEOUT, &mut self.task).await.ok()
+    }
+}
+
+/// Ends the wait for a start. Unless the job has just started, it never will.
+fn started_in_time(started: &mut oneshot::Receiver<()>) -> bool {
+    started.close();
+    started.try_recv().is_ok()
+}
+
+/// An executor that has seen its cancellation may have skipped work, so only the reports of others count. The database
+/// rejects such a report if the job is no longer leased.
+fn outcome(control: &JobControl, joined: Result<Report, JoinError>) -> Report {
+    if control.has_seen_cancellation() { Report::REQUEUE } else { joined.unwrap_or_else(interrupted) }
+}
+
+fn timed_out(time_limit: Duration, own_report: Option<Report>) -> Report {
+    let error = format!("timed out after {}", humantime::format_duration(time_limit));
+    match own_report {
+        // The output of a job that has timed out often shows where it was stuck.
+        Some(Report::Nack { error: own, .. }) => {
+            Report::nack(format!("{error}{DETAILS_SEPARATOR}{own}"), false)
+        }
+        _ => Report::nack(error, false),
+    }
+}
+
+/// Returns the report for an executor that has panicked or been aborted, or whose runtime has shut down.
+fn interrupted(error: JoinError) -> Report {
+    let Ok(panic) = error.try_into_panic() else { return Report::REQUEUE };
+    let message =
+        panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
+    Report::nack(format!("the handler panicked: {}", message.unwrap_or("no message")), false)
+}

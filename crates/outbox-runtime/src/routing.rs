@@ -1,0 +1,31 @@
+//! The identity of the copies that fan-out makes.
+
+use outbox_schema::idempotent_id;
+use uuid::Uuid;
+
+/// Returns the id of an event's copy in `queue`, or of its copy for one endpoint of that queue.
+///
+/// Stored copies depend on this derivation: if it changed, repeating a batch would make second copies.
+#[must_use]
+pub fn copy_id(queue: &str, source_id: Uuid, source_seq: i64, endpoint: Option<&str>) -> Uuid {
+    let name = format!("outbox-fan-out/{source_id}/{source_seq}/{}", endpoint.unwrap_or_default());
+    let mut id = idempotent_id(queue, &name).into_bytes();
+    // The copies of a batch get neighbouring ids, so that they change few pages of the index. Customers must not learn the seq.
+    if endpoint.is_none() {
+        id[..4].copy_from_slice(&source_seq.to_be_bytes()[4..]);
+    }
+    Uuid::from_bytes(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_ids_of_fixed_targets_start_with_the_seq() {
+        let id = |seq, endpoint| copy_id("mail", Uuid::max(), seq, endpoint).to_string();
+        assert!(id(0x1_0000_002a, None).starts_with("0000002a-"));
+        assert_ne!(id(0x1_0000_002a, None), id(0x2a, None));
+        assert!(!id(0x2a, Some("ep1")).starts_with("0000002a-"));
+    }
+}

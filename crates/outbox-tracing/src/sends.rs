@@ -1,0 +1,12 @@
+//! What the relay knows about a batch once its sends have ended.
+
+use outbox_sinks::{Message, Progress, Report, Sink};
+
+pub struct Sends<'a> {
+    pub sink_name: &'a str,
+    pub sink: &'a dyn Sink,
+    pub messages: &'a [Message<'a>],
+    /// One report per message.
+    pub reports: &'a [Report],
+    pub progress: &'a Progress,
+}
