@@ -14,6 +14,8 @@ pub mod actions;
 pub mod adoption;
 pub mod check;
 pub mod command_line;
+pub mod copies;
+pub mod endpoint_list;
 pub mod format;
 pub mod input;
 pub mod queue_list;

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use crate::format::{duration, number};
 use crate::status::job_json::add_figures;
 use crate::status::view::View;
+use crate::why::endpoint::counts_json;
 use crate::why::sink::sink_error;
 use crate::why::verdict::QueueState;
 
@@ -62,6 +63,7 @@ pub fn as_json(view: &View, stats: &QueueStats, state: QueueState) -> serde_json
     value["sink"] = json!(served.sink);
     value["sink_error"] = json!(sink_error(view, &stats.queue));
     value["stalled_seconds"] = json!(view.survey.stalled_for(&stats.queue).map(|time| time.as_secs_f64()));
+    value["endpoints"] = counts_json(view, &stats.queue);
     value["state"] = json!(state.label());
     if let Some(queue) = view.jobs.get(&stats.queue) {
         add_figures(&mut value, queue);

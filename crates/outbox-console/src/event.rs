@@ -1,12 +1,14 @@
-//! The event page, which shows one event's state, history and payload, and other events with the same key.
+//! The event page, which shows one event's state, history, payload and copies, and other events with the same key.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
+use outbox_admin::copies::{Copies, ListedCopy};
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::input::filter::own_key;
 use outbox_admin::why::explain::EventDetails;
+use outbox_admin::why::job_details::merged_into;
 use outbox_store::{ChangeKind, EventState, Payload, StoredEvent};
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -35,6 +37,11 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
         .await
         .map_err(|error| console.error_page(error.into()))?
         .ok_or_else(missing)?;
+    let copies = Copies::of(&*console.store, &view, &found.history)
+        .await
+        .map_err(|error| console.error_page(error.into()))?;
+    let copy_row =
+        |copy: &ListedCopy| context! { endpoint => copy.endpoint, row => Row::of(&view, &copy.event, None) };
     let (words, key) = (Vocabulary::of(&view, [&found.history.event.queue]), own_key(&found.history.event));
     let story = steps(&found.history, words);
     let latest_output = story.iter().rposition(|step| !step.output.is_empty()).map(|index| index + 1);
@@ -53,13 +60,18 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
         id => id.to_string(),
         noun => words,
         buttons => buttons(event, found.history.run.is_some(), words),
-        command => why.command,
+        command => why.command.filter(|command| *command != CommandLine::new("show").operand(id).to_string()),
         story,
         latest_output,
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
         key,
         chain,
         chain_note => found.key_note(),
+        copies => copies.listed.iter().map(copy_row).collect::<Vec<_>>(),
+        copy_notes => copies.notes,
+        merged_into => merged_into(event).map(|id| id.to_string()),
+        origin => copies.origin.map(|id| id.to_string()),
+        endpoint => copies.endpoint,
         job => job.map(|job| job.facts()),
         facts => facts(&found, words),
         headers => headers(found.history.headers.as_deref(), console.settings.payloads),
@@ -162,7 +174,8 @@ fn facts(found: &EventDetails, words: Vocabulary) -> Vec<(&'static str, String)>
     ]);
     facts.extend(history.destination.clone().map(|value| ("Destination", value)));
     let is_result = words == Vocabulary::Job && event.state == EventState::Delivered;
-    facts.extend(event.receipt.clone().map(|value| (if is_result { "Result" } else { "Receipt" }, value)));
+    let receipt = event.receipt.clone().filter(|_| merged_into(event).is_none());
+    facts.extend(receipt.map(|value| (if is_result { "Result" } else { "Receipt" }, value)));
     facts
 }
 

@@ -19,6 +19,7 @@ pub(super) struct Fields {
     #[serde(rename = "type")]
     pub(super) event_type: String,
     pub(super) key: String,
+    endpoint: String,
     pub(super) error: String,
     group: String,
     pub(super) status: String,
@@ -46,6 +47,7 @@ impl Fields {
             queue: take("queue"),
             event_type: take("type"),
             key: take("key"),
+            endpoint: take("endpoint"),
             error: take("error"),
             group: take("group"),
             status: take("status"),
@@ -62,6 +64,7 @@ impl Fields {
             queue: text(&filter.queue),
             event_type: text(&filter.event_type),
             key: filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")).unwrap_or_default(),
+            endpoint: text(&filter.endpoint),
             error: text(&filter.error),
             group: group.unwrap_or_default().to_owned(),
             status: status_name(filter).unwrap_or_default().to_owned(),
@@ -92,6 +95,15 @@ impl Fields {
         if !self.key.is_empty() {
             found.key = Some(filter::key(&self.key).map_err(|why| invalid_value("Key", &self.key, why))?);
         }
+        if !self.endpoint.is_empty() {
+            let invalid = |why| invalid_value("Endpoint", &self.endpoint, why);
+            found.endpoint = Some(filter::endpoint(&self.endpoint).map_err(invalid)?);
+            if found.key.is_some() {
+                return Err(invalid(
+                    "set either Endpoint or Key. The key of a delivery has the form endpoint:ID/TYPE/ID",
+                ));
+            }
+        }
         found.error = text(&self.error);
         if !self.status.is_empty() {
             let invalid = |why: &str| invalid_value("State", &self.status, why);
@@ -112,6 +124,7 @@ impl Fields {
             ("queue", &self.queue),
             ("type", &self.event_type),
             ("key", &self.key),
+            ("endpoint", &self.endpoint),
             ("error", &self.error),
             ("group", &self.group),
             ("status", &self.status),

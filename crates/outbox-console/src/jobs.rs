@@ -110,6 +110,7 @@ async fn queue_values(
         name => queue.stats.queue,
         paused => stats.paused,
         limited => limited(view, &stats).is_some(),
+        limited_keys => job_tables::limited_keys(queue),
         workers => queue.workers.len(),
         counts,
         chart => Traffic::of(view, [queue.stats.queue.as_str()]).chart(true),

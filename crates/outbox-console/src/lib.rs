@@ -9,6 +9,7 @@ mod auth;
 mod charts;
 mod confirm;
 mod done;
+mod endpoints;
 mod event;
 mod failures;
 mod fields;
@@ -75,6 +76,7 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/relays", get(relays::page))
         .route("/jobs", get(jobs::page))
         .route("/schedule", get(schedule::page))
+        .route("/endpoints", get(endpoints::page))
         .route("/events", get(search::page))
         .route("/event/{id}", get(event::page))
         .route("/audit", get(audit::page))

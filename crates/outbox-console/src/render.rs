@@ -51,6 +51,7 @@ impl Pages {
             ("audit.html", include_str!("pages/audit.html")),
             ("jobs.html", include_str!("pages/jobs.html")),
             ("schedule.html", include_str!("pages/schedule.html")),
+            ("endpoints.html", include_str!("pages/endpoints.html")),
             ("relays.html", include_str!("pages/relays.html")),
         ] {
             if let Err(error) = templates.add_template(name, text) {

@@ -113,6 +113,7 @@ impl ConsoleRequest {
             banner,
             failed,
             now => OffsetDateTime::now_utc().unix_timestamp(),
+            has_endpoints => self.has_endpoints(),
             actions => self.settings.actions,
             csrf_token => self.auth.csrf_token(),
             ..values

@@ -1,9 +1,10 @@
 //! The state shared by all request handlers: the store, the cached snapshot and the templates.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use outbox_admin::status::view::{Configured, View};
+use outbox_admin::status::view::{Configured, View, with_timeout};
 use outbox_store::{AdminStore, Store, StoreError};
 use tokio::sync::Mutex;
 
@@ -23,12 +24,21 @@ pub struct Console {
     pub(super) pages: Pages,
     pub(super) auth: Auth,
     view: Mutex<Option<(Instant, Arc<View>)>>,
+    has_endpoints: AtomicBool,
 }
 
 impl Console {
     pub fn new(store: Arc<dyn Store>, settings: ConsoleSettings, configured: Configured) -> Arc<Self> {
         let (pages, auth) = (Pages::new(), Auth::new(&settings));
-        Arc::new(Self { store, settings, configured, pages, auth, view: Mutex::new(None) })
+        Arc::new(Self {
+            store,
+            settings,
+            configured,
+            pages,
+            auth,
+            view: Mutex::new(None),
+            has_endpoints: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
@@ -44,8 +54,20 @@ impl Console {
             return Ok(Arc::clone(view));
         }
         let view = Arc::new(View::of(&*self.store, self.configured.clone()).await?);
+        // A failure must not hide the other pages. The Endpoints page reports it.
+        if !view.is_locked
+            && let Ok(routing) = self.store.routing()
+            && let Ok(counts) = with_timeout(routing.endpoint_counts()).await
+        {
+            self.has_endpoints.store(!counts.is_empty(), Ordering::Relaxed);
+        }
         *last = Some((Instant::now(), Arc::clone(&view)));
         Ok(view)
+    }
+
+    /// Returns whether any customer endpoint existed at the time of the latest snapshot.
+    pub(super) fn has_endpoints(&self) -> bool {
+        self.has_endpoints.load(Ordering::Relaxed)
     }
 
     /// Clears the cached snapshot, for example after a change.

@@ -23,7 +23,8 @@ use crate::config::entries::Entry;
 use crate::config::error::ConfigError;
 use crate::config::format::{HttpOptions, QueueOptions, RelayOptions, SweeperOptions, size_text};
 use crate::config::load::LoadedConfig;
-use crate::config::resolve::{ResolvedConfig, ResolvedSink};
+use crate::config::resolve::ResolvedConfig;
+use crate::config::sink_kind::{ResolvedSink, SinkKind};
 use crate::pipeline::Relay;
 use crate::settings::{Backoff, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue};
 use crate::stores::StoreOptions;
@@ -148,7 +149,18 @@ macro_rules! adapt_table {
     };
 }
 
-adapt_table!(StoreConfig => StoreOptions { url, postgres, sqlite });
+impl Default for StoreConfig {
+    fn default() -> Self {
+        Self { url: StoreOptions::default().url, postgres: None, sqlite: None }
+    }
+}
+
+impl From<StoreConfig> for StoreOptions {
+    fn from(StoreConfig { url, postgres, sqlite }: StoreConfig) -> Self {
+        Self { url, postgres: postgres.map(Into::into), sqlite, ..Self::default() }
+    }
+}
+
 adapt_table!(QueueConfig => QueueOptions {
     sink, destination, ordering, batch, batch_bytes, lease, publish_timeout, published, keep_for,
     failed_keep_for, on_failed, max_retries, retry
@@ -304,7 +316,10 @@ impl Settings {
 }
 
 impl SinkSettings {
-    fn new(name: &str, ResolvedSink { spec, envelope }: ResolvedSink) -> Result<Self, String> {
+    fn new(name: &str, ResolvedSink { kind, envelope }: ResolvedSink) -> Result<Self, String> {
+        let SinkKind::Standalone(spec) = kind else {
+            return Err(unsupported(&format!("sinks.{name}.endpoints")));
+        };
         let envelope = match envelope {
             EnvelopeFormat::Raw => Envelope::Raw,
             EnvelopeFormat::CloudeventsBinary => Envelope::CloudeventsBinary,

@@ -1,7 +1,7 @@
 //! Tracks the relay's liveness and readiness for `/livez` and `/readyz`.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outbox_runtime::process::database_errors::DatabaseErrors;
@@ -22,7 +22,7 @@ pub struct Health {
     state: Mutex<State>,
     /// Notified when a sink's availability or the list of failing database operations changes.
     changed: Notify,
-    pub(crate) rejected_tokens: RejectedTokens,
+    pub(crate) rejected_tokens: Arc<RejectedTokens>,
 }
 
 #[derive(Debug, Default)]
@@ -197,8 +197,9 @@ impl Health {
         self.lock().database_errors.report()
     }
 
-    pub(crate) fn set_worker_api(&self, health: ComponentHealth) {
-        self.lock().worker_api = Some(health);
+    pub(crate) fn set_worker_api(&self, error: Option<String>) {
+        self.lock().worker_api =
+            Some(error.map_or_else(|| ComponentHealth::up("available"), ComponentHealth::down));
     }
 
     pub(crate) fn worker_api(&self) -> Option<ComponentHealth> {

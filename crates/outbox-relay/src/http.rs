@@ -39,8 +39,17 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// # Errors
 /// Returns an error if the process already has a recorder.
 pub fn install_recorder() -> anyhow::Result<PrometheusHandle> {
+    install_recorder_for(None)
+}
+
+/// Like [`install_recorder`], and adds the label `store` to every metric if the store has a name.
+pub(crate) fn install_recorder_for(store_name: Option<&str>) -> anyhow::Result<PrometheusHandle> {
+    let mut builder = PrometheusBuilder::new();
+    if let Some(name) = store_name {
+        builder = builder.add_global_label("store", name);
+    }
     let full = |name: &str| Matcher::Full(name.to_owned());
-    PrometheusBuilder::new()
+    builder
         .set_buckets_for_metric(full("outbox_end_to_end_seconds"), &EVENT_BUCKETS)?
         .set_buckets_for_metric(full("outbox_wait_seconds"), &EVENT_BUCKETS)?
         .set_buckets_for_metric(full("outbox_job_wait_seconds"), &EVENT_BUCKETS)?

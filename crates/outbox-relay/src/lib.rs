@@ -29,7 +29,6 @@ pub mod route;
 pub mod settings;
 mod stores;
 mod text;
-mod worker_api;
 
 pub use compat::{RelayParts, SinkBinding};
 pub use pipeline::{Drained, Relay, RelayBuilder};

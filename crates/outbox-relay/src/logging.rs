@@ -24,8 +24,13 @@ pub enum LogFormat {
 
 /// Installs the global log subscriber. `RUST_LOG` overrides `level`.
 pub fn init(format: LogFormat, level: LevelFilter) {
+    init_without(format, level, None);
+}
+
+/// Like [`init`], but can also disable one log target.
+pub(crate) fn init_without(format: LogFormat, level: LevelFilter, target: Option<&str>) {
     let filter = EnvFilter::builder().with_default_directive(level.into()).from_env_lossy();
-    let registry = tracing_subscriber::registry().with(silence_clients(filter));
+    let registry = tracing_subscriber::registry().with(disable(silence_clients(filter), target.iter()));
     // This fails only if a subscriber is already installed, as when a test runs several commands in one
     // process.
     let _ = match format {
@@ -122,8 +127,11 @@ const SENSITIVE_TARGETS: &[&str] =
 fn silence_clients(filter: EnvFilter) -> EnvFilter {
     let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
     let noisy = NOISY_TARGETS.iter().filter(|target| !directives.contains(**target));
-    let off = noisy.chain(SENSITIVE_TARGETS).filter_map(|target| format!("{target}=off").parse().ok());
-    off.fold(filter, EnvFilter::add_directive)
+    disable(filter, noisy.chain(SENSITIVE_TARGETS))
+}
+
+fn disable(filter: EnvFilter, targets: impl Iterator<Item = impl fmt::Display>) -> EnvFilter {
+    targets.filter_map(|target| format!("{target}=off").parse().ok()).fold(filter, EnvFilter::add_directive)
 }
 
 #[cfg(test)]

@@ -56,9 +56,15 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_unserved",
         "Pending events in a queue that this relay does not serve, except job queues.",
     ),
+    (
+        Kind::Gauge,
+        "outbox_endpoints",
+        "Customers' endpoints by state: healthy, failing or disabled. Only queues that deliver to endpoints have it.",
+    ),
     (Kind::Gauge, "outbox_queue_paused", "1 if the queue is paused, otherwise 0."),
     (Kind::Gauge, "outbox_sink_up", "1 if the sink is available, or 0 while its circuit breaker is open."),
     (Kind::Gauge, "outbox_store_up", "1 if this relay can use the database, otherwise 0."),
+    (Kind::Gauge, "outbox_store_connections", "Connections that this process holds open. PostgreSQL only."),
     (
         Kind::Gauge,
         "outbox_relays",
@@ -98,6 +104,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "Batches that this relay could not settle because the sweeper had recovered their expired claim.",
     ),
     (Kind::Counter, "outbox_claims_expired_total", "Expired claims recovered by this relay's sweeper."),
+    (
+        Kind::Counter,
+        "outbox_unexpected_duplicates_total",
+        "Events that the broker discarded as duplicates on their first attempt. NATS only.",
+    ),
     (Kind::Counter, "outbox_rejected_tokens_total", "Worker API requests without a valid bearer token."),
     (Kind::Counter, "outbox_sweep_errors_total", "Failed sweeps and WAL checkpoints."),
     (
@@ -210,6 +221,7 @@ impl QueueMetrics {
         let (queue, sink) = (queue.to_owned(), sink.to_owned());
         counter!("outbox_claims_expired_total", "queue" => queue.clone()).increment(0);
         counter!("outbox_scan_misses_total", "queue" => queue.clone()).increment(0);
+        counter!("outbox_unexpected_duplicates_total", "queue" => queue.clone()).increment(0);
         let metrics = Self {
             published: counter!("outbox_published_total", "queue" => queue.clone(), "sink" => sink.clone()),
             retries: counter!("outbox_retries_total", "queue" => queue.clone()),

@@ -23,6 +23,7 @@ curl http://127.0.0.1:9464/metrics
 [Monitoring](../monitoring.md#metrics) explains how to scrape and aggregate them.
 [Retries](../retries.md#outcomes) lists the values of the `cause` label.
 The relay also exports the standard `process_*` metrics for CPU time, memory, threads and file descriptors.
+If you set [`store.name`](../scaling.md#name-each-database), every metric also has the label `store`.
 
 `outbox work --metrics ADDRESS` exports the metrics that apply to jobs. Job queues have `workers` as their `sink` label.
 A nack has the `cause` `unclear`, or `message` if the job became a dead letter. Job queues record the two `outbox_job_*`

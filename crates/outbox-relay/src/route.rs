@@ -3,17 +3,18 @@
 mod mistakes;
 
 use minijinja::{Environment, UndefinedBehavior};
-use outbox_admin::input::hints::closest;
+use outbox_routing::fields::{self, Fields, first_line, unknown_field};
 use outbox_store::Event;
-use serde::Serialize;
 
 pub(crate) use self::mistakes::Mistake;
 
 /// The event fields that a template can use.
-pub const FIELDS: &[&str] =
-    &["aggregate_id", "aggregate_type", "content_type", "event_type", "id", "queue", "seq"];
+pub const FIELDS: &[&str] = fields::NAMES;
 
 const TEMPLATE: &str = "destination";
+
+/// The variable that holds `store.name`.
+const STORE: &str = "store";
 
 /// A compiled destination template.
 #[derive(Debug)]
@@ -29,7 +30,15 @@ impl DestinationTemplate {
     /// # Errors
     /// Returns a one-line message if the template has a syntax error or uses an unknown field or filter.
     pub fn parse(source: &str) -> Result<Self, String> {
+        Self::for_store(source, None)
+    }
+
+    /// Compiles a template that may also use the store's name.
+    pub(crate) fn for_store(source: &str, store_name: Option<&str>) -> Result<Self, String> {
         let mut environment = Environment::new();
+        if let Some(name) = store_name {
+            environment.add_global(STORE, name);
+        }
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment
             .add_template_owned(TEMPLATE, source.to_owned())
@@ -45,8 +54,13 @@ impl DestinationTemplate {
                 })
                 .collect();
             unknown.sort();
+            if unknown.iter().any(|name| name == STORE) {
+                return Err(format!(
+                    "template \"{source}\" uses `{STORE}`, but the store has no name: set store.name"
+                ));
+            }
             if let Some(name) = unknown.first() {
-                return Err(unknown_field(source, name));
+                return Err(format!("template {}", unknown_field(source, name, FIELDS)));
             }
             let is_fixed = !["{{", "{%", "{#"].iter().any(|mark| source.contains(mark));
             is_fixed.then(|| source.to_owned())
@@ -85,46 +99,6 @@ impl DestinationTemplate {
     }
 }
 
-/// The values of [`FIELDS`] for one event.
-#[derive(Clone, Copy, Serialize)]
-struct Fields<'a> {
-    id: &'a str,
-    seq: i64,
-    queue: &'a str,
-    aggregate_type: &'a str,
-    aggregate_id: &'a str,
-    event_type: &'a str,
-    content_type: &'a str,
-}
-
-impl<'a> Fields<'a> {
-    const SAMPLE: Self = Self {
-        id: "00000000-0000-0000-0000-000000000000",
-        seq: 1,
-        queue: "default",
-        aggregate_type: "Order",
-        aggregate_id: "101",
-        event_type: "OrderCreated",
-        content_type: "application/json",
-    };
-
-    fn of(queue: &'a str, id: &'a str, event: &'a Event) -> Self {
-        Self {
-            id,
-            seq: event.seq,
-            queue,
-            aggregate_type: &event.aggregate_type,
-            aggregate_id: &event.aggregate_id,
-            event_type: event.event_type.as_deref().unwrap_or_default(),
-            content_type: event
-                .content_type
-                .as_deref()
-                .or(event.payload.default_content_type())
-                .unwrap_or_default(),
-        }
-    }
-}
-
 fn non_empty(rendered: Result<String, minijinja::Error>) -> Result<String, String> {
     match rendered.map_err(|error| first_line(&error))? {
         rendered if rendered.is_empty() => {
@@ -132,19 +106,6 @@ fn non_empty(rendered: Result<String, minijinja::Error>) -> Result<String, Strin
         }
         rendered => Ok(rendered),
     }
-}
-
-fn unknown_field(source: &str, name: &str) -> String {
-    let near = closest(name, FIELDS);
-    let suggestion = near.map(|field| format!("; did you mean `{field}`?")).unwrap_or_default();
-    format!(
-        "template \"{source}\" names the unknown field `{name}`; available fields: {}{suggestion}",
-        FIELDS.join(", ")
-    )
-}
-
-fn first_line(error: &minijinja::Error) -> String {
-    error.to_string().lines().next().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use outbox_store::{QueuePolicy, RetryPolicy};
 use serde::{Deserialize, Serialize};
 
 use crate::debezium::RecordFormat;
+use crate::route::DestinationTemplate;
 
 /// The default for `relay.shutdown_grace`.
 pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
@@ -95,6 +96,8 @@ pub(crate) fn settle_margin(lease: Duration) -> Duration {
 #[derive(Clone, Debug)]
 pub(crate) struct ResolvedQueue {
     pub(crate) policy: Arc<QueuePolicy>,
+    /// The value of `store.name`.
+    pub(crate) store_name: Option<String>,
     pub(crate) sink: String,
     pub(crate) destination: Option<String>,
     pub(crate) publish_timeout: Duration,
@@ -104,9 +107,26 @@ pub(crate) struct ResolvedQueue {
     pub(crate) alert_after_waiting: Option<Duration>,
 }
 
+impl ResolvedQueue {
+    /// Compiles the destination template, if there is one.
+    pub(crate) fn template(&self) -> Result<Option<DestinationTemplate>, String> {
+        let compile = |source| DestinationTemplate::for_store(source, self.store_name.as_deref());
+        self.destination.as_deref().map(compile).transpose()
+    }
+}
+
 impl From<QueueSettings> for ResolvedQueue {
     fn from(QueueSettings { policy, sink, destination, publish_timeout, retry }: QueueSettings) -> Self {
-        Self { policy, sink, destination, publish_timeout, retry, limits: None, alert_after_waiting: None }
+        Self {
+            policy,
+            store_name: None,
+            sink,
+            destination,
+            publish_timeout,
+            retry,
+            limits: None,
+            alert_after_waiting: None,
+        }
     }
 }
 

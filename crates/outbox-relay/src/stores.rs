@@ -1,7 +1,9 @@
 //! Selects the database engine from the scheme of `store.url`. Register a new engine here.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use outbox_postgres::{ExtendedConfig, Pooler, WakeUp};
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::Database;
 use serde::{Deserialize, Serialize};
@@ -11,15 +13,20 @@ use crate::password_command::{COMMAND_TIMEOUT, PasswordCommand};
 /// The supported forms of `store.url`, for error messages.
 pub(crate) const URLS: &str = "sqlite://PATH or postgres://USER@HOST/DATABASE";
 
+const MAX_NAME_BYTES: usize = 63;
+
 /// The `[store]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StoreOptions {
     pub(crate) url: SecretUrl,
+    /// Distinguishes this database's events from those of other databases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) password_command: Option<PasswordCommand>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) postgres: Option<outbox_postgres::Config>,
+    pub(crate) postgres: Option<PostgresTable>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sqlite: Option<outbox_sqlite::Config>,
 }
@@ -28,9 +35,42 @@ impl Default for StoreOptions {
     fn default() -> Self {
         Self {
             url: SecretUrl::new("sqlite://outbox.db"),
+            name: None,
             password_command: None,
             postgres: None,
             sqlite: None,
+        }
+    }
+}
+
+/// The `[store.postgres]` table. The released [`outbox_postgres::Config`] lacks its newer settings.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PostgresTable {
+    schema: String,
+    wake_up: WakeUp,
+    pooler: Pooler,
+    #[serde(with = "outbox_store::duration")]
+    safety_scan: Duration,
+    max_connections: u32,
+}
+
+impl Default for PostgresTable {
+    fn default() -> Self {
+        outbox_postgres::Config::default().into()
+    }
+}
+
+impl From<outbox_postgres::Config> for PostgresTable {
+    fn from(
+        outbox_postgres::Config { schema, wake_up, pooler, safety_scan }: outbox_postgres::Config,
+    ) -> Self {
+        Self {
+            schema,
+            wake_up,
+            pooler,
+            safety_scan,
+            max_connections: ExtendedConfig::DEFAULT_MAX_CONNECTIONS,
         }
     }
 }
@@ -63,12 +103,26 @@ impl StoreOptions {
     }
 
     fn postgres(&self) -> Arc<dyn Database> {
-        let config = self.postgres.clone().unwrap_or_default();
-        match self.password_command.clone() {
-            Some(command) => {
-                config.with_password(move || command.clone().run(COMMAND_TIMEOUT), COMMAND_TIMEOUT)
-            }
-            None => Arc::new(config),
-        }
+        let PostgresTable { schema, wake_up, pooler, safety_scan, max_connections } =
+            self.postgres.clone().unwrap_or_default();
+        let config = outbox_postgres::Config { schema, wake_up, pooler, safety_scan };
+        let config = ExtendedConfig::new(config, max_connections);
+        Arc::new(match self.password_command.clone() {
+            Some(command) => config.password(move || command.clone().run(COMMAND_TIMEOUT), COMMAND_TIMEOUT),
+            None => config,
+        })
+    }
+
+    /// Checks `name`, which must fit into headers, ids, URIs and destinations without escaping.
+    pub(crate) fn name_problem(&self) -> Option<String> {
+        let name = self.name.as_deref()?;
+        let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        (!is_valid).then(|| {
+            format!(
+                "store.name = {name:?}: it must have 1 to {MAX_NAME_BYTES} ASCII letters, digits, hyphens or \
+                 underscores, such as \"shard-1\""
+            )
+        })
     }
 }

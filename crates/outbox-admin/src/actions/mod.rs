@@ -1,6 +1,7 @@
 //! The actions that change events or queues, and are recorded in the audit log.
 
 pub mod bulk;
+pub mod endpoints;
 pub mod moves;
 pub mod outcome;
 pub mod queues;

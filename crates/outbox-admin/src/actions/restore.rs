@@ -16,8 +16,9 @@ pub async fn check_running(admin: &dyn AdminStore, ids: &[Uuid]) -> Result<Optio
         queue.running_ids.retain(|id| restored.contains(id));
         for page in queue.running_ids.chunks(PAGE_SIZE as usize) {
             let jobs = admin.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
+            let runs_keys_alone = queue.is_ordered() || queue.max_in_flight_per_key() == Some(1);
             running.extend(
-                jobs.into_iter().filter(|job| !queue.is_ordered() || job.aggregate_type == KEYLESS_JOB_TYPE),
+                jobs.into_iter().filter(|job| !runs_keys_alone || job.aggregate_type == KEYLESS_JOB_TYPE),
             );
         }
     }

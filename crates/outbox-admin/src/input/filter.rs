@@ -11,6 +11,19 @@ use crate::command_line::CommandLine;
 /// The maximum number of ways to split a key that [`resolve_key`] tries.
 const MAX_KEY_SPLITS: usize = 8;
 
+/// The longest id that `outbox_endpoints` accepts.
+const MAX_ENDPOINT_ID_BYTES: usize = 64;
+
+/// Parses the id of a customer endpoint, ignoring surrounding whitespace from copy and paste.
+pub fn endpoint(text: &str) -> Result<String, &'static str> {
+    let id = text.trim();
+    let is_valid = (1..=MAX_ENDPOINT_ID_BYTES).contains(&id.len())
+        && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    is_valid
+        .then(|| id.to_owned())
+        .ok_or("expected an endpoint's id: 1 to 64 letters, digits, underscores or hyphens")
+}
+
 /// Parses a time as [`TypedTime::parse`] does.
 pub fn time(text: &str) -> Result<OffsetDateTime, String> {
     TypedTime::parse(text).map(|time| time.at)
@@ -111,6 +124,7 @@ impl CommandLine {
             .options("queue", &filter.queue)
             .options("type", &filter.event_type)
             .options("key", filter.key.as_ref().map(key_text))
+            .options("endpoint", &filter.endpoint)
             .options("error", &filter.error)
             .options("group", group)
             .options("status", filter.phase.map(Phase::name))

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use super::job_queue::{JobQueueView, WorkerView};
 use super::view::View;
 use crate::format::timestamp;
+use crate::input::filter::key_text;
 
 fn seconds(time: Option<Duration>) -> Option<f64> {
     time.map(|time| time.as_secs_f64())
@@ -53,6 +54,7 @@ pub fn queue_json(view: &View, queue: &JobQueueView) -> Value {
         "policy": queue.stats.policy,
         "pending": view.queue(&queue.stats.queue).map_or(0, |stats| stats.pending),
         "running": queue.stats.running,
+        "limited_keys": queue.stats.limited_keys.iter().map(|full| key_text(&full.key)).collect::<Vec<_>>(),
         "types": types.collect::<Vec<_>>(),
     });
     add_figures(&mut object, queue);

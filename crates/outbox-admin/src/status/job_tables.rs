@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 use super::job_queue::{JobQueueView, WorkerView};
 use crate::action_kind::ActionKind;
 use crate::format::{duration, latency, number};
+use crate::input::filter::key_text;
+
+const MAX_NAMED_KEYS: usize = 5;
 
 pub const WORKER_HEADINGS: [&str; 6] = ["Worker", "Relay", "Queues", "Running", "Longest run", "Last seen"];
 
@@ -51,6 +54,16 @@ pub fn type_rows(queue: &JobQueueView) -> Vec<[String; 8]> {
 pub fn waits(queue: &JobQueueView) -> Option<String> {
     let waits = &queue.report.waits;
     Some(format!("p50 {}, p99 {}", latency(waits.percentile(50)?), latency(waits.percentile(99)?)))
+}
+
+/// Names the first few keys whose jobs wait for `max_in_flight_per_key`. Returns `None` if there are none.
+pub fn limited_keys(queue: &JobQueueView) -> Option<String> {
+    let keys = &queue.stats.limited_keys;
+    let named: Vec<_> = keys.iter().take(MAX_NAMED_KEYS).map(|full| key_text(&full.key)).collect();
+    match keys.len() - named.len() {
+        0 => (!keys.is_empty()).then(|| named.join(", ")),
+        more => Some(format!("{} and {} more", named.join(", "), number(more as u64))),
+    }
 }
 
 /// Describes the queue's stored policy on one line.

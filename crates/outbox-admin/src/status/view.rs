@@ -6,6 +6,7 @@ use std::time::Duration;
 use outbox_runtime::process::status::stalls::{Caller, Subjects, Survey, Symptom};
 use outbox_runtime::schedule::ScheduleSummary;
 use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
     Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, JobQueueStats, OpenClaims,
     PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
@@ -39,6 +40,9 @@ pub(crate) const MAX_BLOCKED_KEYS: u32 = 2000;
 /// Maximum number of snoozed events, and of events with a due time, that are scanned per queue.
 const POSTPONED_WINDOW: u32 = 5_000;
 
+/// Maximum number of failing endpoints, and of disabled ones, that are read per queue.
+const MAX_ENDPOINTS: u32 = 2000;
+
 /// Number of rows that are read to decide whether an unserved queue holds jobs.
 const SAMPLE_SIZE: u32 = 10;
 
@@ -68,6 +72,8 @@ pub struct View {
     pub claims: Vec<OpenClaims>,
     pub postponed: Vec<PostponedEvents>,
     pub blocked: Vec<BlockedKey>,
+    /// The failing and the disabled endpoints of the queues that deliver to endpoints.
+    pub(crate) unhealthy_endpoints: Vec<EndpointHealth>,
     pub sessions: Vec<Session>,
     pub(crate) row_locks: Vec<RowLock>,
     /// Whether the tables could not be read in time. If true, only `sessions` is complete.
@@ -102,6 +108,7 @@ impl View {
             claims: Vec::new(),
             postponed: Vec::new(),
             blocked: Vec::new(),
+            unhealthy_endpoints: Vec::new(),
             sessions: Vec::new(),
             row_locks: Vec::new(),
             is_locked: false,
@@ -152,6 +159,8 @@ impl View {
             schedules: &self.configured.schedules,
         };
         self.survey = Survey::take(store, subjects, Caller::Operator).await?;
+        self.survey.discount_endpoint_waits(&mut self.queues);
+        self.load_unhealthy_endpoints(store).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
         for stall in self.survey.stalls.iter().filter(|stall| stall.symptom == Symptom::Snoozing) {
             if let Some(id) = stall.row.id
@@ -178,6 +187,32 @@ impl View {
             self.held = admin.held_queues().await?;
         }
         Ok(())
+    }
+
+    async fn load_unhealthy_endpoints(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        for queue in self.queues.iter().map(|queue| &queue.queue) {
+            let Some(summary) = self.survey.endpoints(queue).and_then(|all| all.summary) else { continue };
+            for state in [EndpointState::Failing, EndpointState::Disabled] {
+                if summary.count(state) > 0 {
+                    let filter = EndpointFilter {
+                        queue: Some(queue.clone()),
+                        state: Some(state),
+                        ..Default::default()
+                    };
+                    match store.routing()?.endpoint_health(&filter, MAX_ENDPOINTS).await {
+                        // The counts can be from a heartbeat that is older than the loss of the table.
+                        Err(StoreError::Unfit(_) | StoreError::Failed(_)) => {}
+                        endpoints => self.unhealthy_endpoints.extend(endpoints?),
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the kind of the queue's sink, according to the heartbeats.
+    pub(crate) fn sink_kind(&self, queue: &str) -> Option<&str> {
+        RelayView::sink_kind(&self.relays, queue)
     }
 
     /// Returns whether the queue has a delay that a row lock could explain.

@@ -17,6 +17,11 @@ pub enum ReasonCode {
     BrokenAdoption,
     DatabaseError,
     Destination,
+    EndpointDeadLetters,
+    EndpointDelayed,
+    EndpointDisabled,
+    EndpointFailing,
+    EndpointOutage,
     ExpiredClaims,
     Failed,
     HeadlessKey,
@@ -66,15 +71,14 @@ impl ReasonCode {
         use ReasonCode::*;
         match self {
             Paused | UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | ActionRunning | Stalled
-            | SlowDatabase => Impact::WholeQueue,
+            | SlowDatabase | EndpointOutage => Impact::WholeQueue,
             Behind | BlockedKey | DatabaseError | Destination | ExpiredClaims | HeadlessKey | Limited
             | Misconfigured | MixedConsumers | NoProgress | OpenTransaction | RetriedKey | SinkPartlyDown
             | TableLock | UnresponsiveRelay => Impact::SomeEvents,
             RejectedTokens | WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored
             | Failed | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused
-            | ScheduleSkipping | ScheduleNotStarted | Snoozed | BrokenAdoption | UnfinishedAction => {
-                Impact::Nothing
-            }
+            | ScheduleSkipping | ScheduleNotStarted | Snoozed | BrokenAdoption | UnfinishedAction
+            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing => Impact::Nothing,
         }
     }
 
@@ -91,6 +95,7 @@ impl ReasonCode {
             }
             DatabaseError => is_unclaimed || is_postponed || symptom == Symptom::KeyBehindRun,
             Snoozed => is_postponed,
+            EndpointOutage => symptom == Symptom::EndpointOutage,
             Failed => symptom == Symptom::DeadLetters,
             RetriedKey => matches!(symptom, Symptom::KeyBlocked | Symptom::Failing),
             BlockedKey => symptom == Symptom::KeyBehindFailure,
@@ -102,7 +107,8 @@ impl ReasonCode {
             LongRunning | NoProgress | WorkersIdle => false,
             ActionRunning | BrokenAdoption | LastAttempt | MixedConsumers | Paused | PriorityIgnored
             | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused | SinkPartlyDown
-            | UnfinishedAction | RejectedTokens => false,
+            | UnfinishedAction | RejectedTokens | EndpointDeadLetters | EndpointDelayed
+            | EndpointDisabled | EndpointFailing => false,
         }
     }
 
@@ -117,7 +123,8 @@ impl ReasonCode {
             | LongRunning | Misconfigured | MixedConsumers | Paused | PriorityIgnored | RetriedKey
             | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
             | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | Snoozed | BrokenAdoption | RejectedTokens => false,
+            | ScheduleNotStarted | Snoozed | BrokenAdoption | RejectedTokens | EndpointDeadLetters
+            | EndpointDelayed | EndpointDisabled | EndpointFailing | EndpointOutage => false,
         }
     }
 }

@@ -5,6 +5,7 @@ use outbox_store::{EventState, StoredEvent};
 use serde_json::{Value, json};
 
 use super::explain::EventDetails;
+use super::job_details::merged_into;
 use crate::command_line::CommandLine;
 use crate::format::timestamp;
 use crate::input::filter::state_label;
@@ -80,6 +81,7 @@ pub fn key_table(found: &EventDetails, view: &View) -> ([&'static str; 4], Vec<[
     let is_job = found.job(view).is_some();
     let row = |other: &StoredEvent| {
         let state = match other.state {
+            EventState::Delivered if merged_into(other).is_some() => "merged",
             EventState::Delivered if is_job => "completed",
             EventState::InFlight if is_job => "running",
             _ => state_label(other),

@@ -1,13 +1,16 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
+use outbox_runtime::process::status::SinkReport;
 use outbox_store::{
     AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError,
     StoredEvent,
 };
 
 use super::code::Impact;
+use super::endpoint::mention_endpoint;
+use super::fan_out::describe_copies;
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
-use super::limit::limited;
+use super::limit::queue_limit;
 use super::lock::unlock_advice;
 use super::reason::{Explanation, Reason, Severity};
 use super::rules::reasons;
@@ -136,6 +139,10 @@ impl EventDetails {
 
     /// Explains why the event is in its current state.
     pub fn why(&self, view: &View) -> Explanation {
+        mention_endpoint(view, &self.history.event, self.why_in_state(view))
+    }
+
+    fn why_in_state(&self, view: &View) -> Explanation {
         let event = &self.history.event;
         let Terms { noun, be_handled, in_flight, .. } = self.terms(view);
         let unnamed = format!("The {noun}");
@@ -149,6 +156,13 @@ impl EventDetails {
         let ago =
             event.settled_at.map(|at| format!("{} ago", duration(since(view.now, at)))).unwrap_or_default();
         match event.state {
+            EventState::Delivered if view.sink_kind(&event.queue) == Some(SinkReport::FAN_OUT) => {
+                explanation(
+                    format!("{name} was delivered {ago}"),
+                    describe_copies(event.receipt.as_deref()),
+                    Some(CommandLine::new("show").operand(event.id).to_string()),
+                )
+            }
             EventState::Delivered => {
                 let text = event
                     .receipt
@@ -239,7 +253,7 @@ impl EventDetails {
                 }
             }
             (Some(own), None) => own,
-            (None, None) => match view.queue(&event.queue).and_then(|queue| limited(view, queue)) {
+            (None, None) => match view.queue(&event.queue).and_then(|queue| queue_limit(view, queue)) {
                 Some(Reason { title, text, command, .. }) => {
                     Explanation { title: format!("{name} is waiting. {title}"), text, command }
                 }
@@ -275,7 +289,8 @@ impl EventDetails {
             });
         }
         if event.is_behind {
-            return Some(self.why_behind(view, name));
+            let parked = self.job(view).and_then(|job| job.why_parked(name));
+            return Some(parked.unwrap_or_else(|| self.why_behind(view, name)));
         }
         if let Some(due) = due {
             let text = format!("The {noun} was scheduled to {be_handled} at that time.");

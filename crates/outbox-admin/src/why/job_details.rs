@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::jobs::SNOOZED;
 use outbox_store::{EventHistory, EventState, StoredEvent};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
+use uuid::Uuid;
 
 use super::job::work_command;
 use super::reason::Explanation;
@@ -27,6 +29,12 @@ pub(super) fn is_error(text: &str) -> bool {
 /// Returns whether the job is waiting because its worker snoozed it.
 pub fn is_snoozed(job: &StoredEvent) -> bool {
     job.state == EventState::Waiting && job.last_error.as_deref() == Some(SNOOZED)
+}
+
+/// Returns the id of the job that this unique job was merged into.
+pub fn merged_into(job: &StoredEvent) -> Option<Uuid> {
+    let is_completed = job.state == EventState::Delivered && job.aggregate_type == UNIQUE_JOB_TYPE;
+    job.receipt.as_deref().filter(|_| is_completed)?.strip_prefix("merged into ")?.parse().ok()
 }
 
 /// Prepares a job's row for display. The stores record a running job like a failed event that is due when its
@@ -76,6 +84,9 @@ impl JobDetails<'_> {
     /// Returns labelled values for `outbox show` and the event page.
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let job = &self.history.event;
+        if merged_into(job).is_some() {
+            return Vec::new();
+        }
         let label = if job.state == EventState::Waiting { "Next attempt" } else { "Attempt" };
         let mut facts = vec![(label, self.progress()), ("Lost leases", job.lost_count.to_string())];
         facts.extend((self.history.snooze_count > 0).then(|| ("Snoozes", number(self.history.snooze_count))));
@@ -98,6 +109,7 @@ impl JobDetails<'_> {
             "snooze_reason": self.history.snooze_reason,
             "worker": run.map(|run| &run.worker),
             "running_seconds": run.map(|run| &run.running_for).map(Duration::as_secs_f64),
+            "merged_into": merged_into(&self.history.event),
             "lease_until": self.lease_end().map(timestamp),
             "lease_expired": run.is_some_and(|run| run.is_expired),
         })
@@ -106,6 +118,15 @@ impl JobDetails<'_> {
     /// Explains the states that only jobs have. Returns `None` if the job is explained like any other event.
     pub(crate) fn why(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
         let job = &self.history.event;
+        if let Some(id) = merged_into(job) {
+            return Some(Explanation {
+                title: format!("{name} was merged into another job {} ago", duration(since(now, job.at()))),
+                text: format!(
+                    "Job {id} has the same unique key, and started in its place. Check that job for the result."
+                ),
+                command: Some(CommandLine::new("show").operand(id).to_string()),
+            });
+        }
         match job.state {
             EventState::InFlight => self.why_running(name, now),
             EventState::Delivered => {
@@ -159,6 +180,37 @@ impl JobDetails<'_> {
         };
         let text = format!("{cause}The next attempt is {}.{}", self.progress(), self.setbacks());
         Explanation { title, text, command: None }
+    }
+
+    /// Explains a parked job in a queue with `max_in_flight_per_key`. Returns `None` in other queues.
+    pub(super) fn why_parked(&self, name: &str) -> Option<Explanation> {
+        let (job, stats) = (&self.history.event, &self.queue.stats);
+        let (max, key) = (counted(stats.max_in_flight_per_key()?.into(), "job"), job.key());
+        let own = stats
+            .limited_keys
+            .iter()
+            .find(|full| (&full.key.0, &full.key.1) == (&job.aggregate_type, &job.aggregate_id));
+        let oldest = own.and_then(|full| full.id);
+        let holder = match oldest.filter(|id| *id != job.id) {
+            Some(id) => format!("job {id}"),
+            None => "an earlier run of this job, which its worker has not stopped yet".to_owned(),
+        };
+        Some(match oldest {
+            Some(oldest) => Explanation {
+                title: format!("{name} is waiting for max_in_flight_per_key"),
+                text: format!(
+                    "Key {key} is at its limit of {max} at once. Its oldest lease is for {holder}."
+                ),
+                command: Some(CommandLine::new("show").operand(oldest).to_string()),
+            },
+            None => {
+                let due = self.why_due(name);
+                Explanation {
+                    text: format!("Key {key} takes turns with the other keys. {}", due.text),
+                    ..due
+                }
+            }
+        })
     }
 
     /// Explains a job that is due and does not wait for any other job.

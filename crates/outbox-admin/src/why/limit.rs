@@ -1,4 +1,4 @@
-//! Diagnoses queues whose events wait for `max_in_flight` or `rate_limit`.
+//! Diagnoses queues whose events wait for `max_in_flight`, `max_in_flight_per_key` or `rate_limit`.
 
 use std::time::Duration;
 
@@ -7,15 +7,34 @@ use outbox_store::limits::LimitedQueue;
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
-use crate::format::{counted_waiting, duration, number};
+use crate::format::{counted_are, counted_waiting, duration, number};
+use crate::status::job_tables::limited_keys;
 use crate::status::view::View;
 
 fn limits<'v>(view: &'v View, queue: &str) -> Option<&'v LimitedQueue> {
     view.survey.limits.iter().find(|limited| limited.queue == queue)
 }
 
-/// Reports a queue that has due events and has reached one of its limits.
+/// Reports a queue in which due events wait for one of its limits.
 pub fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
+    queue_limit(view, queue).or_else(|| key_limit(view, queue))
+}
+
+/// Reports the keys whose jobs wait for `max_in_flight_per_key`. Other keys may be waiting for workers at the same time.
+pub(super) fn key_limit(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let (name, jobs) = (&queue.queue, view.jobs.get(&queue.queue).filter(|_| !queue.paused)?);
+    let (keys, max) = (limited_keys(jobs)?, jobs.stats.max_in_flight_per_key()?);
+    let count = counted_are(jobs.stats.limited_keys.len() as u64, "key");
+    let title = format!("Queue {name:?}: {count} waiting for max_in_flight_per_key");
+    let text = format!(
+        "The limit is {}, and these keys have reached it: {keys}. A cancelled job or a crashed worker keeps its slot until the job stops or its lease expires. If you have idle workers, a higher limit makes these keys faster.",
+        number(max.into())
+    );
+    Some(Reason::new(ReasonCode::Limited, Severity::Notice, title, text).holding(name, 0))
+}
+
+/// Reports a limit that holds up all events of the queue.
+pub(super) fn queue_limit(view: &View, queue: &QueueStats) -> Option<Reason> {
     let (name, LimitedQueue { limits, .. }) = (&queue.queue, limits(view, &queue.queue)?);
     let is_at_rate_limit = view.survey.queues.get(name).is_some_and(|progress| progress.is_at_rate_limit);
     let due_for = view.jobs.get(name).map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for);

@@ -7,8 +7,10 @@
 mod action;
 mod causes;
 pub mod code;
+pub mod endpoint;
 pub mod event_output;
 pub mod explain;
+mod fan_out;
 pub mod job;
 pub mod job_details;
 mod key;

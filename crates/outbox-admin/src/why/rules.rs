@@ -11,9 +11,11 @@ use outbox_store::QueueStats;
 
 use super::action::{running_cancel, unfinished_actions};
 use super::code::ReasonCode;
+use super::endpoint::{endpoint_reasons, failed_deliveries};
+use super::fan_out::mixed_sinks;
 use super::job::job_reasons;
 use super::key::key_reasons;
-use super::limit::{limited, mention_limits};
+use super::limit::{key_limit, mention_limits, queue_limit};
 use super::lock::{row_locks, table_locks};
 use super::reason::{Reason, Remedy, Severity};
 use super::relay::{CLAIM_THRESHOLD, database_errors, missing_relay, misspelt, stalled, stuck_claims};
@@ -107,9 +109,10 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
             reasons
                 .extend(missing_relay(view, queue).or_else(|| sink_down(view, queue).filter(|_| is_waiting)));
             reasons.extend(stuck_claims(view, queue));
+            reasons.extend(mixed_sinks(view, queue));
         }
     }
-    let (cancel, limit) = (running_cancel(view, queue), limited(view, queue));
+    let (cancel, limit) = (running_cancel(view, queue), queue_limit(view, queue));
     if !locks.is_empty() || cancel.is_some() || limit.is_some() {
         reasons.retain(|reason| !matches!(reason.code, ReasonCode::WorkersIdle | ReasonCode::WorkersBusy));
     }
@@ -118,11 +121,16 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
         reasons.retain(|reason| reason.code != ReasonCode::ExpiredClaims);
     }
     reasons.extend(cancel);
-    reasons.extend(limit);
+    reasons.extend(limit.or_else(|| key_limit(view, queue)));
     reasons.extend(locks);
     reasons.extend(key_reasons(view, queue));
-    reasons.extend(retry_reasons(view, queue));
-    reasons.extend(failed(view, queue));
+    let mut retries = retry_reasons(view, queue);
+    if view.survey.endpoints(&queue.queue).is_some() {
+        retries.retain(|reason| reason.code == ReasonCode::Misconfigured);
+        retries.extend(endpoint_reasons(view, queue));
+    }
+    reasons.extend(retries);
+    reasons.extend(failed_deliveries(view, queue).or_else(|| failed(view, queue)));
     reasons
 }
 

@@ -27,6 +27,9 @@ const REFUSED_LOGINS: [&str; 10] = [
     "noauth",
 ];
 
+/// The advice for a sink that needs only the database.
+const DATABASE_ADVICE: &str = "Fix the error in the database, and delivery resumes automatically.";
+
 fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
     let Some(kind) = kind else {
         let lowercase = error.to_lowercase();
@@ -74,6 +77,12 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
             format!("Queue {name:?}: authentication to sink {sink:?} failed"),
             "Update the credentials. The relay reloads secret files automatically. If the credentials are not in a secret file, restart the relay.",
         ),
+        false if report.kind == SinkReport::FAN_OUT => {
+            (format!("Queue {name:?}: fan-out has stopped"), DATABASE_ADVICE)
+        }
+        false if report.kind == SinkReport::ENDPOINTS => {
+            (format!("Queue {name:?}: sink {sink:?} cannot use outbox_endpoints"), DATABASE_ADVICE)
+        }
         false => (
             format!("Queue {name:?}: sink {sink:?} is unavailable"),
             "Delivery resumes automatically when the sink recovers.",

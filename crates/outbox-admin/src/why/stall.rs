@@ -135,8 +135,11 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         }
         Symptom::KeyBehindRun => {
             let title = format!("{key} has waited {time} for a running job");
-            let text =
-                format!("Later jobs with this key wait to keep them in order.{other_keys} {}", advice(row));
+            let cause = match view.jobs.get(queue).and_then(|jobs| jobs.stats.max_in_flight_per_key()) {
+                Some(_) => "The key has reached the queue's max_in_flight_per_key.",
+                None => "Later jobs with this key wait to keep them in order.",
+            };
+            let text = format!("{cause}{other_keys} {}", advice(row));
             reason(ReasonCode::LongRunning, title, text).command(&about("show", row))
         }
         Symptom::KeyBehindFailure | Symptom::KeyBlocked => {
@@ -151,6 +154,9 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         Symptom::Failing => {
             let title = format!("Queue {queue:?}: attempts have been failing for {time}");
             reason(ReasonCode::RetriedKey, title, failing_advice(queue)).command(&about("show", row))
+        }
+        Symptom::EndpointOutage => {
+            reason(ReasonCode::EndpointOutage, format!("Queue {queue:?}: no endpoint succeeds"), unknown)
         }
         Symptom::DeadLetters => reason(
             ReasonCode::Failed,

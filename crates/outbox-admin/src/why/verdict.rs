@@ -135,9 +135,11 @@ impl QueueState {
             Destination | Misconfigured => Self::DestinationUnavailable,
             BlockedKey | HeadlessKey => Self::KeysBlocked,
             RetriedKey => Self::Retrying,
+            EndpointOutage => Self::Stalled,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | UnfinishedAction => Self::Enabled,
+            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | UnfinishedAction
+            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
             | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
             | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle | Snoozed => {

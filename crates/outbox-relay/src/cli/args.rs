@@ -13,6 +13,7 @@ use super::adopt::AdoptArgs;
 use super::advance_seq::AdvanceSeqArgs;
 use super::announce;
 use super::change_args::{ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
+use super::endpoint_list::EndpointsArgs;
 use super::init::InitArgs;
 use super::out::Format;
 use super::schedules::SchedulesArgs;
@@ -191,6 +192,14 @@ Workers report their results every 10 seconds, and when they exit.")]
     },
     /// List the configured cron schedules with their last and next ticks
     Schedules(SchedulesArgs),
+    /// List customers' webhook endpoints and their health, failing and disabled ones first
+    #[command(after_help = "\
+The list never includes an endpoint's URL or secret.
+
+Examples:
+  outbox endpoints --status disabled
+  outbox endpoints --tenant acme --format json")]
+    Endpoints(EndpointsArgs),
     /// Serve the web console
     #[command(after_help = "\
 To serve the console from `outbox run` instead, set `console.listen`.
@@ -206,7 +215,7 @@ Examples:
   outbox list --queue webhooks --status failed --since yesterday
   outbox list --queue mail --attempts-left 1")]
     List(ListArgs),
-    /// Show an event's details and history
+    /// Show an event's details, history and copies
     Show(ShowArgs),
     /// Recover expired claims and delete events past retention in the configured queues and all job queues, then exit
     Sweep {
@@ -272,6 +281,9 @@ Examples:
     },
     /// Print the manual page (view it with `outbox man | man -l -`)
     Man,
+    /// Serve the worker of a client library, which controls this process through standard input
+    #[command(hide = true)]
+    Engine,
 }
 
 impl Command {
@@ -289,6 +301,7 @@ impl Command {
             | Self::Config(ConfigCommand::Show { format }) => *format,
             Self::List(args) => args.format,
             Self::Schedules(args) => args.format,
+            Self::Endpoints(args) => args.format,
             Self::Show(args) => args.format,
             Self::Actions(args) => args.format,
             Self::Adopt(args) => args.format,
@@ -331,12 +344,12 @@ pub(super) struct ListArgs {
     pub(super) states: Vec<Status>,
 
     /// Match in-flight jobs whose lease has expired
-    #[arg(long, help_heading = FILTER_HEADING)]
+    #[arg(long, conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
     pub(super) expired: bool,
 
     /// Match unfinished jobs that have failed or lost a lease, and have at most N attempts left, including a
     /// running one
-    #[arg(long, value_name = "N", help_heading = FILTER_HEADING)]
+    #[arg(long, value_name = "N", conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
     pub(super) attempts_left: Option<u32>,
 
     /// Maximum number of events to show
@@ -456,6 +469,11 @@ pub(super) struct EnqueueArgs {
     /// same idempotency key, nothing is inserted. The exit code is 1 if that event was cancelled or discarded
     #[arg(long, value_name = "IDEMPOTENCY_KEY", allow_negative_numbers = true)]
     pub(super) key: Option<String>,
+
+    /// Unique key of a job. When the job starts, waiting jobs with the same type and unique key are merged into it
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true, requires = "event_type",
+        conflicts_with_all = ["aggregate_type", "aggregate_id", "key", "priority"])]
+    pub(super) unique: Option<String>,
 
     /// Override the queue's max_retries for this event
     #[arg(long, value_name = "N")]

@@ -7,7 +7,7 @@ use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::outcome::{missing_ids, proposed_change};
 use outbox_admin::actions::queues::require_known_queue;
-use outbox_admin::actions::{moves, restore, retention};
+use outbox_admin::actions::{endpoints, moves, restore, retention};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events, number, timestamp};
 use outbox_admin::status::view::View;
@@ -110,6 +110,11 @@ async fn select(
         require_known_queue(store, &settings.configured(), queue).await?;
     }
     let ids = bulk::select(admin(store)?, kind, filter, group).await?;
+    if ids.is_empty() {
+        endpoints::require_known(store, filter).await?;
+    } else if let Some(warning) = endpoints::disabled_warning(store, kind.kind(), filter).await? {
+        out::warning(warning);
+    }
     if let Some(to) = kind.to() {
         let view = View::of(store, settings.configured()).await?;
         moves::require_known_target(&view, to)?;

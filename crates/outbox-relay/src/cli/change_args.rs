@@ -10,8 +10,8 @@ use super::selection::{FILTER_HEADING, FilterArgs};
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.
-const SELECTORS: [&str; 10] =
-    ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "phase", "all"];
+const SELECTORS: [&str; 11] =
+    ["ids", "queue", "event_type", "key", "endpoint", "error", "group", "since", "until", "phase", "all"];
 
 /// Options of the commands that change events.
 #[derive(Clone, Debug, Args)]
@@ -25,7 +25,7 @@ pub(super) struct ChangeArgs {
     pub(super) phase: Option<Phase>,
 
     /// Select all events
-    #[arg(long, conflicts_with_all = &SELECTORS[..9], help_heading = FILTER_HEADING)]
+    #[arg(long, conflicts_with_all = &SELECTORS[..10], help_heading = FILTER_HEADING)]
     pub(super) all: bool,
 
     /// Count the matching events without changing them

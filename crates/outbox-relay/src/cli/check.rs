@@ -10,16 +10,17 @@ use outbox_admin::status::view::{View, with_timeout};
 use outbox_admin::wrap;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, SchemaState, Store};
+use outbox_worker_api::BearerTokens;
 use tokio::time::Instant;
 
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
+use super::sinks::PreparedSink;
 use super::{database, why};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::review_queue;
 use crate::route::Mistake;
 use crate::settings::ResolvedQueue;
-use crate::worker_api::BearerTokens;
 
 /// Time limit for checking one sink or destination.
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -100,9 +101,7 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     // If a lock hides the schema version, continue so that the diagnosis reports the lock.
     let is_current = schema.as_ref().is_none_or(|schema| schema.ok);
     findings.extend(schema);
-    if let Some(admin) = store.operate()
-        && with_timeout(admin.is_read_only()).await.unwrap_or(false)
-    {
+    if is_read_only(&*store).await {
         let detail = "This role is read-only. It can inspect the outbox, but cannot run a relay or change events. See \"Privileges\" in docs/databases/postgres.md.";
         findings.push(Finding::note("privileges", detail));
     }
@@ -127,6 +126,11 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     }
     store.close().await;
     (findings, view)
+}
+
+async fn is_read_only(store: &dyn Store) -> bool {
+    let Some(admin) = store.operate() else { return false };
+    with_timeout(admin.is_read_only()).await.unwrap_or(false)
 }
 
 async fn schema(store: &dyn Store) -> Option<Finding> {
@@ -155,8 +159,13 @@ async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, resolved) in &settings.sinks {
         let what = format!("sink {name}");
-        let sink = match resolved.spec.build(name) {
-            Ok(sink) => sink,
+        let sink = match PreparedSink::new(name, &resolved.kind) {
+            Ok(PreparedSink::Ready(sink)) => sink,
+            // The database's own findings already report that it is unusable, or that the role is read-only.
+            Ok(prepared) => match database::connect(settings, false).await {
+                Ok(store) if !is_read_only(&*store).await => prepared.build(&store),
+                _ => continue,
+            },
             Err(error) => {
                 findings.push(Finding::failed(what, error));
                 continue;

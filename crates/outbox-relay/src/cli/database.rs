@@ -10,6 +10,7 @@ use outbox_store::{Address, ExponentialBackoff, ReadAgain, Refused, SchemaState,
 use tokio_util::sync::CancellationToken;
 
 use super::failure::one_line;
+use super::out;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 
 /// The error for a configuration without queues. The settings that it suggests can be pasted into
@@ -45,6 +46,16 @@ pub(super) async fn connect(settings: &ResolvedConfig, create: bool) -> Result<A
     let store = store(settings, create).await?;
     store.ping().await?;
     Ok(store)
+}
+
+/// Switches a SQLite file to WAL mode if another tool has migrated it, which a script in a transaction cannot do.
+pub(super) async fn enable_wal(settings: &ResolvedConfig, store: &dyn Store) -> anyhow::Result<()> {
+    // SQLite rejects a schema for its journal mode only if no migration is pending, so `migrate` changes nothing else.
+    if settings.store.engine == "sqlite" && matches!(store.schema_state().await, Err(StoreError::Unfit(_))) {
+        store.migrate().await?;
+        out::note("switched the SQLite file to WAL mode");
+    }
+    Ok(())
 }
 
 /// Checks any files that the URL refers to, such as TLS certificates.

@@ -11,10 +11,11 @@ use crate::{http, metrics};
 /// Starts serving health checks and metrics. If the server fails, it cancels `shutdown`.
 pub(super) fn serve(
     listener: TcpListener,
+    store_name: Option<&str>,
     health: Arc<Health>,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<tokio::task::JoinHandle<anyhow::Result<()>>> {
-    let recorder = http::install_recorder()?;
+    let recorder = http::install_recorder_for(store_name)?;
     // Export the metrics now, so that they are visible while the relay waits for the database.
     metrics::describe();
     metrics::store_up(false);

@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow};
 use encoding_rs::{Encoding, UTF_8};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::input::filter::{state_label, state_name};
-use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent};
+use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent, UNIQUE_JOB_TYPE};
 use outbox_store::{EventFilter, EventState, StoredEvent, is_json};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -110,6 +110,9 @@ fn warn_about_likely_mistakes(settings: &ResolvedConfig, args: &EnqueueArgs) {
         Some(KEYLESS_JOB_TYPE) => out::warning(format_args!(
             "the aggregate type {KEYLESS_JOB_TYPE:?} is reserved for jobs without an ordering key. Use another type to run jobs in order."
         )),
+        Some(UNIQUE_JOB_TYPE) => out::warning(format_args!(
+            "the aggregate type {UNIQUE_JOB_TYPE:?} is reserved for unique jobs. Use --unique, or another type."
+        )),
         _ => {}
     }
 }
@@ -135,6 +138,9 @@ fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {
     }
     if let Some(key) = args.key {
         event = event.idempotency_key(key);
+    }
+    if let Some(key) = args.unique {
+        event = event.unique_key(key);
     }
     let mut content_type = args.content_type;
     if let Some(payload) = args.payload {

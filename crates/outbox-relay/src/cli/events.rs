@@ -2,7 +2,10 @@
 
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::actions::endpoints;
 use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::copies::{self, Copies};
 use outbox_admin::format::{counted, number, timestamp};
 use outbox_admin::input::filter::state_label;
 use outbox_admin::status::list;
@@ -33,7 +36,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
         let group = args.events.group.as_deref();
         let mut found = list::find(admin, &filter, &args.states, group, args.limit).await?;
         if found.events.is_empty() {
-            warn_about_unknown_queue(&*store, settings, &args.events).await;
+            warn_about_unknown_names(&*store, settings, &args.events).await;
         }
         for queue in job_queues(&*store).await? {
             found.events.iter_mut().filter(|event| event.queue == queue.name).for_each(hide_markers);
@@ -66,8 +69,8 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     Ok(())
 }
 
-/// Explains an empty search result if the queue's name is probably a typo.
-pub(super) async fn warn_about_unknown_queue(
+/// Explains an empty search result if the name of the queue or endpoint is probably a typo.
+pub(super) async fn warn_about_unknown_names(
     store: &dyn Store,
     settings: &ResolvedConfig,
     events: &FilterArgs,
@@ -75,6 +78,8 @@ pub(super) async fn warn_about_unknown_queue(
     if let Some(queue) = &events.queue
         && let Err(error) = require_known_queue(store, &settings.configured(), queue).await
     {
+        out::warning(one_line(&error));
+    } else if let Err(error) = endpoints::require_known(store, &events.filter(Vec::new())).await {
         out::warning(one_line(&error));
     }
 }
@@ -106,13 +111,15 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
             anyhow!("event {} not found: it was never committed, or it has been deleted", args.id).into()
         );
     };
+    let copies = Copies::of(&*store, &view, &details.history).await?;
     store.close().await;
     match args.format {
         Format::Json => out::json(&ShownEvent {
             details: event_output::json(&details, &view),
+            copies,
             payload: args.payload.then(|| PayloadFields::of(&details.history.payload)),
         }),
-        Format::Table => print(&details, &view, args.payload),
+        Format::Table => print(&details, &copies, &view, args.payload),
     }
 }
 
@@ -122,18 +129,27 @@ struct ShownEvent {
     #[serde(flatten)]
     details: serde_json::Value,
     #[serde(flatten)]
+    copies: Copies,
+    #[serde(flatten)]
     payload: Option<PayloadFields>,
 }
 
-fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Failure> {
+fn print(found: &EventDetails, copies: &Copies, view: &View, with_payload: bool) -> Result<(), Failure> {
     let (history, why) = (&found.history, found.why(view));
     out::single_line(&why.title)?;
     out::single_line(&why.text)?;
-    if let Some(command) = &why.command {
+    let this_command = CommandLine::new("show").operand(history.event.id).to_string();
+    if let Some(command) = why.command.as_ref().filter(|command| **command != this_command) {
         out::line(format_args!("  {command}"))?;
     }
     out::line("")?;
-    out::table(["FIELD", "VALUE"], &event_output::facts(found, view))?;
+    let facts: Vec<_> = event_output::facts(found, view).into_iter().chain(copies.facts()).collect();
+    out::table(["FIELD", "VALUE"], &facts)?;
+    if !copies.listed.is_empty() {
+        out::line("")?;
+        out::table(copies::HEADINGS, &copies.rows())?;
+    }
+    copies.notes.iter().for_each(out::note);
     if found.key.len() > 1 {
         out::line("")?;
         let (headings, rows) = event_output::key_table(found, view);

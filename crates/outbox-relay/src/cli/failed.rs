@@ -9,7 +9,7 @@ use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Stor
 
 use super::args::FailedCommand;
 use super::change::{change, note_truncated};
-use super::events::warn_about_unknown_queue;
+use super::events::warn_about_unknown_names;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::FilterArgs;
@@ -38,7 +38,7 @@ async fn list(
     let (events, all) = unless_locked(admin(&*store)?, async {
         let (selection, all) = select(&*store, args).await?;
         if all == 0 {
-            warn_about_unknown_queue(&*store, settings, args).await;
+            warn_about_unknown_names(&*store, settings, args).await;
         }
         Ok((store.failed(&selection, limit).await?, all))
     })
@@ -103,7 +103,7 @@ async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) 
     let (groups, is_complete) = unless_locked(admin, async {
         let found = groups::groups(admin, &filter, events.group.as_deref()).await?;
         if found.0.is_empty() {
-            warn_about_unknown_queue(&*store, settings, events).await;
+            warn_about_unknown_names(&*store, settings, events).await;
         }
         Ok(found)
     })

@@ -31,6 +31,26 @@ impl Failure {
             _ => Self::Runtime(error.into()),
         }
     }
+
+    /// Returns the code and the message, unless there is nothing to print. The codes are stable across releases.
+    pub(super) fn to_json(&self) -> Option<serde_json::Value> {
+        let (code, message) = match self {
+            Self::Config(error) => ("configuration", error.problems.join("; ")),
+            Self::Runtime(error) => (code(error), one_line(error)),
+            Self::Reported | Self::BrokenPipe => return None,
+        };
+        Some(serde_json::json!({ "code": code, "message": message }))
+    }
+}
+
+fn code(error: &anyhow::Error) -> &'static str {
+    match error.chain().find_map(|cause| cause.downcast_ref::<StoreError>()) {
+        Some(StoreError::Unavailable(_)) => "database-unavailable",
+        Some(StoreError::Conflict(_)) => "database-busy",
+        Some(StoreError::Unfit(_)) => "database-unfit",
+        Some(StoreError::Failed(_)) => "database-error",
+        None => "refused",
+    }
 }
 
 impl From<ConfigError> for Failure {

@@ -84,6 +84,9 @@ fn print_queue(view: &View, queue: &JobQueueView) -> Result<(), Failure> {
         number(stats.failed)
     ))?;
     out::single_line(format_args!("Policy: {}", job_tables::policy(queue)))?;
+    if let Some(keys) = job_tables::limited_keys(queue) {
+        out::single_line(format_args!("Keys at their limit: {keys}"))?;
+    }
     if let Some(waits) = job_tables::waits(queue) {
         out::line(format_args!("Wait for a worker: {waits}"))?;
     }

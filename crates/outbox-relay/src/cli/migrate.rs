@@ -25,6 +25,7 @@ pub(super) async fn migrate(settings: &ResolvedConfig, command: MigrateCommand) 
 async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
     let store = database::create(settings).await?;
     announce::database(settings);
+    database::enable_wal(settings, &*store).await?;
     if let SchemaState::Newer { applied, known } = store.schema_state().await? {
         return Err(database::newer(applied, known).into());
     }

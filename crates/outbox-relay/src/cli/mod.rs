@@ -12,7 +12,9 @@ mod check;
 mod console;
 mod database;
 mod dev;
+mod endpoint_list;
 mod endpoints;
+mod engine;
 mod enqueue;
 mod events;
 mod failed;
@@ -32,6 +34,7 @@ mod selection;
 mod shell;
 mod show;
 mod signals;
+mod sinks;
 mod status;
 mod sweep;
 mod why;
@@ -40,7 +43,8 @@ mod work;
 use std::process::ExitCode;
 
 use outbox_admin::command_line::context;
-use outbox_store::{Change, StoreError};
+use outbox_runtime::jobs::dispatch::RETRY_LOG_TARGET;
+use outbox_store::Change;
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::config::load::LoadedConfig;
@@ -54,8 +58,13 @@ use out::Format;
 #[must_use]
 pub fn main() -> ExitCode {
     outbox_sinks::install_crypto_provider();
-    let cli = Cli::from_environment();
-    logging::init(cli.log, level(&cli.command));
+    let mut cli = Cli::from_environment();
+    let is_engine = matches!(cli.command, Command::Engine);
+    if is_engine {
+        cli.log = LogFormat::Json;
+    }
+    // The engine's client logs its failed jobs itself, with their stack traces.
+    logging::init_without(cli.log, level(&cli.command), is_engine.then_some(RETRY_LOG_TARGET));
     out::init(cli.log);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -65,32 +74,12 @@ pub fn main() -> ExitCode {
     match runtime.block_on(execute(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            if format == Format::Json {
-                print_json_error(&failure);
+            if let (Format::Json, Some(error)) = (format, failure.to_json()) {
+                // If the write fails, the exit code still reports the failure.
+                let _ = out::json(&serde_json::json!({ "error": error }));
             }
             report(log, &failure)
         }
-    }
-}
-
-/// Prints the error for `--format json`. The error codes are stable across releases.
-fn print_json_error(failure: &Failure) {
-    let (code, message) = match failure {
-        Failure::Config(error) => ("configuration", error.problems.join("; ")),
-        Failure::Runtime(error) => (code(error), one_line(error)),
-        Failure::Reported | Failure::BrokenPipe => return,
-    };
-    // If the write fails, the exit code still reports the failure.
-    let _ = out::json(&serde_json::json!({ "error": { "code": code, "message": message } }));
-}
-
-fn code(error: &anyhow::Error) -> &'static str {
-    match error.chain().find_map(|cause| cause.downcast_ref::<StoreError>()) {
-        Some(StoreError::Unavailable(_)) => "database-unavailable",
-        Some(StoreError::Conflict(_)) => "database-busy",
-        Some(StoreError::Unfit(_)) => "database-unfit",
-        Some(StoreError::Failed(_)) => "database-error",
-        None => "refused",
     }
 }
 
@@ -127,6 +116,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Completions { shell } => return shell::completions(shell),
         Command::Man => return shell::man(),
+        Command::Engine => return engine::engine().await,
         Command::Init(args) => return init::init(&args, cli.config.as_deref(), &cli.set),
         _ => {}
     }
@@ -143,7 +133,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Run(args) => {
             context::reject_masked(&cli.set).map_err(crate::config::ConfigError::from)?;
             let console = loaded.config.console.settings().map_err(ConfigError::from)?;
-            run::run(settings, console, args).await
+            run::run(settings, console, args.once, None).await
         }
         Command::Work(args) => work::work(&settings, args).await,
         Command::Console(args) => console::console(&settings, &loaded.config.console, args).await,
@@ -156,6 +146,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Workers { format } => jobs::workers(&settings, format).await,
         Command::Jobs { queue, format } => jobs::jobs(&settings, queue.as_deref(), format).await,
         Command::Schedules(args) => schedules::schedules(&settings, &args).await,
+        Command::Endpoints(args) => endpoint_list::list(&settings, &args).await,
         Command::List(args) => events::list(&settings, args).await,
         Command::Show(args) => events::show(&settings, args).await,
         Command::Replay(args) => {
@@ -185,7 +176,8 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         | Command::Init(_)
         | Command::Config(_)
         | Command::Completions { .. }
-        | Command::Man => Ok(()),
+        | Command::Man
+        | Command::Engine => Ok(()),
     }
 }
 

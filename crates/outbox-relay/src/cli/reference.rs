@@ -34,7 +34,9 @@ fn local_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
 /// options, each with the link to print in place of the group.
 fn command_sections(parent: &Command, prefix: &str, shared: &[(&str, &[&Arg])]) -> Vec<String> {
     let mut blocks = Vec::new();
-    for command in parent.get_subcommands().filter(|command| command.get_name() != "help") {
+    for command in
+        parent.get_subcommands().filter(|command| command.get_name() != "help" && !command.is_hide_set())
+    {
         let name = format!("{prefix} {}", command.get_name());
         if !command.is_subcommand_required_set() {
             blocks.push(format!("### `{name}`"));

@@ -6,39 +6,51 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use outbox_console::ConsoleSettings;
 use outbox_runtime::schedule::source_id;
-use outbox_sinks::Sink;
 use outbox_store::Store;
+use outbox_tracing::Tracer;
+use outbox_worker_api::{BearerTokens, WorkerApi};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::args::RunArgs;
 use super::failure::Failure;
+use super::sinks::PreparedSink;
 use super::{database, endpoints, signals};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::DrainReport;
 use crate::settings::EnvelopeFormat;
-use crate::worker_api::{BearerTokens, WorkerApi};
 use crate::{Relay, http};
+
+/// The only worker of a relay that `outbox engine` runs. It takes the place of the token file and the signals.
+pub(super) struct Owner {
+    pub(super) token: String,
+    pub(super) shutdown: CancellationToken,
+    /// Receives the address of the worker API when the relay can hand out jobs.
+    pub(super) on_ready: fn(SocketAddr),
+}
 
 /// Runs `outbox run`.
 pub(super) async fn run(
     settings: ResolvedConfig,
     console: Option<ConsoleSettings>,
-    args: RunArgs,
+    once: bool,
+    owner: Option<Owner>,
 ) -> Result<(), Failure> {
     if settings.queue_names().is_empty() && settings.schedules.is_empty() {
         return Err(ConfigError::from(database::NO_QUEUE.to_owned()).into());
     }
     database::check_files(&settings.store)?;
     let sinks = build_sinks(&settings)?;
-    let worker_api = if args.once { None } else { bind_worker_api(&settings).await? };
-    let shutdown = signals::shutdown()?;
+    let worker_api = if once { None } else { bind_worker_api(&settings, owner.as_ref()).await? };
+    let shutdown = owner.as_ref().map_or_else(signals::shutdown, |owner| Ok(owner.shutdown.clone()))?;
     let store = database::open_lazily(&settings).await?;
+    if owner.is_some() {
+        database::enable_wal(&settings, &*store).await?;
+    }
     let listener = match &settings.listen {
-        Some(address) if !args.once => Some(http::bind(address).await?),
+        Some(address) if !once => Some(http::bind(address).await?),
         _ => None,
     };
-    let console = match console.filter(|_| !args.once) {
+    let console = match console.filter(|_| !once) {
         Some(console) => Some(
             super::console::listen_at(&settings, console, database::open_lazily(&settings).await?).await?,
         ),
@@ -46,20 +58,34 @@ pub(super) async fn run(
     };
     let listening =
         listener.as_ref().map(TcpListener::local_addr).transpose().map_err(anyhow::Error::from)?;
-    let relay = build_relay(&settings, store.clone(), sinks, args.once)?;
-    let server =
-        listener.map(|listener| endpoints::serve(listener, relay.health(), &shutdown)).transpose()?;
+    let mut relay = build_relay(&settings, &store, sinks, once)?;
+    // An owner stops the relay only after it has finished its jobs, or by dying.
+    relay.waits_for_jobs = worker_api.is_some() && owner.is_none();
+    let server = listener
+        .map(|listener| endpoints::serve(listener, settings.store.name.as_deref(), relay.health(), &shutdown))
+        .transpose()?;
     let console = console.map(|(listener, console)| {
         let stop = shutdown.clone();
         tokio::spawn(async move { outbox_console::serve(listener, console, stop).await })
     });
+    let (health, queues) = (relay.health(), settings.job_queues.keys());
+    let on_token_check = move |error| health.set_worker_api(error);
     let worker_api = worker_api
-        .map(|bound| WorkerApi::start(bound, &relay, settings.job_queues.keys(), shutdown.clone()))
+        .map(|bound| {
+            WorkerApi::start(bound, relay.worker_backend(), queues, on_token_check, shutdown.clone())
+        })
         .transpose()?;
-    let ended = match database::wait_until_ready(&settings, &store, args.once, &shutdown).await {
+    if let (Some(Owner { on_ready, .. }), Some(WorkerApi { address, .. })) = (owner, &worker_api) {
+        let (dispatcher, address) = (relay.worker_backend().dispatcher, *address);
+        tokio::spawn(async move {
+            dispatcher.wait().await;
+            on_ready(address);
+        });
+    }
+    let ended = match database::wait_until_ready(&settings, &store, once, &shutdown).await {
         Ok(true) => {
             announce(&settings, listening);
-            deliver(relay, &shutdown, args.once).await
+            deliver(relay, &shutdown, once).await
         }
         Ok(false) => Ok(DrainReport::default()),
         Err(error) => Err(error),
@@ -81,13 +107,17 @@ pub(super) async fn run(
 /// Reads the worker API's tokens and binds its address, unless it is disabled or has no queue to serve.
 async fn bind_worker_api(
     settings: &ResolvedConfig,
+    owner: Option<&Owner>,
 ) -> Result<Option<(TcpListener, Option<BearerTokens>)>, Failure> {
     if settings.job_queues.is_empty() {
         return Ok(None);
     }
     let Some(api) = settings.workers.settings()? else { return Ok(None) };
     outbox_runtime::http_server::raise_open_file_limit();
-    let tokens = api.token_file.as_deref().map(BearerTokens::open).transpose()?;
+    let tokens = match owner {
+        Some(owner) => Some(BearerTokens::fixed(owner.token.clone())),
+        None => api.token_file.as_deref().map(BearerTokens::open).transpose().map_err(ConfigError::from)?,
+    };
     Ok(Some((http::bind_as("workers.listen", &api.listen).await?, tokens)))
 }
 
@@ -125,22 +155,25 @@ fn finish(DrainReport { drained, misconfigured }: DrainReport) -> Result<(), Fai
 }
 
 /// A sink with its name and envelope format.
-type NamedSink = (String, Arc<dyn Sink>, EnvelopeFormat);
+type NamedSink = (String, PreparedSink, EnvelopeFormat);
 
 fn build_relay(
     settings: &ResolvedConfig,
-    store: Arc<dyn Store>,
+    store: &Arc<dyn Store>,
     sinks: Vec<NamedSink>,
     once: bool,
 ) -> Result<Relay, ConfigError> {
     let source = settings.file.as_ref().map(|file| source_id(file, settings.queue_names(), once));
-    let mut builder = Relay::builder(&settings.relay, store)
+    let tracer =
+        settings.tracing.as_ref().map(|options| Tracer::start(options, &settings.relay)).transpose()?;
+    let mut builder = Relay::builder(&settings.relay, Arc::clone(store))
         .job_queues(settings.job_queues.clone())
         .schedules(settings.schedules.clone(), source)
         .sweeper(settings.sweeper())
+        .tracer(tracer)
         .shutdown_grace(settings.shutdown_grace);
     for (name, sink, envelope) in sinks {
-        builder = builder.resolved_sink(name, sink, envelope);
+        builder = builder.resolved_sink(name, sink.build(store), envelope);
     }
     for queue in &settings.queues {
         builder = builder.resolved_queue(queue.clone());
@@ -153,7 +186,7 @@ fn build_sinks(settings: &ResolvedConfig) -> Result<Vec<NamedSink>, ConfigError>
     let mut problems = Vec::new();
     let mut sinks = Vec::new();
     for (name, sink) in &settings.sinks {
-        match sink.spec.build(name) {
+        match PreparedSink::new(name, &sink.kind) {
             Ok(built) => sinks.push((name.clone(), built, sink.envelope.clone())),
             Err(problem) => problems.push(problem),
         }

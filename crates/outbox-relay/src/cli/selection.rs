@@ -44,6 +44,11 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "TYPE/ID", value_parser = filter::key, help_heading = FILTER_HEADING)]
     key: Option<(String, String)>,
 
+    /// Match the deliveries to this customer endpoint. For only one of its keys, use --key endpoint:ID/TYPE/ID instead
+    #[arg(long, value_name = "ID", value_parser = filter::endpoint, conflicts_with = "key")]
+    #[arg(help_heading = FILTER_HEADING)]
+    endpoint: Option<String>,
+
     /// Match events whose last error contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     #[arg(help_heading = FILTER_HEADING)]
@@ -74,6 +79,7 @@ impl FilterArgs {
         filter.queue.clone_from(&self.queue);
         filter.event_type.clone_from(&self.event_type);
         filter.key.clone_from(&self.key);
+        filter.endpoint.clone_from(&self.endpoint);
         filter.error.clone_from(&self.error);
         filter.since = self.since.as_ref().map(|time| time.at);
         filter.until = self.until.as_ref().map(|time| time.at);

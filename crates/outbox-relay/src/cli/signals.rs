@@ -28,6 +28,13 @@ pub(super) fn shutdown_with(
     Ok(token)
 }
 
+/// Makes the process ignore the shutdown signals. Its children still get the default handlers.
+pub(super) fn ignore() -> anyhow::Result<()> {
+    // A handler stays installed after its stream is dropped.
+    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
+    Ok(kinds.into_iter().try_for_each(|kind| signal(kind).map(drop))?)
+}
+
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

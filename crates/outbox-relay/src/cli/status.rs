@@ -8,6 +8,7 @@ use outbox_admin::queue_list::{as_json, headings, row};
 use outbox_admin::status::job_tables::COUNTS_NOTE;
 use outbox_admin::status::view::View;
 use outbox_admin::why::code::ReasonCode;
+use outbox_admin::why::endpoint::status_notes;
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::verdict::QueueState;
 use outbox_store::Store;
@@ -70,6 +71,7 @@ fn show(view: &View, format: Format, watch: bool) -> Result<(), Failure> {
                 headings(view),
                 &queues.map(|(stats, state)| row(view, stats, state)).collect::<Vec<_>>(),
             )?;
+            status_notes(&found).for_each(out::note);
             if !view.jobs.is_empty() {
                 out::note(format_args!("DELIVERED: {COUNTS_NOTE}"));
             }

@@ -58,7 +58,10 @@ async fn policies(
     store: &dyn Store,
 ) -> Result<(Vec<Arc<QueuePolicy>>, Vec<String>), StoreError> {
     let pushed = settings.queues.iter().map(|queue| Arc::clone(&queue.policy));
-    let declared = settings.job_queues.iter().map(|(name, policy)| Arc::new(policy.for_queue(name)));
+    let declared = settings
+        .job_queues
+        .iter()
+        .filter_map(|(name, policy)| Some(Arc::new(policy.as_ref()?.for_queue(name))));
     let mut policies: BTreeMap<_, _> =
         pushed.chain(declared).map(|policy| (policy.name.clone(), policy)).collect();
     let mut unreadable = Vec::new();

@@ -32,6 +32,22 @@ impl EnvelopeOptions {
     pub(super) const NAMES: [&str; 6] =
         ["envelope", "key_format", "value_format", "key_schema", "value_schema", "id_header"];
 
+    /// Returns whether the options select the default format.
+    #[cfg(feature = "http")]
+    pub(super) fn is_raw(&self) -> bool {
+        matches!(
+            self,
+            Self {
+                envelope: None | Some(EnvelopeName::Raw),
+                key_format: None,
+                value_format: None,
+                key_schema: None,
+                value_schema: None,
+                id_header: None,
+            }
+        )
+    }
+
     /// Sets the sink's key format, and returns the format of its messages.
     pub(super) fn apply(self, sink: &mut SinkSpec) -> Result<EnvelopeFormat, &'static str> {
         match self.envelope.unwrap_or(EnvelopeName::Raw) {

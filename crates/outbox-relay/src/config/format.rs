@@ -8,6 +8,7 @@ use figment::value::Dict;
 use outbox_runtime::schedule::ScheduleOptions;
 use outbox_store::limits::{AlertTime, RateBurst};
 use outbox_store::{OnFailed, Ordering, Published, RateLimit};
+use outbox_tracing::TracingOptions;
 use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;
@@ -37,10 +38,13 @@ pub(crate) struct FileConfig {
     pub(crate) console: ConsoleConfig,
     /// The HTTP API for workers.
     pub(crate) workers: WorkersConfig,
+    /// The export of spans.
+    pub(crate) tracing: TracingOptions,
 }
 
 /// The keys of [`QueueOptions`] that do not apply to a job queue.
-pub(super) const SINK_ONLY_KEYS: [&str; 4] = ["sink", "destination", "batch", "publish_timeout"];
+pub(super) const SINK_ONLY_KEYS: [&str; 6] =
+    ["sink", "destination", "batch", "publish_timeout", "fan_out", "on_unmatched"];
 
 /// A `[queues.NAME]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -51,6 +55,12 @@ pub(crate) struct QueueOptions {
     pub(crate) sink: Option<String>,
     /// Whether this is a job queue, whose events are claimed by workers instead of being sent to a sink.
     pub(crate) workers: bool,
+    /// The queues that get copies of the events instead of a sink, each with its filter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fan_out: Option<BTreeMap<String, FilterText>>,
+    /// What happens to an event that matches no filter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) on_unmatched: Option<OnUnmatched>,
     /// The destination template, which can refer to the event's fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
@@ -84,6 +94,9 @@ pub(crate) struct QueueOptions {
     /// The maximum number of claimed events or running jobs, in all processes together.
     #[serde(with = "outbox_store::limits::or_off")]
     pub(crate) max_in_flight: Option<u32>,
+    /// The maximum number of running jobs with the same key, in all processes together.
+    #[serde(with = "outbox_store::limits::or_off")]
+    pub(crate) max_in_flight_per_key: Option<u32>,
     /// The maximum rate at which all processes together claim events or jobs.
     #[serde(with = "outbox_store::limits::or_off")]
     pub(crate) rate_limit: Option<RateLimit>,
@@ -115,6 +128,8 @@ impl Default for QueueOptions {
         Self {
             sink: None,
             workers: false,
+            fan_out: None,
+            on_unmatched: None,
             destination: None,
             ordering: policy.ordering,
             batch: policy.batch,
@@ -128,12 +143,28 @@ impl Default for QueueOptions {
             max_retries: policy.max_retries,
             retry: Backoff::default(),
             max_in_flight: None,
+            max_in_flight_per_key: None,
             rate_limit: None,
             rate_burst: None,
             alert_after_waiting: None,
             alert_after_running: None,
         }
     }
+}
+
+/// A filter as it is written.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(untagged, expecting = "a filter must be an expression in quotes, or true")]
+pub(crate) enum FilterText {
+    Constant(bool),
+    Expression(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OnUnmatched {
+    Fail,
+    Drop,
 }
 
 /// The `[sweeper]` table.

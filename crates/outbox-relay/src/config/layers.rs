@@ -33,6 +33,8 @@ pub(super) enum Origin {
     File(PathBuf),
     Environment,
     Flags,
+    /// The client that has started `outbox engine`.
+    Client,
 }
 
 impl Origin {
@@ -42,6 +44,7 @@ impl Origin {
             Self::File(file) => file.display().to_string(),
             Self::Environment => format!("{PREFIX}{}", path.join("__").to_uppercase().replace('-', "_")),
             Self::Flags => "--set".to_owned(),
+            Self::Client => "the worker's options".to_owned(),
         }
     }
 }
@@ -115,6 +118,7 @@ impl Provider for Layer {
             Origin::File(_) => "file",
             Origin::Environment => "environment",
             Origin::Flags => "flags",
+            Origin::Client => "client",
         })
     }
 

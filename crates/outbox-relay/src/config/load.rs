@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use figment::value::Dict;
+use figment::value::{Dict, Value};
 
 use super::error::ConfigError;
 use super::format::FileConfig;
-use super::layers::{self, Layer};
+use super::layers::{self, Layer, Origin};
 use super::secrets::{resolve_secret_files, secret_files};
 use super::{read, spelling};
 
@@ -62,6 +62,33 @@ impl LoadedConfig {
         Self::read(path, environment, sets, Sinks::Skipped)
     }
 
+    /// Reads the configuration of `outbox engine`, which comes only from its client.
+    pub(crate) fn from_client(dict: Dict) -> Result<Self, ConfigError> {
+        let mut layer = Layer { origin: Origin::Client, dict };
+        let [http, workers] = ["http", "workers"].map(|table| [table, "listen"].map(str::to_owned));
+        if layer.get(&http).is_none() {
+            layer.put(&http, "off".into());
+        }
+        layer.put(&workers, "127.0.0.1:0".into());
+        let loaded = Self::parse(vec![layer], Vec::new(), Vec::new())?;
+        let mut problems = Vec::new();
+        if !loaded.is_set(&["store", "url"].map(str::to_owned)) {
+            problems.push("store.url is missing: pass the database's URL to the worker".to_owned());
+        }
+        for (name, sink) in &loaded.config.sinks {
+            if sink
+                .get("type")
+                .and_then(Value::as_str)
+                .is_some_and(|kind| kind.eq_ignore_ascii_case("stdout"))
+            {
+                problems.push(format!(
+                    "sinks.{name}: a worker's engine has no standard output: use the type \"file\""
+                ));
+            }
+        }
+        ConfigError::unless_empty(problems).map(|()| loaded)
+    }
+
     fn read(
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
@@ -104,6 +131,15 @@ impl LoadedConfig {
                 layer.dict.remove("sinks");
             }
         }
+        Ok(Self { file, sinks, has_database_url, ..Self::parse(found, problems, warnings)? })
+    }
+
+    /// Parses the layers. `problems` and `warnings` are those that reading the layers has caused.
+    fn parse(
+        mut found: Vec<Layer>,
+        mut problems: Vec<String>,
+        mut warnings: Vec<String>,
+    ) -> Result<Self, ConfigError> {
         let secret_files = secret_files(&found);
         for layer in &mut found {
             resolve_secret_files(layer, &mut problems);
@@ -114,7 +150,15 @@ impl LoadedConfig {
         if let Some(file) = secret_files.get("store.url") {
             config.store.url = config.store.url.kept_in(file);
         }
-        Ok(Self { config, warnings, file, layers: found, secret_files, sinks, has_database_url })
+        Ok(Self {
+            config,
+            warnings,
+            file: None,
+            layers: found,
+            secret_files,
+            sinks: Sinks::Loaded,
+            has_database_url: false,
+        })
     }
 
     /// Returns whether the user set the value at `path`.

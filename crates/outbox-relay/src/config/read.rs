@@ -92,7 +92,8 @@ fn describe(error: &Error, source: &Layer) -> String {
 }
 
 fn may_be_secret(path: &[String]) -> bool {
-    path.last().is_some_and(|name| name == "url" || secret::is_secret_key(name))
+    path.starts_with(&["tracing", "headers"].map(str::to_owned))
+        || path.last().is_some_and(|name| name == "url" || secret::is_secret_key(name))
 }
 
 /// Translates serde's name for an expected type into plain language. If the value came from the configuration
@@ -115,6 +116,7 @@ fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
             let keyword = expected.split_once(" or ").map(|(_, keyword)| format!(", or {keyword}"));
             return format!("a duration{examples}{}", keyword.unwrap_or_default()).into();
         }
+        "a sequence" => [r#"a list, such as ["a", "b"]"#, "a list, such as [a,b]"],
         expected if expected.contains("string") => ["text in quotes", "text"],
         expected if expected.starts_with("enum ") => {
             ["one of its keywords, in quotes", "one of its keywords"]

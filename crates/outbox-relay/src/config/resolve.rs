@@ -11,13 +11,17 @@ use figment::value::{Dict, Tag, Value};
 use outbox_admin::input::hints::{closest, quoted, suggestion};
 use outbox_admin::status::view::Configured;
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
-use outbox_runtime::settings::{alert_time_problems, backoff_problems, burst_problem, host_and_pid};
+use outbox_runtime::settings::{
+    alert_time_problems, backoff_problems, burst_problem, host_and_pid, name_problem, per_key_problem,
+};
 use outbox_sinks::SinkSpec;
+#[cfg(feature = "http")]
+use outbox_sinks::http::EndpointOptions;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Database, JobPolicy, QueuePolicy};
 use outbox_sweeper::SweeperSettings;
-use serde::Deserialize;
+use outbox_tracing::{Tracer, TracingOptions};
 use serde::de::DeserializeOwned;
 
 use super::envelope::EnvelopeOptions;
@@ -26,10 +30,11 @@ use super::format::{FileConfig, HttpOptions, QueueOptions, SINK_ONLY_KEYS};
 use super::layers::{Origin, origin_of};
 use super::load::{LoadedConfig, Sinks};
 use super::misplaced_database;
+use super::sink_kind::{ResolvedSink, SinkKind};
 use super::workers::WorkersConfig;
-use super::{listen, spelling};
+use super::{fan_out, listen, spelling};
 use crate::route::DestinationTemplate;
-use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
+use crate::settings::{Backoff, ResolvedQueue, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
 use crate::text;
 
@@ -41,14 +46,16 @@ pub(crate) struct ResolvedConfig {
     pub(crate) store: ResolvedStore,
     /// The queues that have a sink, sorted by name. The list may be empty.
     pub(crate) queues: Vec<ResolvedQueue>,
-    /// The policies of the queues that have `workers = true`, by queue name.
-    pub(crate) job_queues: BTreeMap<String, JobPolicy>,
+    /// The job queues by name, each with its declared policy. Those in `workers.queues` keep their stored policy.
+    pub(crate) job_queues: BTreeMap<String, Option<JobPolicy>>,
     /// The cron schedules, sorted by name.
     pub(crate) schedules: Vec<ValidSchedule>,
     /// The absolute path of the configuration file, if there is one.
     pub(crate) file: Option<PathBuf>,
     /// The HTTP API for workers.
     pub(crate) workers: WorkersConfig,
+    /// The export of spans, unless it is off.
+    pub(crate) tracing: Option<TracingOptions>,
     /// The sinks by name.
     pub(crate) sinks: BTreeMap<String, ResolvedSink>,
     /// Time between sweeps.
@@ -93,19 +100,13 @@ impl ResolvedConfig {
 pub(crate) struct ResolvedStore {
     /// The normalized URL, including any password.
     pub(crate) url: SecretUrl,
+    /// The value of `store.name`.
+    pub(crate) name: Option<String>,
     /// The engine's name, as in `[store.ENGINE]`.
     pub(crate) engine: &'static str,
     pub(crate) database: Arc<dyn Database>,
     /// Set if the SQLite file does not exist, but one of that name lies beside the configuration file.
     pub(crate) misplaced: Option<String>,
-}
-
-/// The validated settings of one sink.
-pub(crate) struct ResolvedSink {
-    /// The sink's type and options.
-    pub(crate) spec: SinkSpec,
-    /// The message format for this sink.
-    pub(crate) envelope: EnvelopeFormat,
 }
 
 impl LoadedConfig {
@@ -116,7 +117,9 @@ impl LoadedConfig {
     pub(crate) fn resolve(&mut self) -> Result<ResolvedConfig, ConfigError> {
         let mut problems = Vec::new();
         let store = self.store().map_err(|error| problems.extend(error.problems));
-        let sinks = self.sinks(&mut problems);
+        problems.extend(self.config.store.name_problem());
+        let mut sinks = self.sinks(&mut problems);
+        fan_out::add_sinks(&self.config, &mut sinks, &mut problems);
         self.warnings.extend(spelling::months_warnings::<FileConfig>(
             &self.explicit_values()?,
             &[],
@@ -127,10 +130,23 @@ impl LoadedConfig {
         let (mut queues, mut job_queues) = (Vec::new(), BTreeMap::new());
         for (name, queue) in &config.queues {
             if queue.workers {
-                job_queues.insert(name.clone(), job_policy(name, queue, self, &mut problems));
+                job_queues.insert(name.clone(), Some(job_policy(name, queue, self, &mut problems)));
             } else {
                 queues.extend(push_queue(name, queue, self, &mut problems));
             }
+        }
+        for name in &config.workers.queues {
+            problems.extend(name_problem("a name in workers.queues", name, outbox_schema::MAX_QUEUE_BYTES));
+            if config
+                .queues
+                .get(name)
+                .is_some_and(|queue| !queue.workers && (queue.sink.is_some() || queue.fan_out.is_some()))
+            {
+                problems.push(format!(
+                    "workers.queues lists {name:?}, which has a sink or `fan_out`: remove one of them"
+                ));
+            }
+            job_queues.entry(name.clone()).or_default();
         }
         let mut schedules = Vec::new();
         for (name, options) in &config.schedules {
@@ -153,6 +169,8 @@ impl LoadedConfig {
         if config.sweeper.interval.is_zero() {
             problems.push("sweeper.interval is 0: it must be longer, such as \"5s\"".to_owned());
         }
+        let tracing = config.tracing.is_enabled().then(|| config.tracing.clone());
+        problems.extend(tracing.as_ref().and_then(|options| Tracer::validate(options).err()));
         ConfigError::unless_empty(problems)?;
         let (Ok(store), Ok(listen)) = (store, listen) else {
             unreachable!("an invalid store or listen address already returned an error above")
@@ -164,6 +182,7 @@ impl LoadedConfig {
             schedules,
             file: self.file.as_ref().and_then(|file| std::path::absolute(file).ok()),
             workers: config.workers.clone(),
+            tracing,
             sinks,
             sweep_interval: config.sweeper.interval,
             listen,
@@ -210,7 +229,7 @@ impl LoadedConfig {
         };
         self.warnings.extend(remarks.iter().map(|remark| format!("store.url ({origin}): {remark}")));
         let misplaced = self.file.as_deref().and_then(|file| misplaced_database::problem(url.expose(), file));
-        Ok(ResolvedStore { url, engine, database, misplaced })
+        Ok(ResolvedStore { url, name: store.name.clone(), engine, database, misplaced })
     }
 
     fn origin(&self, key: &str) -> String {
@@ -250,18 +269,37 @@ impl LoadedConfig {
             value_schema: self.take_choice(name, &mut table, "value_schema")?,
             id_header: self.take_choice(name, &mut table, "id_header")?,
         };
+        #[cfg(feature = "http")]
+        if table.get("type").and_then(Value::as_str).is_some_and(|kind| kind.eq_ignore_ascii_case("http"))
+            && self.take_choice(name, &mut table, "endpoints")?.is_some_and(|Flag(is_set)| is_set)
+        {
+            let excluded = EndpointOptions::EXCLUDED.into_iter().find(|option| table.contains_key(*option));
+            if let Some(option) = excluded.or((!envelope.is_raw()).then_some("envelope")) {
+                return Err(format!(
+                    "sinks.{name}.{option} cannot be combined with `endpoints = true`: remove it"
+                )
+                .into());
+            }
+            table.remove("type");
+            let kind = SinkKind::Endpoints(self.sink_options(name, table)?);
+            return Ok(ResolvedSink { kind, envelope: crate::settings::EnvelopeFormat::Raw });
+        }
+        let mut spec: SinkSpec = self.sink_options(name, table)?;
+        let envelope = envelope.apply(&mut spec).map_err(|problem| format!("sinks.{name}: {problem}"))?;
+        Ok(ResolvedSink { kind: SinkKind::Standalone(spec), envelope })
+    }
+
+    fn sink_options<T: DeserializeOwned>(&mut self, name: &str, mut table: Dict) -> Result<T, ConfigError> {
         loop {
             let value = Value::Dict(Tag::Default, table.clone());
-            let error = match SinkSpec::deserialize(&value) {
-                Ok(mut spec) => {
-                    self.warnings.extend(spelling::months_warnings::<SinkSpec>(
+            let error = match T::deserialize(&value) {
+                Ok(options) => {
+                    self.warnings.extend(spelling::months_warnings::<T>(
                         &table,
                         &["sinks", name],
                         &self.layers,
                     ));
-                    let envelope =
-                        envelope.apply(&mut spec).map_err(|problem| format!("sinks.{name}: {problem}"))?;
-                    return Ok(ResolvedSink { spec, envelope });
+                    return Ok(options);
                 }
                 Err(error) => error,
             };
@@ -345,6 +383,11 @@ impl LoadedConfig {
     }
 }
 
+/// A boolean that can also be text, as it is in an environment variable.
+#[cfg(feature = "http")]
+#[derive(serde::Deserialize)]
+struct Flag(#[serde(deserialize_with = "figment::util::bool_from_str_or_int")] bool);
+
 /// Describes a value's type without revealing the value, which may be a password.
 fn type_of(actual: &Actual) -> &'static str {
     match actual {
@@ -385,7 +428,8 @@ fn job_policy(
     }
     let mut policy = JobPolicy::from_parts(&policy(name, queue), queue.retry.policy());
     (policy.max_in_flight, policy.rate_limit) = (queue.max_in_flight, queue.rate_limit);
-    policy.rate_burst = queue.burst();
+    (policy.max_in_flight_per_key, policy.rate_burst) = (queue.max_in_flight_per_key, queue.burst());
+    problems.extend(per_key_problem(&policy).map(|problem| format!("queues.{name}.{problem}")));
     [policy.alert_after_waiting, policy.alert_after_running] = queue.alert_times();
     policy
 }
@@ -398,21 +442,27 @@ fn push_queue(
 ) -> Option<ResolvedQueue> {
     let before = problems.len();
     let sink = match &queue.sink {
+        _ if queue.fan_out.is_some() => Some(fan_out::sink_name(name)),
         Some(sink) if loaded.sinks == Sinks::Skipped => Some(sink.clone()),
         _ => sink_of(name, queue, &loaded.config, problems),
     };
     check_limits(name, queue, problems);
     check_backoff(name, &queue.retry, problems);
-    if queue.alert_after_running.is_some() {
-        problems.push(format!("queues.{name}.alert_after_running applies only to a job queue: remove it"));
+    for (key, is_set) in [
+        ("alert_after_running", queue.alert_after_running.is_some()),
+        ("max_in_flight_per_key", queue.max_in_flight_per_key.is_some()),
+    ] {
+        problems
+            .extend(is_set.then(|| format!("queues.{name}.{key} applies only to a job queue: remove it")));
     }
     if let Some(template) = &queue.destination
-        && let Err(problem) = DestinationTemplate::parse(template)
+        && let Err(problem) = DestinationTemplate::for_store(template, loaded.config.store.name.as_deref())
     {
         problems.push(format!("queues.{name}.destination: {problem}"));
     }
     let settings = ResolvedQueue {
         policy: Arc::new(policy(name, queue)),
+        store_name: loaded.config.store.name.clone(),
         sink: sink?,
         destination: queue.destination.clone(),
         publish_timeout: queue.publish_timeout,

@@ -20,11 +20,14 @@ pub(crate) struct WorkersConfig {
     /// The file with one bearer token per line. It is required if other machines can reach the API.
     #[serde(skip_serializing_if = "Option::is_none")]
     token_file: Option<PathBuf>,
+    /// The job queues to serve with their stored policies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) queues: Vec<String>,
 }
 
 impl Default for WorkersConfig {
     fn default() -> Self {
-        Self { listen: DEFAULT_LISTEN.to_owned(), token_file: None }
+        Self { listen: DEFAULT_LISTEN.to_owned(), token_file: None, queues: Vec::new() }
     }
 }
 

@@ -1,14 +1,16 @@
 //! The relay-wide and per-queue state that the relay's tasks share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use outbox_runtime::jobs::dispatch::Dispatcher;
 use outbox_runtime::process::status::Polled;
 use outbox_store::Store;
+use outbox_tracing::Tracer;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -23,8 +25,9 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) sinks: BTreeMap<String, Arc<BoundSink>>,
     pub(crate) health: Arc<Health>,
+    pub(crate) tracer: Option<Tracer>,
     /// The dispatcher, if the relay has job queues. It is set before the relay's tasks start.
-    pub(crate) dispatcher: Arc<OnceLock<Arc<Dispatcher>>>,
+    pub(crate) dispatcher: Arc<SetOnce<Arc<Dispatcher>>>,
     /// The results of the monitor's last poll.
     pub(crate) polled: Mutex<Polled>,
     /// Cancelled when shutdown begins. No new claims start after that.
@@ -58,12 +61,8 @@ impl Queue {
                 known.join(", ")
             )
         })?;
-        let template = settings
-            .destination
-            .as_deref()
-            .map(DestinationTemplate::parse)
-            .transpose()
-            .map_err(|error| format!("queues.{name}.destination: {error}"))?;
+        let template = settings.template().map_err(|error| format!("queues.{name}.destination: {error}"))?;
+        sink.open_queues.send_modify(|count| *count += 1);
         Ok(Arc::new(Self {
             settings,
             template,

@@ -4,11 +4,11 @@
 //! the event's. If the sink still rejects the result, the template is the cause. These functions never stop a
 //! valid destination from being used. They only explain the invalid ones.
 
-use minijinja::{Environment, ErrorKind};
+use minijinja::{Environment, ErrorKind, UndefinedBehavior};
 use outbox_sinks::Sink;
 use outbox_store::Event;
 
-use super::{DestinationTemplate, Fields, TEMPLATE, non_empty};
+use super::{DestinationTemplate, Fields, STORE, TEMPLATE, non_empty};
 
 /// Harmless values. There are two of each shape, for templates that parse a number or slice an id.
 const PLACEHOLDERS: [&str; 7] = [
@@ -47,7 +47,10 @@ impl DestinationTemplate {
         let sample_error = validate(sink, self.render_destination(&sample)).err();
         let template = self.environment.get_template(TEMPLATE).ok()?;
         let Some(branches) = branches(template.source()) else { return sample_error.map(Mistake::Possible) };
-        let mistakes: Vec<_> = branches.iter().map(|branch| review_branch(branch, &sample, sink)).collect();
+        let mistakes: Vec<_> = branches
+            .iter()
+            .map(|branch| review_branch(self.environment.clone(), branch, &sample, sink))
+            .collect();
         let is_certain = sample_error.is_some()
             && mistakes.iter().all(|mistake| matches!(mistake, Some(Mistake::Certain(_))));
         let first = mistakes.into_iter().flatten().map(Mistake::into_error).next();
@@ -65,7 +68,7 @@ impl DestinationTemplate {
         };
         // If all valid results are the same, the fields select a branch but are not inserted.
         let is_inserted = |selection| {
-            let render = |value| self.render_destination(&fields.replacing(selection, value)).ok();
+            let render = |value| self.render_destination(&replacing(fields, selection, value)).ok();
             let rendered = PLACEHOLDERS.into_iter().filter_map(render);
             let mut valid = rendered.filter(|destination| sink.validate_destination(destination).is_ok());
             valid.next().is_some_and(|first| valid.any(|other| other != first))
@@ -83,29 +86,37 @@ impl Mistake {
     }
 }
 
-impl<'a> Fields<'a> {
-    /// Sets the text fields whose bits are set in `selection` to `value`.
-    fn replacing(mut self, selection: u8, value: &'a str) -> Self {
-        let texts =
-            [&mut self.aggregate_type, &mut self.aggregate_id, &mut self.event_type, &mut self.content_type];
-        for (bit, text) in texts.into_iter().enumerate() {
-            if selection & (1 << bit) != 0 {
-                *text = value;
-            }
+/// Sets the text fields whose bits are set in `selection` to `value`.
+fn replacing<'a>(mut fields: Fields<'a>, selection: u8, value: &'a str) -> Fields<'a> {
+    let texts = [
+        &mut fields.aggregate_type,
+        &mut fields.aggregate_id,
+        &mut fields.event_type,
+        &mut fields.content_type,
+    ];
+    for (bit, text) in texts.into_iter().enumerate() {
+        if selection & (1 << bit) != 0 {
+            *text = value;
         }
-        self
     }
+    fields
 }
 
 /// Reviews a template whose `{% if %}` conditions are constant.
-fn review_branch(source: &str, sample: &Fields<'_>, sink: &dyn Sink) -> Option<Mistake> {
-    let mut environment = Environment::new();
+fn review_branch(
+    mut environment: Environment<'_>,
+    source: &str,
+    sample: &Fields<'_>,
+    sink: &dyn Sink,
+) -> Option<Mistake> {
+    environment.set_undefined_behavior(UndefinedBehavior::Lenient);
     environment.add_template_owned(TEMPLATE, source.to_owned()).ok()?;
     let template = environment.get_template(TEMPLATE).ok()?;
-    let is_constant = template.undeclared_variables(false).iter().all(|name| name == "queue");
+    let is_constant =
+        template.undeclared_variables(false).iter().all(|name| name == "queue" || name == STORE);
     let is_predictable = is_constant || !has_complex_expression(source);
     let render = |value: &str| match is_predictable {
-        true => template.render(sample.replacing(ALL_FIELDS, value)),
+        true => template.render(replacing(*sample, ALL_FIELDS, value)),
         false => render_text(&environment, sample, value),
     };
     // A complex expression may produce any of its string constants.

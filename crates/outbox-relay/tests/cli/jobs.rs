@@ -7,7 +7,7 @@ use crate::sandbox::{Running, Sandbox, wait_until};
 
 const KEY: &[&str] = &["--aggregate-type", "User", "--aggregate-id", "1"];
 
-fn unconfigured() -> Sandbox {
+pub(crate) fn unconfigured() -> Sandbox {
     let sandbox = Sandbox::new();
     sandbox.run(&["migrate", "up"]).success();
     sandbox
@@ -38,7 +38,7 @@ fn status(sandbox: &Sandbox, queue: &str) -> Value {
 }
 
 #[track_caller]
-fn assert_contains(text: &str, parts: &[&str]) {
+pub(crate) fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is missing in: {text}");
     }

@@ -126,9 +126,11 @@ impl Sandbox {
 
     /// Starts a long-running command.
     pub(crate) fn start(&self, arguments: &[&str]) -> Running {
-        let mut command = self.command(arguments);
-        let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+        Self::start_command(self.command(arguments).stdin(Stdio::null()))
+    }
+
+    pub(crate) fn start_command(command: &mut Command) -> Running {
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let stdout = lines(child.stdout.take().unwrap());
         let stderr = error_lines(child.stderr.take().unwrap());
         Running { child, stdout, stderr }
@@ -148,6 +150,8 @@ impl Sandbox {
 
     pub(crate) fn sql_in(&self, file: &str, sql: &'static str) {
         let options = SqliteConnectOptions::new().filename(self.path(file)).create_if_missing(true);
+        // On a busy machine, a running command can hold the write lock for longer than the default of 5 seconds.
+        let options = options.busy_timeout(TIMEOUT);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let mut connection = options.connect().await.unwrap();

@@ -11,8 +11,8 @@ use outbox_store::adoption::{AdoptionStore, Mapping, SourceTable};
 use outbox_store::{Event, StoreError};
 
 use crate::config::ResolvedConfig;
+use crate::config::sink_kind::SinkKind;
 use crate::pipeline::encode;
-use crate::route::DestinationTemplate;
 use crate::settings::{EnvelopeFormat, ResolvedQueue};
 
 /// The result of converting a sample.
@@ -58,9 +58,10 @@ impl Sample {
         let route = settings.queues.iter().find(|route| route.policy.name == queue);
         let sink = route.and_then(|route| settings.sinks.get(&route.sink));
         let encoding_error =
-            encode(sink.map_or(EnvelopeFormat::Raw, |sink| sink.envelope.clone()), &queue, &event).err();
+            encode(sink.map_or(EnvelopeFormat::Raw, |sink| sink.envelope.clone()), None, &queue, &event)
+                .err();
         let destination_error = || {
-            let (route, spec) = (route?, &sink?.spec);
+            let (route, SinkKind::Standalone(spec)) = (route?, &sink?.kind) else { return None };
             // A sink may need secrets that this command lacks.
             let built = self.sinks.entry(route.sink.clone()).or_insert_with(|| spec.build(&route.sink).ok());
             destination_error(route, built.as_deref()?, &event)
@@ -107,8 +108,7 @@ fn destination_error(route: &ResolvedQueue, sink: &dyn Sink, event: &Event) -> O
     if let Some(own) = event.destination.as_deref().filter(|own| !own.is_empty()) {
         return sink.validate_destination(own).err();
     }
-    let (queue, template) =
-        (&route.policy.name, DestinationTemplate::parse(route.destination.as_deref()?).ok()?);
+    let (queue, template) = (&route.policy.name, route.template().ok()??);
     let error = match template.render(queue, event) {
         Ok(destination) => sink.validate_destination(&destination).err(),
         Err(error) => Some(error).filter(|_| sink.needs_destination()),

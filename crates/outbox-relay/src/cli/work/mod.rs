@@ -89,7 +89,7 @@ async fn serve(
     let health = Arc::new(Health::default());
     let _server = match args.metrics.as_deref() {
         None | Some("off") => None,
-        Some(address) => Some(serve_health(address, Arc::clone(&health)).await?),
+        Some(address) => Some(serve_health(settings, address, Arc::clone(&health)).await?),
     };
     let store = database::open_lazily(settings).await?;
     let runner = runner(settings, args, Arc::clone(executor), health, shutdown.clone());
@@ -120,6 +120,10 @@ async fn run_jobs(
         }
         None => {}
     }
+    // The runner opens connections of its own. A SQLite store stays open, to detect that its files are replaced.
+    if settings.store.engine == "postgres" {
+        store.close().await;
+    }
     match runner.run(Arc::clone(store), shutdown.clone()).await {
         // A restart fixes a replaced database file, but not a conflict over the queue's policy.
         Err(RunError::Store(StoreError::Unfit(conflict))) if store.in_place().is_ok() => {
@@ -131,12 +135,14 @@ async fn run_jobs(
 
 /// Serves health checks and metrics until the handle is dropped, so that they stay available during a shutdown.
 async fn serve_health(
+    settings: &ResolvedConfig,
     address: &str,
     health: Arc<Health>,
 ) -> anyhow::Result<AbortOnDropHandle<anyhow::Result<()>>> {
     let listener = http::bind_as("--metrics", address).await?;
     info!(address = %listener.local_addr()?, "listening: /livez /readyz /metrics");
-    endpoints::serve(listener, health, &CancellationToken::new()).map(AbortOnDropHandle::new)
+    endpoints::serve(listener, settings.store.name.as_deref(), health, &CancellationToken::new())
+        .map(AbortOnDropHandle::new)
 }
 
 fn runner(
@@ -151,7 +157,7 @@ fn runner(
         Box::pin(async move { executor.run(&job, &control, &shutdown).await })
     });
     let mut queue = QueueRunner::new(args.queue.clone(), run_job);
-    queue.policy = settings.job_queues.get(&args.queue).cloned();
+    queue.policy = settings.job_queues.get(&args.queue).cloned().flatten();
     queue.concurrency = args.concurrency.into();
     queue.lease = args.lease;
     queue.timeout = args.timeout;

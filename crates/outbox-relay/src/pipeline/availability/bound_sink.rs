@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use outbox_sinks::Sink;
 use outbox_sinks::classify::Classifier;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::breaker::Breaker;
 use super::destination_breaker::DestinationBreakers;
@@ -20,6 +21,8 @@ pub(crate) struct BoundSink {
     pub(crate) breaker: Arc<Breaker>,
     pub(crate) failures: Mutex<FailureState>,
     pub(crate) latency: Mutex<SendLatency>,
+    /// The number of the sink's queues whose claim loop has not ended.
+    pub(crate) open_queues: watch::Sender<usize>,
     has_many_destinations: AtomicBool,
 }
 
@@ -33,6 +36,7 @@ impl BoundSink {
             breaker,
             failures,
             latency,
+            open_queues: watch::Sender::new(0),
             has_many_destinations: AtomicBool::new(false),
         }
     }

@@ -9,6 +9,7 @@ use outbox_runtime::process::claim_pacing::{
     ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL,
 };
 use outbox_runtime::process::database_errors::CLAIMING;
+use outbox_runtime::process::status::SinkReport;
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -108,10 +109,29 @@ impl QueueLoop {
 
     /// Runs the claim loop, and then waits for the batches that are still in flight.
     pub(crate) async fn run(mut self) -> anyhow::Result<QueueEnd> {
-        let end = self.claim_and_deliver().await?;
+        let mut end = self.claim_and_deliver().await?;
+        if end == QueueEnd::Drained && self.wait_for_fan_out().await {
+            end = self.claim_and_deliver().await?;
+        }
         while self.join_one().await? {}
+        self.queue.sink.open_queues.send_modify(|count| *count -= 1);
         self.shared.health.remove_loop(&loop_name(self.queue.name()));
         Ok(end)
+    }
+
+    /// Waits until the queues with fan-out are drained, because they may still add copies to this one. Returns whether
+    /// there are any.
+    async fn wait_for_fan_out(&mut self) -> bool {
+        let sources: Vec<_> =
+            self.shared.sinks.values().filter(|sink| sink.sink.kind() == SinkReport::FAN_OUT).collect();
+        if self.queue.sink.sink.kind() == SinkReport::FAN_OUT {
+            return false;
+        }
+        for source in &sources {
+            let mut open_queues = source.open_queues.subscribe();
+            self.shared.stop.run_until_cancelled(open_queues.wait_for(|count| *count == 0)).await;
+        }
+        !sources.is_empty()
     }
 
     async fn claim_and_deliver(&mut self) -> anyhow::Result<QueueEnd> {

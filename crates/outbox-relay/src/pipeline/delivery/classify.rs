@@ -1,7 +1,7 @@
 //! Classifies a batch's reports, and updates the destination circuit breakers.
 
 use outbox_sinks::classify::{BatchFacts, Failure, FailureClass, Finding};
-use outbox_sinks::{Message, Report, Scope};
+use outbox_sinks::{ErrorKind, Message, Report, Scope, SendError, SendResult};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -13,6 +13,9 @@ use crate::pipeline::availability::destination_breaker::DestinationBreakers;
 impl Delivery {
     /// Returns one outcome per message.
     pub(super) async fn classify(&self, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
+        if self.queue.sink.sink.reports_causes() {
+            return reports.into_iter().map(|report| self.reported_outcome(report.seen)).collect();
+        }
         let facts = self.facts(messages, &reports).await;
         let sends: Vec<(Scope, Instant)> = reports.iter().map(|report| (report.place, report.sent)).collect();
         let failures = &mut *self.queue.sink.failures.lock();
@@ -35,6 +38,28 @@ impl Delivery {
             _ => Outcome::NotSent,
         };
         messages.iter().zip(sends).zip(findings).map(outcome).collect()
+    }
+
+    /// Converts a result as [`outbox_sinks::Sink::reports_causes`] describes.
+    fn reported_outcome(&self, result: SendResult) -> Outcome {
+        let SendError { about, error, retry_after, .. } = match result {
+            SendResult::Accepted { receipt } => return Outcome::Accepted { receipt },
+            SendResult::Refused(error) => error,
+            SendResult::Silent { error } => SendError::new(ErrorKind::Unclear, error),
+            _ => return Outcome::NotSent,
+        };
+        let class = match about {
+            ErrorKind::Message => return Outcome::Invalid(error),
+            ErrorKind::Place => {
+                let after = retry_after.unwrap_or_default().min(self.queue.settings.retry.max);
+                return Outcome::DestinationUnavailable { after, error };
+            }
+            ErrorKind::Sink => FailureClass::Sink,
+            _ => FailureClass::Attempt,
+        };
+        let mut failure = Failure::new(class, error);
+        (failure.kind, failure.retry_after) = (Some(about), retry_after);
+        Outcome::Refused(failure)
     }
 
     /// Records messages that were accepted while the rest of their batch is still in flight.

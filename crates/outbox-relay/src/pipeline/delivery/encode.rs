@@ -8,7 +8,7 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use outbox_store::{Event, Payload, is_json};
+use outbox_store::{Event, Payload, STORE_HEADER, is_json};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserializer as _;
 use serde::de::{MapAccess, Visitor};
@@ -69,21 +69,26 @@ pub(crate) struct Unsendable(pub(crate) String);
 /// Returns an error if the event's headers are malformed or reserved, or its payload does not fit the format.
 pub(crate) fn encode<'a>(
     envelope: EnvelopeFormat,
+    store: Option<&'a str>,
     queue: &'a str,
     event: &'a Event,
 ) -> Result<Encoded<'a>, Unsendable> {
     let mut custom = custom_headers(&envelope, event)?;
+    if let Some(store) = store {
+        custom.insert(0, (STORE_HEADER.into(), store.into()));
+    }
     let body = event.payload.bytes().cloned();
     let encoded = match envelope {
         EnvelopeFormat::Raw => {
             Encoded { headers: raw_headers(queue, event, content_type(event, &mut custom), custom), body }
         }
-        EnvelopeFormat::CloudeventsBinary => {
-            Encoded { headers: cloudevents_headers(event, content_type(event, &mut custom), custom), body }
-        }
+        EnvelopeFormat::CloudeventsBinary => Encoded {
+            headers: cloudevents_headers(store, event, content_type(event, &mut custom), custom),
+            body,
+        },
         EnvelopeFormat::Debezium(format) => debezium(event, &format, custom)?,
         EnvelopeFormat::CloudeventsStructured => {
-            let document = cloudevents_document(event, content_type(event, &mut custom).as_deref());
+            let document = cloudevents_document(store, event, content_type(event, &mut custom).as_deref());
             let mut headers: Headers<'a> = Vec::with_capacity(1 + custom.len());
             headers.push((CONTENT_TYPE.into(), "application/cloudevents+json".into()));
             headers.append(&mut custom);
@@ -182,12 +187,13 @@ fn debezium<'a>(
 }
 
 fn cloudevents_headers<'a>(
+    store: Option<&'a str>,
     event: &'a Event,
     content_type: Option<Cow<'a, str>>,
     mut custom: Headers<'a>,
 ) -> Headers<'a> {
     let mut headers: Headers<'a> = Vec::with_capacity(8 + custom.len());
-    for (name, value) in attributes(event) {
+    for (name, value) in attributes(store, event) {
         headers.push((format!("ce-{name}").into(), value));
     }
     headers.extend(content_type.map(|value| (CONTENT_TYPE.into(), value)));
@@ -197,24 +203,26 @@ fn cloudevents_headers<'a>(
 
 /// Returns the CloudEvents attributes. `outboxseq` is a string because CloudEvents integers have only 32
 /// bits.
-fn attributes(event: &Event) -> Vec<(&'static str, Cow<'_, str>)> {
-    let mut attributes: Vec<(&'static str, Cow<'_, str>)> = Vec::with_capacity(7);
+fn attributes<'a>(store: Option<&'a str>, event: &'a Event) -> Vec<(&'static str, Cow<'a, str>)> {
+    let mut attributes: Vec<(&'static str, Cow<'a, str>)> = Vec::with_capacity(8);
     attributes.push(("specversion", "1.0".into()));
     attributes.push(("id", event.id.to_string().into()));
-    attributes
-        .push(("source", format!("/{}", utf8_percent_encode(&event.aggregate_type, PATH_ENCODE_SET)).into()));
+    let path = utf8_percent_encode(&event.aggregate_type, PATH_ENCODE_SET);
+    let source = store.map_or_else(|| format!("/{path}"), |store| format!("//{store}/{path}"));
+    attributes.push(("source", source.into()));
     attributes.push(("type", event.event_type.as_deref().unwrap_or(&event.aggregate_type).into()));
     if !event.aggregate_id.is_empty() {
         attributes.push(("subject", event.aggregate_id.as_str().into()));
     }
     attributes.push(("time", rfc3339(event.created_at).into()));
     attributes.push(("outboxseq", event.seq.to_string().into()));
+    attributes.extend(store.map(|store| ("outboxstore", store.into())));
     attributes
 }
 
-fn cloudevents_document(event: &Event, content_type: Option<&str>) -> Bytes {
+fn cloudevents_document(store: Option<&str>, event: &Event, content_type: Option<&str>) -> Bytes {
     let mut out = Vec::with_capacity(384 + event.payload.len());
-    for (name, value) in attributes(event) {
+    for (name, value) in attributes(store, event) {
         push_member(&mut out, name, &value);
     }
     if let Some(content_type) = content_type {

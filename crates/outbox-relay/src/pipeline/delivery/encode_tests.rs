@@ -26,7 +26,7 @@ fn lines(encoded: &Encoded<'_>) -> Vec<String> {
 #[test]
 fn raw_puts_metadata_in_headers_and_does_not_copy_the_payload() {
     let event = event();
-    let encoded = encode(EnvelopeFormat::Raw, "default", &event).unwrap();
+    let encoded = encode(EnvelopeFormat::Raw, None, "default", &event).unwrap();
     assert_eq!(
         lines(&encoded),
         [
@@ -49,7 +49,7 @@ fn raw_puts_metadata_in_headers_and_does_not_copy_the_payload() {
 #[test]
 fn a_tombstone_has_neither_body_nor_content_type() {
     let event = Event { payload: Payload::Tombstone, headers: None, event_type: None, ..event() };
-    let encoded = encode(EnvelopeFormat::Raw, "default", &event).unwrap();
+    let encoded = encode(EnvelopeFormat::Raw, None, "default", &event).unwrap();
     assert_eq!(encoded.body, None);
     assert!(
         lines(&encoded).iter().all(|line| !line.starts_with("content-type") && !line.contains("event-type"))
@@ -61,7 +61,7 @@ fn content_type_precedence_is_column_then_header_then_payload() {
     let of = |column: Option<&str>, headers: Option<&str>| {
         let event =
             Event { content_type: column.map(Into::into), headers: headers.map(Into::into), ..event() };
-        let encoded = encode(EnvelopeFormat::Raw, "q", &event).unwrap();
+        let encoded = encode(EnvelopeFormat::Raw, None, "q", &event).unwrap();
         let mut found: Vec<_> = lines(&encoded)
             .into_iter()
             .filter(|line| line.to_lowercase().starts_with("content-type"))
@@ -84,7 +84,10 @@ fn empty_values_are_treated_as_unset() {
         for envelope in
             [EnvelopeFormat::Raw, EnvelopeFormat::CloudeventsBinary, EnvelopeFormat::CloudeventsStructured]
         {
-            assert_eq!(encode(envelope.clone(), "default", &event), encode(envelope, "default", &bare));
+            assert_eq!(
+                encode(envelope.clone(), None, "default", &event),
+                encode(envelope, None, "default", &bare)
+            );
         }
     }
     let mut set = event();
@@ -103,18 +106,18 @@ fn invalid_header_errors_explain_the_fix() {
     ];
     for (headers, expected) in table {
         let event = Event { headers: Some(headers.into()), ..event() };
-        let Unsendable(error) = encode(EnvelopeFormat::Raw, "q", &event).unwrap_err();
+        let Unsendable(error) = encode(EnvelopeFormat::Raw, None, "q", &event).unwrap_err();
         assert!(error.starts_with("headers: ") && error.contains(expected), "{headers}: {error}");
     }
     let event = Event { headers: Some(r#"{"ce-id": "x"}"#.into()), ..event() };
-    assert!(encode(EnvelopeFormat::Raw, "q", &event).is_ok());
-    assert!(encode(EnvelopeFormat::CloudeventsBinary, "q", &event).unwrap_err().0.contains("`ce-`"));
+    assert!(encode(EnvelopeFormat::Raw, None, "q", &event).is_ok());
+    assert!(encode(EnvelopeFormat::CloudeventsBinary, None, "q", &event).unwrap_err().0.contains("`ce-`"));
 }
 
 #[test]
 fn cloudevents_binary_has_the_attributes_as_headers() {
     let event = event();
-    let encoded = encode(EnvelopeFormat::CloudeventsBinary, "default", &event).unwrap();
+    let encoded = encode(EnvelopeFormat::CloudeventsBinary, None, "default", &event).unwrap();
     assert_eq!(
         lines(&encoded),
         [
@@ -137,7 +140,7 @@ fn cloudevents_structured_is_one_document() {
     let document = |payload: Payload, content_type: Option<&str>| {
         let event =
             Event { payload, content_type: content_type.map(Into::into), event_type: None, ..event() };
-        let encoded = encode(EnvelopeFormat::CloudeventsStructured, "default", &event).unwrap();
+        let encoded = encode(EnvelopeFormat::CloudeventsStructured, None, "default", &event).unwrap();
         assert_eq!(lines(&encoded)[0], "content-type: application/cloudevents+json");
         String::from_utf8(encoded.body.unwrap().to_vec()).unwrap()
     };
@@ -161,7 +164,7 @@ fn debezium_headers(id_header: Option<&str>, headers: &str) -> Result<Vec<String
     let event = Event { headers: Some(headers.to_owned()), ..event() };
     let plain = RecordFormat::new(KeyFormat::String, ValueFormat::String);
     let format = RecordFormat { id_header: id_header.map(str::to_owned), ..plain };
-    encode(EnvelopeFormat::Debezium(format.into()), "default", &event).map(|encoded| lines(&encoded))
+    encode(EnvelopeFormat::Debezium(format.into()), None, "default", &event).map(|encoded| lines(&encoded))
 }
 
 #[test]
@@ -178,4 +181,18 @@ fn debezium_sends_the_value_of_the_id_header_option_if_the_event_has_that_header
     assert_eq!(debezium_headers(Some("row"), r#"{"a":"b","row":"7"}"#).unwrap(), ["id: 7", "a: b"]);
     assert_eq!(debezium_headers(Some("id"), r#"{"id":"AB"}"#).unwrap(), ["id: AB"]);
     assert_eq!(debezium_headers(Some("row"), "{}").unwrap(), [format!("id: {id}")]);
+}
+
+#[test]
+fn every_envelope_names_the_store() {
+    let event = Event::bare(1, "1");
+    let headers = |envelope| encode(envelope, Some("eu-1"), "q", &event).unwrap().headers;
+    let has = |envelope, name: &str, value: &str| headers(envelope).contains(&(name.into(), value.into()));
+    for envelope in
+        [EnvelopeFormat::Raw, EnvelopeFormat::CloudeventsBinary, EnvelopeFormat::CloudeventsStructured]
+    {
+        assert!(has(envelope, "outbox-store", "eu-1"));
+    }
+    assert!(has(EnvelopeFormat::CloudeventsBinary, "ce-source", "//eu-1/Order"));
+    assert!(has(EnvelopeFormat::CloudeventsBinary, "ce-outboxstore", "eu-1"));
 }

@@ -15,7 +15,7 @@ use tracing::{debug, error};
 use super::decide::Outcome;
 use super::encode::encode;
 use crate::pipeline::state::Queue;
-use crate::route::{DestinationTemplate, Mistake};
+use crate::route::Mistake;
 use crate::settings::{EnvelopeFormat, ResolvedQueue};
 
 /// Events are snoozed for as long as the mistake has been affecting events, within these bounds. A large backlog is
@@ -45,7 +45,7 @@ pub(crate) fn review_queue(
         );
         return sink.needs_destination().then_some(Mistake::Possible(note));
     };
-    Some(match DestinationTemplate::parse(source).ok()?.review(name, sink)? {
+    Some(match queue.template().ok()??.review(name, sink)? {
         Mistake::Certain(error) => {
             Mistake::Certain(format!("queues.{name}.destination = {source:?} can never be valid: {error}"))
         }
@@ -58,7 +58,7 @@ pub(crate) fn review_queue(
 /// Returns an error if the sink cannot send the headers that the relay adds to every event of the queue.
 fn header_error(queue: &ResolvedQueue, sink: &dyn Sink, envelope: &EnvelopeFormat) -> Option<String> {
     let (name, event) = (&queue.policy.name, Event::bare(1, "1"));
-    let headers = encode(envelope.clone(), name, &event).ok()?.headers;
+    let headers = encode(envelope.clone(), queue.store_name.as_deref(), name, &event).ok()?.headers;
     let sample = Message {
         event: &event,
         queue: name,

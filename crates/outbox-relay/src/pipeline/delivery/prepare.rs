@@ -213,7 +213,8 @@ fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Mess
         )));
     }
     let destination = queue.destination(event)?;
-    let encoded = encode(queue.sink.envelope.clone(), queue.name(), event)?;
+    let encoded =
+        encode(queue.sink.envelope.clone(), queue.settings.store_name.as_deref(), queue.name(), event)?;
     Ok(Message {
         event,
         queue: queue.name(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use outbox_sinks::classify::FailureClass;
 use outbox_sinks::{Message, Report, SendResult};
+use outbox_tracing::Sends;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -51,6 +52,10 @@ pub(super) async fn publish(delivery: &Delivery, batch: &mut Prepared<'_>, is_pr
             let reports = call.run(delivery, &messages).await;
             delivery.metrics.sent(began.elapsed());
             queue.sink.latency.lock().add(began.elapsed());
+            if let Some(tracer) = &shared.tracer {
+                let (sink_name, sink, progress) = (&*queue.sink.name, &*queue.sink.sink, &call.progress);
+                tracer.record(&Sends { sink_name, sink, messages: &messages, reports: &reports, progress });
+            }
             finished.cancel();
             reports
         };

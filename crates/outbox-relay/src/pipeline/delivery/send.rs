@@ -155,6 +155,7 @@ mod tests {
                 lease: Duration::from_secs(lease_secs),
                 ..QueuePolicy::named("q")
             }),
+            store_name: None,
             sink: "sink".to_owned(),
             destination: None,
             publish_timeout: Duration::from_secs(20),

@@ -8,6 +8,7 @@ use outbox_runtime::schedule::ValidSchedule;
 use outbox_sinks::Sink;
 use outbox_store::{JobPolicy, Store};
 use outbox_sweeper::SweeperSettings;
+use outbox_tracing::Tracer;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -24,12 +25,13 @@ pub struct RelayBuilder {
     name: String,
     store: Arc<dyn Store>,
     queues: Vec<ResolvedQueue>,
-    job_queues: BTreeMap<String, JobPolicy>,
+    job_queues: BTreeMap<String, Option<JobPolicy>>,
     schedules: Vec<ValidSchedule>,
     schedule_source: Option<String>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
     sweeper: SweeperSettings,
     shutdown_grace: Duration,
+    tracer: Option<Tracer>,
 }
 
 impl RelayBuilder {
@@ -58,14 +60,18 @@ impl RelayBuilder {
         self
     }
 
-    /// Sets the job queues, whose policies the relay stores when it starts.
-    pub(crate) fn job_queues(self, job_queues: BTreeMap<String, JobPolicy>) -> Self {
+    /// Sets the job queues, each with the policy that the relay stores when it starts, if any.
+    pub(crate) fn job_queues(self, job_queues: BTreeMap<String, Option<JobPolicy>>) -> Self {
         Self { job_queues, ..self }
     }
 
     /// Sets the schedules that the relay fires, and the id of the configuration that they come from.
     pub(crate) fn schedules(self, schedules: Vec<ValidSchedule>, schedule_source: Option<String>) -> Self {
         Self { schedules, schedule_source, ..self }
+    }
+
+    pub(crate) fn tracer(self, tracer: Option<Tracer>) -> Self {
+        Self { tracer, ..self }
     }
 
     /// Sets how often the sweeper runs and how often it checkpoints the SQLite WAL.
@@ -93,6 +99,7 @@ impl RelayBuilder {
             sinks,
             sweeper,
             shutdown_grace,
+            tracer,
         } = self;
         let queues: Vec<_> =
             queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
@@ -108,6 +115,7 @@ impl RelayBuilder {
             store,
             sinks,
             health: Arc::new(Health::default()),
+            tracer,
             dispatcher: Arc::default(),
             polled: Mutex::default(),
             stop: CancellationToken::new(),
@@ -120,6 +128,7 @@ impl RelayBuilder {
             schedules,
             schedule_source,
             worker_requests: TaskTracker::new(),
+            waits_for_jobs: false,
             sweeper,
             shutdown_grace,
         })
@@ -139,6 +148,7 @@ impl Relay {
             sinks: BTreeMap::new(),
             sweeper: SweeperSettings::default(),
             shutdown_grace: DEFAULT_SHUTDOWN_GRACE,
+            tracer: None,
         }
     }
 }

@@ -1,33 +1,25 @@
 //! Runs the dispatcher for the relay's job queues.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use anyhow::Context;
 use outbox_runtime::jobs::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use outbox_runtime::jobs::policy::Policies;
 use outbox_store::StoreError;
 use outbox_sweeper::SweeperSettings;
+use outbox_worker_api::Backend;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::relay::Relay;
 
 pub(super) const NAME: &str = "job dispatcher";
 
-/// Connects the worker API to a relay. The API starts first, because the relay may have to wait for the
-/// database.
-pub(crate) struct DispatcherHandle {
-    /// Empty until the relay has declared its job queues.
-    pub(crate) dispatcher: Arc<OnceLock<Arc<Dispatcher>>>,
-    /// The requests that a graceful shutdown waits for before it stops the dispatcher.
-    pub(crate) requests: TaskTracker,
-}
-
 impl Relay {
-    pub(crate) fn dispatcher_handle(&self) -> DispatcherHandle {
-        DispatcherHandle {
+    pub(crate) fn worker_backend(&self) -> Backend {
+        Backend {
             dispatcher: Arc::clone(&self.shared.dispatcher),
             requests: self.worker_requests.clone(),
+            rejected_tokens: Arc::clone(&self.shared.health.rejected_tokens),
         }
     }
 }
@@ -46,23 +38,25 @@ pub(super) async fn declare(relay: &Relay, pushed: &[&str]) -> Result<Option<Dis
     if relay.job_queues.is_empty() {
         return Ok(None);
     }
-    let queues: Vec<_> =
-        relay.job_queues.iter().map(|(name, policy)| (name.clone(), Some(policy.clone()))).collect();
+    let queues = Vec::from_iter(relay.job_queues.clone());
     let (dispatcher, tasks) = Dispatcher::start(Arc::clone(&shared.store), &shared.name, &queues).await?;
-    shared.dispatcher.get_or_init(|| dispatcher);
+    let _ = shared.dispatcher.set(dispatcher);
     Ok(Some(tasks))
 }
 
-/// Runs the dispatcher until the relay stops. Waiting claims then fail at once, while reports that are in
-/// progress are still recorded.
+/// Runs the dispatcher until the relay stops. Claims then fail at once, while reports are still recorded until
+/// the running jobs have ended or the grace period is nearly over.
 pub(super) fn run(relay: &Relay, tasks: DispatchTasks) -> impl Future<Output = ()> + Send + use<> {
     let (shared, requests) = (Arc::clone(&relay.shared), relay.worker_requests.clone());
-    let stop = CancellationToken::new();
+    let (stop, waits_for_jobs) = (CancellationToken::new(), relay.waits_for_jobs);
     let dispatching = tasks.run(sweeper_settings(relay), SWEEP_DELAY, stop.clone());
     let stopping = async move {
         shared.stop.cancelled().await;
         if let Some(dispatcher) = shared.dispatcher.get() {
             dispatcher.stop_claiming();
+            if waits_for_jobs {
+                shared.abort.run_until_cancelled(dispatcher.drain()).await;
+            }
         }
         requests.close();
         shared.abort.run_until_cancelled(requests.wait()).await;

@@ -8,6 +8,5 @@ mod relay;
 mod supervisor;
 
 pub use builder::RelayBuilder;
-pub(crate) use jobs::DispatcherHandle;
 pub(crate) use relay::DrainReport;
 pub use relay::{Drained, Relay};

@@ -41,11 +41,13 @@ pub(crate) struct DrainReport {
 pub struct Relay {
     pub(super) shared: Arc<Shared>,
     pub(super) queues: Vec<Arc<Queue>>,
-    pub(super) job_queues: BTreeMap<String, JobPolicy>,
+    pub(super) job_queues: BTreeMap<String, Option<JobPolicy>>,
     pub(super) schedules: Vec<ValidSchedule>,
     pub(super) schedule_source: Option<String>,
     /// The worker API's requests in progress.
     pub(super) worker_requests: TaskTracker,
+    /// Whether a shutdown waits for the jobs that the worker API has handed out.
+    pub(crate) waits_for_jobs: bool,
     pub(super) sweeper: SweeperSettings,
     pub(super) shutdown_grace: Duration,
 }

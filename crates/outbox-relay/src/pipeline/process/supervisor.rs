@@ -111,6 +111,7 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         lost = database_replaced(relay.shared.store.as_ref()) => Err(lost.into()),
         () = heartbeats.run() => Ok(()),
     };
+    let stopped_at = tokio::time::Instant::now();
     let ended = tasks.shut_down(&relay.shared, relay.shutdown_grace).await;
     for sink in relay.shared.sinks.values() {
         if timeout(CLOSE_TIMEOUT, sink.sink.close()).await.is_err() {
@@ -118,6 +119,9 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         }
     }
     let delivered = heartbeats.send_final().await;
+    if let Some(tracer) = &relay.shared.tracer {
+        tracer.shut_down(relay.shutdown_grace.saturating_sub(stopped_at.elapsed())).await;
+    }
     result.and(ended)?;
     fired?;
     info!(relay = relay.shared.name, delivered, "relay stopped");

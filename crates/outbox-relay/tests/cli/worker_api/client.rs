@@ -43,6 +43,13 @@ impl Api {
         Self { relay, address }
     }
 
+    /// Connects to an engine, once it has printed its address.
+    pub(super) fn of_engine(relay: Running) -> Self {
+        let ready: Value = serde_json::from_str(&relay.wait_for_output("")).unwrap();
+        let address = ready["url"].as_str().and_then(|url| url.strip_prefix("http://127.0.0.1:"));
+        Self { relay, address: format!("127.0.0.1:{}", address.unwrap_or_else(|| panic!("{ready}"))) }
+    }
+
     /// Sends the head of a request, and returns once the relay is waiting for the body.
     pub(super) fn begin(&self, request: &str, length: usize) -> TcpStream {
         let mut stream = self.send_head(request, &["Expect: 100-continue"], length);

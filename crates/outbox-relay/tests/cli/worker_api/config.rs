@@ -21,6 +21,8 @@ fn invalid_settings_are_explained() {
         ("queues.mail.lease=13h", "1s to 12h"),
         ("queues.mail.retry.factor=0", "1 or more"),
         ("queues.other.sink=workers", "workers = true"),
+        ("workers.queues=mail", "a list, such as [a,b]"),
+        ("workers.queues=[\"\"]", "1 to 128 bytes"),
         ("workers.listen=9466", "HOST:PORT"),
         ("workers.listen=0.0.0.0:0", "set workers.token_file"),
         ("workers.token_file=missing", "cannot be read"),
@@ -111,4 +113,16 @@ fn run_once_and_sweep_recover_expired_leases() {
     abandon_the_job();
     sandbox.write("outbox.toml", "");
     assert_eq!(sandbox.json(&["sweep"])["recovered"], json!(1));
+}
+
+#[test]
+fn a_listed_queue_keeps_its_stored_policy() {
+    let sandbox = sandbox();
+    sandbox.run(&["run", "--once", "--set", "queues.mail.max_retries=41"]).success();
+    sandbox
+        .write("outbox.toml", "workers = { listen = '127.0.0.1:0', queues = ['mail'] }\nhttp.listen = 'off'");
+    sandbox.enqueue_job("mail", "welcome", &[]);
+    assert_eq!(Api::start(&sandbox, &[]).claim()["max_attempts"], 42);
+    let conflict = ["run", "--set", "queues.mail.sink=out", "--set", "sinks.out.type=null"];
+    sandbox.run(&conflict).assert_error(78, &["workers.queues", "has a sink"]);
 }

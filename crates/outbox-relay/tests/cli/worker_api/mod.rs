@@ -2,5 +2,7 @@
 
 mod client;
 mod config;
+mod engine;
 mod openapi;
 mod requests;
+mod suspects;

@@ -180,3 +180,34 @@ fn shutdown_fails_waiting_claims_and_finishes_reports() {
     assert_eq!(code, 0, "{log:?}");
     assert_eq!(sandbox.column(&id, "status"), "PUBLISHED");
 }
+
+#[test]
+fn a_stopping_relay_accepts_reports_until_its_jobs_have_ended() {
+    let sandbox = sandbox();
+    let ids = ["first", "second"].map(|job_type| sandbox.enqueue_job("mail", job_type, &[]));
+    let api = Api::start(&sandbox, &["--set", "relay.shutdown_grace=1h", "--set", "queues.mail.lease=1h"]);
+    let (first, second) = (api.claim(), api.claim());
+    api.relay.signal(Signal::TERM);
+    api.relay.wait_for_log("waiting for the workers");
+    api.send(CLAIM, &[], "{}").assert_error(503, "unavailable", "shutting down");
+    assert_eq!(api.report(HEARTBEAT, &first, json!({})), "ok");
+    assert_eq!(api.report(ACK, &first, json!({})), "ok");
+    // The stopping relay must also notice an outcome that another relay records.
+    assert_eq!(Api::start(&sandbox, &[]).report(ACK, &second, json!({})), "ok");
+    assert_eq!(api.relay.wait_for_exit().0, 0);
+    assert_eq!(ids.map(|id| sandbox.column(&id, "status")), ["PUBLISHED"; 2]);
+}
+
+#[test]
+fn a_stopping_relay_waits_for_a_job_only_until_its_lease_or_the_grace_period_ends() {
+    for (lease, grace) in [("1s", "1h"), ("1h", "8s")] {
+        let sandbox = sandbox();
+        sandbox.enqueue_job("mail", "welcome", &[]);
+        let settings = [format!("queues.mail.lease={lease}"), format!("relay.shutdown_grace={grace}")];
+        let api = Api::start(&sandbox, &["--set", &settings[0], "--set", &settings[1]]);
+        api.claim();
+        api.relay.signal(Signal::TERM);
+        let (code, log) = api.relay.wait_for_exit();
+        assert_eq!(code, 0, "{log:?}");
+    }
+}

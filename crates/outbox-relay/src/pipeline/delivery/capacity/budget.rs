@@ -113,7 +113,8 @@ impl Budget {
         // A claim costs about the same for two events as for one.
         let full_claim = (self.concurrency() * per_key).max(2).min(self.batch);
         let room = (BATCHES_IN_FLIGHT * full_claim).saturating_sub(in_flight.events);
-        let min_claim = per_key.min(self.batch / 2).max(2).min(self.batch);
+        // Small claims cost more per event. The sink still has more than a full claim to send in the meantime.
+        let min_claim = (full_claim / 2).max(2).min(self.batch);
         if room >= min_claim && in_flight.bytes <= self.batch_bytes {
             return Some((room.min(full_claim), per_key));
         }
@@ -174,6 +175,7 @@ mod tests {
     fn budget(mode: SendMode, latency_ms: u64) -> Budget {
         let queue = ResolvedQueue {
             policy: Arc::new(QueuePolicy::named("default")),
+            store_name: None,
             sink: "sink".to_owned(),
             destination: None,
             publish_timeout: Duration::from_secs(20),
@@ -212,8 +214,8 @@ mod tests {
     #[test]
     fn a_queue_claims_while_the_sink_has_free_capacity() {
         let budget = budget(HTTP, 100);
-        assert_eq!(budget.next_claim(&in_flight(150, 150)), Some((10, 5)));
-        assert_eq!(budget.next_claim(&in_flight(160, 160)), None);
+        assert_eq!(budget.next_claim(&in_flight(120, 120)), Some((40, 5)));
+        assert_eq!(budget.next_claim(&in_flight(121, 121)), None, "a smaller claim is not worth its cost");
         assert_eq!(budget.next_claim(&in_flight(1000, 2)), Some((80, 5)), "two keys leave connections idle");
         assert_eq!(budget.next_claim(&InFlight { slow_events: 160, ..in_flight(0, 0) }), Some((80, 5)));
     }

@@ -1,0 +1,77 @@
+//! Checks the endpoint that a filter names, and suggests how to repair an endpoint.
+
+use anyhow::bail;
+use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
+use outbox_store::{ChangeKind, EventFilter, Store, StoreError};
+
+use crate::access::admin;
+use crate::command_line::CommandLine;
+use crate::status::view::SEARCH_WINDOW;
+
+/// The steps that resume deliveries to an endpoint once its receiver works again.
+pub struct Repair {
+    /// The statement that enables the endpoint. It must run before the command.
+    pub sql: Option<String>,
+    pub command: CommandLine,
+}
+
+impl Repair {
+    /// Returns `None` for a healthy endpoint. `table` is the name of the endpoints' table in SQL.
+    pub fn of(endpoint: &EndpointHealth, table: &str) -> Option<Self> {
+        let (sql, change) = match endpoint.state() {
+            EndpointState::Healthy => return None,
+            EndpointState::Failing => (None, ChangeKind::RetryNow),
+            EndpointState::Disabled => (Some(enable_sql(&endpoint.id, table)), ChangeKind::Retry),
+        };
+        Some(Self { sql, command: CommandLine::for_change(change).option("endpoint", &endpoint.id) })
+    }
+}
+
+fn enable_sql(id: &str, table: &str) -> String {
+    format!("UPDATE {table} SET disabled_at = NULL WHERE id = '{}';", id.replace('\'', "''"))
+}
+
+async fn find(store: &dyn Store, id: &str) -> Result<Option<EndpointHealth>, StoreError> {
+    let filter = EndpointFilter { id: Some(id.to_owned()), ..EndpointFilter::default() };
+    Ok(store.routing()?.endpoint_health(&filter, 1).await?.pop())
+}
+
+/// Explains why a filter has matched nothing, if its endpoint is unknown or belongs to another queue than the filter's. The
+/// deliveries of a deleted or moved endpoint remain, so an endpoint that has deliveries is always accepted.
+pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::Result<()> {
+    let Some(id) = &filter.endpoint else { return Ok(()) };
+    let endpoint = find(store, id).await?;
+    let is_searched =
+        |endpoint: &EndpointHealth| filter.queue.as_ref().is_none_or(|queue| *queue == endpoint.queue);
+    let mut deliveries = EventFilter::default();
+    (deliveries.endpoint, deliveries.queue) = (Some(id.clone()), filter.queue.clone());
+    if endpoint.as_ref().is_some_and(is_searched)
+        || !admin(store)?.find(&deliveries, SEARCH_WINDOW, 1).await?.events.is_empty()
+    {
+        return Ok(());
+    }
+    match endpoint {
+        Some(endpoint) => bail!("the endpoint {id:?} belongs to queue {:?}: omit --queue", endpoint.queue),
+        None => {
+            bail!("found no endpoint {id:?} and no deliveries to it: see `{}`", CommandLine::new("endpoints"))
+        }
+    }
+}
+
+/// Returns a warning if the change sends deliveries to a disabled endpoint.
+pub async fn disabled_warning(
+    store: &dyn Store,
+    change: ChangeKind,
+    filter: &EventFilter,
+) -> Result<Option<String>, StoreError> {
+    let sends =
+        matches!(change, ChangeKind::Retry | ChangeKind::RetryNow | ChangeKind::Replay | ChangeKind::Copy);
+    let Some(id) = filter.endpoint.as_ref().filter(|_| sends) else { return Ok(None) };
+    if find(store, id).await?.is_none_or(|endpoint| endpoint.state() != EndpointState::Disabled) {
+        return Ok(None);
+    }
+    let sql = enable_sql(id, &store.routing()?.endpoints_table().await?);
+    Ok(Some(format!(
+        "the endpoint {id:?} is disabled, so its deliveries will become dead letters. To enable it, run: {sql}"
+    )))
+}

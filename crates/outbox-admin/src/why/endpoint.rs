@@ -1,0 +1,232 @@
+//! Diagnoses the queues that deliver to customers' endpoints.
+//!
+//! A customer's server being down is normal, so these reasons are notices. Only an outage of many endpoints is more serious.
+
+use std::collections::{BTreeMap, HashSet};
+
+use outbox_runtime::process::status::EndpointSummary;
+use outbox_runtime::process::status::stalls::Symptom;
+use outbox_store::routing::{ENDPOINT_KEY_PREFIX, EndpointHealth, EndpointState};
+use outbox_store::{
+    ChangeKind, EventState, INVALID_CONFIGURATION, QueueStats, SINK_IS_DOWN, StoredEvent, storable,
+};
+use serde_json::json;
+
+use super::causes::at_least;
+use super::code::ReasonCode;
+use super::reason::{Explanation, Reason, Severity};
+use crate::command_line::CommandLine;
+use crate::format::{capitalized, counted, counted_are, duration, number, sentence};
+use crate::status::view::View;
+
+/// Maximum number of endpoints that one reason names.
+const MAX_NAMED_ENDPOINTS: usize = 5;
+
+/// Applications can write `last_error` too, so its length has no other limit.
+const MAX_ERROR_BYTES: usize = 300;
+
+const HOW_TO_ENABLE: &str = "set its disabled_at to NULL in outbox_endpoints";
+
+/// Returns the reasons that replace the retry rules in a queue that delivers to endpoints.
+pub(super) fn endpoint_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
+    let name = queue.queue.as_str();
+    let summary = summary(view, name).unwrap_or_default();
+    [failing(view, queue, summary), delayed(view, name), disabled(view, name, summary)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Returns a line for `outbox status` about each queue that has failing or disabled endpoints.
+pub fn status_notes(reasons: &[Reason]) -> impl Iterator<Item = String> {
+    let codes = [ReasonCode::EndpointOutage, ReasonCode::EndpointFailing, ReasonCode::EndpointDisabled];
+    reasons.iter().filter(move |reason| codes.contains(&reason.code)).filter_map(|reason| {
+        let why = CommandLine::new("why").operand(reason.queue.as_ref()?);
+        Some(format!("{}. For the errors, run `{why}`.", reason.title))
+    })
+}
+
+/// Returns the number of the queue's endpoints in each state, or null if the queue does not deliver to endpoints.
+pub fn counts_json(view: &View, queue: &str) -> serde_json::Value {
+    let summary = view.survey.endpoints(queue).map(|endpoints| endpoints.summary.unwrap_or_default());
+    let count = |summary: EndpointSummary, state: EndpointState| (state.name(), summary.count(state));
+    json!(summary.map(|summary| BTreeMap::from(EndpointState::ALL.map(|state| count(summary, state)))))
+}
+
+fn summary(view: &View, queue: &str) -> Option<EndpointSummary> {
+    view.survey.endpoints(queue)?.summary
+}
+
+fn in_state<'v>(view: &'v View, queue: &str, state: EndpointState) -> Vec<&'v EndpointHealth> {
+    view.unhealthy_endpoints.iter().filter(|one| one.queue == queue && one.state() == state).collect()
+}
+
+fn list_command(queue: &str, state: EndpointState) -> CommandLine {
+    CommandLine::new("endpoints").option("queue", queue).option("status", state.name())
+}
+
+/// Names the first few of `total` endpoints, as in ` (a, b and 7 more)`.
+fn names<'a>(ids: impl Iterator<Item = &'a str>, total: u64) -> String {
+    let ids: Vec<_> = ids.take(MAX_NAMED_ENDPOINTS).collect();
+    match total.saturating_sub(ids.len() as u64) {
+        _ if ids.is_empty() => String::new(),
+        0 => format!(" ({})", ids.join(", ")),
+        more => format!(" ({} and {} more)", ids.join(", "), number(more)),
+    }
+}
+
+/// Returns the names of the first few endpoints, and a sentence about each.
+fn describe(view: &View, endpoints: &[&EndpointHealth], total: u64) -> (String, String) {
+    if endpoints.is_empty() {
+        return (
+            String::new(),
+            "This role cannot read outbox_endpoints, so the errors are unknown.".to_owned(),
+        );
+    }
+    let one = |endpoint: &&EndpointHealth| {
+        let state = match endpoint.disabled_at {
+            Some(at) => format!("was disabled {} ago", duration(view.elapsed_since(Some(at)))),
+            None => format!("has been failing for {}", duration(view.elapsed_since(endpoint.failing_since))),
+        };
+        let error = endpoint.last_error.iter().map(|error| format!(": {}", storable(error, MAX_ERROR_BYTES)));
+        sentence(&format!("Endpoint {} {state}{}", endpoint.id, error.collect::<String>()))
+    };
+    let details: Vec<_> = endpoints.iter().take(MAX_NAMED_ENDPOINTS).map(one).collect();
+    (names(endpoints.iter().map(|endpoint| endpoint.id.as_str()), total), details.join(" "))
+}
+
+fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<Reason> {
+    let (name, EndpointSummary { healthy, failing, .. }) = (queue.queue.as_str(), summary);
+    if failing == 0 {
+        return None;
+    }
+    let mut endpoints = in_state(view, name, EndpointState::Failing);
+    // The latest failures are the news, and during an outage they have its error.
+    endpoints.reverse();
+    let (names, details) = describe(view, &endpoints, failing);
+    let verb = if failing == 1 { "is" } else { "are" };
+    let count =
+        format!("{} of {} {verb} failing", number(failing), counted(healthy + failing, "enabled endpoint"));
+    let reason = match view.survey.stalls_of(name).find(|stall| stall.symptom == Symptom::EndpointOutage) {
+        Some(stall) => {
+            let title = format!("Queue {name:?}: no endpoint succeeds, and {count}{names}");
+            let text = format!(
+                "The endpoints of several tenants have been failing together for {}, so check the relays' network, DNS, proxy and CA certificates. {details} Failures use up retries. To save them, run `{}`. Once you have fixed the cause, run `{}`.",
+                duration(stall.duration),
+                CommandLine::new("pause").operand(name),
+                CommandLine::for_change(ChangeKind::RetryNow).option("queue", name)
+            );
+            Reason::new(ReasonCode::EndpointOutage, Severity::Stopped, title, text).of(queue)
+        }
+        None => {
+            let text = format!(
+                "{details} The relay keeps retrying, and other endpoints are not affected. Once a customer has fixed its endpoint, you can end the backoff with `{}`.",
+                CommandLine::for_change(ChangeKind::RetryNow).option("endpoint", "ID")
+            );
+            let title = format!("Queue {name:?}: {count}{names}");
+            Reason::new(ReasonCode::EndpointFailing, Severity::Notice, title, text).holding(name, 0)
+        }
+    };
+    Some(reason.command(&list_command(name, EndpointState::Failing)))
+}
+
+fn disabled(view: &View, queue: &str, summary: EndpointSummary) -> Option<Reason> {
+    if summary.disabled == 0 {
+        return None;
+    }
+    let mut endpoints = in_state(view, queue, EndpointState::Disabled);
+    endpoints.sort_by_key(|endpoint| std::cmp::Reverse(endpoint.disabled_at));
+    let (names, details) = describe(view, &endpoints, summary.disabled);
+    let title = format!("Queue {queue:?}: {} disabled{names}", counted_are(summary.disabled, "endpoint"));
+    let text = format!(
+        "{details} A disabled endpoint gets no new events. To enable one, {HOW_TO_ENABLE}. Then retry its failed deliveries with `{}`.",
+        CommandLine::new("failed retry").option("endpoint", "ID")
+    );
+    let reason = Reason::new(ReasonCode::EndpointDisabled, Severity::Notice, title, text);
+    Some(reason.holding(queue, 0).command(&list_command(queue, EndpointState::Disabled)))
+}
+
+/// Reports the postponed deliveries of healthy endpoints. Those are slow, have recovered, or reject only some events.
+fn delayed(view: &View, queue: &str) -> Option<Reason> {
+    let unhealthy = view.unhealthy_endpoints.iter().filter(|endpoint| endpoint.queue == queue);
+    let unhealthy: HashSet<&str> = unhealthy.map(|endpoint| endpoint.id.as_str()).collect();
+    // Without the whole list, any endpoint could be a failing one.
+    if summary(view, queue)?.failing > in_state(view, queue, EndpointState::Failing).len() as u64 {
+        return None;
+    }
+    let (mut errors, mut events, mut is_capped) = (BTreeMap::new(), 0, false);
+    for group in view.postponed.iter().filter(|group| group.queue == queue && !is_relay_error(&group.error)) {
+        if let Some(id) = group.destination.as_deref().filter(|id| !unhealthy.contains(id)) {
+            errors.insert(id, group.error.as_str());
+            (events, is_capped) = (events + group.events, is_capped || group.is_capped);
+        }
+    }
+    let (id, error) = errors.first_key_value()?;
+    let title = format!(
+        "Queue {queue:?}: {}{} postponed for {}{}",
+        at_least(is_capped),
+        counted_are(events, "event"),
+        counted(errors.len() as u64, "healthy endpoint"),
+        names(errors.keys().copied(), errors.len() as u64)
+    );
+    let text = format!(
+        "Such an endpoint is slow, has recovered, or rejects only some events. Last error for {id}: {} The relay keeps retrying.",
+        sentence(error)
+    );
+    let reason = Reason::new(ReasonCode::EndpointDelayed, Severity::Notice, title, text);
+    Some(
+        reason
+            .holding(queue, 0)
+            .command(&CommandLine::new("list").option("endpoint", id).option("status", "waiting")),
+    )
+}
+
+/// Returns whether an event was postponed because of the relay's sink or configuration, which other rules report.
+fn is_relay_error(error: &str) -> bool {
+    error.starts_with(SINK_IS_DOWN) || error.starts_with(INVALID_CONFIGURATION)
+}
+
+/// Reports dead letters that are all for endpoints. Unlike other dead letters, they do not make `outbox check` fail.
+pub(super) fn failed_deliveries(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let name = queue.queue.as_str();
+    view.survey.endpoints(name).filter(|endpoints| queue.failed > 0 && !endpoints.has_other_dead_letters)?;
+    let title = format!("{} for endpoints in queue {name:?}", counted(queue.failed, "failed event"));
+    let text = format!(
+        "They have used up their retries, or their endpoint was disabled, deleted or reassigned. To send an endpoint's events again, run `{}`. Otherwise discard them.",
+        CommandLine::new("failed retry").option("endpoint", "ID")
+    );
+    let reason = Reason::new(ReasonCode::EndpointDeadLetters, Severity::Notice, title, text);
+    Some(reason.holding(name, 0).command(&CommandLine::new("failed groups").option("queue", name)))
+}
+
+/// Adds the state of an undelivered event's endpoint to its explanation, if the endpoint is failing or disabled.
+pub(super) fn mention_endpoint(
+    view: &View,
+    event: &StoredEvent,
+    mut explanation: Explanation,
+) -> Explanation {
+    let id = event.aggregate_type.strip_prefix(ENDPOINT_KEY_PREFIX);
+    let mut endpoints = view.unhealthy_endpoints.iter();
+    let endpoint =
+        endpoints.find(|endpoint| Some(endpoint.id.as_str()) == id && endpoint.queue == event.queue);
+    if let Some(endpoint) =
+        endpoint.filter(|_| matches!(event.state, EventState::Waiting | EventState::Failed))
+    {
+        let last_error = endpoint.last_error.clone().filter(|error| !explanation.text.contains(error));
+        let (_, details) = describe(view, &[&EndpointHealth { last_error, ..endpoint.clone() }], 1);
+        let command = match event.state {
+            EventState::Failed => CommandLine::new("failed retry"),
+            _ => CommandLine::for_change(ChangeKind::RetryNow),
+        };
+        let first = match endpoint.state() {
+            EndpointState::Disabled => format!("to enable it, {HOW_TO_ENABLE}. Then"),
+            _ => "once it works again,".to_owned(),
+        };
+        explanation.text += &format!(
+            " {details} {} `{}` retries all such events of this endpoint.",
+            capitalized(&first),
+            command.option("endpoint", &endpoint.id)
+        );
+    }
+    explanation
+}

@@ -1,0 +1,40 @@
+//! `outbox endpoints`: lists customers' webhook endpoints and their health.
+
+use clap::Args;
+use outbox_admin::access::unless_blocked;
+use outbox_admin::endpoint_list::{EndpointSearch, HEADINGS};
+
+use super::database;
+use super::failure::Failure;
+use super::out::{self, Format};
+use crate::config::ResolvedConfig;
+
+#[derive(Debug, Args)]
+pub(super) struct EndpointsArgs {
+    #[command(flatten)]
+    search: EndpointSearch,
+
+    /// Maximum number of endpoints to show
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    limit: u32,
+
+    /// Output format
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
+}
+
+/// Runs `outbox endpoints`.
+pub(super) async fn list(settings: &ResolvedConfig, args: &EndpointsArgs) -> Result<(), Failure> {
+    let store = database::migrated(settings).await?;
+    let list = unless_blocked(&*store, args.search.run(&*store, args.limit)).await?;
+    store.close().await;
+    match args.format {
+        Format::Json => out::json(&list.as_json())?,
+        Format::Table => {
+            out::table(HEADINGS, &list.rows())?;
+            list.repair_notes().into_iter().for_each(out::note);
+        }
+    }
+    list.warnings().chain(list.note()).for_each(out::note);
+    Ok(())
+}

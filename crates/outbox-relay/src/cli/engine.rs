@@ -1,0 +1,98 @@
+//! `outbox engine`: the private relay of a client library's worker. `docs/internals/engine.md` specifies the protocol.
+
+use std::io::{self, Read};
+use std::net::SocketAddr;
+use std::os::unix::process::parent_id;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use figment::value::Dict;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+
+use super::failure::Failure;
+use super::run::{self, Owner};
+use super::{out, signals};
+use crate::config::ConfigError;
+use crate::config::load::LoadedConfig;
+
+const PROTOCOL: u64 = 1;
+
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The first line of standard input.
+#[derive(Deserialize)]
+struct Request {
+    token: String,
+    application: Option<PathBuf>,
+    config: Dict,
+}
+
+/// Runs `outbox engine`.
+pub(super) async fn engine() -> Result<(), Failure> {
+    serve()
+        .await
+        .inspect_err(|failure| failure.to_json().into_iter().for_each(|error| reply("error", &error)))
+}
+
+async fn serve() -> Result<(), Failure> {
+    signals::ignore()?;
+    let parent = parent_id();
+    let Request { token, application, config } = read_request()?;
+    let shutdown = watch_client(parent);
+    let mut loaded = LoadedConfig::from_client(config)?;
+    let mut settings = loaded.resolve()?;
+    loaded.warnings.drain(..).for_each(out::warning);
+    if settings.job_queues.is_empty() {
+        return Err(ConfigError::from("the worker has no job queue: register a job".to_owned()).into());
+    }
+    settings.file = application;
+    let console = loaded.config.console.settings().map_err(ConfigError::from)?;
+    let on_ready = |address: SocketAddr| reply("url", &json!(format!("http://{address}")));
+    run::run(settings, console, false, Some(Owner { token, shutdown, on_ready })).await
+}
+
+/// The errors do not quote the request, because it contains secrets.
+fn read_request() -> Result<Request, ConfigError> {
+    let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    let request: Value = serde_json::from_str(&line).unwrap_or_default();
+    let problem = match request["protocol"].as_u64() {
+        Some(PROTOCOL) => match serde_json::from_value::<Request>(request) {
+            Ok(request) if !request.token.trim().is_empty() => return Ok(request),
+            _ => "the engine's request needs a string in `token` and an object in `config`".to_owned(),
+        },
+        Some(other) => format!(
+            "the client uses engine protocol {other}, but outbox {} supports only {PROTOCOL}: upgrade outbox",
+            env!("CARGO_PKG_VERSION")
+        ),
+        None => {
+            "`outbox engine` is started by the Python and TypeScript clients: use `outbox run`".to_owned()
+        }
+    };
+    Err(problem.into())
+}
+
+/// Returns a token that is cancelled when the client closes standard input, writes to it again, or dies.
+fn watch_client(parent: u32) -> CancellationToken {
+    let shutdown = CancellationToken::new();
+    let (on_input, on_orphaned) = (shutdown.clone(), shutdown.clone());
+    // The runtime would wait for its own blocking threads before the process could exit.
+    std::thread::spawn(move || {
+        let _ = io::stdin().read_exact(&mut [0]);
+        on_input.cancel();
+    });
+    // A process that the client has forked can keep standard input open.
+    tokio::spawn(async move {
+        while parent_id() == parent {
+            tokio::time::sleep(PARENT_CHECK_INTERVAL).await;
+        }
+        on_orphaned.cancel();
+    });
+    shutdown
+}
+
+/// The write fails only if the client has gone, which stops the engine anyway.
+fn reply(key: &str, value: &Value) {
+    let _ = out::json(&json!({ "protocol": PROTOCOL, key: value }));
+}

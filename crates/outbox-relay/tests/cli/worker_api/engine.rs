@@ -1,0 +1,102 @@
+//! Tests `outbox engine` as a client library uses it.
+
+use std::io::{PipeWriter, Write};
+use std::process::Command;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::client::{ACK, Api, CLAIM, sandbox};
+use crate::sandbox::Sandbox;
+
+const AUTHORIZATION: &str = "Authorization: Bearer hunter2";
+
+fn request() -> Value {
+    let config = json!({"store": {"url": "sqlite://outbox.db"}, "workers": {"queues": ["mail"]}});
+    json!({"protocol": 1, "token": "hunter2", "config": config})
+}
+
+fn start(mut command: Command, request: &Value) -> (Api, PipeWriter) {
+    let (reader, mut input) = std::io::pipe().unwrap();
+    writeln!(input, "{request}").unwrap();
+    (Api::of_engine(Sandbox::start_command(command.stdin(reader))), input)
+}
+
+#[test]
+fn an_engine_ignores_signals_and_local_settings_and_stops_when_its_input_closes() {
+    let sandbox = sandbox();
+    sandbox.run(&["run", "--once", "--set", "queues.mail.max_retries=41"]).success();
+    let id = sandbox.enqueue_job("mail", "welcome", &[]);
+    sandbox.enqueue_job("mail", "unfinished", &[]);
+    let mut command = sandbox.command(&["engine"]);
+    command.env("OUTBOX_STORE__URL", "sqlite://other.db");
+    let mut request = request();
+    request["config"]["relay"] = json!({"shutdown_grace": "1h"});
+    let (api, input) = start(command, &request);
+
+    api.send(CLAIM, &[], "{}").assert_error(401, "unauthorized", "token");
+    for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
+        api.relay.signal(signal);
+    }
+    let job = &api.send(CLAIM, &[AUTHORIZATION], r#"{"max": 2, "lease_seconds": 3600}"#).json["jobs"][0];
+    assert_eq!(job["max_attempts"], 42);
+    api.send(ACK, &[AUTHORIZATION], json!({"jobs": [{"token": job["token"]}]}).to_string());
+    assert_eq!(sandbox.column(&id, "status"), "PUBLISHED");
+
+    drop(input);
+    let (code, log) = api.relay.wait_for_exit();
+    assert!(code == 0 && log.iter().all(|line| line.starts_with('{')), "{code} {log:?}");
+}
+
+#[test]
+fn an_engine_stops_after_its_parent_has_died_although_its_input_is_open() {
+    let sandbox = sandbox();
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", r#""$0" engine; exit"#, env!("CARGO_BIN_EXE_outbox")]);
+    shell.current_dir(sandbox.directory.path()).env("RUST_LOG", "info");
+    let (api, _input) = start(shell, &request());
+    api.relay.signal(Signal::KILL);
+    api.relay.wait_for_log("relay stopped");
+}
+
+#[test]
+fn a_failed_start_is_reported_as_one_line_without_secrets() {
+    let sandbox = sandbox();
+    sandbox.sql_in("empty.db", "CREATE TABLE orders (id)");
+    for (pointer, value, words) in [
+        ("/protocol", json!(2), "upgrade outbox"),
+        ("/protocol", json!(null), "use `outbox run`"),
+        ("/token", json!(""), "`token`"),
+        ("/config", json!("hunter2"), "`config`"),
+        ("/config/store", json!({}), "store.url is missing"),
+        ("/config/store/url", json!("sqlite://empty.db"), "has no outbox tables"),
+        ("/config/store/url", json!("mysql://app:hunter2@db"), "unknown scheme"),
+        ("/config/workers", json!({"queus": []}), "did you mean"),
+        ("/config/workers", json!({}), "no job queue"),
+        ("/config", json!({"sinks": {"out": {"type": "stdout"}}}), "no standard output"),
+    ] {
+        let mut request = request();
+        *request.pointer_mut(pointer).unwrap() = value;
+        let (reader, mut input) = std::io::pipe().unwrap();
+        writeln!(input, "{request}").unwrap();
+        let engine = Sandbox::start_command(sandbox.command(&["engine"]).stdin(reader));
+        let reply: Value = serde_json::from_str(&engine.wait_for_output("")).unwrap();
+        assert!(reply["error"]["message"].as_str().is_some_and(|text| text.contains(words)), "{reply}");
+        let (code, log) = engine.wait_for_exit();
+        assert!(code != 0 && !format!("{reply}{log:?}").contains("hunter2"), "{code} {reply} {log:?}");
+    }
+}
+
+#[test]
+fn a_file_that_another_tool_has_migrated_is_switched_to_wal() {
+    let sandbox = sandbox();
+    let leave_wal = || {
+        sandbox.sql("PRAGMA journal_mode = DELETE");
+        sandbox.run(&["status"]).assert_error(1, &["must be WAL", "outbox migrate up"]);
+    };
+    leave_wal();
+    assert!(sandbox.run(&["migrate", "up"]).stderr.contains("switched the SQLite file to WAL"));
+    leave_wal();
+    let _engine = start(sandbox.command(&["engine"]), &request());
+    sandbox.run(&["status"]).success();
+}
