@@ -61,6 +61,7 @@ install_client_packages() {
   hash cc c++ make 2>/dev/null || missing+=(build-essential)
   has_postgres || missing+=(postgresql)
   command -v openssl >/dev/null || missing+=(openssl)
+  [ -e /usr/include/sqlite3.h ] || missing+=(libsqlite3-dev)
   python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
   apt_install "${missing[@]}"
 }
@@ -280,7 +281,7 @@ install_java_writer() {
 # better-sqlite3 is compiled here, for its prebuilt binaries come from outside the registry; unoptimised takes a third of
 # the time.
 install_node_writers() {
-  local home=$OUTBOX_TEST_WRITERS/node wanted prefix
+  local home=$OUTBOX_TEST_WRITERS/node wanted
   hash node npm 2>/dev/null || { rm -rf "$home"; return 1; }
   wanted=$(node --version; cat examples/writers/node/package.json)
   if [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ]; then
@@ -289,9 +290,7 @@ install_node_writers() {
     mkdir -p "$home"
     cp examples/writers/node/package.json "$home"
     npm install --prefix "$home" --no-audit --no-fund --no-package-lock --ignore-scripts || { rm -rf "$home"; return 1; }
-    # Where the headers of Node are installed they need not be fetched.
-    prefix=$(node -p 'path.resolve(process.execPath, "../..")')
-    if [ -e "$prefix/include/node/node.h" ]; then export npm_config_nodedir=$prefix; fi
+    use_installed_node_headers
     (cd "$home/node_modules/better-sqlite3" && npm run --silent build-debug) >"$home/build.log" 2>&1 || {
       tail -n 20 "$home/build.log" >&2
       rm -rf "$home/node_modules/better-sqlite3"
@@ -321,9 +320,38 @@ install_node_orms() {
   cp "$sources/"*.mjs "$home"
 }
 
+# The other libraries of the TypeScript client's tests. They are installed below the ORMs, where Node finds those too.
+install_node_libraries() {
+  local orms=$OUTBOX_TEST_WRITERS/orm/node sources=clients/typescript/tests/libraries wanted
+  local home=$orms/libraries
+  wanted=$(cat "$sources/"{package.json,schema.prisma})
+  [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ] || return 0
+  say "fetching what $sources/package.json names"
+  rm -rf "$home"
+  mkdir -p "$home"
+  cp "$sources/"{package.json,schema.prisma} "$home"
+  npm install --prefix "$home" --no-audit --no-fund --no-package-lock --ignore-scripts --loglevel error
+  rm -r "$home/node_modules/better-sqlite3"
+  generate_prisma_client "$home" >/dev/null
+  # Sequelize needs sqlite3. Linking it to the system's SQLite avoids most of its compile time.
+  use_installed_node_headers
+  (cd "$home/node_modules/sqlite3" && CXXFLAGS='-O0 -g0' ../.bin/node-gyp rebuild --sqlite=/usr) >"$home/build.log" 2>&1 ||
+    die "cannot compile the npm package sqlite3: see $home/build.log"
+  ln -sfn "$home/node_modules/sqlite3" "$orms/node_modules/sqlite3"
+  printf '%s\n' "$wanted" >"$home/complete"
+}
+
+# Where the headers of Node are installed they need not be fetched.
+use_installed_node_headers() {
+  local prefix
+  prefix=$(node -p 'path.resolve(process.execPath, "../..")')
+  if [ -e "$prefix/include/node/node.h" ]; then export npm_config_nodedir=$prefix; fi
+}
+
 # Given an engine, Prisma does not fetch its own, which comes from outside the registry and is not needed for this.
 generate_prisma_client() {
-  (cd "$1" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) node_modules/.bin/prisma generate)
+  (cd "$1" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) \
+    "$OUTBOX_TEST_WRITERS/orm/node/node_modules/.bin/prisma" generate)
 }
 
 # SQLite is linked where its headers are, for compiling it takes longer than all the rest.

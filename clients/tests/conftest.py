@@ -50,6 +50,12 @@ def outbox(request, create_outbox):
 
 
 @pytest.fixture
+def sqlite(create_outbox):
+    """For tests in which the database does not matter."""
+    return create_outbox("sqlite")
+
+
+@pytest.fixture
 def mock():
     with closing(MockRelay()) as relay:
         yield relay
@@ -62,19 +68,34 @@ def language(request):
 
 @pytest.fixture
 def start_worker(language, node_app, start, tmp_path):
-    """Starts worker.py or worker.js. Both have the same handlers."""
+    """Starts worker.py or its equivalent. Without a URL, the worker gets its jobs from `database`."""
 
     def start_program(url, *, queue="mail", database=None, environment=None, **options):
-        settings = {"url": url, "queue": queue, "options": {"token": TOKEN, **options}}
+        options = ({"token": TOKEN} if url else {"engine": os.environ["OUTBOX_BIN"]}) | options
+        settings = {"url": url, "queue": queue, "options": options}
         if database:
             settings["database"] = {"url": database.url, "schema": database.schema}
         if language == "python":
             command = [sys.executable, "-u", Path(__file__).with_name("worker.py")]
-        else:
+        elif language == "typescript":
             command = ["node", node_app / "tests/worker.js"]
+        else:
+            command = [os.environ["OUTBOX_RUST_WORKER_BIN"]]
         return start([*command, json.dumps(settings)], cwd=tmp_path, env=os.environ | (environment or {}))
 
     return start_program
+
+
+@pytest.fixture
+def serve(language, start_worker):
+    """Starts a worker for an outbox, and a relay if that worker needs one."""
+
+    def start_processes(outbox, **options):
+        if language != "rust":
+            outbox.start_relay()
+        return start_worker(outbox.api, database=outbox, **options)
+
+    return start_processes
 
 
 @pytest.fixture

@@ -3,18 +3,30 @@
 import json
 import select
 import threading
+import time
 import uuid
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+# A 404 without the relay's error body, as a proxy returns while it has no route.
+PROXY_404 = object()
 
 
 class MockRelay:
     def __init__(self, tls=None):
-        # Each request as (action, fields of the claim or of the first item).
+        # Each request as (action, fields). Each item of a report counts as a request.
         self.requests = []
         # For each action, the next responses. A string is an item's status, and a number is an HTTP status.
         # The last response is repeated.
         self.responses = {}
         self.location = "/"
+        # The seconds that a report takes.
+        self.latency = 0
+        # The items of the reports that have been answered with statuses.
+        self.answered = []
+        # The actions of the requests that were sent on dropped connections.
+        self.dropped = []
+        self.dropped_at = 0
         self._jobs, self._lock = [], threading.Lock()
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
         self._server.relay = self
@@ -39,6 +51,10 @@ class MockRelay:
     def sent(self, action):
         return [fields for name, fields in self.requests if name == action]
 
+    def drop_connections(self):
+        """Ignores all further requests on the open connections, as a firewall does after an idle timeout."""
+        self.dropped_at = time.monotonic()
+
     def take_jobs(self, count):
         with self._lock:
             jobs, self._jobs = self._jobs[:count], self._jobs[count:]
@@ -52,22 +68,46 @@ class MockRelay:
 
 
 class _Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def handle(self):
+        self._connected_at = time.monotonic()
+        with suppress(OSError):  # The worker has closed the connection.
+            super().handle()
+
     def do_POST(self):
         relay, action = self.server.relay, self.path.rsplit("/", 1)[1]
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        response = relay.next_response(action, body if action == "claim" else body["jobs"][0])
-        if isinstance(response, int):
-            self._respond(response, {"error": {"message": f"rejected {self.headers['Authorization']}"}})
-        elif action != "claim":
-            self._respond(200, {"results": [{"token": body["jobs"][0]["token"], "status": response}]})
+        if self._connected_at < relay.dropped_at:
+            relay.dropped.append(action)
+            return
+        items = [body] if action == "claim" else body["jobs"]
+        responses = [relay.next_response(action, item) for item in items]
+        failure = next((response for response in responses if not isinstance(response, str)), None)
+        if failure is PROXY_404:
+            self._respond(404, "<h1>Not Found</h1>")
+        elif failure:
+            error = {"code": "scripted", "message": f"rejected {self.headers['Authorization']}"}
+            self._respond(failure, json.dumps({"error": error}))
+        elif action == "claim":
+            self._wait_for_jobs(body["max"])
         else:
-            while not (jobs := relay.take_jobs(body["max"])):
-                if select.select([self.connection], [], [], 0.02)[0]:
-                    return  # The worker has withdrawn the claim.
-            self._respond(200, {"jobs": jobs})
+            time.sleep(relay.latency)
+            pairs = zip(items, responses, strict=True)
+            results = [{"token": item["token"], "status": status} for item, status in pairs]
+            self._respond(200, json.dumps({"results": results}))
+            relay.answered.extend(items)
+
+    def _wait_for_jobs(self, count):
+        while not (jobs := self.server.relay.take_jobs(count)):
+            if select.select([self.connection], [], [], 0.02)[0]:
+                self.close_connection = True  # The worker has withdrawn the claim.
+                return
+        self._respond(200, json.dumps({"jobs": jobs}))
 
     def _respond(self, status, body):
-        data = json.dumps(body).encode()
+        data = body.encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(data)))
         self.send_header("Location", self.server.relay.location)

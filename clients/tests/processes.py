@@ -1,10 +1,13 @@
 """Child processes, and waiting for conditions."""
 
+import itertools
+import os
 import random
 import socket
 import subprocess
 import tempfile
 import time
+from pathlib import Path
 
 # Only a test that is about to fail waits for this long.
 TIMEOUT = 90
@@ -18,12 +21,24 @@ def wait_until(condition):
     return result
 
 
+def _own_ports():
+    """A port stays unbound until its server has started, so each pytest process cycles through its own."""
+    index = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    ports = list(range(30000 + index, 32768, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))))
+    # Another run of the tests may use the same range.
+    random.SystemRandom().shuffle(ports)
+    yield from itertools.cycle(ports)
+
+
+_PORTS = _own_ports()
+
+
 def free_port():
     """Avoids the ports of the Rust tests and of outgoing connections, which could take it in a restart."""
     while True:
         with socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", random.SystemRandom().randrange(30000, 32768)))
+                probe.bind(("127.0.0.1", next(_PORTS)))
             except OSError:
                 continue
             return probe.getsockname()[1]
@@ -70,3 +85,23 @@ class Process:
         # pytest shows this if the test has failed.
         print(f"--- {self._name}\n{self.output[-8000:]}")
         self._log.close()
+
+
+def engine_of(worker):
+    """Returns the id of the worker's only child process."""
+    threads = Path(f"/proc/{worker.popen.pid}/task").iterdir()
+    (child,) = (int(pid) for thread in threads for pid in read(thread / "children").split())
+    return child
+
+
+def read(path):
+    """Returns an empty text for a process or thread that has ended."""
+    try:
+        return path.read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
+
+
+def is_running(pid):
+    # A zombie has no command line.
+    return bool(read(Path(f"/proc/{pid}/cmdline")))

@@ -5,7 +5,7 @@ import json
 import math
 import uuid
 from contextlib import closing
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
@@ -68,10 +68,27 @@ def test_every_option_is_stored(outbox, conn):
     assert first[1:] == ("outbox-job", None)
 
 
+def test_a_past_time_is_ready_and_ids_become_text(outbox, conn):
+    now = datetime.now(timezone.utc)
+    for aggregate_id, options in [
+        (101, {"delay": timedelta(seconds=-1)}),
+        (uuid.UUID(int=1), {"run_at": now - timedelta(seconds=1)}),
+        ("a", {"run_at": now.replace(year=1, month=2, day=1)}),
+    ]:
+        event_id = enqueue(conn, "Order", aggregate_id, schema=outbox.schema, **options)
+        conn.commit()
+        assert outbox.row(event_id, "aggregate_id, available_at") == (str(aggregate_id), None)
+    with pytest.raises(TypeError, match=r"^aggregate_id: "):
+        enqueue(conn, "Order", True)
+    with pytest.raises(ValueError, match=r"^run_at: cannot be combined with delay"):
+        enqueue(conn, "Order", 1, run_at=now, delay=1)
+
+
 def test_invalid_arguments_leave_the_transaction_usable(outbox, conn):
     for name, values in {
         "payload": [math.nan, [math.inf], {1, 2}],
-        "delay": [-1, math.nan, "1"],
+        "delay": [math.nan, "1"],
+        "run_at": [datetime(2027, 1, 1), 1, datetime.max.replace(tzinfo=timezone.utc)],
         "priority": [32768, 0.5, True],
         "max_retries": [-1],
         "headers": [[("a", "b")]],
@@ -98,6 +115,12 @@ def test_once_stores_strings_unchanged_and_uuids_as_the_relay_formats_them(outbo
         False,
         True,
     ]
+
+
+def test_once_distinguishes_the_events_of_different_stores(outbox, conn):
+    stores = [None, "a", "b", "a"]
+    assert [once(conn, "1", store=store, schema=outbox.schema) for store in stores] == [True] * 3 + [False]
+    assert not once(conn, "b:1", schema=outbox.schema), "webhook-id has this form"
 
 
 def test_worker_settings_are_checked_without_revealing_secrets():

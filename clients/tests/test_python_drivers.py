@@ -1,15 +1,18 @@
 """Every kind of connection that the Python client accepts or rejects."""
 
 import asyncio
+import itertools
 import signal
 import sqlite3
 import sys
 from contextlib import closing, contextmanager
 from urllib.parse import urlsplit
 
+import asyncpg
 import django.conf
 import django.db
 import psycopg
+import psycopg2.extras
 import psycopg_pool
 import pytest
 import sqlalchemy
@@ -44,6 +47,13 @@ def cursor(outbox, autocommit):
 
 
 @contextmanager
+def psycopg2_cursor(outbox, autocommit):
+    with closing(psycopg2.connect(outbox.url, cursor_factory=psycopg2.extras.RealDictCursor)) as conn:
+        conn.autocommit = autocommit
+        yield conn.cursor(), conn
+
+
+@contextmanager
 def sqlalchemy_connection(outbox, autocommit):
     options = {"isolation_level": "AUTOCOMMIT"} if autocommit else {}
     with sqlalchemy.create_engine(sqlalchemy_url(outbox), poolclass=sqlalchemy.NullPool).connect() as conn:
@@ -74,10 +84,16 @@ def django_connection(outbox, autocommit):
         yield conn, conn
 
 
-@pytest.mark.parametrize(
-    "open_", [plain, cursor, sqlalchemy_connection, sqlalchemy_session, django_connection]
+PORTABLE_DRIVERS = [plain, cursor, sqlalchemy_connection, sqlalchemy_session, django_connection]
+each_driver = pytest.mark.parametrize(
+    ("engine", "open_"),
+    [*itertools.product(["sqlite", "postgres"], PORTABLE_DRIVERS), ("postgres", psycopg2_cursor)],
 )
-def test_writes_belong_to_the_callers_transaction(outbox, open_):
+
+
+@each_driver
+def test_writes_belong_to_the_callers_transaction(create_outbox, engine, open_):
+    outbox = create_outbox(engine)
     schema = outbox.schema
     with open_(outbox, autocommit=False) as (conn, transaction):
         for finish, expected in [(transaction.rollback, 0), (transaction.commit, 1)]:
@@ -102,6 +118,9 @@ def test_an_explicit_transaction_counts_in_autocommit_mode(outbox):
         assert once(conn, "a", schema=outbox.schema)
     with django_connection(outbox, autocommit=True) as (conn, _), django.db.transaction.atomic():
         assert once(django.db.connections["default"], "a", schema=outbox.schema)
+    if outbox.is_postgres:
+        with psycopg2_cursor(outbox, autocommit=True) as (_, conn), conn:
+            assert once(conn, "c", schema=outbox.schema)
     if sys.version_info >= (3, 12) and not outbox.is_postgres:
         with closing(sqlite3.connect(outbox.path, autocommit=True)) as conn:
             with pytest.raises(ValueError, match="autocommit mode"):
@@ -182,6 +201,39 @@ def test_an_async_application_enqueues_deduplicates_and_acks(create_outbox, driv
     assert signal.getsignal(signal.SIGTERM) == handler
     assert outbox.query("SELECT status FROM outbox_tasks WHERE queue = 'mail'") == [("PUBLISHED",)]
     assert (outbox.payloads("default"), outbox.count("processed_events")) == ([b"\0"], 1)
+
+
+def test_an_asyncpg_connection_enqueues_deduplicates_and_acks(create_outbox):
+    outbox = create_outbox("postgres")
+    schema = outbox.schema
+    outbox.start_relay()
+    worker = Worker(outbox.api, "mail", token=TOKEN)
+
+    async def main():
+        @worker.handler("welcome")
+        async def welcome(job):
+            worker.stop()
+            with pytest.raises(ValueError, match="autocommit mode"):
+                await job.ack_async(conn, schema=schema)
+            async with conn.transaction():
+                assert [await once_async(conn, job.id, schema=schema) for _ in range(2)] == [True, False]
+                await job.ack_async(conn, schema=schema)
+
+        async with asyncpg.create_pool(outbox.url, min_size=1) as pool, pool.acquire() as conn:
+            for wrong, message in [
+                (pool, "not use your transaction"),
+                (pool.acquire(), "not a connection yet"),
+            ]:
+                with pytest.raises(TypeError, match=message):
+                    await once_async(wrong, "a")
+            options = {"idempotency_key": "a", "headers": {"a": "b"}, "delay": 0.001, "schema": schema}
+            assert await enqueue_job_async(conn, "mail", "welcome", b"\0", **options)
+            assert await enqueue_job_async(conn, "mail", "welcome", **options) is None
+            await asyncio.wait_for(worker.run_async(), TIMEOUT)
+
+    asyncio.run(main())
+    assert outbox.query("SELECT status FROM outbox_tasks") == [("PUBLISHED",)]
+    assert (outbox.payloads("mail"), outbox.count("processed_events")) == ([b"\0"], 1)
 
 
 def test_a_wrong_kind_of_connection_is_rejected(create_outbox):

@@ -1,27 +1,57 @@
-"""Runs the first example of each README."""
+"""Runs the first example of each README, without a configuration file or a separate relay."""
 
 import os
 import re
+import shutil
+import sqlite3
+import subprocess
 import sys
+from contextlib import closing
 
-from servers import ROOT, TOKEN
+from processes import TIMEOUT
+from servers import RELAY_ENVIRONMENT, ROOT
+
+ENVIRONMENT = RELAY_ENVIRONMENT | {"PYTHONUNBUFFERED": "1"}
 
 
-def test_the_readme_example_runs(language, create_outbox, node_app, start):
+def run_first_example(language, directory, start, program, environment=ENVIRONMENT):
     readme = (ROOT / "clients" / language / "README.md").read_text()
-    example = re.search(r"^```(?:python|js)\n(.*?)^```", readme, re.S | re.M)[1]
+    introduction = readme.split("\n## ")[1]
+    example = re.search(r"^```(?:python|js)\n(.*?)^```", introduction, re.S | re.M)[1]
     assert len(example.splitlines()) <= 20
-    outbox = create_outbox("sqlite")
-    outbox.start_relay()
-    # The test's relay has a private port and a token.
-    assert example.count('"http://127.0.0.1:9466", "mail"') == 1
-    example = example.replace("http://127.0.0.1:9466", outbox.api)
-    if language == "python":
-        command, script = [sys.executable, "-u"], outbox.directory / "example.py"
-    else:
-        command, script = ["node"], node_app / "example.mjs"
-    script.write_text(example)
-    program = start([*command, script], cwd=outbox.directory, env=os.environ | {"WORKER_TOKEN": TOKEN})
-    program.wait_for("Welcome, a@example.org")
-    assert program.stop() == 0
-    assert outbox.query("SELECT status FROM outbox_tasks") == [("PUBLISHED",)]
+    (directory / re.search(r"`(\w+\.(?:py|mjs))`", introduction)[1]).write_text(example)
+    commands = re.findall(r"^(pip|npm|python|node) ([^#\n]*)", introduction, re.M)
+    assert len(commands) <= 3
+    *setup, work = ([*program, *rest.split()] for name, rest in commands if name in ("python", "node"))
+    for command in setup:
+        subprocess.run(command, cwd=directory, env=environment, check=True, timeout=TIMEOUT)
+    worker = start(work, cwd=directory, env=environment)
+    worker.wait_for("Welcome, a@example.org")
+    assert worker.stop() == 0
+    with closing(sqlite3.connect(directory / "app.db")) as conn:
+        assert conn.execute("SELECT status FROM outbox_tasks").fetchall() == [("PUBLISHED",)]
+
+
+def test_the_readme_example_runs(language, node_app, tmp_path, start):
+    if language == "typescript":
+        (tmp_path / "node_modules").symlink_to(node_app / "node_modules")
+    run_first_example(language, tmp_path, start, [sys.executable if language == "python" else "node"])
+
+
+def test_the_python_client_installs_and_runs_from_a_git_url(tmp_path, start):
+    repository, site, programs = tmp_path / "repository", tmp_path / "site", tmp_path / "bin"
+    sources = ["clients/python", "clients/migrations", "migrations"]
+    for path in [*sources, "crates/outbox-postgres/src/sql", "crates/outbox-sqlite/src/sql"]:
+        shutil.copytree(ROOT / path, repository / path, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    git = ["git", "-C", repository, "-c", "user.name=Test", "-c", "user.email=test@example.org"]
+    for arguments in [["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "Add the client"]]:
+        subprocess.run([*git, *arguments], check=True, stdout=subprocess.DEVNULL)
+    url = f"git+{repository.as_uri()}#subdirectory=clients/python"
+    pip = [sys.executable, "-m", "pip", "install", "-q", "--no-index", "--no-build-isolation"]
+    subprocess.run([*pip, "--target", site, url], check=True, timeout=TIMEOUT)
+    shutil.rmtree(repository)
+    programs.mkdir()
+    (programs / "outbox").symlink_to(os.environ["OUTBOX_BIN"])
+    # The option -S hides the installed packages, so the binary comes from PATH.
+    environment = ENVIRONMENT | {"PYTHONPATH": str(site), "PATH": str(programs)}
+    run_first_example("python", tmp_path, start, [sys.executable, "-S"], environment)

@@ -1,4 +1,4 @@
-"""Both workers against a scripted relay."""
+"""The Python and TypeScript workers with a scripted relay."""
 
 import ssl
 import subprocess
@@ -7,7 +7,8 @@ from contextlib import closing
 
 import pytest
 
-from mock_relay import MockRelay
+from mock_relay import PROXY_404, MockRelay
+from scenarios import SHORT_LEASE, wait_until_started
 from servers import TOKEN
 
 
@@ -20,21 +21,20 @@ def wait_for_requests(worker, mock, action, count=1):
     return mock.sent(action)
 
 
-def test_the_options_and_the_fields_of_a_job_are_passed_on(mock, start_worker):
-    mock.add_job("show", headers={"tenant": "acme"}, attempt=3, lost_count=1)
+def test_the_options_are_sent_with_a_claim(mock, start_worker):
     worker = start_worker(mock.url, concurrency=150, name="mailer", lease=7)
-    wait_for_requests(worker, mock, "ack")
-    assert mock.sent("claim")[0] == {"worker": "mailer", "lease_seconds": 7, "max": 100, "wait_seconds": 30}
-    assert "mail show User 42 acme 3 6 1\ncreated 1799139600.25\n" in worker.output
+    claim = wait_for_requests(worker, mock, "claim")[0]
+    assert claim == {"worker": "mailer", "lease_seconds": 7, "max": 100, "wait_seconds": 30}
 
 
 @pytest.mark.parametrize("handler", ["block", "wait"])
 @pytest.mark.parametrize("response", ["cancelled", "lost", 503])
 def test_a_job_without_a_lease_is_stopped_and_reported(mock, start_worker, handler, response):
-    job_id = mock.add_job(handler, lease_seconds=1)
+    # Only the 503 needs the lease to end. In the other cases, an expiry would change the logged cause.
+    job_id = mock.add_job(handler, lease_seconds=1 if response == 503 else SHORT_LEASE)
     worker = start_worker(mock.url)
     mock.responses["snooze"] = [response if response != 503 else "lost"]
-    worker.wait_for("started")
+    worker.wait_for(f"started {job_id}")
     mock.responses["heartbeat"] = [response]
     assert wait_for_requests(worker, mock, "snooze") == [requeue(job_id)]
     assert f"cancelled {job_id}" in worker.output
@@ -47,21 +47,25 @@ def test_a_job_is_not_started_if_its_lease_ended_before_the_response_arrived(moc
     worker = start_worker(mock.url)
     wait_for_requests(worker, mock, "claim")
     time.sleep(1)
+    before_second_claim = time.monotonic()
     expired = mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=1, lease_offset_seconds=0)
     assert wait_for_requests(worker, mock, "snooze") == [requeue(expired)]
     assert "mail show" not in worker.output
     # A long wait for a job does not count against its lease.
     wait_for_requests(worker, mock, "claim", 2)
     time.sleep(2)
-    mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=2, lease_offset_seconds=2)
+    waited = time.monotonic() - before_second_claim
+    mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=2, lease_offset_seconds=waited)
     wait_for_requests(worker, mock, "ack")
 
 
 def test_busy_and_briefly_failing_heartbeats_do_not_stop_a_job(mock, start_worker, release):
-    mock.responses = {"heartbeat": ["busy"] * 4 + [503, "ok"], "ack": ["busy", 503, "busy", "ok"]}
-    job_id = mock.add_job("block", lease_seconds=3)
+    # A busy heartbeat is repeated after a second, so the 503 comes after the end of the original lease.
+    heartbeats = ["busy"] * SHORT_LEASE + [503, "ok"]
+    mock.responses = {"heartbeat": heartbeats, "ack": ["busy", 503, "busy", "ok"]}
+    job_id = mock.add_job("block", lease_seconds=SHORT_LEASE)
     worker = start_worker(mock.url)
-    wait_for_requests(worker, mock, "heartbeat", 6)
+    wait_for_requests(worker, mock, "heartbeat", SHORT_LEASE + 2)
     release(job_id)
     wait_for_requests(worker, mock, "ack", 4)
     assert worker.stop() == 0
@@ -70,13 +74,46 @@ def test_busy_and_briefly_failing_heartbeats_do_not_stop_a_job(mock, start_worke
 
 
 def test_a_job_that_ignores_its_timeout_fails_but_keeps_its_slot(mock, start_worker, release):
-    job_id = mock.add_job("ignore_cancellation", lease_seconds=3)
-    worker = start_worker(mock.url, timeout=2)
+    job_id = mock.add_job("work", lease_seconds=3)
+    worker = start_worker(mock.url, concurrency=2, timeout=2)
     assert wait_for_requests(worker, mock, "nack")[0]["error"] == "timed out after 2s"
     assert len(mock.sent("heartbeat")) > 2
-    assert len(mock.sent("claim")) == 1
+    # The second job also ignores its timeout, so it keeps its slot however long the next steps take.
+    second, third = (mock.add_job(job_type, lease_seconds=3) for job_type in ["work", "wait"])
+    wait_for_requests(worker, mock, "heartbeat", len(mock.sent("heartbeat")) + 1)
+    wait_until_started(worker, second)
+    assert f"started {third}" not in worker.output
     release(job_id)
-    wait_for_requests(worker, mock, "claim", 2)
+    wait_until_started(worker, third)
+
+
+def test_a_proxys_404_is_retried_once_the_relay_has_answered(mock, start_worker):
+    mock.responses = {"claim": ["ok", PROXY_404, "ok"], "ack": [PROXY_404, PROXY_404, "ok"]}
+    mock.add_job("succeed")
+    worker = start_worker(mock.url)
+    wait_for_requests(worker, mock, "claim", 3)
+    assert worker.stop() == 0
+    assert len(mock.sent("ack")) == 3
+    # Before that, the likely cause is a wrong URL.
+    mock.responses["claim"] = [PROXY_404]
+    worker = start_worker(mock.url)
+    assert worker.wait() == 1
+    assert "HTTP 404" in worker.output
+
+
+def test_a_report_tries_only_one_dead_connection(mock, start_worker, release):
+    # Slow reports of different kinds fill the worker's pool.
+    mock.latency = 0.5
+    for job_type in ["succeed", "permanent", "snooze"] * 3:
+        mock.add_job(job_type)
+    job_id = mock.add_job("wait", lease_seconds=600)
+    worker = start_worker(mock.url, concurrency=10)
+    worker.wait_until(lambda: len(mock.answered) == 9)
+    wait_until_started(worker, job_id)
+    mock.drop_connections()
+    release(job_id)
+    wait_for_requests(worker, mock, "ack", 4)
+    assert mock.dropped.count("ack") <= 1
 
 
 def test_a_snooze_is_repeated_without_the_fields_that_an_older_relay_rejects(mock, start_worker):
@@ -88,7 +125,7 @@ def test_a_snooze_is_repeated_without_the_fields_that_an_older_relay_rejects(moc
     assert worker.stop() == 0
 
 
-def test_only_one_suspected_poison_job_runs_at_a_time(mock, start_worker, release):
+def test_surplus_suspects_are_snoozed_before_any_job_starts(mock, start_worker):
     first, second, ordinary = (mock.add_job("wait", lost_count=count) for count in [2, 2, 1])
     mock.responses["snooze"] = ["busy"]
     worker = start_worker(mock.url, concurrency=3)
@@ -100,33 +137,7 @@ def test_only_one_suspected_poison_job_runs_at_a_time(mock, start_worker, releas
     mock.responses["snooze"] = ["ok"]
     worker.wait_for(f"started {first}")
     worker.wait_for(f"started {ordinary}")
-    filler = mock.add_job("wait")
-    worker.wait_for(f"started {filler}")
-    # With every slot in use, the next claim follows the end of the first suspect.
-    third = mock.add_job("wait", lost_count=3)
-    release(first)
-    worker.wait_for(f"started {third}")
     assert f"started {second}" not in worker.output
-
-
-def test_a_shutdown_lets_running_jobs_finish_and_claims_no_more(mock, start_worker, release):
-    job_id = mock.add_job("wait", lease_seconds=3)
-    worker = start_worker(mock.url, grace=600)
-    worker.wait_for("started")
-    worker.popen.terminate()
-    wait_for_requests(worker, mock, "heartbeat", len(mock.sent("heartbeat")) + 2)
-    release(job_id)
-    assert worker.wait() == 0
-    assert (len(mock.sent("ack")), len(mock.sent("claim"))) == (1, 1)
-
-
-def test_a_shutdown_fails_if_an_outcome_cannot_be_recorded(mock, start_worker):
-    mock.responses["ack"] = [503]
-    mock.add_job("succeed")
-    worker = start_worker(mock.url, grace=0)
-    wait_for_requests(worker, mock, "ack")
-    assert worker.stop() == 1
-    assert "cannot record all job outcomes" in worker.output
 
 
 def test_a_rejected_outcome_stops_the_worker(mock, start_worker):
@@ -135,27 +146,6 @@ def test_a_rejected_outcome_stops_the_worker(mock, start_worker):
     worker = start_worker(mock.url)
     assert worker.wait() == 1
     assert "HTTP 401" in worker.output
-
-
-def test_an_ack_with_a_stale_token_discards_the_writes(mock, outbox, start_worker):
-    mock.add_job("copy")
-    worker = start_worker(mock.url, database=outbox)
-    assert "outbox_lease_lost" in wait_for_requests(worker, mock, "nack")[0]["error"]
-    assert outbox.count() == 0
-
-
-def test_a_committed_ack_does_not_cancel_the_handler(mock, create_outbox, start_worker, release):
-    outbox = create_outbox("sqlite")
-    outbox.query("DROP VIEW outbox_ack")
-    outbox.query("CREATE TABLE outbox_ack (token)")
-    job_id = mock.add_job("copy_and_block", lease_seconds=3)
-    worker = start_worker(mock.url, database=outbox)
-    worker.wait_for("started")
-    mock.responses = {"heartbeat": ["lost"], "nack": ["lost"]}
-    wait_for_requests(worker, mock, "heartbeat", len(mock.sent("heartbeat")) + 2)
-    release(job_id)
-    wait_for_requests(worker, mock, "nack")
-    assert "cancelled" not in worker.output
 
 
 def test_the_token_is_not_logged_or_sent_to_a_proxy_or_redirect_target(mock, start_worker):
@@ -172,7 +162,7 @@ def test_the_token_is_not_logged_or_sent_to_a_proxy_or_redirect_target(mock, sta
     assert TOKEN not in worker.output
 
 
-def test_https_needs_a_trusted_certificate(start_worker, tmp_path):
+def test_https_verifies_the_certificate(start_worker, tmp_path):
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert"
     command += " -subj /CN=relay -addext subjectAltName=IP:127.0.0.1"
     subprocess.run(command.split(), cwd=tmp_path, check=True)

@@ -1,4 +1,8 @@
-"""The worker that the tests start. typescript/tests/worker.js has the same handlers."""
+"""The worker that the tests start.
+
+clients/typescript/tests/worker.js and tests/src/bin/scenario-worker have the same handlers. A handler that
+prints "started" returns when the test creates a file that is named after the job's id.
+"""
 
 import asyncio
 import json
@@ -11,6 +15,8 @@ from contextlib import closing
 from outbox_client import Permanent, Snooze, Worker, enqueue_job
 
 settings = json.loads(sys.argv[1])
+if not settings["url"]:
+    settings["options"] |= {"database": settings["database"]["url"], "schema": settings["database"]["schema"]}
 worker = Worker(settings["url"], settings["queue"], **settings["options"])
 
 
@@ -35,6 +41,11 @@ def fail(job):
     raise RuntimeError("broken \0 \ud800 " + "é" * 2_000_000)
 
 
+@worker.handler("fail_with_cause")
+def fail_with_cause(job):
+    raise RuntimeError("cannot send the mail") from OSError("connection refused")
+
+
 @worker.handler("permanent")
 async def permanent(job):
     raise Permanent("no such user")
@@ -50,26 +61,43 @@ def generator(job):
     yield
 
 
-@worker.handler("block")
-def block(job):
+def block(job, is_cancelled):
     say(f"started {job.id}")
     while not os.path.exists(job.id):
-        if job.cancelled:
+        if is_cancelled():
             say(f"cancelled {job.id}")
             return
         time.sleep(0.02)
 
 
+@worker.handler("block")
+@worker.handler("poll")
+def poll(job):
+    """Returns normally when it sees its cancellation. In TypeScript, "block" also blocks the event loop."""
+    block(job, lambda: job.cancelled)
+
+
+@worker.handler("work")
+@worker.handler("hang")
+def work(job):
+    """Never looks at its cancellation. Rust can drop a future, so there "hang" blocks its thread."""
+    block(job, lambda: False)
+
+
 @worker.handler("ignore_cancellation")
 async def ignore_cancellation(job):
     """Blocks the event loop."""
-    say(f"started {job.id}")
-    while not os.path.exists(job.id):  # noqa: ASYNC240
-        time.sleep(0.02)  # noqa: ASYNC251
+    work(job)
+
+
+@worker.handler("block_for_a_second")
+async def block_for_a_second(job):
+    time.sleep(1)  # noqa: ASYNC251
 
 
 @worker.handler("wait")
 async def wait(job):
+    """Fails when it is cancelled."""
     say(f"started {job.id}")
     try:
         while not os.path.exists(job.id):  # noqa: ASYNC110, ASYNC240
@@ -88,17 +116,30 @@ def connect(url):
 
 
 @worker.handler("copy")
-@worker.handler("copy_and_block")
 @worker.handler("copy_without_commit")
 def copy(job):
     schema = settings["database"]["schema"]
     with closing(connect(settings["database"]["url"])) as conn:
         enqueue_job(conn, "copies", "copy", job.payload, schema=schema)
-        job.ack(conn, schema=schema)
+        try:
+            job.ack(conn, schema=schema)
+        except Exception as error:
+            say(f"ack failed: {error}")
+            raise
         if job.event_type != "copy_without_commit":
             conn.commit()
-    if job.event_type == "copy_and_block":
-        block(job)
+
+
+@worker.handler("copy_and_wait")
+async def copy_and_wait(job):
+    copy(job)
+    await wait(job)
+
+
+@worker.handler("work_and_copy")
+def work_and_copy(job):
+    work(job)
+    copy(job)
 
 
 worker.run()

@@ -1,75 +1,133 @@
-// Runs a statement on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
+// Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
-import type { Statement } from "./statement.js";
+import type { Connection, Executor, PgClient, Row, SqliteDatabase } from "./executor.js";
+import { andThen, type MaybePromise } from "./maybe-promise.js";
+import type { Parameter, Statement } from "./statement.js";
+import { unsupportedConnection } from "./unsupported.js";
 
-/** A `Client` or `PoolClient` of pg. A `Pool` does not match, because it would not use your transaction. */
-export interface PgClient {
-  query(text: string, values?: unknown[]): Promise<{ rowCount: number | null }>;
-  escapeIdentifier(name: string): string;
+export type { AsyncConnection, Connection, PgClient, SqliteDatabase } from "./executor.js";
+
+/** The common form of all connections. */
+export interface Driver {
+  readonly dialect: Executor["dialect"];
+  /** If this is true, no method returns a promise. */
+  readonly isSynchronous: boolean;
+  run(sql: string, values: Parameter[]): MaybePromise<number>;
+  query(sql: string, values: Parameter[]): MaybePromise<Row[]>;
+  inTransaction(): MaybePromise<boolean>;
 }
 
-/** A `Database` of better-sqlite3. */
-export interface SqliteDatabase {
-  readonly inTransaction: boolean;
-  prepare(sql: string): { run(parameters: unknown[]): { changes: number } };
+export interface SqliteStatement {
+  run(parameters: unknown[]): { changes: number };
+  all(parameters: unknown[]): Row[];
 }
-
-export type Connection = PgClient | SqliteDatabase;
 
 const NO_ACTIVE_TRANSACTION = "25P01";
 
 // Preparing an insert compiles the table's triggers, which takes longer than running it.
-const prepared = new WeakMap<SqliteDatabase, Map<string, ReturnType<SqliteDatabase["prepare"]>>>();
+const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
 
-/** With pg, an error from `build` rejects the promise. `onError` is called for every error. */
-export function execute<T>(conn: Connection, build: () => Statement<T>, onError?: () => void): T | Promise<T> {
+/** Runs the statement that `build` returns. `onError` is called for every error. */
+export function execute<T>(conn: Connection, build: () => Statement<T>, onError?: () => void): MaybePromise<T> {
+  return withDriver(conn, (driver) => runStatement(driver, build()), onError);
+}
+
+/** Calls `action` immediately. Unless the connection is synchronous, an error from `action` rejects the promise. */
+export function withDriver<T>(
+  conn: Connection,
+  action: (driver: Driver) => MaybePromise<T>,
+  onError?: () => void,
+): MaybePromise<T> {
   const fail = (error: unknown): never => {
     onError?.();
     throw error;
   };
-  if (isPg(conn)) return executePg(conn, build).catch(fail);
   try {
-    if (typeof conn?.prepare !== "function" || typeof conn.inTransaction !== "boolean") throw unsupported(conn);
-    return executeSqlite(conn, build());
+    const driver = driverFor(conn);
+    return driver.isSynchronous ? action(driver) : new Promise<T>((resolve) => resolve(action(driver))).catch(fail);
   } catch (error) {
     return fail(error);
   }
 }
 
-function isPg(conn: Connection): conn is PgClient {
-  const client = conn as Partial<PgClient> | undefined;
-  return typeof client?.query === "function" && typeof client.escapeIdentifier === "function";
+export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybePromise<T> {
+  return andThen(!statement.autocommitError || driver.inTransaction(), (mayRun) => {
+    if (!mayRun) throw new Error(`conn: is in autocommit mode, ${statement.autocommitError}`);
+    const [sql, values] = statement[driver.dialect];
+    return andThen(driver.run(sql, values), statement.result);
+  });
 }
 
-async function executePg<T>(client: PgClient, build: () => Statement<T>): Promise<T> {
-  const statement = build();
-  if (statement.autocommitError) {
-    // Only the server knows for certain whether a transaction is open. It rejects a savepoint outside one.
-    await client.query("SAVEPOINT outbox_client; RELEASE outbox_client").catch((error: { code?: string }) => {
-      throw error.code === NO_ACTIVE_TRANSACTION ? noTransaction(statement) : (error as Error);
-    });
+export function driverFor(conn: Connection): Driver {
+  const shape = (conn ?? {}) as Partial<Record<keyof Executor | keyof PgClient | keyof SqliteDatabase, unknown>>;
+  if (typeof shape.query === "function") {
+    if (typeof shape.escapeIdentifier === "function") return pgDriver(conn as PgClient);
+    const hasDialect = shape.dialect === "postgres" || shape.dialect === "sqlite";
+    if (hasDialect && typeof shape.run === "function") return executorDriver(conn as Executor);
   }
-  return statement.result((await client.query(...statement.postgres)).rowCount ?? 0);
-}
-
-function executeSqlite<T>(database: SqliteDatabase, statement: Statement<T>): T {
-  if (statement.autocommitError && !database.inTransaction) throw noTransaction(statement);
-  const [sql, parameters] = statement.sqlite;
-  let cache = prepared.get(database);
-  if (!cache) prepared.set(database, (cache = new Map<string, ReturnType<SqliteDatabase["prepare"]>>()));
-  const query = cache.get(sql) ?? database.prepare(sql);
-  cache.set(sql, query);
-  return statement.result(query.run(parameters).changes);
-}
-
-function noTransaction(statement: Statement<unknown>): Error {
-  return new Error(`conn: is in autocommit mode, ${statement.autocommitError}`);
-}
-
-function unsupported(conn: unknown): TypeError {
-  if (conn instanceof Promise) return new TypeError("conn: is a promise; await it, and pass the connection");
-  if (typeof conn === "object" && conn && "totalCount" in conn) {
-    return new TypeError("conn: is a pool, which would not use your transaction; pass the client from pool.connect()");
+  if (typeof shape.prepare === "function" && typeof shape.inTransaction === "boolean") {
+    return sqliteDriver(conn as SqliteDatabase);
   }
-  return new TypeError("conn: is not supported; pass a pg Client or PoolClient, or a better-sqlite3 Database");
+  throw unsupportedConnection(conn);
+}
+
+function pgDriver(client: PgClient): Driver {
+  return {
+    dialect: "postgres",
+    isSynchronous: false,
+    run: async (sql, values) => (await client.query(sql, values)).rowCount ?? 0,
+    query: async (sql, values) => ((await client.query(sql, values)) as unknown as { rows: Row[] }).rows,
+    inTransaction: () => acceptsSavepoint(() => client.query("SAVEPOINT outbox_client; RELEASE outbox_client")),
+  };
+}
+
+function executorDriver(executor: Executor): Driver {
+  // Some libraries prepare every query, so each call can have only one statement.
+  const trySavepoint = async () => {
+    await executor.run("SAVEPOINT outbox_client", []);
+    await executor.run("RELEASE outbox_client", []);
+  };
+  return {
+    dialect: executor.dialect,
+    isSynchronous: false,
+    async run(sql, values) {
+      const count = await executor.run(sql, values);
+      // A missing count would make `once` skip every event.
+      if (Number.isInteger(count)) return count;
+      throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
+    },
+    query: async (sql, values) => executor.query(sql, values),
+    inTransaction: () => executor.inTransaction ?? (executor.dialect === "postgres" && acceptsSavepoint(trySavepoint)),
+  };
+}
+
+function sqliteDriver(database: SqliteDatabase): Driver {
+  const cache = prepared.get(database) ?? new Map<string, SqliteStatement>();
+  prepared.set(database, cache);
+  const prepare = (sql: string, values: Parameter[]) => {
+    const statement = cache.get(sql) ?? (database.prepare(sql) as SqliteStatement);
+    // Statements without values, such as migrations, seldom run twice.
+    if (values.length > 0) cache.set(sql, statement);
+    return statement;
+  };
+  return {
+    dialect: "sqlite",
+    isSynchronous: true,
+    run: (sql, values) => prepare(sql, values).run(values).changes,
+    query: (sql, values) => prepare(sql, values).all(values),
+    inTransaction: () => database.inTransaction,
+  };
+}
+
+/** Only the server knows for certain whether a transaction is open. It rejects a savepoint outside one. */
+async function acceptsSavepoint(trySavepoint: () => Promise<unknown>): Promise<boolean> {
+  try {
+    await trySavepoint();
+    return true;
+  } catch (error) {
+    // Sequelize has the driver's error in `original`, and other libraries have it in `cause`.
+    const { code, cause, original } = error as { code?: string } & Record<"cause" | "original", { code?: string } | null>;
+    if ([code, cause?.code, original?.code].includes(NO_ACTIVE_TRANSACTION)) return false;
+    throw error;
+  }
 }

@@ -23,7 +23,22 @@ export class Snooze extends Error {
   }
 }
 
-/** The relay rejected the worker, or the worker stopped without recording every outcome. */
+/** The worker cannot work, for example because the relay rejected it, or it stopped without recording every outcome. */
 export class WorkerError extends Error {
   override name = "WorkerError";
 }
+
+/** Makes `instanceof` work across the ES module and CommonJS builds, because an application can load both. */
+function shareBetweenBuilds(type: { prototype: Error }, name: string): void {
+  const brand = Symbol.for(`outbox-client.${name}`);
+  Object.defineProperty(type.prototype, brand, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      // An application's subclass inherits this method.
+      if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
+      return typeof value === "object" && value !== null && brand in value;
+    },
+  });
+}
+
+for (const [name, type] of Object.entries({ Permanent, Snooze, WorkerError })) shareBetweenBuilds(type, name);

@@ -1,26 +1,33 @@
 // Builds the statement that inserts an event. The row and its limits match the outbox-schema crate.
 
-import { createHash, randomBytes } from "node:crypto";
+import { createHash, randomBytes, randomUUID } from "node:crypto";
+import { types } from "node:util";
 
-import { stringify } from "./json.js";
-import { qualified, SQLITE_NOW, type Statement } from "./statement.js";
+import { encodePayload } from "./payload.js";
+import { qualified, type SchemaOption, SQLITE_NOW, type Statement } from "./statement.js";
+import { encodeWithContext } from "./tracing.js";
 import * as validate from "./validate.js";
 
-export interface JobOptions {
+interface CommonOptions extends SchemaOption {
   headers?: Readonly<Record<string, string>> | undefined;
-  /** The delay in seconds, measured by the database's clock. */
+  /** The delay in seconds, measured by the database's clock. With a negative delay, the job is ready at once. */
   delay?: number | undefined;
+  /** The earliest time of delivery, instead of a `delay`. With a time in the past, the job is ready at once. */
+  runAt?: Date | undefined;
   /** In queues with `ordering = "none"`, a priority above 0 goes first. */
   priority?: number | undefined;
   /** Overrides the queue's retry limit. */
   maxRetries?: number | undefined;
   /** Prevents a second event with this key in the same queue, for as long as the first one is retained. */
   idempotencyKey?: string | undefined;
-  /** The PostgreSQL schema of the outbox. The default is to use the `search_path`. */
-  schema?: string | undefined;
 }
 
-export interface EventOptions extends JobOptions {
+export interface JobOptions extends CommonOptions {
+  /** When the job starts, it absorbs the waiting jobs with the same queue, type and unique key. */
+  uniqueKey?: validate.Id | undefined;
+}
+
+export interface EventOptions extends CommonOptions {
   eventType?: string | undefined;
   /** The default is `default`. */
   queue?: string | undefined;
@@ -30,27 +37,58 @@ export interface EventOptions extends JobOptions {
   contentType?: string | undefined;
 }
 
-export const JOB_OPTIONS = ["headers", "delay", "priority", "maxRetries", "idempotencyKey", "schema"];
+const COMMON_OPTIONS = ["headers", "delay", "runAt", "priority", "maxRetries", "idempotencyKey", "schema"];
 
-const EVENT_OPTIONS = [...JOB_OPTIONS, "eventType", "queue", "destination", "contentType"];
+export const JOB_OPTIONS = [...COMMON_OPTIONS, "uniqueKey"];
+
+const EVENT_OPTIONS = [...COMMON_OPTIONS, "eventType", "queue", "destination", "contentType"];
+
+/** The aggregate type of unique jobs. Their aggregate id is the job's type, a slash and the unique key. */
+export const UNIQUE_JOB_TYPE = "outbox-unique";
 
 const MAX_PAYLOAD_BYTES = 16 << 20;
+
+const MAX_DELAY = 3650 * validate.DAY;
 
 const COLUMNS = `id, queue, aggregate_type, aggregate_id, event_type, content_type, headers, destination, max_retries,
   priority, available_at, payload`;
 
+// Every parameter is cast from text. Otherwise, drivers such as postgres.js would encode the JSON a second time.
 // A conflict target would need the SELECT privilege.
-const POSTGRES = `(${COLUMNS}, payload_bytes)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, clock_timestamp() + $11::bigint * interval '1 millisecond', $12, $13)
+const postgresRow = (availableAt: string) => `(${COLUMNS}, payload_bytes)
+  VALUES ($1::text::uuid, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text::json, $8::text, $9::text::int,
+    $10::text::smallint, ${availableAt}, $12::text::json, $13::bytea)
   ON CONFLICT DO NOTHING`;
 
-const SQLITE = `(${COLUMNS})
-  VALUES (?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${SQLITE_NOW} + CAST(? AS INTEGER), ?)
+const sqliteRow = (availableAt: string) => `(${COLUMNS})
+  VALUES (?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${availableAt}, ?)
   ON CONFLICT (id) DO NOTHING`;
+
+/** Builds the statement for a job without an ordering key. */
+export function insertJob(queue: string, jobType: string, payload: unknown, options: JobOptions) {
+  validate.options(options, JOB_OPTIONS);
+  const { uniqueKey, ...rest } = options;
+  const event = { ...rest, queue: validate.text("queue", queue, 128), eventType: validate.text("jobType", jobType, 255) };
+  if (uniqueKey == null) return insertEvent("outbox-job", randomUUID(), payload, event);
+  if (rest.idempotencyKey != null) {
+    throw new TypeError("uniqueKey: cannot be combined with idempotencyKey; pass only one of them");
+  }
+  if (rest.priority) throw new TypeError("uniqueKey: cannot be combined with a priority; pass priority: 0");
+  return insertEvent(UNIQUE_JOB_TYPE, uniqueId(jobType, uniqueKey), payload, event);
+}
+
+function uniqueId(jobType: string, uniqueKey: unknown): string {
+  const key = validate.id("uniqueKey", uniqueKey, { maxBytes: Infinity });
+  const [size, maximum] = [Buffer.byteLength(jobType + key), validate.MAX_ID_BYTES - 1];
+  if (size <= maximum) return `${jobType}/${key}`;
+  throw new RangeError(
+    `uniqueKey: ${size} bytes together with the job's type, at most ${maximum} are allowed; use a shorter key or a hash of it`,
+  );
+}
 
 export function insertEvent(
   aggregateType: string,
-  aggregateId: string,
+  aggregateId: validate.Id,
   payload: unknown,
   options: EventOptions,
 ): Statement<string | null> {
@@ -58,39 +96,56 @@ export function insertEvent(
   const queue = validate.text("queue", options.queue ?? "default", 128);
   const key = validate.optionalText("idempotencyKey", options.idempotencyKey, 1024);
   const id = key === null ? randomId() : uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
-  const delay = validate.seconds("delay", options.delay ?? 0, 0, 3650 * validate.DAY);
+  const due = availableAt(options, aggregateType === UNIQUE_JOB_TYPE);
   const values = [
     id,
     queue,
     validate.text("aggregateType", aggregateType, 255),
-    validate.text("aggregateId", aggregateId, 1024),
+    validate.id("aggregateId", aggregateId),
     validate.optionalText("eventType", options.eventType, 255),
     validate.optionalText("contentType", options.contentType, 255),
-    validate.headers(options.headers ?? {}),
+    encodeWithContext(options.headers ?? {}),
     validate.optionalText("destination", options.destination, 1024),
-    options.maxRetries == null ? null : String(validate.integer("maxRetries", options.maxRetries, 0, 2 ** 31 - 1)),
-    String(validate.integer("priority", options.priority ?? 0, -32768, 32767)),
-    delay > 0 ? String(Math.ceil(delay * 1000)) : null,
+    options.maxRetries == null ? null : String(validate.maxRetries(options.maxRetries)),
+    String(validate.priority(options.priority ?? 0)),
+    due.value,
   ];
   const stored = encodePayload(payload);
   validate.limit("payload", Buffer.byteLength(stored ?? ""), MAX_PAYLOAD_BYTES);
   const insert = `INSERT INTO ${qualified(options.schema, "outbox_tasks")}`;
+  const payloadColumns = Buffer.isBuffer(stored) ? [null, stored] : [stored, null];
   return {
-    postgres: [`${insert} ${POSTGRES}`, [...values, ...(Buffer.isBuffer(stored) ? [null, stored] : [stored, null])]],
-    sqlite: [`${insert} ${SQLITE}`, [...values, stored]],
+    postgres: [`${insert} ${postgresRow(due.postgres)}`, [...values, ...payloadColumns]],
+    sqlite: [`${insert} ${sqliteRow(due.sqlite)}`, [...values, stored]],
     result: (changedRows) => (changedRows > 0 ? id : null),
   };
 }
 
-function encodePayload(payload: unknown): string | Buffer | null {
-  if (payload == null) return null;
-  if (payload instanceof Uint8Array) return Buffer.from(payload);
-  try {
-    return stringify(payload);
-  } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new TypeError(`payload: cannot be serialised to JSON: ${reason}; convert the value first`, { cause });
+/**
+ * Returns the SQL for `available_at` on each database, and its parameter. A job that is due gets NULL, which means ready.
+ * A unique job gets the current time instead, because the database finds duplicates only among the rows that have a time.
+ */
+function availableAt({ delay, runAt }: CommonOptions, isUnique: boolean) {
+  const milliseconds = "$11::text::bigint * interval '1 millisecond'";
+  if (runAt == null) {
+    // A delay is often the difference of two times, and is negative if the later one has just passed.
+    const seconds = validate.seconds("delay", delay ?? 0, -MAX_DELAY, MAX_DELAY);
+    return {
+      postgres: `clock_timestamp() + ${milliseconds}`,
+      sqlite: `${SQLITE_NOW} + CAST(? AS INTEGER)`,
+      value: seconds > 0 || isUnique ? String(Math.ceil(Math.max(seconds, 0) * 1000)) : null,
+    };
   }
+  if (delay != null) throw new TypeError("runAt: cannot be combined with delay; pass only one of them");
+  if (!types.isDate(runAt) || Number.isNaN(runAt.getTime())) throw new TypeError("runAt: must be a valid Date");
+  if (runAt.getTime() > Date.now() + MAX_DELAY * 1000) throw new RangeError("runAt: must be within the next 3650 days");
+  const postgres = `greatest(to_timestamp(0) + ${milliseconds}, statement_timestamp())`;
+  const sqlite = `max(CAST(? AS INTEGER), ${SQLITE_NOW})`;
+  return {
+    postgres: isUnique ? postgres : `nullif(${postgres}, statement_timestamp())`,
+    sqlite: isUnique ? sqlite : `nullif(${sqlite}, ${SQLITE_NOW})`,
+    value: String(Math.max(runAt.getTime(), 0)),
+  };
 }
 
 function randomId(): string {

@@ -1,99 +1,124 @@
 // Runs the handler of one job, and turns its result into an outcome.
 
-import { inspect, types } from "node:util";
-
-import { type Connection, execute } from "./drivers.js";
+import { execute } from "./drivers.js";
 import { Permanent, Snooze } from "./errors.js";
+import type { Connection } from "./executor.js";
+import { failure } from "./failure.js";
+import type { Flags } from "./flags.js";
+import type { Handlers } from "./handlers.js";
 import type { Job } from "./job.js";
-import { ACKED, CANCELLED, type ClaimedJob, nack, type Outcome, REQUEUE, snooze, type Warn } from "./messages.js";
+import type { Log } from "./log.js";
+import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE, snooze } from "./messages.js";
 import { qualified, type Statement } from "./statement.js";
 import * as validate from "./validate.js";
 
-export type Handler = (job: Job<never>) => unknown;
+/** Until a job is this old, a worker without its definition leaves it to the newer workers of a rolling deployment. */
+const MAX_UNKNOWN_TYPE_AGE_MS = 60 * 60 * 1000;
 
-/** An error can be its own cause. */
-const MAX_CAUSES = 10;
+const UNKNOWN_TYPE_SNOOZE_SECONDS = 10;
 
 const ACK_NOT_COMMITTED = "the handler returned, but its ack was not committed; commit after acking the job";
 
-export async function runHandler(
-  handlers: ReadonlyMap<string, Handler>,
-  claimed: ClaimedJob,
-  flags: Int32Array,
-  signal: AbortSignal,
-  warn: Warn,
-): Promise<Outcome> {
-  let ackAttempted = false;
-  const job = createJob(claimed, flags, signal, () => (ackAttempted = true));
-  // Another handler may have blocked the event loop since this job was claimed.
-  if (job.cancelled) return REQUEUE;
-  try {
-    const handler = handlers.get(job.eventType);
-    // Another version of the worker may be able to run the job, so the failure is not permanent.
-    if (!handler) throw new Error(`no handler for job type "${job.eventType}"; register one with Worker.handler`);
-    if (types.isGeneratorObject(await handler(job))) {
-      throw new TypeError("the handler is a generator, so its code did not run; use a plain or async function");
+export class Execution {
+  /** It is created on first use, because it costs more than the rest of a job, and its use matters in a shutdown. */
+  #controller: AbortController | undefined;
+  #abortReason: Error | undefined;
+  #hasReadCancelled = false;
+  #ackAttempted = false;
+
+  constructor(
+    readonly claimed: ClaimedJob,
+    readonly flags: Flags,
+    private readonly schema: string | undefined,
+  ) {}
+
+  abort(cause: string): void {
+    this.#abortReason ??= new Error(cause);
+    this.#controller?.abort(this.#abortReason);
+  }
+
+  async run(handlers: Handlers, log: Log): Promise<Outcome> {
+    const [job, startedAt] = [this.#createJob(), performance.now()];
+    const { id, queue, eventType: type, attempt } = job;
+    const fields = () => ({ id, queue, type, attempt, seconds: Math.round(performance.now() - startedAt) / 1000 });
+    const isNew = Date.now() - job.createdAt.getTime() < MAX_UNKNOWN_TYPE_AGE_MS;
+    if (isNew && !handlers.has(queue, type) && handlers.hasDefinitions(queue)) {
+      log("warn", "snoozing a job of an unknown type", fields());
+      return snooze(UNKNOWN_TYPE_SNOOZE_SECONDS, `no handler for job type "${type}"`);
     }
-    // Only the database knows whether the ack was committed. If it was, the nack has no effect.
-    return ackAttempted ? nack(ACK_NOT_COMMITTED) : { action: "ack" };
-  } catch (error) {
-    if (error instanceof Snooze) return { ...snooze(error.seconds, error.reason), resetsLostCount: true };
-    if (!job.cancelled) warn("job failed", { id: job.id, type: job.eventType, cause: error });
-    if (error instanceof Permanent) return nack((error.message || error.name) + stacks(error.cause), true);
-    if (!(error instanceof Error)) return nack(inspect(error, { breakLength: Infinity }));
-    return nack(`${error.name}: ${error.message}`.slice(0, 1000) + stacks(error));
+    try {
+      const onResultDropped = (cause: string) => log("warn", "cannot store a job's result", { id, type, cause });
+      const result = await handlers.call(job, onResultDropped, () => this.#mayHaveStoppedEarly);
+      if (this.#mayHaveStoppedEarly) return REQUEUE;
+      log("info", "job done", fields());
+      // Only the database knows whether the ack was committed. If it was, the nack has no effect.
+      if (this.#ackAttempted) return { ...nack(ACK_NOT_COMMITTED), warning: ACK_NOT_COMMITTED };
+      return result === undefined ? ACK : { action: "ack", fields: { result } };
+    } catch (error) {
+      // Any other error during a shutdown may come from the application closing what the handler uses.
+      const isDeliberate = error instanceof Snooze || error instanceof Permanent;
+      if (isDeliberate ? this.#mayHaveStoppedEarly : this.flags.cancellation) return REQUEUE;
+      if (error instanceof Snooze) {
+        log("info", "job snoozed", fields());
+        return { ...snooze(error.seconds, error.reason), resetsLostCount: true };
+      }
+      log("warn", "job failed", { ...fields(), cause: error });
+      return failure(error);
+    }
+  }
+
+  /** Code that has the signal can react to it in ways that cannot be detected. */
+  get #mayHaveStoppedEarly(): boolean {
+    const { cancellation } = this.flags;
+    return cancellation === "advisory" ? this.#hasReadCancelled || !!this.#controller : cancellation === "final";
+  }
+
+  #createJob(): Job {
+    const { claimed, flags } = this;
+    const { token, payload, payload_base64: binary } = claimed;
+    const readCancelled = () => (this.#hasReadCancelled = flags.cancellation !== undefined);
+    const readSignal = () => {
+      this.#controller ??= new AbortController();
+      if (this.#abortReason) this.#controller.abort(this.#abortReason);
+      return this.#controller.signal;
+    };
+    const ack = (conn: Connection, options = {}) => {
+      this.#ackAttempted = flags.isAcked = true;
+      return execute(
+        conn,
+        () => ackStatement(token, options, this.schema),
+        () => (flags.isAcked = false),
+      );
+    };
+    return {
+      id: claimed.id,
+      token,
+      queue: claimed.queue,
+      eventType: claimed.event_type ?? "",
+      aggregateType: claimed.aggregate_type,
+      aggregateId: claimed.aggregate_id,
+      payload: binary === undefined ? payload : Buffer.from(binary, "base64"),
+      headers: claimed.headers,
+      attempt: claimed.attempt,
+      maxAttempts: claimed.max_attempts,
+      lostCount: claimed.lost_count,
+      createdAt: new Date(claimed.created_at),
+      get cancelled() {
+        return readCancelled();
+      },
+      get signal() {
+        return readSignal();
+      },
+      ack: ack as Job["ack"],
+    };
   }
 }
 
-/**
- * Returns the stack traces of an error and its causes, after a form feed that keeps them out of the job's `last_error`.
- * Other properties are left out, because they may hold secrets.
- */
-function stacks(error: unknown): string {
-  let text = "";
-  for (let depth = 0; error instanceof Error && depth < MAX_CAUSES; depth++, error = error.cause) {
-    text += `${depth ? "\nCaused by: " : "\f"}${error.stack ?? error.message}`;
-  }
-  return text;
-}
-
-function createJob(claimed: ClaimedJob, flags: Int32Array, signal: AbortSignal, onAck: () => void): Job<never> {
-  const { token, payload, payload_base64: binary } = claimed;
-  const ack = (conn: Connection, options = {}) => {
-    onAck();
-    Atomics.store(flags, ACKED, 1);
-    return execute(
-      conn,
-      () => ackStatement(token, options),
-      () => Atomics.store(flags, ACKED, 0),
-    );
-  };
-  return {
-    id: claimed.id,
-    token,
-    queue: claimed.queue,
-    eventType: claimed.event_type ?? "",
-    aggregateType: claimed.aggregate_type,
-    aggregateId: claimed.aggregate_id,
-    payload: (binary === undefined ? payload : Buffer.from(binary, "base64")) as never,
-    headers: claimed.headers,
-    attempt: claimed.attempt,
-    maxAttempts: claimed.max_attempts,
-    lostCount: claimed.lost_count,
-    createdAt: new Date(claimed.created_at),
-    get cancelled() {
-      return Atomics.load(flags, CANCELLED) === 1;
-    },
-    signal,
-    ack: ack as Job["ack"],
-  };
-}
-
-function ackStatement(token: string, options: { schema?: string }): Statement<void> {
+function ackStatement(token: string, options: { schema?: string }, workerSchema: string | undefined): Statement<void> {
   validate.options(options, ["schema"]);
-  const target = qualified(options.schema, "outbox_ack");
+  const target = qualified(options.schema ?? workerSchema, "outbox_ack");
   return {
-    postgres: [`SELECT ${target}($1)`, [token]],
+    postgres: [`SELECT 1 FROM ${target}($1::text)`, [token]],
     sqlite: [`INSERT INTO ${target} (token) VALUES (?)`, [token]],
     autocommitError:
       "so the ack would not commit together with your writes; " +

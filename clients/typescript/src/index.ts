@@ -1,7 +1,12 @@
-export type { PgClient, SqliteDatabase } from "./drivers.js";
+export { defineJob, type EnqueueOptions, type JobDefinition } from "./definition.js";
 export { enqueue, enqueueJob } from "./enqueue.js";
 export { Permanent, Snooze, WorkerError } from "./errors.js";
 export type { EventOptions, JobOptions } from "./event.js";
-export type { Job } from "./job.js";
+export type { Executor, PgClient, SqliteDatabase } from "./executor.js";
+export { getJob, type JobInfo } from "./job-info.js";
+export type { Job, Middleware } from "./job.js";
+export { migrate, migrationSql } from "./migrations.js";
 export { once } from "./once.js";
-export { Worker, type WorkerOptions } from "./worker.js";
+export type { WorkerConfig, WorkerOptions } from "./options.js";
+export type { ScheduleOptions } from "./schedule.js";
+export { Worker } from "./worker.js";

@@ -1,8 +1,11 @@
 // The job that a handler receives.
 
-import type { PgClient, SqliteDatabase } from "./drivers.js";
+import { randomUUID } from "node:crypto";
 
-/** One run of a job. The worker does not check that the payload has the type `Payload`. */
+import type { AsyncConnection, SqliteDatabase } from "./executor.js";
+import * as validate from "./validate.js";
+
+/** One run of a job. Only the schema of a job definition checks that the payload has the type `Payload`. */
 export interface Job<Payload = unknown> {
   /** The same in every attempt, so you can pass it to other services as an idempotency key. */
   readonly id: string;
@@ -21,7 +24,7 @@ export interface Job<Payload = unknown> {
   /** How often the job's lease has expired. A `Snooze` resets it. */
   readonly lostCount: number;
   readonly createdAt: Date;
-  /** Whether the handler must stop. It also changes while the handler blocks. The handler's result is then ignored. */
+  /** Whether the handler must stop. It also changes while the handler blocks. Its result is then ignored. */
   readonly cancelled: boolean;
   /** Aborted when the job is cancelled. */
   readonly signal: AbortSignal;
@@ -34,7 +37,37 @@ export interface Job<Payload = unknown> {
    * Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
    * idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after SQLSTATE 40001.
    */
-  ack(conn: PgClient, options?: { schema?: string | undefined }): Promise<void>;
+  ack(conn: AsyncConnection, options?: { schema?: string | undefined }): Promise<void>;
   /** Acks the job synchronously, so that you can call it inside `database.transaction`. */
   ack(conn: SqliteDatabase, options?: { schema?: string | undefined }): void;
+}
+
+/** Wraps every handler. Return the result of `next`, and let its errors through, because they decide the outcome. */
+export type Middleware = (job: Job, next: () => Promise<unknown>) => unknown;
+
+/** Returns a job to pass to a handler in a unit test. Unless you replace `ack`, it does nothing. */
+export function jobForTest<Payload = null>(fields: Partial<Job<Payload>> = {}): Job<Payload> {
+  const id = fields?.id ?? randomUUID();
+  const job: Job<Payload> = {
+    id,
+    token: `${id}.0`,
+    queue: "default",
+    eventType: "test",
+    aggregateType: "outbox-job",
+    aggregateId: id,
+    payload: null as Payload,
+    headers: {},
+    attempt: 1,
+    maxAttempts: 6,
+    lostCount: 0,
+    createdAt: new Date(),
+    get cancelled() {
+      return job.signal.aborted;
+    },
+    signal: fields?.cancelled ? AbortSignal.abort() : new AbortController().signal,
+    ack: () => Promise.resolve(),
+  };
+  validate.options(fields, Object.keys(job));
+  const given = Object.entries(fields).filter(([name, value]) => value !== undefined && name !== "cancelled");
+  return Object.assign(job, Object.fromEntries(given));
 }

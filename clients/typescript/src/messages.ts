@@ -1,16 +1,40 @@
 // What the application's thread, which runs the handlers, exchanges with the thread that talks to the relay.
 
+import type { Level } from "./log.js";
+
 export interface Settings {
-  url: string;
-  token: string | undefined;
-  queue: string;
+  /** A shared relay, or the private one that the thread starts. */
+  relay: Endpoint | EngineSettings;
+  queues: QueueSettings[];
   name: string;
-  concurrency: number;
   lease: number | undefined;
   timeout: number | undefined;
   grace: number;
   /** One shared element, which is 1 while a suspected poison job runs. */
   suspectPermit: Int32Array;
+  /** Whether the log goes to the console, so that the thread may write there while the event loop is blocked. */
+  logsToConsole: boolean;
+}
+
+export interface Endpoint {
+  url: string;
+  token: string | undefined;
+}
+
+export interface EngineSettings {
+  binary: string;
+  application: string;
+  /** The default for `job.ack`. */
+  schema: string | undefined;
+  /** The tables of outbox.toml. */
+  config: Record<string, unknown>;
+}
+
+export interface QueueSettings {
+  name: string;
+  concurrency: number;
+  /** The seconds for the job types that have a timeout of their own. */
+  timeouts: Map<string, number>;
 }
 
 /** A job as the worker API returns it. */
@@ -33,30 +57,27 @@ export interface ClaimedJob {
   payload_base64?: string;
 }
 
-/** Indexes into a job's flags. They are in shared memory, so they work while a handler blocks the event loop. */
-export const CANCELLED = 0;
-/** While this is set, a lost lease does not cancel the job, because that is how a committed ack looks. */
-export const ACKED = 1;
-/** Set while the job holds the suspect permit. */
-export const SUSPECT = 2;
-
 export interface Outcome {
   action: "ack" | "nack" | "snooze";
   fields?: object;
   /** True for a snooze that the handler has requested, which shows that the job did not crash this process. */
   resetsLostCount?: boolean;
   reason?: string;
+  /** The cause of a failure that is certain, and logged, only if the relay accepts the report. */
+  warning?: string;
 }
 
-export type Warn = (message: string, fields: Record<string, unknown>) => void;
-
-export type ToThread = { type: "stop" } | { type: "ended"; token: string; outcome: Outcome };
+export type ToThread =
+  | { type: "stop" }
+  | { type: "ended"; token: string; outcome: Outcome }
+  // Jobs with the outcome ACK have ended. Their flags identify them, so one message serves any number.
+  | { type: "succeeded" };
 
 export type FromThread =
   // The jobs are sent as the relay's response, because copying a deeply nested payload between threads can fail.
-  | { type: "start"; response: string; flagsByToken: Map<string, Int32Array> }
+  | { type: "start"; response: string; flags: SharedArrayBuffer }
   | { type: "cancel"; token: string; cause: string }
-  | { type: "warn"; message: string; fields: Record<string, unknown> }
+  | { type: "log"; level: Level; message: string; fields: Record<string, unknown> }
   | { type: "stopped"; error: string | undefined };
 
 /** The relay keeps less than this from each end of a text. */
@@ -77,3 +98,5 @@ function sendable(text: string): string {
 }
 
 export const REQUEUE = snooze(0);
+
+export const ACK: Outcome = { action: "ack" };

@@ -1,10 +1,13 @@
 // Deduplicates events with the table of the processed-events crate.
 
-import { type Connection, execute, type PgClient, type SqliteDatabase } from "./drivers.js";
+import { execute } from "./drivers.js";
+import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
 import { qualified, SQLITE_NOW } from "./statement.js";
 import * as validate from "./validate.js";
 
 interface OnceOptions {
+  /** The message's `outbox-store` header, if it has one. Events of different databases can have the same id. */
+  store?: string | undefined;
   /** The default is `processed_events`. */
   table?: string | undefined;
   /** The table's PostgreSQL schema. The default is to use the `search_path`. */
@@ -16,16 +19,17 @@ interface OnceOptions {
  *
  * @returns `true` if the event is new. Apply it in the same transaction.
  */
-export function once(conn: PgClient, eventId: string, options?: OnceOptions): Promise<boolean>;
+export function once(conn: AsyncConnection, eventId: validate.Id, options?: OnceOptions): Promise<boolean>;
 /** Records the event's id synchronously, so that you can call it inside `database.transaction`. */
-export function once(conn: SqliteDatabase, eventId: string, options?: OnceOptions): boolean;
-export function once(conn: Connection, eventId: string, options: OnceOptions = {}) {
+export function once(conn: SqliteDatabase, eventId: validate.Id, options?: OnceOptions): boolean;
+export function once(conn: Connection, eventId: validate.Id, options: OnceOptions = {}) {
   return execute(conn, () => {
-    validate.options(options, ["table", "schema"]);
+    validate.options(options, ["store", "table", "schema"]);
     const table = qualified(options.schema, validate.text("table", options.table ?? "processed_events", 50));
     const insert = (values: string) =>
       `INSERT INTO ${table} (event_id, processed_at) VALUES (${values}) ON CONFLICT (event_id) DO NOTHING`;
-    const parameters = [validate.text("eventId", eventId, 1024, { lines: true })];
+    const id = validate.id("eventId", eventId, { lines: true });
+    const parameters = [options.store === undefined ? id : `${validate.text("store", options.store, 63)}:${id}`];
     return {
       postgres: [insert("$1, now()"), parameters],
       sqlite: [insert(`?, ${SQLITE_NOW}`), parameters],

@@ -12,6 +12,11 @@ export interface Statement<T> {
   result: (changedRows: number) => T;
 }
 
+export interface SchemaOption {
+  /** The PostgreSQL schema of the outbox. The default is to use the `search_path`. */
+  schema?: string | undefined;
+}
+
 export const SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
 
 export function qualified(schema: string | undefined, name: string): string {

@@ -21,6 +21,26 @@ export function optionalText(field: string, value: unknown, maxBytes: number): s
   return value == null ? null : text(field, value, maxBytes);
 }
 
+export const MAX_ID_BYTES = 1024;
+
+export type Id = string | number | bigint;
+
+/** Converts an integer to text. A number that may have been rounded could be the id of something else. */
+export function id(field: string, value: unknown, { lines = false, maxBytes = MAX_ID_BYTES } = {}): string {
+  if (typeof value === "bigint" || Number.isSafeInteger(value)) return text(field, String(value), maxBytes);
+  if (typeof value === "string") return text(field, value, maxBytes, { lines });
+  const actual = typeof value === "number" ? "a fraction or an imprecise number" : typeName(value);
+  throw new TypeError(`${field}: must be a string or an integer, not ${actual}`);
+}
+
+export function maxRetries(value: unknown): number {
+  return integer("maxRetries", value, 0, 2 ** 31 - 1);
+}
+
+export function priority(value: unknown): number {
+  return integer("priority", value, -32768, 32767);
+}
+
 export function integer(field: string, value: unknown, minimum: number, maximum: number): number {
   if (!Number.isInteger(value)) throw new TypeError(`${field}: must be an integer`);
   return inRange(field, value as number, minimum, maximum, "");
@@ -56,7 +76,7 @@ export function typeName(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
-function plainObject(field: string, value: unknown): object {
+export function plainObject(field: string, value: unknown): object {
   if (typeName(value) !== "Object") throw new TypeError(`${field}: must be a plain object, not ${typeName(value)}`);
   return value as object;
 }

@@ -1,152 +1,132 @@
-// The public interface of a worker. It runs the handlers, and leaves claims and leases to the code in thread/.
+// The public interface of a worker. It collects the handlers and settings, and leaves running them to a session.
 
-import { hostname } from "node:os";
-import { Worker as Thread } from "node:worker_threads";
-
-import { WorkerError } from "./errors.js";
-import { type Handler, runHandler } from "./execution.js";
-import type { Job } from "./job.js";
-import { parse } from "./json.js";
-import type { ClaimedJob, FromThread, Settings, ToThread, Warn } from "./messages.js";
-import { releasePermit } from "./poison.js";
+import type { JobDefinition } from "./definition.js";
+import { engineSettings } from "./engine-config.js";
+import { HANDLERS, Handlers } from "./handlers.js";
+import type { Job, Middleware } from "./job.js";
+import { createLog, type Log, logFatal } from "./log.js";
+import type { Settings } from "./messages.js";
+import { checkConfig, type CheckedConfig, OPTIONS, type WorkerConfig, type WorkerOptions } from "./options.js";
+import { processPermit } from "./poison.js";
+import { type ScheduleOptions, Schedules } from "./schedule.js";
+import { Session } from "./session.js";
+import { handleSignals } from "./signals.js";
 import * as validate from "./validate.js";
 
-export interface WorkerOptions {
-  /** The bearer token of the worker API. */
-  token?: string | undefined;
-  /** The maximum number of jobs to run at once. The default is 1. */
-  concurrency?: number | undefined;
-  /** The name that operators see. The default is `HOST-PID`. */
-  name?: string | undefined;
-  /** Overrides the queue's lease, in seconds. */
-  lease?: number | undefined;
-  /** The seconds after which a job is cancelled and its attempt fails. There is no limit by default. */
-  timeout?: number | undefined;
-  /** The seconds for which jobs may continue after a shutdown begins. The default is 10. */
-  grace?: number | undefined;
-  /** Receives the worker's warnings. The default is `console.warn`. */
-  onWarning?: ((message: string, fields: Record<string, unknown>) => void) | undefined;
-}
-
-const OPTIONS = ["token", "concurrency", "name", "lease", "timeout", "grace", "onWarning"];
-
-const SIGNALS = ["SIGINT", "SIGTERM"] as const;
-
-/** A timer cannot wait for 25 days. */
-const MAX_WAIT = 24 * validate.DAY;
-
-const suspectPermit = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-
-/** Runs the jobs of one queue, which it claims from the worker API of `outbox run` at `url`. */
+/** Runs jobs, which it claims from a private relay that it starts itself, or from a shared one. */
 export class Worker {
-  readonly #settings: Settings;
-  readonly #warn: Warn;
-  readonly #handlers = new Map<string, Handler>();
-  readonly #running = new Map<string, AbortController>();
-  #thread: Thread | undefined;
+  readonly #config: CheckedConfig;
+  readonly #log: Log;
+  readonly #handlers = new Handlers();
+  readonly #schedules = new Schedules();
+  #session: Session | undefined;
+  #hasRun = false;
   #isStopping = false;
 
-  constructor(url: string, queue: string, options: WorkerOptions = {}) {
-    validate.options(options, OPTIONS);
-    const { lease, timeout } = options;
-    this.#settings = {
-      url: checkUrl(url),
-      token: checkToken(options.token),
-      queue: validate.text("queue", queue, 128),
-      name: validate.optionalText("name", options.name, 128) ?? `${hostname().slice(0, 64)}-${process.pid}`,
-      concurrency: validate.integer("concurrency", options.concurrency ?? 1, 1, 1000),
-      lease: lease == null ? undefined : validate.seconds("lease", lease, 1, 43200),
-      timeout: timeout == null ? undefined : validate.seconds("timeout", timeout, 0.001, MAX_WAIT),
-      grace: validate.seconds("grace", options.grace ?? 10, 0, MAX_WAIT),
-      suspectPermit,
-    };
-    this.#warn = options.onWarning ?? ((message, fields) => console.warn(`outbox-client: ${message}`, fields));
+  /** Serves the queues of the definitions that you pass to {@link handle}. Nothing starts before {@link run}. */
+  constructor(config: WorkerConfig);
+  /** Serves one queue through the worker API of `outbox run` at `url`. */
+  constructor(url: string, queue: string, options?: WorkerOptions);
+  constructor(target: WorkerConfig | string, queue?: string, options: WorkerOptions = {}) {
+    const hasConfig = validate.typeName(target) === "Object";
+    if (hasConfig && queue !== undefined) throw new TypeError("queue: must be an option in the first argument");
+    if (!hasConfig) validate.options(options, OPTIONS);
+    const config = hasConfig
+      ? (target as WorkerConfig)
+      : { ...options, url: (target as string) ?? "", queue: validate.text("queue", queue, 128) };
+    this.#config = checkConfig(config);
+    // Programs that use the positional form may rely on its silence on standard output.
+    this.#log = createLog(config.onLog, config.onWarning, hasConfig);
+    Object.defineProperty(this, HANDLERS, { value: this.#handlers });
   }
 
-  /** Registers a function or async function for the jobs of this type. */
+  /** Registers the handler of a job definition. It receives the validated payload, and its result is stored. */
+  handle<Payload>(definition: JobDefinition<never, Payload>, handler: (job: Job<Payload>) => unknown): this {
+    const { queue, type, parse, timeout } = this.#checkDefinition("handle", definition);
+    this.#handlers.add(queue, type, { run: handler, parse, timeout, storesResult: true });
+    return this;
+  }
+
+  /** Registers a function or async function for the jobs of this type in the worker's `queue`. */
   handler<Payload = unknown>(jobType: string, handler: (job: Job<Payload>) => unknown): this {
-    if (this.#handlers.has(validate.text("jobType", jobType, 255))) {
-      throw new Error(`job type "${jobType}" already has a handler; register each type once`);
+    const { queue, storeResults } = this.#config;
+    if (queue === null) throw new Error("queue: is missing; pass this option, or use Worker.handle with a definition");
+    this.#handlers.add(queue, validate.text("jobType", jobType, 255), { run: handler, storesResult: storeResults });
+    return this;
+  }
+
+  /** Adds a function that wraps every handler. The first one that you add is the outermost. */
+  use(middleware: Middleware): this {
+    this.#handlers.use(middleware);
+    return this;
+  }
+
+  /** Enqueues a job at each tick of a cron expression, once for all workers that have the schedule. */
+  schedule<Input>(definition: JobDefinition<Input, unknown>, cron: string, options: ScheduleOptions<Input> = {}): this {
+    if ("url" in this.#config.relay) {
+      throw new Error("Worker.schedule needs the option database; add the schedule to the shared relay's outbox.toml");
     }
-    if (typeof handler !== "function") throw new TypeError("handler: must be a function");
-    this.#handlers.set(jobType, handler);
+    this.#schedules.add(this.#checkDefinition("schedule", definition), cron, options);
     return this;
   }
 
   /**
    * Runs jobs until {@link stop} is called or, unless `handleSignals` is false, the process receives SIGINT or SIGTERM.
+   * A second signal ends the process.
    *
-   * Rejects with a {@link WorkerError} if the relay rejects the worker, or if an outcome could not be recorded.
+   * Rejects with a `WorkerError` if the worker cannot work, or if an outcome could not be recorded.
    */
   async run(options: { handleSignals?: boolean | undefined } = {}): Promise<void> {
     validate.options(options, ["handleSignals"]);
-    if (this.#handlers.size === 0) throw new Error("the worker has no handlers; register one with Worker.handler");
-    if (this.#thread) throw new Error("a worker can run only once; create another Worker");
+    if (this.#handlers.queues.length === 0) {
+      throw new Error("the worker has no handlers; register one with Worker.handler or Worker.handle");
+    }
+    if (this.#hasRun) throw new Error("a worker can run only once; create another Worker");
     if (this.#isStopping) return;
-    const script = new URL("./thread/main.js", import.meta.url);
-    // The application's flags, such as --import or --input-type, are not meant for this thread.
-    const thread = new Thread(script, { workerData: this.#settings, execArgv: [] });
-    this.#thread = thread;
-    const stop = () => this.stop();
-    if (options.handleSignals ?? true) for (const signal of SIGNALS) process.on(signal, stop);
+    this.#hasRun = true;
+    const removeListeners = (options.handleSignals ?? true) ? handleSignals(() => this.stop()) : undefined;
     try {
-      await new Promise<void>((resolve, reject) => {
-        thread.on("error", (cause) => reject(new WorkerError(`the worker thread failed: ${cause.message}`, { cause })));
-        thread.on("message", (message: FromThread) => {
-          if (message.type === "start") this.#start(message.response, message.flagsByToken);
-          else if (message.type === "cancel") this.#running.get(message.token)?.abort(new Error(message.cause));
-          else if (message.type === "warn") this.#warn(message.message, message.fields);
-          else if (message.error === undefined) resolve();
-          else reject(new WorkerError(message.error));
-        });
-      });
+      await this.#schedules.checkPayloads();
+      this.#session = new Session(this.#settings(), this.#handlers, this.#log);
+      if (this.#isStopping) this.#session.stop();
+      await this.#session.finished();
+    } catch (error) {
+      if (!this.#session) logFatal(this.#log, error);
+      throw error;
     } finally {
-      for (const controller of this.#running.values()) controller.abort(new Error("the worker has stopped"));
-      await thread.terminate();
-      for (const signal of SIGNALS) process.off(signal, stop);
+      removeListeners?.();
     }
   }
 
   /** Begins a graceful shutdown and returns immediately. The promise from {@link run} settles when it is complete. */
   stop(): void {
     this.#isStopping = true;
-    this.#send({ type: "stop" });
+    this.#session?.stop();
   }
 
-  #start(response: string, flagsByToken: Map<string, Int32Array>): void {
-    for (const job of (parse(response) as { jobs: ClaimedJob[] }).jobs) {
-      const flags = flagsByToken.get(job.token);
-      if (!flags) continue;
-      const controller = new AbortController();
-      this.#running.set(job.token, controller);
-      // With one event loop turn per handler, a finished job is reported before the next handler can block.
-      setImmediate(() => void this.#execute(job, flags, controller.signal));
+  /** A definition may come from the package's other build, so only its shape counts. */
+  #checkDefinition<T extends JobDefinition<never, unknown>>(method: string, definition: T): T {
+    if (this.#hasRun) throw new Error(`the worker has already started; call Worker.${method} before Worker.run`);
+    if (typeof definition?.parse !== "function" || typeof definition.queue !== "string") {
+      throw new TypeError("definition: must be the result of defineJob");
     }
+    return definition;
   }
 
-  async #execute(job: ClaimedJob, flags: Int32Array, signal: AbortSignal): Promise<void> {
-    const outcome = await runHandler(this.#handlers, job, flags, signal, this.#warn);
-    this.#running.delete(job.token);
-    releasePermit(flags, suspectPermit);
-    this.#send({ type: "ended", token: job.token, outcome });
+  #settings(): Settings {
+    const { relay, queues, concurrency, settings } = this.#config;
+    const served = this.#handlers.queues;
+    const unused = [...queues.keys()].find((name) => !served.includes(name));
+    if (unused !== undefined) throw new Error(`queues.${unused}: has no handlers; register one, or correct the name`);
+    return {
+      ...settings,
+      relay: "url" in relay ? relay : engineSettings(relay, served, this.#schedules.tables),
+      queues: served.map((name) => ({
+        name,
+        concurrency: queues.get(name)?.concurrency ?? concurrency,
+        timeouts: this.#handlers.timeouts(name),
+      })),
+      suspectPermit: processPermit(),
+    };
   }
-
-  #send(message: ToThread): void {
-    this.#thread?.postMessage(message);
-  }
-}
-
-// These errors omit the values, which may contain secrets.
-
-function checkUrl(url: string): string {
-  if (/^https?:\/\/[^@?#\s]+$/.test(url) && URL.canParse(url)) return url;
-  throw new TypeError(
-    "url: must be like http://127.0.0.1:9466, without credentials or a query; pass a bearer token as token",
-  );
-}
-
-function checkToken(token: string | undefined): string | undefined {
-  if (token == null) return undefined;
-  if (typeof token === "string" && /^[ -~]+$/.test(token.trim())) return token.trim();
-  throw new TypeError("token: must be one line of printable ASCII; omit it to send no token");
 }

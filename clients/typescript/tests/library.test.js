@@ -64,6 +64,15 @@ test("every option is stored", async () => {
   assert.ok(seconds >= 59 && seconds < 600);
 });
 
+test("a time that has passed makes the event ready, and integer ids become text", async () => {
+  await enqueue(conn, "Order", 101, {}, { delay: -0.01, schema });
+  await enqueue(conn, "Order", 2n ** 64n, {}, { runAt: new Date(Date.now() - 10), schema });
+  const rows = await select("aggregate_id, available_at");
+  assert.deepEqual(rows.flatMap(Object.values), ["101", null, "18446744073709551616", null]);
+  assert.deepEqual([await once(conn, 7, { schema }), await once(conn, "7", { schema })], [true, false]);
+  assert.deepEqual([await once(conn, 7, { schema, store: "a" }), await once(conn, "a:7", { schema })], [true, false]);
+});
+
 test("jobs have no shared ordering key", async () => {
   for (let count = 0; count < 2; count++) await enqueueJob(conn, "mail", "welcome", null, { schema });
   const [first, second] = await select("aggregate_type, aggregate_id, available_at");
@@ -104,14 +113,16 @@ test("values that JSON would alter are rejected", async () => {
 });
 
 test("invalid arguments are rejected, and the transaction stays usable", async () => {
-  const invalid = [{ delay: -1 }, { delay: NaN }, { delay: "1" }, { priority: 32768 }, { priority: 0.5 }];
+  const invalid = [{ delay: -Infinity }, { delay: NaN }, { delay: "1" }, { priority: 32768 }, { priority: 0.5 }];
   invalid.push({ maxRetries: -1 }, { headers: new Map() }, { schema: "" }, { idempotencyKey: "\ud800" });
+  invalid.push({ runAt: "2030-01-01" }, { runAt: new Date(NaN) }, { runAt: new Date(8e15) });
   for (const options of invalid) {
     await fails(() => enqueueJob(conn, "mail", "welcome", {}, options), new RegExp(`${Object.keys(options)}: `));
   }
   await fails(() => enqueueJob(conn, "mail", "welcome", {}, { idempotency_key: "a" }), /idempotency_key is unknown/);
   await fails(() => enqueueJob(conn, undefined, "welcome"), /queue: must be a string/);
-  await fails(() => enqueue(conn, "Order", 101), /aggregateId: must be a string/);
+  await fails(() => enqueueJob(conn, "mail", "welcome", {}, { runAt: new Date(), delay: 1 }), /runAt: cannot be/);
+  for (const id of [0.5, 2 ** 53, NaN, undefined]) await fails(() => enqueue(conn, "Order", id), /aggregateId: must be/);
   for (const id of ["", "a\0", "x".repeat(1025), Buffer.from("a")]) await fails(() => once(conn, id), /eventId: /);
   assert.deepEqual(await select("id"), []);
 });

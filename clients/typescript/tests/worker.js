@@ -1,4 +1,4 @@
-// The worker that the tests in clients/tests start. worker.py there has the same handlers.
+// The worker that the tests in clients/tests start. worker.py there describes its handlers.
 
 import console from "node:console";
 import { existsSync, writeSync } from "node:fs";
@@ -7,31 +7,50 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { enqueueJob, Permanent, Snooze, Worker } from "outbox-client";
 
-const settings = JSON.parse(process.argv[2]);
-const worker = new Worker(settings.url, settings.queue, settings.options);
+const { url, queue, options, database } = JSON.parse(process.argv[2]);
+const schema = database?.schema ?? undefined;
+const worker = url ? new Worker(url, queue, options) : new Worker({ database: database.url, schema, queue, ...options });
 const say = (text) => writeSync(1, `${text}\n`);
+const sleepSync = (ms) => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
 function block(job, isCancelled = () => job.cancelled) {
   say(`started ${job.id}`);
   while (!existsSync(job.id)) {
     if (isCancelled()) return say(`cancelled ${job.id}`);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    sleepSync(20);
   }
+}
+
+async function poll(job, isCancelled = () => job.cancelled) {
+  say(`started ${job.id}`);
+  while (!existsSync(job.id)) {
+    if (isCancelled()) return say(`cancelled ${job.id}`);
+    await sleep(20);
+  }
+}
+
+const work = (job) => poll(job, () => false);
+
+async function wait(job) {
+  say(`started ${job.id}`);
+  job.signal.addEventListener("abort", () => say(`cancelled ${job.id}`));
+  while (!existsSync(job.id)) await sleep(20, undefined, { signal: job.signal });
 }
 
 async function copy(job) {
   const { connect } = await import("./database.js");
-  const { conn, query, close } = await connect(settings.database.url);
-  const { schema } = settings.database;
+  const { conn, query, close } = await connect(database.url);
   try {
     await query("BEGIN");
     await enqueueJob(conn, "copies", "copy", job.payload, { schema });
     await job.ack(conn, { schema });
     if (job.eventType !== "copy_without_commit") await query("COMMIT");
+  } catch (error) {
+    say(`ack failed: ${error.message}`);
+    throw error;
   } finally {
     await close();
   }
-  if (job.eventType === "copy_and_block") block(job);
 }
 
 worker
@@ -44,6 +63,9 @@ worker
   .handler("fail", () => {
     throw new Error(`broken \0 \ud800 ${"é".repeat(2_000_000)}`);
   })
+  .handler("fail_with_cause", () => {
+    throw new Error("cannot send the mail", { cause: new AggregateError([new Error("connection refused")]) });
+  })
   .handler("permanent", () => Promise.reject(new Permanent("no such user")))
   .handler("snooze", () => {
     throw new Snooze(3600, "the mail server is down");
@@ -51,14 +73,15 @@ worker
   .handler("generator", function* () {})
   .handler("block", block)
   .handler("ignore_cancellation", (job) => block(job, () => false))
-  .handler("wait", async (job) => {
-    say(`started ${job.id}`);
-    job.signal.addEventListener("abort", () => say(`cancelled ${job.id}`));
-    while (!existsSync(job.id)) await sleep(20, undefined, { signal: job.signal });
-  })
+  .handler("block_for_a_second", () => sleepSync(1000))
+  .handler("poll", (job) => poll(job))
+  .handler("work", work)
+  .handler("hang", work)
+  .handler("wait", wait)
   .handler("copy", copy)
-  .handler("copy_and_block", copy)
-  .handler("copy_without_commit", copy);
+  .handler("copy_without_commit", copy)
+  .handler("copy_and_wait", (job) => copy(job).then(() => wait(job)))
+  .handler("work_and_copy", (job) => work(job).then(() => copy(job)));
 
 // The tests check that the token is never printed.
 console.log(worker);

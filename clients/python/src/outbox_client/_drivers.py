@@ -1,22 +1,101 @@
-"""Runs a statement on the caller's connection, and returns the number of rows that it changed."""
+"""Runs SQL on the caller's connection, whichever driver it belongs to. Nothing here commits."""
 
 import inspect
 import sys
+from collections.abc import Iterator
 from typing import Any
 
-from ._statement import Statement
+from ._driver_adapters import (
+    AsyncDriver,
+    Asyncpg,
+    AsyncPsycopg,
+    AsyncSqlAlchemy,
+    Django,
+    Driver,
+    Psycopg,
+    Psycopg2,
+    Result,
+    Row,
+    SqlAlchemy,
+    Sqlite,
+)
+from ._statement import Dialect, Statement, supported_dialect
 
 
-def execute(conn: Any, statement: Statement) -> int:
-    if _is(conn, "sqlite3", "Cursor") or _is(conn, "psycopg", "Cursor"):
+def execute(conn: object, statement: Statement) -> int:
+    """Returns the number of rows that the statement changed."""
+    return _run(conn, statement).changed
+
+
+async def execute_async(conn: object, statement: Statement) -> int:
+    return (await _run_async(conn, statement)).changed
+
+
+def query(conn: object, statement: Statement) -> list[Row]:
+    """Returns tuples, whatever the connection's row factory is."""
+    return _run(conn, statement).rows
+
+
+async def query_async(conn: object, statement: Statement) -> list[Row]:
+    return (await _run_async(conn, statement)).rows
+
+
+def dialect(conn: object) -> Dialect:
+    return supported_dialect(_driver(conn).dialect)
+
+
+async def dialect_async(conn: object) -> Dialect:
+    return supported_dialect((await _async_driver(conn)).dialect)
+
+
+def execute_script(conn: object, script: str) -> None:
+    """Runs SQL that has no parameters. SQLAlchemy with asyncpg accepts only a single statement."""
+    driver = _driver(conn)
+    for sql in _split(driver.dialect, script):
+        driver.run(sql, None)
+
+
+async def execute_script_async(conn: object, script: str) -> None:
+    driver = await _async_driver(conn)
+    for sql in _split(driver.dialect, script):
+        await driver.run(sql, None)
+
+
+def is_django(conn: object) -> bool:
+    return _is(conn, "django.utils.connection", "ConnectionProxy") or _is(
+        conn, "django.db.backends.base.base", "BaseDatabaseWrapper"
+    )
+
+
+def _run(conn: object, statement: Statement) -> Result:
+    driver = _driver(conn)
+    rendered = statement.render(driver.dialect, driver.style)
+    if statement.autocommit_error and not driver.has_transaction():
+        raise _autocommit_error(statement)
+    return driver.run(*rendered)
+
+
+async def _run_async(conn: object, statement: Statement) -> Result:
+    driver = await _async_driver(conn)
+    rendered = statement.render(driver.dialect, driver.style)
+    if statement.autocommit_error and not await driver.has_transaction():
+        raise _autocommit_error(statement)
+    return await driver.run(*rendered)
+
+
+def _driver(conn: Any) -> Driver:
+    if (
+        _is(conn, "sqlite3", "Cursor")
+        or _is(conn, "psycopg", "Cursor")
+        or _is(conn, "psycopg2.extensions", "cursor")
+    ):
         conn = conn.connection
     if _is(conn, "sqlite3", "Connection"):
-        _check_transaction(statement, _sqlite_has_transaction(conn))
-        return int(conn.execute(*statement.render("sqlite", "?")).rowcount)
+        return Sqlite(conn)
     if _is(conn, "psycopg", "Connection"):
-        _check_psycopg(conn, statement)
-        with conn.cursor() as cursor:
-            return int(cursor.execute(*statement.render("postgresql", "%s")).rowcount)
+        return Psycopg(conn)
+    if _is(conn, "psycopg2.extensions", "connection"):
+        return Psycopg2(conn)
     if _is(conn, "sqlalchemy.orm", "scoped_session"):
         conn = conn()
     if _is(conn, "sqlalchemy.orm", "Session"):
@@ -25,37 +104,32 @@ def execute(conn: Any, statement: Statement) -> int:
             conn.flush()
         conn = conn.connection()
     if _is(conn, "sqlalchemy.engine", "Connection"):
-        return _execute_sqlalchemy(conn, statement)
-    if _is(conn, "django.utils.connection", "ConnectionProxy") or _is(
-        conn, "django.db.backends.base.base", "BaseDatabaseWrapper"
-    ):
-        _check_transaction(statement, not conn.get_autocommit())
-        with conn.cursor() as cursor:
-            cursor.execute(*statement.render(conn.vendor, "%s"))
-            return int(cursor.rowcount)
+        return SqlAlchemy(conn)
+    if is_django(conn):
+        return Django(conn)
     raise _unsupported(
         conn,
-        "pass a sqlite3, psycopg 3, SQLAlchemy or Django connection, or a SQLAlchemy session. "
+        "pass a sqlite3, psycopg, psycopg2, SQLAlchemy or Django connection, or a SQLAlchemy session. "
         "With an async connection, await the function whose name ends in _async",
     )
 
 
-async def execute_async(conn: Any, statement: Statement) -> int:
+async def _async_driver(conn: Any) -> AsyncDriver:
     if _is(conn, "psycopg", "AsyncCursor"):
         conn = conn.connection
     if _is(conn, "psycopg", "AsyncConnection"):
-        _check_psycopg(conn, statement)
-        async with conn.cursor() as cursor:
-            await cursor.execute(*statement.render("postgresql", "%s"))
-            return int(cursor.rowcount)
+        return AsyncPsycopg(conn)
+    # This includes a connection that was acquired from a pool.
+    if _is(conn, "asyncpg", "Connection"):
+        return Asyncpg(conn)
     if _is(conn, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         conn = conn()
     if _is(conn, "sqlalchemy.ext.asyncio", "AsyncConnection", "AsyncSession"):
-        return int(await conn.run_sync(execute, statement))
+        return AsyncSqlAlchemy(conn, await conn.run_sync(_driver))
     raise _unsupported(
         conn,
-        "pass a psycopg 3 AsyncConnection, or a SQLAlchemy AsyncConnection or AsyncSession. "
-        "With a synchronous connection, call the function without _async",
+        "pass an asyncpg connection, a psycopg AsyncConnection, or a SQLAlchemy AsyncConnection or "
+        "AsyncSession. With a synchronous connection, call the function without _async",
     )
 
 
@@ -65,44 +139,29 @@ def _is(conn: object, module: str, *classes: str) -> bool:
     return any(isinstance(conn, getattr(loaded, name, ())) for name in classes)
 
 
-def _execute_sqlalchemy(conn: Any, statement: Statement) -> int:
-    sql, parameters = statement.render(conn.dialect.name, ":name")
-    # `execute` would do this too, but the application's "begin" listener must run before the check.
-    if not conn.in_transaction():
-        conn.begin()
-    # Only the driver knows whether there is a real transaction: SQLAlchemy also reports one for AUTOCOMMIT.
-    if conn.dialect.name == "sqlite":
-        _check_transaction(statement, _sqlite_has_transaction(conn.connection.driver_connection))
-    else:
-        _check_transaction(statement, not conn.connection.dbapi_connection.autocommit)
-    named = {f"p{number}": value for number, value in enumerate(parameters)}
-    result = conn.execute(sys.modules["sqlalchemy"].text(sql), named)
-    rows = int(result.rowcount)
-    result.close()
-    return rows
+def _split(dialect: str, script: str) -> Iterator[str]:
+    """Splits a script for SQLite, because `executescript` would commit the caller's transaction."""
+    start = 0
+    if supported_dialect(dialect) == "sqlite":
+        from sqlite3 import complete_statement  # Python can be built without this module.
+
+        end = 0
+        while end := script.find(";", end) + 1:
+            if complete_statement(script[start:end]):
+                yield script[start:end]
+                start = end
+    if script[start:].strip():
+        yield script[start:]
 
 
-def _sqlite_has_transaction(conn: Any) -> bool:
-    """Also returns true if the sqlite3 module will begin a transaction before an INSERT."""
-    uses_isolation_level = not isinstance(getattr(conn, "autocommit", None), bool)
-    return bool(conn.in_transaction or (uses_isolation_level and conn.isolation_level is not None))
-
-
-def _check_psycopg(conn: Any, statement: Statement) -> None:
-    if conn.info.pipeline_status:
-        raise ValueError("conn: pipeline mode delays results; make this call outside the pipeline block")
-    _check_transaction(statement, not conn.autocommit or conn.info.transaction_status.name != "IDLE")
-
-
-def _check_transaction(statement: Statement, has_transaction: bool) -> None:
-    if statement.autocommit_error and not has_transaction:
-        raise ValueError(f"conn: is in autocommit mode, {statement.autocommit_error}")
+def _autocommit_error(statement: Statement) -> ValueError:
+    return ValueError(f"conn: is in autocommit mode, {statement.autocommit_error}")
 
 
 def _unsupported(conn: object, fix: str) -> TypeError:
     kind = type(conn)
     if kind.__name__.endswith(("Pool", "Engine", "sessionmaker")):
         fix = "it would not use your transaction; pass the connection or session that has the transaction"
-    elif inspect.iscoroutine(conn) or "ContextManager" in kind.__name__:
+    elif inspect.iscoroutine(conn) or "Context" in kind.__name__:
         fix = "it is not a connection yet; await it or enter it with a `with` statement, and pass the result"
     return TypeError(f"conn: cannot use {kind.__module__}.{kind.__name__}: {fix}")

@@ -3,29 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, TypedDict
-from uuid import uuid4
+from uuid import UUID
 
-from . import _validate as validate
 from ._drivers import execute, execute_async
-from ._event import insert_event
-from ._statement import Statement
+from ._event import insert_event, insert_job
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class JobOptions(TypedDict, total=False):
+class CommonOptions(TypedDict, total=False):
     headers: Mapping[str, str] | None
     delay: float | timedelta | None
+    run_at: datetime | None
     priority: int
     max_retries: int | None
     idempotency_key: str | None
+
+
+class JobOptions(CommonOptions, total=False):
+    unique_key: str | int | UUID | None
     schema: str | None
 
 
-class EventOptions(JobOptions, total=False):
+class EventOptions(CommonOptions, total=False):
+    schema: str | None
     event_type: str | None
     queue: str
     destination: str | None
@@ -35,14 +39,14 @@ class EventOptions(JobOptions, total=False):
 def enqueue(
     conn: object,
     aggregate_type: str,
-    aggregate_id: str,
+    aggregate_id: str | int | UUID,
     payload: object = None,
     **options: Unpack[EventOptions],
 ) -> str | None:
     """Inserts an event in the transaction of `conn`, without committing.
 
     `payload` is a value for `json.dumps`, `bytes`, or `None` for no payload. The options are `event_type`,
-    `queue`, `destination`, `content_type` and those of `enqueue_job`.
+    `queue`, `destination`, `content_type` and those of `enqueue_job` except `unique_key`.
 
     Returns the event's id, or `None` if an event with the same queue and `idempotency_key` exists.
     An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable.
@@ -54,7 +58,7 @@ def enqueue(
 async def enqueue_async(
     conn: object,
     aggregate_type: str,
-    aggregate_id: str,
+    aggregate_id: str | int | UUID,
     payload: object = None,
     **options: Unpack[EventOptions],
 ) -> str | None:
@@ -68,9 +72,10 @@ def enqueue_job(
 ) -> str | None:
     """Like `enqueue`, for a job without an ordering key.
 
-    The options are `headers`, `delay`, `priority`, `max_retries`, `idempotency_key` and `schema`.
+    The options are `headers`, `delay`, `run_at`, `priority`, `max_retries`, `idempotency_key`, `unique_key`
+    and `schema`. When a job starts, it absorbs the waiting jobs with the same queue, type and `unique_key`.
     """
-    job_id, statement = _insert_job(queue, job_type, payload, options)
+    job_id, statement = insert_job(queue, job_type, payload, **options)
     return job_id if execute(conn, statement) else None
 
 
@@ -78,10 +83,5 @@ async def enqueue_job_async(
     conn: object, queue: str, job_type: str, payload: object = None, **options: Unpack[JobOptions]
 ) -> str | None:
     """Like `enqueue_job`, for an async connection or session."""
-    job_id, statement = _insert_job(queue, job_type, payload, options)
+    job_id, statement = insert_job(queue, job_type, payload, **options)
     return job_id if await execute_async(conn, statement) else None
-
-
-def _insert_job(queue: str, job_type: str, payload: object, options: JobOptions) -> tuple[str, Statement]:
-    job_type = validate.text("job_type", job_type, 255)
-    return insert_event("outbox-job", str(uuid4()), payload, queue=queue, event_type=job_type, **options)

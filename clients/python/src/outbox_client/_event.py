@@ -4,15 +4,25 @@ import hashlib
 import json
 import math
 import os
+import sys
 import time
 from collections.abc import Mapping
-from datetime import timedelta
-from uuid import UUID
+from datetime import datetime, timedelta
+from typing import Any
+from uuid import UUID, uuid4
 
+from . import _tracing as tracing
 from . import _validate as validate
 from ._statement import SQLITE_NOW, Parameters, Statement, qualified
 
+_MAX_AGGREGATE_ID_BYTES = 1024
 _MAX_PAYLOAD_BYTES = 16 << 20
+_MAX_DELAY = 3650 * validate.DAY
+
+# The aggregate type of jobs that have no ordering key.
+KEYLESS_JOB_TYPE = "outbox-job"
+# The aggregate type of unique jobs. Their aggregate id is the job's type, a slash and the unique key.
+UNIQUE_JOB_TYPE = "outbox-unique"
 
 _INSERT = """INSERT INTO {target} (id, queue, aggregate_type, aggregate_id, event_type, content_type, headers,
     destination, max_retries, priority, available_at, payload"""
@@ -20,18 +30,37 @@ _INSERT = """INSERT INTO {target} (id, queue, aggregate_type, aggregate_id, even
 # The casts let every driver send the values as text. A conflict target would need the SELECT privilege.
 _POSTGRESQL = f"""{_INSERT}, payload_bytes)
 VALUES (CAST(? AS text)::uuid, ?, ?, ?, ?, ?, CAST(? AS text)::json, ?, CAST(? AS text)::int,
-    CAST(? AS text)::smallint, clock_timestamp() + CAST(? AS text)::bigint * interval '1 millisecond',
+    CAST(? AS text)::smallint,
+    coalesce(to_timestamp(CAST(? AS text)::bigint / 1000.0),
+        clock_timestamp() + CAST(? AS text)::bigint * interval '1 millisecond'),
     CAST(? AS text)::json, ?)
 ON CONFLICT DO NOTHING"""
 
 _SQLITE = f"""{_INSERT})
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), {SQLITE_NOW} + CAST(? AS INTEGER), ?)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER),
+    coalesce(CAST(? AS INTEGER), {SQLITE_NOW} + CAST(? AS INTEGER)), ?)
 ON CONFLICT (id) DO NOTHING"""
+
+
+def insert_job(
+    queue: str, job_type: str, payload: object, *, unique_key: str | int | UUID | None = None, **options: Any
+) -> tuple[str, Statement]:
+    """Like `insert_event`, for a job without an ordering key."""
+    job_type = validate.text("job_type", job_type, 255)
+    if unique_key is None:
+        key_type, key_id = KEYLESS_JOB_TYPE, str(uuid4())
+    else:
+        key_type, key_id = UNIQUE_JOB_TYPE, _unique_id(job_type, unique_key)
+        if options.get("idempotency_key") is not None:
+            raise ValueError("unique_key: cannot be combined with idempotency_key; pass only one of them")
+        if options.get("priority"):
+            raise ValueError("unique_key: cannot be combined with a priority; pass priority=0")
+    return insert_event(key_type, key_id, payload, queue=queue, event_type=job_type, **options)
 
 
 def insert_event(
     aggregate_type: str,
-    aggregate_id: str,
+    aggregate_id: str | int | UUID,
     payload: object,
     *,
     event_type: str | None = None,
@@ -40,6 +69,7 @@ def insert_event(
     content_type: str | None = None,
     headers: Mapping[str, str] | None = None,
     delay: float | timedelta | None = None,
+    run_at: datetime | None = None,
     priority: int = 0,
     max_retries: int | None = None,
     idempotency_key: str | None = None,
@@ -49,25 +79,55 @@ def insert_event(
     queue = validate.text("queue", queue, 128)
     key = validate.optional_text("idempotency_key", idempotency_key, 1024)
     event_id = _random_id() if key is None else _idempotent_id(queue, key)
-    checked_headers = {} if headers is None else validate.headers(headers)
-    delay_seconds = 0 if delay is None else validate.seconds("delay", delay, 0, 3650 * validate.DAY)
+    checked_headers = tracing.with_context({} if headers is None else validate.headers(headers))
+    if delay is not None and run_at is not None:
+        raise ValueError("run_at: cannot be combined with delay; pass only one of them")
+    # The database finds the duplicates of a unique job only among the rows that have an available_at.
+    no_delay = "0" if aggregate_type == UNIQUE_JOB_TYPE else None
     values: Parameters = [
         event_id,
         queue,
         validate.text("aggregate_type", aggregate_type, 255),
-        validate.text("aggregate_id", aggregate_id, 1024),
+        validate.identifier("aggregate_id", aggregate_id, _MAX_AGGREGATE_ID_BYTES),
         validate.optional_text("event_type", event_type, 255),
         validate.optional_text("content_type", content_type, 255),
         json.dumps(checked_headers, ensure_ascii=False, separators=(",", ":")) if checked_headers else None,
         validate.optional_text("destination", destination, 1024),
         None if max_retries is None else str(validate.integer("max_retries", max_retries, 0, 2**31 - 1)),
         str(validate.integer("priority", priority, -32768, 32767)),
-        str(math.ceil(delay_seconds * 1000)) if delay_seconds else None,
+        None if run_at is None else _run_at_milliseconds(run_at),
+        (None if delay is None else _delay_milliseconds(delay)) or no_delay,
     ]
     stored = _encode_payload(payload)
     columns: Parameters = [None, stored] if isinstance(stored, bytes) else [stored, None]
     table = qualified(schema, "outbox_tasks")
     return event_id, Statement(table, (_POSTGRESQL, values + columns), (_SQLITE, [*values, stored]))
+
+
+def _unique_id(job_type: str, unique_key: object) -> str:
+    unique_id = f"{job_type}/{validate.identifier('unique_key', unique_key, sys.maxsize)}"
+    if (size := len(unique_id.encode())) > _MAX_AGGREGATE_ID_BYTES:
+        raise ValueError(
+            f"unique_key: {size - 1} bytes together with the job's type, at most "
+            f"{_MAX_AGGREGATE_ID_BYTES - 1} are allowed; use a shorter key or a hash of it"
+        )
+    return unique_id
+
+
+def _run_at_milliseconds(run_at: datetime) -> str | None:
+    seconds = validate.timestamp("run_at", run_at)
+    if seconds > time.time() + _MAX_DELAY:
+        raise ValueError(f"run_at: is {run_at.isoformat()}, must be at most 3650 days from now")
+    return _positive_milliseconds(seconds)
+
+
+def _delay_milliseconds(delay: float | timedelta) -> str | None:
+    # A negative delay is usually the distance to a time that has just passed.
+    return _positive_milliseconds(validate.seconds("delay", delay, -math.inf, _MAX_DELAY))
+
+
+def _positive_milliseconds(seconds: float) -> str | None:
+    return str(math.ceil(seconds * 1000)) if seconds > 0 else None
 
 
 def _encode_payload(payload: object) -> str | bytes | None:

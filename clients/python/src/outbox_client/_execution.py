@@ -1,107 +1,172 @@
-"""Runs the handler of one job, and turns its result into an outcome."""
+"""Runs the handlers of one queue on threads or on the event loop, and turns their results into outcomes."""
 
 import asyncio
+import contextvars
 import inspect
-import logging
-import math
+import random
 import threading
-import time
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
-from typing import Any
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from datetime import datetime, timedelta, timezone
+from functools import partial
+from queue import SimpleQueue
 
-from ._job import Job, JobControl, Permanent, Snooze
-from ._outcome import ACK, Outcome, describe, nack, snooze, with_traceback
+from . import _django_connections as django
+from ._claimed import ClaimedJob
+from ._handler import Handler, call, call_async
+from ._job import Job, Permanent, Snooze
+from ._outcome import ACK, ACKED_IN_SQL, MAX_TEXT_BYTES, REQUEUE, ack, describe, failure, snooze
+from ._settings import Settings
 
-Handler = Callable[[Job], object]
-
-log = logging.getLogger("outbox_client")
-
-_ACK_NOT_COMMITTED = "the handler returned, but its ack was not committed; commit after acking the job"
+# A job of an unknown type waits for a deployment to finish until it is this old.
+_MAX_UNKNOWN_TYPE_AGE = timedelta(hours=1)
 
 
-class Execution:
-    def __init__(self, fields: dict[str, Any], loop: asyncio.AbstractEventLoop, requested_at: float) -> None:
-        self.fields = fields
-        # The response may be old if this process was suspended. Older relays do not send the offset.
-        offset: float = fields.get("lease_offset_seconds", math.inf)
-        self.leased_at = min(requested_at + offset, time.monotonic())
-        self.control = JobControl()
-        # Set by whichever happens first: the handler ends, or the job is cancelled.
-        self.outcome: Outcome | None = None
-        self.ended = threading.Event()
-        # Set when the job is cancelled or the handler ends.
-        self.changed = threading.Event()
-        self._loop = loop
-        self._lock = threading.Lock()
-        self._task: asyncio.Task[None] | None = None
+class Executor:
+    def __init__(
+        self, queue: str, settings: Settings, loop: asyncio.AbstractEventLoop, is_stopping: Callable[[], bool]
+    ) -> None:
+        self._queue, self._settings, self._loop, self._is_stopping = queue, settings, loop, is_stopping
+        self._handlers = settings.handlers[queue]
+        # Threads are reused, so that thread-local database connections are reused too.
+        self._threads = 0
+        self._ready: SimpleQueue[ClaimedJob | None] = SimpleQueue()
 
-    def run(self, handlers: Mapping[str, Handler]) -> None:
-        """Calls the handler on this thread. If it returns an awaitable, that continues on the event loop."""
-        job_type = self.fields["event_type"]
+    def submit(self, jobs: list[ClaimedJob], used_slots: int) -> None:
+        on_loop = []
+        for job in jobs:
+            handler = self._handlers.get(job.fields["event_type"])
+            if handler and handler.is_async:
+                job.queue_on_loop()
+                on_loop.append((job, handler))
+                continue
+            if self._threads < used_slots:
+                self._add_threads(used_slots)
+            self._ready.put(job)
+        if on_loop:
+            self._loop.call_soon_threadsafe(self._create_tasks, on_loop)
+
+    def close(self) -> None:
+        for _ in range(self._threads):
+            self._ready.put(None)
+
+    def _add_threads(self, total: int) -> None:
+        def serve() -> None:
+            while job := self._ready.get():
+                self._run_on_thread(job)
+
+        while self._threads < total:
+            # As a daemon, a handler that never returns cannot keep the process alive.
+            threading.Thread(target=serve, name="outbox_handler", daemon=True).start()
+            self._threads += 1
+
+    def _run_on_thread(self, claimed: ClaimedJob) -> None:
         try:
-            # Another version of the worker may be able to run these jobs, so the failures are not permanent.
-            if job_type not in handlers:
-                raise LookupError(f"no handler for job type {job_type!r}; register one with Worker.handler")
-            if "payload_error" in self.fields:
-                raise ValueError(f"cannot decode the payload: {self.fields['payload_error']}")
-            result = None if self.control.cancelled else handlers[job_type](Job(self.fields, self.control))
-            if inspect.isgenerator(result) or inspect.isasyncgen(result):
-                raise TypeError("the handler is a generator, so its code did not run; remove the yield")
-            if inspect.isawaitable(result):
-                asyncio.run_coroutine_threadsafe(self._await(result), self._loop)
+            job = self._decode(claimed)
+            handler = self._handlers.get(job.event_type) or self._find_handler(job)
+            if not handler:
+                claimed.end(
+                    snooze(random.uniform(5, 15), reason=f"no handler for job type {job.event_type!r}")
+                )
                 return
+            timeout = handler.timeout or self._settings.timeout
+            if not claimed.start(timeout):
+                return
+            django.close_old_connections()
+            # Threads are reused, but context variables, such as Django's language, must not reach later jobs.
+            wait = partial(self._wait, claimed, timeout)
+            result = contextvars.copy_context().run(call, handler, job, self._settings.middleware, wait)
         except BaseException as error:
-            self._fail(error)
+            self._fail(claimed, error)
         else:
-            self._succeed()
+            _succeed(claimed, handler, result)
+        django.close_old_connections()
 
-    def cancel(self, outcome: Outcome) -> bool:
-        """Tells the handler to stop. Returns false if the job already has an outcome."""
-        with self._lock:
-            if self.outcome:
-                return False
-            self.outcome, self.control.cancelled = outcome, True
-        self.changed.set()
-        if self._task:
-            with suppress(RuntimeError):  # The loop has been closed.
-                self._loop.call_soon_threadsafe(self._task.cancel)
-        return True
+    def _decode(self, job: ClaimedJob) -> Job:
+        if "payload_error" in job.fields:
+            raise ValueError(f"cannot decode the payload: {job.fields['payload_error']}")
+        job.control.schema = self._settings.schema
+        return Job(job.fields, job.control)
 
-    def warn(self, message: str, cause: object, error: BaseException | None = None) -> None:
-        job_id, job_type = self.fields["id"], self.fields["event_type"]
-        log.warning(message + ": id=%s type=%r cause=%r", job_id, job_type, str(cause), exc_info=error)
+    def _find_handler(self, job: Job) -> Handler | None:
+        """Returns `None` if the job should wait for a worker that has its handler."""
+        settings = self._settings
+        if handler := settings.fallback and settings.fallback(self._queue, job.event_type):
+            return handler
+        if not settings.snoozes_unknown_types:
+            fix = "register one with Worker.handler"
+        elif datetime.now(timezone.utc) - job.created_at < _MAX_UNKNOWN_TYPE_AGE:
+            return None
+        else:
+            fix = "define the job in a module that the worker imports"
+        # Another version of the worker may be able to run the job, so the failure is not permanent.
+        raise LookupError(f"no handler for job type {job.event_type!r}; {fix}")
 
-    async def _await(self, result: Awaitable[object]) -> None:
-        self._task = asyncio.current_task()
+    def _wait(self, claimed: ClaimedJob, timeout: float | None, awaitable: Awaitable[object]) -> object:
+        """Runs an awaitable that a plain function has returned, such as the wrapper of an async function."""
+        result: Future[object] = Future()
+
+        async def run() -> None:
+            claimed.task = asyncio.current_task()
+            try:
+                if not claimed.start(timeout):
+                    raise asyncio.CancelledError
+                async with django.AsyncCleanup():
+                    value = await awaitable
+            except BaseException as error:
+                if inspect.iscoroutine(awaitable):
+                    awaitable.close()
+                result.set_exception(error)
+            else:
+                result.set_result(value)
+
+        claimed.queue_on_loop()
+        asyncio.run_coroutine_threadsafe(run(), self._loop)
+        return result.result()
+
+    def _create_tasks(self, jobs: list[tuple[ClaimedJob, Handler]]) -> None:
+        for job, handler in jobs:
+            job.task = self._loop.create_task(self._run_on_loop(job, handler))
+
+    async def _run_on_loop(self, claimed: ClaimedJob, handler: Handler) -> None:
         try:
-            if not self.control.cancelled:
-                await result
-            elif inspect.iscoroutine(result):
-                result.close()
+            async with django.AsyncCleanup():
+                if not claimed.start(handler.timeout or self._settings.timeout):
+                    return
+                result = await call_async(handler, self._decode(claimed), self._settings.middleware)
         except BaseException as error:
-            self._fail(error)
+            self._fail(claimed, error)
         else:
-            self._succeed()
+            _succeed(claimed, handler, result)
 
-    def _succeed(self) -> None:
-        # Only the database knows whether the ack was committed. If it was, the nack has no effect.
-        self.end(nack(_ACK_NOT_COMMITTED) if self.control.ack_attempted else ACK)
-
-    def _fail(self, error: BaseException) -> None:
+    def _fail(self, job: ClaimedJob, error: BaseException) -> None:
         if isinstance(error, Snooze):
-            self.end(snooze(error.seconds, resets_lost_count=True, reason=error.reason))
-            return
-        text, is_permanent = describe(error), isinstance(error, Permanent)
-        if not self.control.cancelled:
-            self.warn("job failed", text[:1000], None if is_permanent else error)
-        text = text.removeprefix(f"{Permanent.__module__}.Permanent: ")
-        if not is_permanent or error.__cause__:
-            text = with_traceback(text, error)
-        self.end(nack(text, permanent=is_permanent))
+            job.end(snooze(error.seconds, resets_lost_count=True, reason=error.reason))
+        elif isinstance(error, asyncio.CancelledError) and self._is_stopping():
+            # An application that exits cancels all tasks. That is not the job's fault.
+            job.end(REQUEUE)
+        else:
+            trace = None if isinstance(error, Permanent) else error
+            job.end(failure(error), lambda: job.warn("job failed", describe(error)[:MAX_TEXT_BYTES], trace))
 
-    def end(self, outcome: Outcome) -> None:
-        with self._lock:
-            self.outcome = self.outcome or outcome
-        self.ended.set()
-        self.changed.set()
+
+def _succeed(job: ClaimedJob, handler: Handler, result: object) -> None:
+    if job.control.ack_attempted:
+        job.end(ACKED_IN_SQL)
+        return
+    if result is None or not handler.encode_result:
+        job.end(ACK)
+        return
+    # The work is done, so a result that cannot be stored must not make the job run again.
+    try:
+        text = handler.encode_result(result)
+        size = len(text.encode())
+    except Exception as error:
+        # The exception's message may contain the result.
+        cause = f"{type(error).__name__} while encoding a {type(result).__name__}; return a JSON value"
+    else:
+        if size <= MAX_TEXT_BYTES:
+            job.end(ack(text))
+            return
+        cause = f"it has {size} bytes, at most {MAX_TEXT_BYTES} are allowed; return a reference instead"
+    job.end(ACK, lambda: job.warn("cannot store a job's result", cause))

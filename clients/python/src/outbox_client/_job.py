@@ -2,7 +2,8 @@
 
 import base64
 import re
-from collections.abc import Iterator
+import uuid
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
@@ -34,13 +35,21 @@ class JobControl:
     """The state that a job shares with the thread that renews its lease."""
 
     cancelled: bool = False
+    # From then on, the handler may return without having finished its work.
+    has_seen_cancellation: bool = False
+    # A cancellation, such as a timeout, has decided the outcome, whatever the handler does.
+    is_outcome_replaced: bool = False
     ack_attempted: bool = False
     # While this is set, a lost lease does not cancel the job, because that is how a committed ack looks.
     acked: bool = False
+    # The worker's schema, which is the default for an ack.
+    schema: str | None = None
+    # A test's job has no lease, so the database would reject its ack.
+    is_test: bool = False
 
 
 class Job:
-    """One run of a job. Only a `Worker` creates jobs."""
+    """One run of a job. Only a worker and `Job.for_test` create jobs."""
 
     def __init__(self, fields: dict[str, Any], control: JobControl) -> None:
         self.id: str = fields["id"]
@@ -58,38 +67,78 @@ class Job:
         self.payload: Any = fields["payload"] if binary is None else base64.b64decode(binary)
         self._control = control
 
+    @classmethod
+    def for_test(
+        cls,
+        payload: Any = None,
+        *,
+        id: str | None = None,
+        queue: str = "default",
+        event_type: str = "test",
+        aggregate_type: str = "outbox-job",
+        aggregate_id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        attempt: int = 1,
+        max_attempts: int = 6,
+        lost_count: int = 0,
+        created_at: datetime | None = None,
+        cancelled: bool = False,
+    ) -> "Job":
+        """Returns a job that you can pass to a handler in a unit test. Its `ack` runs no SQL."""
+        job_id = id or str(uuid.uuid4())
+        fields = {
+            "id": job_id,
+            "token": f"{job_id}.0",
+            "queue": queue,
+            "event_type": event_type,
+            "aggregate_type": aggregate_type,
+            "aggregate_id": job_id if aggregate_id is None else aggregate_id,
+            "headers": dict(headers or {}),
+            "attempt": attempt,
+            "max_attempts": max_attempts,
+            "lost_count": lost_count,
+            "created_at": (created_at or datetime.now(timezone.utc)).astimezone(timezone.utc).isoformat(),
+            "payload": payload,
+        }
+        return cls(fields, JobControl(cancelled=cancelled, is_test=True))
+
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, event_type={self.event_type!r}, attempt={self.attempt})"
 
     @property
     def cancelled(self) -> bool:
-        """Whether the handler must stop. From then on, the worker ignores the handler's result."""
-        return self._control.cancelled
+        """Whether the handler must stop. Once you have read `True`, the handler's result is ignored."""
+        if self._control.cancelled:
+            self._control.has_seen_cancellation = True
+        return self._control.has_seen_cancellation
 
     def ack(self, conn: object, *, schema: str | None = None) -> None:
         """Acks the job in the transaction of `conn`, so that its writes take effect exactly once.
 
         Commit before the handler returns, or the attempt fails. If the lease is lost, the driver raises an
         error that contains `outbox_lease_lost`, and the database discards the transaction's writes.
+        `schema` defaults to the worker's.
 
         Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
         idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after
         SQLSTATE 40001.
         """
         with self._acking(schema) as statement:
-            execute(conn, statement)
+            if not self._control.is_test:
+                execute(conn, statement)
 
     async def ack_async(self, conn: object, *, schema: str | None = None) -> None:
         """Like `ack`, for an async connection or session."""
         with self._acking(schema) as statement:
-            await execute_async(conn, statement)
+            if not self._control.is_test:
+                await execute_async(conn, statement)
 
     @contextmanager
     def _acking(self, schema: str | None) -> Iterator[Statement]:
         self._control.ack_attempted = self._control.acked = True
         try:
             yield Statement(
-                qualified(schema, "outbox_ack"),
+                qualified(self._control.schema if schema is None else schema, "outbox_ack"),
                 ("SELECT {target}(?)", [self.token]),
                 ("INSERT INTO {target} (token) VALUES (?)", [self.token]),
                 autocommit_error="so the ack would not commit together with your writes; "

@@ -1,10 +1,19 @@
 """The outcomes that a worker reports."""
 
 import traceback
+from collections.abc import Iterator
+from itertools import islice
 from typing import NamedTuple
+
+from ._job import Permanent
+
+# The relay cuts longer results and error messages.
+MAX_TEXT_BYTES = 1000
 
 # The relay keeps less than this from each end of a text.
 _MAX_END_CHARS = 5000
+
+_MAX_CAUSES = 5
 
 
 class Outcome(NamedTuple):
@@ -15,12 +24,49 @@ class Outcome(NamedTuple):
     reason: str = ""
 
 
+def ack(result: str) -> Outcome:
+    return Outcome("ack", {"result": result})
+
+
 def snooze(seconds: float, *, resets_lost_count: bool = False, reason: str | None = None) -> Outcome:
     return Outcome("snooze", {"delay_seconds": seconds}, resets_lost_count, _sendable(reason or ""))
 
 
 def nack(error: str, *, permanent: bool = False) -> Outcome:
     return Outcome("nack", {"error": _sendable(error), "permanent": permanent})
+
+
+def failure(error: BaseException) -> Outcome:
+    text, is_permanent = describe(error), isinstance(error, Permanent)
+    text = text.removeprefix(f"{Permanent.__module__}.Permanent: ")
+    if not is_permanent or error.__cause__:
+        # The form feed keeps the traceback out of the job's `last_error`.
+        text = f"{text[:MAX_TEXT_BYTES]}\f{''.join(traceback.format_exception(error))}"
+    return nack(text, permanent=is_permanent)
+
+
+def describe(error: BaseException) -> str:
+    """Returns the type and message of the exception and of its causes, even if a __str__ method fails."""
+    text = _summary(error)
+    # The message of a Permanent is the handler's own explanation.
+    for cause in islice(_causes(error), 0 if isinstance(error, Permanent) else _MAX_CAUSES):
+        summary = _summary(cause)
+        if summary.split(": ", 1)[-1] not in text:
+            text += f"; caused by {summary}"
+    return text
+
+
+def _summary(error: BaseException) -> str:
+    return "".join(traceback.format_exception_only(error)).strip()
+
+
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    # Python 3.10 has exception groups only as a backport, so there is no class to check.
+    is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
+    for cause in [*(getattr(error, "exceptions", ()) if is_group else ()), error.__cause__]:
+        if cause is not None:
+            yield cause
+            yield from _causes(cause)
 
 
 def _sendable(text: str) -> str:
@@ -30,15 +76,7 @@ def _sendable(text: str) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
-def with_traceback(text: str, error: BaseException) -> str:
-    """Appends the traceback after a form feed, which keeps it out of the job's `last_error`."""
-    return f"{text[:1000]}\f{''.join(traceback.format_exception(error))}"
-
-
-def describe(error: BaseException) -> str:
-    """Returns the exception's type and message, even if its __str__ method fails."""
-    return "".join(traceback.format_exception_only(error)).strip()
-
-
 ACK = Outcome("ack", {})
 REQUEUE = snooze(0)
+# Only the database knows whether an ack in SQL was committed. If it was, this nack has no effect.
+ACKED_IN_SQL = nack("the handler returned, but its ack was not committed; commit after acking the job")

@@ -1,173 +1,126 @@
-"""Claims jobs for the free slots of a worker, starts them, and shuts the worker down."""
+"""Starts the threads of a worker, and shuts them down in order."""
 
 import asyncio
-import random
 import threading
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable
 from queue import SimpleQueue
 
-from ._api import REQUEST_TIMEOUT, Api, Unavailable, WorkerError
-from ._execution import Execution, Handler, log
-from ._lease import STOP_TIMEOUT, Lease
-from ._outcome import REQUEUE, snooze
+from ._api import WorkerError
+from ._claimed import log
+from ._claimer import Claimer
+from ._connection import REQUEST_TIMEOUT, Relay
+from ._engine import Engine
+from ._engine_options import EngineOptions
+from ._execution import Executor
+from ._lease import renew_leases
+from ._reporter import Reporter
+from ._settings import Settings
+from ._signals import interrupt_task
+from ._slots import Slots
+from ._watchdog import STOP_TIMEOUT, watch
 
-_MAX_JOBS_PER_CLAIM = 100
-
-# A job that has been lost this often may be what crashes its workers. A process runs one such job at a time.
-_SUSPECT_LOST_COUNT = 2
-_suspect_permit = threading.Lock()
-
-# How long a shutdown waits for the response to a claim that it has withdrawn.
+# How long a shutdown waits for the responses to the claims that it has withdrawn.
 _WITHDRAW_TIMEOUT = 2.0
 
 
-@dataclass(frozen=True)
-class Settings:
-    queue: str
-    name: str
-    concurrency: int
-    lease: float | None
-    timeout: float | None
-    grace: float
-
-
 class Runner:
-    """All threads are daemons, so that a handler that never returns cannot keep the process alive."""
+    """Has one thread for the claims of each queue, and one each for outcomes, heartbeats and deadlines."""
 
-    def __init__(
-        self, api: Api, settings: Settings, handlers: Mapping[str, Handler], stops: SimpleQueue[None]
-    ) -> None:
-        self._api, self._settings, self._handlers, self._stops = api, settings, handlers, stops
-        self._stopping, self._abandoned = threading.Event(), threading.Event()
+    def __init__(self, settings: Settings, relay: Relay, engine: EngineOptions | None) -> None:
+        self._settings, self._relay, self._engine_options = settings, relay, engine
+        # Unlike an Event, a SimpleQueue is safe to use in a signal handler.
+        self._stops: SimpleQueue[None] = SimpleQueue()
+        self._is_stopping = False
         self._error: BaseException | None = None
-        # Guards the next three fields. A job uses a slot until it is reported and its handler has ended.
-        self._changed = threading.Condition()
-        self._used_slots = 0
-        self._unreported: set[Execution] = set()
-        self._handler_threads = 0
-        # Handler threads are reused, so that thread-local database connections are reused too.
-        self._ready: SimpleQueue[Execution | None] = SimpleQueue()
+
+    def stop(self) -> None:
+        self._is_stopping = True
+        self._stops.put(None)
 
     def run(self, loop: asyncio.AbstractEventLoop) -> None:
-        claimer = self._spawn(self._claim_jobs, loop)
-        self._stops.get()
-        with self._changed:
-            self._stopping.set()
-            self._changed.notify_all()
-        self._api.end_claims()
-        claimer.join(_WITHDRAW_TIMEOUT)
-        with self._changed:
-            self._changed.wait_for(lambda: not self._unreported, self._settings.grace)
-            for execution in self._unreported:
-                if execution.cancel(REQUEUE):
-                    execution.warn("stopping a job", "the grace period of the shutdown has ended")
-            all_reported = self._changed.wait_for(
-                lambda: not self._unreported, STOP_TIMEOUT + REQUEST_TIMEOUT
-            )
-        self._abandoned.set()
-        for _ in range(self._handler_threads):
-            self._ready.put(None)
-        self._api.close()
+        slots, engine = Slots(self._settings.handlers), None
+        try:
+            if self._engine_options:
+                engine = Engine(self._engine_options, self._relay, lambda: self._on_ready(slots), self._fail)
+                self._spawn("engine", engine.run, list(self._settings.handlers))
+            self._work(slots, loop)
+        except BaseException as error:
+            self._fail(error)
+        if engine:
+            engine.stop()
         if self._error:
             raise self._error
-        if not all_reported:
-            raise WorkerError(
-                "cannot record all job outcomes before stopping, because the relay is unavailable or the "
-                "jobs are locked; those jobs will run again when their leases expire"
+
+    def _work(self, slots: Slots, loop: asyncio.AbstractEventLoop) -> None:
+        settings, relay = self._settings, self._relay
+        reporter = Reporter(relay, slots, self._fail)
+        executors = {
+            queue: Executor(queue, settings, loop, lambda: self._is_stopping) for queue in settings.handlers
+        }
+        claimers = {
+            queue: Claimer(queue, settings, relay, slots, executor, reporter.add)
+            for queue, executor in executors.items()
+        }
+        self._spawn("reporter", reporter.run)
+        self._spawn("heartbeats", renew_leases, relay, slots, self._fail)
+        self._spawn("watchdog", watch, settings, slots, claimers, loop, self._fail)
+        threads = [self._spawn("claimer", claimer.run) for claimer in claimers.values()]
+        if not self._engine_options:
+            self._on_ready(slots)
+
+        self._stops.get()
+        for claimer in claimers.values():
+            claimer.stop()
+        log.info("worker stopping: jobs=%d grace=%gs", len(slots.jobs()), settings.grace)
+        deadline = time.monotonic() + _WITHDRAW_TIMEOUT
+        for thread in threads:
+            thread.join(max(0, deadline - time.monotonic()))
+        self._finish_jobs(slots)
+        reporter.close()
+        slots.close()
+        for executor in executors.values():
+            executor.close()
+        for job in slots.jobs():
+            # An abandoned async handler would keep the application from exiting.
+            if job.task and job.task is asyncio.current_task(loop):
+                interrupt_task(job.task)
+            job.close_task()
+
+    def _on_ready(self, slots: Slots) -> None:
+        log.info("worker started: name=%r queues=%r", self._settings.name, list(self._settings.handlers))
+        slots.notify()
+
+    def _finish_jobs(self, slots: Slots) -> None:
+        def are_recorded() -> bool:
+            return all(job.is_recorded for job in slots.jobs())
+
+        slots.wait_for(are_recorded, self._settings.grace)
+        for job in slots.jobs():
+            job.cancel("the grace period of the shutdown has ended")
+        if not slots.wait_for(are_recorded, STOP_TIMEOUT + REQUEST_TIMEOUT):
+            self._fail(
+                WorkerError(
+                    "cannot record all job outcomes before stopping, because the relay is unavailable or the "
+                    "jobs are locked; those jobs will run again when their leases expire"
+                )
             )
 
-    def _claim_jobs(self, loop: asyncio.AbstractEventLoop) -> None:
-        settings, is_failing = self._settings, False
-        request: dict[str, object] = {"worker": settings.name}
-        if settings.lease is not None:
-            request["lease_seconds"] = settings.lease
-        while free_slots := self._wait_for_slots():
-            requested_at = time.monotonic()
-            try:
-                jobs = self._api.claim(settings.queue, {**request, "max": free_slots})
-            except Unavailable as error:
-                if not is_failing and not self._stopping.is_set():
-                    log.warning("cannot claim jobs; retrying: queue=%r cause=%r", settings.queue, str(error))
-                is_failing = True
-                self._stopping.wait(random.uniform(1, 2))
-                continue
-            if is_failing:
-                log.info("claiming jobs again: queue=%r", settings.queue)
-            is_failing = False
-            self._start([Execution(fields, loop, requested_at) for fields in jobs])
-
-    def _wait_for_slots(self) -> int:
-        """Returns the number of jobs to claim, or 0 if the worker is stopping."""
-        concurrency = self._settings.concurrency
-        with self._changed:
-            self._changed.wait_for(lambda: self._stopping.is_set() or self._used_slots < concurrency)
-            return 0 if self._stopping.is_set() else min(concurrency - self._used_slots, _MAX_JOBS_PER_CLAIM)
-
-    def _start(self, executions: list[Execution]) -> None:
-        with self._changed:
-            self._used_slots += len(executions)
-            self._unreported.update(executions)
-            while self._handler_threads < self._used_slots and not self._stopping.is_set():
-                self._spawn(self._run_handlers)
-                self._handler_threads += 1
-        admitted, declined = [], []
-        for execution in executions:
-            is_suspect = execution.fields["lost_count"] >= _SUSPECT_LOST_COUNT
-            # If the lease has ended, another worker may already be running the job.
-            has_expired = time.monotonic() >= execution.leased_at + execution.fields["lease_seconds"]
-            if self._stopping.is_set() or has_expired:
-                execution.end(REQUEUE)
-            elif is_suspect and not _suspect_permit.acquire(blocking=False):
-                execution.end(snooze(random.uniform(1, 2)))
-            else:
-                admitted.append(execution)
-                self._spawn(self._supervise, execution, is_suspect)
-                continue
-            declined.append(self._spawn(self._supervise, execution, False))
-        # Surplus suspects are snoozed before any job starts, because a poison job may crash the process.
-        for thread in declined:
-            thread.join()
-        for execution in admitted:
-            if self._abandoned.is_set():
-                execution.end(REQUEUE)
-            else:
-                self._ready.put(execution)
-
-    def _run_handlers(self) -> None:
-        while execution := self._ready.get():
-            execution.run(self._handlers)
-
-    def _supervise(self, execution: Execution, has_permit: bool) -> None:
-        lease = Lease(self._api, execution, self._fail)
-        try:
-            lease.hold(self._settings.timeout)
-            lease.record(self._abandoned)
-        except Exception as error:
-            execution.cancel(REQUEUE)
-            self._fail(error)
-        with self._changed:
-            self._unreported.remove(execution)
-            self._changed.notify_all()
-        execution.ended.wait()
-        if has_permit:
-            _suspect_permit.release()
-        with self._changed:
-            self._used_slots -= 1
-            self._changed.notify_all()
-
-    def _spawn(self, target: Callable[..., None], *arguments: object) -> threading.Thread:
+    def _spawn(self, name: str, target: Callable[..., None], *arguments: object) -> threading.Thread:
         def run() -> None:
             try:
                 target(*arguments)
             except BaseException as error:
                 self._fail(error)
 
-        thread = threading.Thread(target=run, name=f"outbox{target.__name__}", daemon=True)
+        thread = threading.Thread(target=run, name=f"outbox_{name}", daemon=True)
         thread.start()
         return thread
 
     def _fail(self, error: BaseException) -> None:
-        self._error = self._error or error
-        self._stops.put(None)
+        if not self._error:
+            self._error = error
+            # An application that runs the worker as a task may not look at its result for a long time.
+            trace = None if isinstance(error, WorkerError) else error
+            log.error("worker failed: cause=%r", str(error), exc_info=trace)
+            self.stop()

@@ -8,6 +8,9 @@ from typing import Literal
 from . import _validate as validate
 
 Parameters = list[str | bytes | None]
+Dialect = Literal["postgresql", "sqlite"]
+# How a driver writes its placeholders.
+Style = Literal["?", "%s", ":name", "$1"]
 
 SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)"
 
@@ -22,18 +25,24 @@ class Statement:
     # If set, the statement needs a transaction, and this is the error for a connection without one.
     autocommit_error: str | None = None
 
-    def render(self, dialect: str, style: Literal["?", "%s", ":name"]) -> tuple[str, Parameters]:
-        if dialect not in ("postgresql", "sqlite"):
-            raise TypeError(f"conn: {dialect} is not supported; connect to PostgreSQL or SQLite")
-        sql, parameters = self.postgresql if dialect == "postgresql" else self.sqlite
+    def render(self, dialect: str, style: Style) -> tuple[str, Parameters]:
+        sql, parameters = self.postgresql if supported_dialect(dialect) == "postgresql" else self.sqlite
+        numbers = itertools.count()
         # Drivers also look for placeholders inside quoted names.
         target = self.target
         if style == "%s":
             sql, target = sql.replace("?", "%s"), target.replace("%", "%%")
         elif style == ":name":
-            numbers = itertools.count()
             sql, target = re.sub(r"\?", lambda _: f":p{next(numbers)}", sql), target.replace(":", r"\:")
+        elif style == "$1":
+            sql = re.sub(r"\?", lambda _: f"${next(numbers) + 1}", sql)
         return sql.replace("{target}", target), parameters
+
+
+def supported_dialect(name: str) -> Dialect:
+    if name not in ("postgresql", "sqlite"):
+        raise TypeError(f"conn: {name} is not supported; connect to PostgreSQL or SQLite")
+    return "postgresql" if name == "postgresql" else "sqlite"
 
 
 def qualified(schema: str | None, name: str) -> str:

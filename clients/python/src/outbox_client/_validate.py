@@ -1,8 +1,10 @@
 """Checks arguments before any SQL is sent, so that an error leaves the caller's transaction usable."""
 
+import math
 import re
-from collections.abc import Mapping
-from datetime import timedelta
+from collections.abc import Collection, Iterable, Mapping
+from datetime import datetime, timedelta
+from uuid import UUID
 
 DAY = 24 * 60 * 60
 
@@ -12,6 +14,12 @@ _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 def limit(field: str, actual: int, maximum: int, unit: str = "bytes") -> None:
     if actual > maximum:
         raise ValueError(f"{field}: {actual} {unit}, at most {maximum} are allowed")
+
+
+def known_options(given: Iterable[str], known: Collection[str]) -> None:
+    for name in given:
+        if name not in known:
+            raise TypeError(f"{name}: is not an option; use one of {', '.join(sorted(known))}")
 
 
 def text(field: str, value: object, max_bytes: int, *, empty: bool = False, lines: bool = False) -> str:
@@ -34,6 +42,16 @@ def optional_text(field: str, value: object, max_bytes: int) -> str | None:
     return None if value is None else text(field, value, max_bytes)
 
 
+def identifier(field: str, value: object, max_bytes: int) -> str:
+    if isinstance(value, int) and not isinstance(value, bool):
+        value = str(int(value))
+    elif isinstance(value, UUID):
+        value = str(value)
+    elif not isinstance(value, str):
+        raise TypeError(f"{field}: must be a str, an int or a UUID, not {type(value).__name__}")
+    return text(field, value, max_bytes)
+
+
 def integer(field: str, value: object, minimum: int, maximum: int) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(f"{field}: must be an int, not {type(value).__name__}")
@@ -48,8 +66,18 @@ def seconds(field: str, value: object, minimum: float, maximum: float) -> float:
     if not isinstance(value, int | float) or isinstance(value, bool):
         raise TypeError(f"{field}: must be a number of seconds or a timedelta, not {type(value).__name__}")
     if not minimum <= value <= maximum:
-        raise ValueError(f"{field}: is {value}, must be from {minimum} to {maximum} seconds")
+        allowed = f"from {minimum} to" if math.isfinite(minimum) else "at most"
+        raise ValueError(f"{field}: is {value}, must be {allowed} {maximum} seconds")
     return float(value)
+
+
+def timestamp(field: str, value: object) -> float:
+    """Returns the seconds since the Unix epoch."""
+    if not isinstance(value, datetime):
+        raise TypeError(f"{field}: must be a datetime, not {type(value).__name__}")
+    if value.utcoffset() is None:
+        raise ValueError(f"{field}: has no time zone; set its tzinfo, as datetime.now(timezone.utc) does")
+    return value.timestamp()
 
 
 def headers(value: object) -> dict[str, str]:

@@ -1,60 +1,70 @@
-"""The public interface of a worker."""
+"""The public interface of a worker for one queue."""
 
-import asyncio
+import json
 import os
-import socket
-import threading
-from collections.abc import Callable
-from concurrent.futures import Future
-from contextlib import nullcontext
+from collections.abc import Callable, Mapping
 from datetime import timedelta
-from queue import SimpleQueue
 from typing import TypeVar
 
 from . import _validate as validate
-from ._api import Api
-from ._execution import Handler
-from ._runner import Runner, Settings
-from ._signals import on_stop_signal
+from ._group import WorkerGroup
+from ._handler import Handler, Middleware, check_middleware
+from ._job import Job
 
-H = TypeVar("H", bound=Handler)
-
-_MAX_WAIT = 24 * validate.DAY
+H = TypeVar("H", bound=Callable[[Job], object])
+M = TypeVar("M", bound=Middleware)
 
 
-class Worker:
-    """Runs the jobs of one queue, which it claims from the worker API of `outbox run` at `url`.
+class Worker(WorkerGroup):
+    """Runs the jobs of one queue.
 
-    `token` is the API's bearer token, and `name` is the name that operators see. `lease` overrides the
-    queue's lease. `timeout` limits each run of a job. `grace` is how long jobs may continue after a shutdown
-    begins. Durations are seconds or timedeltas.
+    With `database`, a PostgreSQL URL or a SQLite path, the worker starts a private relay, called its engine.
+    `config` has the tables of outbox.toml, and `engine` is the path of the `outbox` binary. With `url`, the
+    worker uses the worker API of `outbox run`, and `token` is the API's bearer token. `schema` is the
+    PostgreSQL schema of the outbox tables, for the engine and for `Job.ack`.
+
+    `name` is the name that operators see. `lease` overrides the queue's lease. `timeout` limits each run of a
+    job. `grace` is how long jobs may continue after a shutdown begins. Durations are seconds or timedeltas.
+    `store_results` stores the handlers' return values as JSON.
     """
 
     def __init__(
         self,
-        url: str,
-        queue: str,
+        url: str | None = None,
+        queue: str | None = None,
         *,
         token: str | None = None,
+        database: str | os.PathLike[str] | None = None,
+        schema: str | None = None,
+        config: Mapping[str, object] | None = None,
+        engine: str | os.PathLike[str] | None = None,
         concurrency: int = 1,
         name: str | None = None,
         lease: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
         grace: float | timedelta = 10,
+        store_results: bool = False,
     ) -> None:
-        self._api = Api(url, token)
-        self._settings = Settings(
-            queue=validate.text("queue", queue, 128),
-            name=validate.optional_text("name", name, 128) or f"{socket.gethostname()[:64]}-{os.getpid()}",
-            concurrency=validate.integer("concurrency", concurrency, 1, 1000),
-            lease=None if lease is None else validate.seconds("lease", lease, 1, 43200),
-            timeout=None if timeout is None else validate.seconds("timeout", timeout, 0.001, _MAX_WAIT),
-            grace=validate.seconds("grace", grace, 0, _MAX_WAIT),
-        )
+        if queue is None:
+            raise TypeError("queue: is missing; pass the name of the queue whose jobs the worker runs")
         self._handlers: dict[str, Handler] = {}
-        # Unlike an Event, a SimpleQueue is safe to use in a signal handler.
-        self._stops: SimpleQueue[None] = SimpleQueue()
-        self._has_started = False
+        self._middleware: list[Middleware] = []
+        self._encode_result = _to_json if store_results else None
+        super().__init__(
+            {validate.text("queue", queue, 128): self._handlers},
+            self._middleware,
+            url=url,
+            token=token,
+            database=database,
+            schema=schema,
+            config=config,
+            engine=engine,
+            concurrency=concurrency,
+            name=name,
+            lease=lease,
+            timeout=timeout,
+            grace=grace,
+        )
 
     def handler(self, job_type: str) -> Callable[[H], H]:
         """Returns a decorator that registers a function or async function for the jobs of this type."""
@@ -63,52 +73,24 @@ class Worker:
         def register(function: H) -> H:
             if job_type in self._handlers:
                 raise ValueError(f"job type {job_type!r} already has a handler; register each type once")
-            self._handlers[job_type] = function
+            self._handlers[job_type] = Handler(function, encode_result=self._encode_result)
             return function
 
         return register
 
-    def run(self, *, handle_signals: bool = True) -> None:
-        """Runs jobs until `stop` is called or the process receives SIGINT or SIGTERM.
+    def use(self, middleware: M) -> M:
+        """Adds a function that takes a job and returns a context manager, inside which the handler runs.
 
-        Raises `WorkerError` if the relay rejects the worker, or if an outcome could not be recorded.
+        It wraps plain and async handlers. The first middleware that you add is the outermost.
         """
-        try:
-            asyncio.get_running_loop()
-        except RuntimeError:
-            pass
-        else:
-            raise RuntimeError("Worker.run would block the running event loop; await Worker.run_async")
-        asyncio.run(self.run_async(handle_signals=handle_signals))
+        check_middleware(middleware)
+        self._middleware.append(middleware)
+        return middleware
 
-    async def run_async(self, *, handle_signals: bool = True) -> None:
-        """Like `run`, but async handlers use the current event loop. Cancelling it calls `stop` and waits."""
+    def _check_handlers(self) -> None:
         if not self._handlers:
             raise RuntimeError("the worker has no handlers; register one with Worker.handler")
-        if self._has_started:
-            raise RuntimeError("a worker can run only once; create another Worker")
-        self._has_started = True
-        loop = asyncio.get_running_loop()
-        result: Future[None] = Future()
 
-        def run() -> None:
-            try:
-                Runner(self._api, self._settings, self._handlers, self._stops).run(loop)
-            except BaseException as error:
-                result.set_exception(error)
-            else:
-                result.set_result(None)
 
-        with on_stop_signal(self.stop) if handle_signals else nullcontext():
-            threading.Thread(target=run, name="outbox_worker", daemon=True).start()
-            stopped = asyncio.wrap_future(result)
-            try:
-                await asyncio.shield(stopped)
-            except asyncio.CancelledError:
-                self.stop()
-                await asyncio.shield(stopped)
-                raise
-
-    def stop(self) -> None:
-        """Begins a graceful shutdown and returns immediately. You can call it from any thread."""
-        self._stops.put(None)
+def _to_json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))

@@ -3,14 +3,16 @@
 
 import http from "node:http";
 import https from "node:https";
-import { text } from "node:stream/consumers";
 
 import { WorkerError } from "../errors.js";
-import type { ClaimedJob } from "../messages.js";
+import type { ClaimedJob, Endpoint } from "../messages.js";
 
 export const REQUEST_TIMEOUT_MS = 10_000;
 
 const CLAIM_WAIT_SECONDS = 30;
+
+/** A firewall or load balancer may drop an idle connection without telling either side. */
+const IDLE_CONNECTION_TIMEOUT_MS = 4000;
 
 const FIXES: Record<number, string> = {
   401: "pass a token from the relay's workers.token_file",
@@ -23,7 +25,7 @@ export class Unavailable extends Error {}
 
 interface Body {
   jobs?: ClaimedJob[];
-  results?: { status?: string }[];
+  results?: { status: string }[];
   error?: { message?: string };
 }
 
@@ -32,32 +34,43 @@ export class Api {
   readonly #token: string | undefined;
   readonly #transport: typeof http | typeof https;
   readonly #agent: http.Agent;
+  #hasReachedRelay = false;
 
-  constructor(url: string, token: string | undefined) {
+  constructor({ url, token }: Endpoint) {
     this.#url = url.replace(/\/+$/, "");
     this.#token = token;
     this.#transport = url.startsWith("https:") ? https : http;
-    this.#agent = new this.#transport.Agent({ keepAlive: true });
+    this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_CONNECTION_TIMEOUT_MS });
   }
 
   /** Returns the jobs without their payloads, and the response that has them. */
   async claim(queue: string, fields: object, withdrawn: AbortSignal): Promise<[ClaimedJob[], string]> {
     const path = `/v1/queues/${encodeURIComponent(queue)}/claim`;
     const timeoutMs = CLAIM_WAIT_SECONDS * 1000 + REQUEST_TIMEOUT_MS;
-    const request = { ...fields, wait_seconds: CLAIM_WAIT_SECONDS };
+    const request = JSON.stringify({ ...fields, wait_seconds: CLAIM_WAIT_SECONDS });
     const [jobs, response] = await this.#post(path, request, timeoutMs, (body) => body.jobs, withdrawn);
-    return [jobs.map((job) => ({ ...job, payload: undefined, payload_base64: undefined })), response];
+    for (const job of jobs) job[job.payload_base64 ? "payload_base64" : "payload"] = undefined;
+    return [jobs, response];
   }
 
-  async report(action: string, item: object, timeoutMs = REQUEST_TIMEOUT_MS): Promise<string> {
-    const path = `/v1/jobs/${action}`;
-    const [status] = await this.#post(path, { jobs: [item] }, timeoutMs, (body) => body.results?.[0]?.status);
-    return status;
+  /** Sends items that are already JSON, and returns the status of each. */
+  async report(action: string, items: string[], timeoutMs: number): Promise<string[]> {
+    const pick = ({ results }: Body) => (results?.length === items.length ? results : undefined);
+    const [results] = await this.#post(`/v1/jobs/${action}`, `{"jobs":[${items.join()}]}`, timeoutMs, pick);
+    return results.map((result) => result.status);
+  }
+
+  /** Returns whether the relay's process responds. The path has no route, so the database is not involved. */
+  isResponsive(timeoutMs: number): Promise<boolean> {
+    return this.#exchange("/", "{}", timeoutMs).then(
+      () => true,
+      () => false,
+    );
   }
 
   async #post<T>(
     path: string,
-    request: object,
+    request: string,
     timeoutMs: number,
     pick: (body: Body) => T | undefined,
     withdrawn?: AbortSignal,
@@ -65,6 +78,8 @@ export class Api {
     const describe = (cause: string) =>
       `POST ${this.#url}${path} ${this.#token ? cause.replaceAll(this.#token, "[token]") : cause}`;
     const [status, response] = await this.#exchange(path, request, timeoutMs, withdrawn).catch((error: unknown) => {
+      // Whatever broke this connection has probably broken the idle ones too.
+      for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
       const { message, code } = error as NodeJS.ErrnoException;
       throw new Unavailable(describe(`failed: ${message || code}`));
     });
@@ -75,13 +90,19 @@ export class Api {
       // The response is from a proxy or another service. Its status is reported below.
     }
     const result = status === 200 ? pick(body) : undefined;
-    if (result !== undefined) return [result, response];
-    const cause = `returned HTTP ${status}${body.error?.message ? ` (${body.error.message})` : ""}`;
-    if (status >= 500 || status === 408 || status === 429) throw new Unavailable(describe(cause));
+    if (result !== undefined) {
+      this.#hasReachedRelay = true;
+      return [result, response];
+    }
+    const relayError = body.error?.message;
+    const cause = `returned HTTP ${status}${relayError ? ` (${relayError})` : ""}`;
+    // Once the URL has proved to be right, any other response comes from a proxy that has lost the relay for now.
+    const isFromProxy = this.#hasReachedRelay && !relayError;
+    if (isFromProxy || status >= 500 || status === 408 || status === 429) throw new Unavailable(describe(cause));
     throw new WorkerError(describe(`${cause}; ${FIXES[status] ?? DEFAULT_FIX}`));
   }
 
-  async #exchange(path: string, body: object, timeoutMs: number, withdrawn?: AbortSignal): Promise<[number, string]> {
+  async #exchange(path: string, body: string, timeoutMs: number, withdrawn?: AbortSignal): Promise<[number, string]> {
     const request = this.#transport.request(this.#url + path, {
       method: "POST",
       agent: this.#agent,
@@ -93,10 +114,14 @@ export class Api {
     const withdraw = () => (request.socket ? request.socket.end() : request.destroy());
     withdrawn?.addEventListener("abort", withdraw);
     try {
-      const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-        request.on("response", resolve).on("error", reject).end(JSON.stringify(body));
+      return await new Promise((resolve, reject) => {
+        request.on("error", reject).on("response", (response) => {
+          const chunks: Buffer[] = [];
+          response.on("data", (chunk: Buffer) => chunks.push(chunk)).on("error", reject);
+          response.on("end", () => resolve([response.statusCode ?? 0, Buffer.concat(chunks).toString()]));
+        });
+        request.end(body);
       });
-      return [response.statusCode ?? 0, await text(response)];
     } finally {
       withdrawn?.removeEventListener("abort", withdraw);
     }

@@ -1,38 +1,50 @@
-// Renews the lease of one job and records its outcome.
+// Renews the lease of one job, enforces its deadlines and records its outcome. It has no timer of its own: the runner
+// calls `check` regularly.
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { ACKED, CANCELLED, type ClaimedJob, type FromThread, nack, type Outcome, REQUEUE } from "../messages.js";
-import { type Api, REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
+import type { Cancellation, Flags } from "../flags.js";
+import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE } from "../messages.js";
+import { releasePermit } from "../poison.js";
+import { REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
+import type { Context } from "./context.js";
 import { Latch } from "./latch.js";
 
 /** How long a cancelled handler may take to stop before its job is reported anyway. */
 export const STOP_TIMEOUT_MS = 10_000;
 
+/** How long a job may wait for the application's event loop before it is left to other workers. */
+const START_TIMEOUT_MS = 2000;
+
 const RETRY_INTERVAL_MS = 1000;
 
-export interface Context {
-  api: Api;
-  send: (message: FromThread) => void;
-  /** Shuts the worker down with this error. */
-  fail: (error: unknown) => void;
-}
-
 export class Lease {
-  readonly flags = new Int32Array(new SharedArrayBuffer(3 * Int32Array.BYTES_PER_ELEMENT));
-  readonly ended = new Latch();
   readonly reported = new Latch();
-  /** Set when the job is cancelled or the handler ends. Whichever happens first decides the outcome. */
-  readonly #decided = new Latch();
+  /** Set when the application's thread is done with the job. */
+  hasEnded = false;
+  /** When the job was reported although its handler was still running. */
+  abandonedAt: number | undefined;
+  /** Whether the job was requeued because the event loop was blocked. */
+  hasMissedStart = false;
+  /** What each phase waits for: the handler's start, its end, its end after a cancellation, and the relay. */
+  #phase: "waiting" | "running" | "stopping" | "reporting" = "waiting";
+  /** The end of the phase. While reporting, it is the end of the heartbeats. */
+  #deadline = Infinity;
+  /** The outcome that a cancellation has chosen. */
   #outcome = REQUEUE;
   readonly #lengthMs: number;
   #renewedAt: number;
   #heartbeatAt: number;
+  #isHeartbeatFailing = false;
 
+  /** `onRelease` is called when the job is reported and the application's thread is done with it. */
   constructor(
     private readonly context: Context,
     readonly job: ClaimedJob,
+    readonly flags: Flags,
+    private readonly timeoutSeconds: number,
     requestedAt: number,
+    private readonly onRelease: (lease: Lease) => void,
   ) {
     // The response may be old if this process was suspended.
     this.#renewedAt = Math.min(requestedAt + (job.lease_offset_seconds ?? Infinity) * 1000, performance.now());
@@ -44,98 +56,140 @@ export class Lease {
     return performance.now() >= this.#renewedAt + this.#lengthMs;
   }
 
-  /** Sends heartbeats until the handler ends or has ignored a cancellation for too long. Then reports the outcome. */
-  async supervise(timeoutSeconds = Infinity): Promise<void> {
-    if (!(await this.#renewUntil(this.#decided, timeoutSeconds * 1000))) {
-      const cause = `timed out after ${timeoutSeconds}s`;
-      this.cancel(cause, nack(cause));
+  /** Begins the wait for the handler's start. */
+  handOver(now: number): void {
+    if (this.#phase === "waiting") this.#deadline = now + START_TIMEOUT_MS;
+  }
+
+  /** Acts on what the application's thread has written to the flags, and on the deadlines that have passed. */
+  check(now: number): void {
+    if (this.flags.hasSucceeded) this.end(ACK);
+    if (this.reported.isSet) return;
+    if (this.#phase === "waiting" && this.flags.isRunning) this.#enter("running", this.timeoutSeconds * 1000);
+    if (now >= this.#deadline) {
+      if (this.#phase === "reporting") return;
+      this.#onDeadline();
     }
     // Heartbeats continue while the handler stops, so that its key's next job does not start early.
-    if (!(await this.#renewUntil(this.ended, STOP_TIMEOUT_MS))) {
-      this.#warn("cannot stop a job", "its handler is still running; make it use job.cancelled or job.signal");
-    }
-    await this.#record().catch(this.context.fail);
-    this.reported.set();
+    if (now >= this.#heartbeatAt) this.#heartbeat().catch(this.context.fail);
   }
 
   end(outcome: Outcome): void {
-    if (!this.#decided.isSet) this.#outcome = outcome;
-    this.#decided.set();
-    this.ended.set();
+    if (this.hasEnded) return;
+    this.hasEnded = true;
+    if (this.#phase === "reporting") return this.#releaseIfDone();
+    this.#finish(this.flags.cancellation === "final" ? this.#outcome : outcome);
   }
 
-  cancel(cause: string, outcome = REQUEUE): void {
-    if (this.#decided.isSet) return;
+  /** Returns whether the job was kept from starting. If so, it is reported with this outcome. */
+  withdraw(outcome: Outcome): boolean {
+    if (!this.flags.withdraw()) return false;
+    releasePermit(this.flags, this.context.settings.suspectPermit);
+    this.#finish(outcome);
+    return true;
+  }
+
+  cancel(cause: string, cancellation: Cancellation = "final", outcome = REQUEUE): void {
+    if (this.flags.hasSucceeded) this.end(ACK);
+    if (this.#phase === "stopping" || this.#phase === "reporting" || this.withdraw(REQUEUE)) return;
     this.#outcome = outcome;
-    this.#decided.set();
-    Atomics.store(this.flags, CANCELLED, 1);
+    this.#enter("stopping", STOP_TIMEOUT_MS);
+    this.flags.cancellation = cancellation;
     this.context.send({ type: "cancel", token: this.job.token, cause });
     this.#warn("stopping a job", cause);
   }
 
-  async #renewUntil(event: Latch, timeoutMs: number): Promise<boolean> {
-    const deadline = performance.now() + timeoutMs;
-    while (!(await event.wait(Math.min(this.#heartbeatAt, deadline) - performance.now()))) {
-      if (deadline <= Math.max(this.#heartbeatAt, performance.now())) return false;
-      await this.#heartbeat();
+  #enter(phase: "running" | "stopping" | "reporting", timeoutMs: number): void {
+    this.#phase = phase;
+    this.#deadline = performance.now() + timeoutMs;
+  }
+
+  #onDeadline(): void {
+    if (this.#phase === "waiting") {
+      this.hasMissedStart = this.withdraw(REQUEUE);
+    } else if (this.#phase === "running") {
+      const cause = `timed out after ${this.timeoutSeconds}s`;
+      this.cancel(cause, "final", nack(cause));
+    } else {
+      this.abandonedAt = performance.now();
+      this.flags.cancellation = "final";
+      this.#warn("cannot stop a job", "its handler is still running; make it use job.cancelled or job.signal");
+      this.#finish(this.#outcome);
     }
-    return true;
+  }
+
+  #finish(outcome: Outcome): void {
+    // Heartbeats cover a slow report. They end, so that a report that always fails does not keep the job forever.
+    this.#enter("reporting", this.#lengthMs);
+    void this.#record(outcome)
+      .catch(this.context.fail)
+      .then(() => {
+        this.reported.set();
+        this.#releaseIfDone();
+      });
+  }
+
+  #releaseIfDone(): void {
+    if (this.hasEnded && this.reported.isSet) this.onRelease(this);
   }
 
   async #heartbeat(): Promise<void> {
-    const sentAt = performance.now();
-    const expiresAt = this.#renewedAt + this.#lengthMs;
+    const [sentAt, interval] = [performance.now(), this.#lengthMs / 3];
+    // The next heartbeat does not wait for this one, which may be stuck on a dead connection.
+    this.#heartbeatAt = sentAt + interval;
     // After this process was suspended, the lease may have expired without being swept. Try once more.
-    const timeoutMs = Math.min(Math.max(expiresAt - sentAt, RETRY_INTERVAL_MS), REQUEST_TIMEOUT_MS);
-    const status = await this.context.api.report("heartbeat", { token: this.job.token }, timeoutMs).catch((error) => {
-      if (!(error instanceof Unavailable)) this.context.fail(error);
-    });
-    const interval = this.#lengthMs / 3;
-    this.#heartbeatAt = sentAt + (status === "ok" ? interval : Math.min(interval, RETRY_INTERVAL_MS));
-    if (status === "ok" || status === "busy") this.#renewedAt = sentAt;
-    else if (Atomics.load(this.flags, ACKED)) return;
+    const remainingMs = this.#renewedAt + this.#lengthMs - sentAt;
+    const timeoutMs = Math.min(Math.max(remainingMs, RETRY_INTERVAL_MS), REQUEST_TIMEOUT_MS);
+    const status = await this.context.reporter
+      .report("heartbeat", { token: this.job.token }, this.#isHeartbeatFailing, timeoutMs)
+      .catch((error) => {
+        if (!(error instanceof Unavailable)) this.context.fail(error);
+      });
+    this.#isHeartbeatFailing = !status;
+    if (status !== "ok") this.#heartbeatAt = Math.min(this.#heartbeatAt, sentAt + RETRY_INTERVAL_MS);
+    if (status === "ok" || status === "busy") this.#renewedAt = Math.max(this.#renewedAt, sentAt);
+    else if (this.flags.isAcked) return;
     else if (status === "cancelled") this.cancel("an operator cancelled, changed or deleted the job");
     else if (status) this.cancel("the lease expired, or the job was acked with SQL");
-    else if (performance.now() >= expiresAt) this.cancel("no heartbeat was recorded for the length of the lease");
+    else if (this.hasExpired) this.cancel("no heartbeat was recorded for the length of the lease", "advisory");
   }
 
   /** Reports the outcome, and retries while the relay is unavailable or the job is locked. */
-  async #record(): Promise<void> {
+  async #record(outcome: Outcome): Promise<void> {
     let status = "busy";
-    for (let delayMs = 50, hasWarned = false; ; delayMs = Math.min(delayMs * 2, RETRY_INTERVAL_MS)) {
+    for (let delayMs = 50, hasFailed = false; ; delayMs = Math.min(delayMs * 2, RETRY_INTERVAL_MS)) {
       try {
-        status = await this.#report(this.#outcome);
+        status = await this.#report(outcome, hasFailed);
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
-        if (!hasWarned) this.#warn("cannot record a job's outcome; retrying", error.message);
-        hasWarned = true;
+        if (!hasFailed) this.#warn("cannot record a job's outcome; retrying", error.message);
+        hasFailed = true;
       }
       if (status !== "busy") break;
       await sleep((delayMs * (1 + Math.random())) / 2);
     }
+    if (status === "ok" && outcome.warning) this.#warn("job failed", outcome.warning);
     // Before the lease ends, `lost` means that an earlier request or an ack in SQL ended the job.
-    const hasExpired = this.hasExpired && !Atomics.load(this.flags, ACKED);
-    if ((status === "cancelled" || (status === "lost" && hasExpired)) && !Atomics.load(this.flags, CANCELLED)) {
+    const isDiscarded = status === "cancelled" || (status === "lost" && this.hasExpired && !this.flags.isAcked);
+    if (isDiscarded && outcome !== REQUEUE && this.flags.cancellation !== "final") {
       this.#warn("job finished after losing its lease; its outcome was not recorded", status);
     }
   }
 
-  async #report({ action, fields, resetsLostCount, reason }: Outcome): Promise<string> {
+  #report({ action, fields, resetsLostCount, reason }: Outcome, isRetry: boolean): Promise<string> {
+    const { reporter } = this.context;
     const item = { token: this.job.token, ...fields };
     const resets = resetsLostCount && this.job.lost_count > 0;
-    if (resets || reason) {
-      const extras = { ...(resets && { reset_lost_count: true }), ...(reason && { reason }) };
-      try {
-        return await this.context.api.report(action, { ...item, ...extras });
-      } catch (error) {
-        // An older relay rejects these fields. Any other cause of a rejection also fails the next request.
-        if (error instanceof Unavailable) throw error;
-      }
-    }
-    return this.context.api.report(action, item);
+    if (!resets && !reason) return reporter.report(action, item, isRetry);
+    const extras = { ...(resets && { reset_lost_count: true }), ...(reason && { reason }) };
+    return reporter.report(action, { ...item, ...extras }, true).catch((error: unknown) => {
+      // An older relay rejects these fields. Any other cause of a rejection also fails the next request.
+      if (error instanceof Unavailable) throw error;
+      return reporter.report(action, item, true);
+    });
   }
 
   #warn(message: string, cause: string): void {
-    this.context.send({ type: "warn", message, fields: { id: this.job.id, type: this.job.event_type, cause } });
+    this.context.log("warn", message, { id: this.job.id, type: this.job.event_type, cause });
   }
 }

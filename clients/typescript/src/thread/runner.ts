@@ -1,15 +1,27 @@
-// Claims jobs for the free slots of a worker, starts them, and shuts the worker down.
+// Runs the engine and the queues of a worker, and shuts them down.
 
-import { type FromThread, REQUEUE, type Settings, snooze, type ToThread } from "../messages.js";
-import { admit, releasePermit } from "../poison.js";
-import { Api, REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
+import { writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { WorkerError } from "../errors.js";
+import { type Log, logFatal, messageOf, oneLine } from "../log.js";
+import type { FromThread, Settings, ToThread } from "../messages.js";
+import { Api, REQUEST_TIMEOUT_MS } from "./api.js";
+import type { Context } from "./context.js";
+import { Engine } from "./engine.js";
 import { Latch } from "./latch.js";
-import { type Context, Lease, STOP_TIMEOUT_MS } from "./lease.js";
+import { type Lease, STOP_TIMEOUT_MS } from "./lease.js";
+import { Queue } from "./queue.js";
+import { Reporter } from "./reporter.js";
 
-const MAX_JOBS_PER_CLAIM = 100;
+/** One timer serves the deadlines of all jobs. */
+const CHECK_INTERVAL_MS = 50;
 
 /** How long a shutdown waits for the response to a claim that it has withdrawn. */
 const WITHDRAW_TIMEOUT_MS = 2000;
+
+/** How long the application's thread may take to end this one before its event loop counts as blocked. */
+const TERMINATE_TIMEOUT_MS = 5000;
 
 const OUTCOMES_NOT_RECORDED =
   "cannot record all job outcomes before stopping, because the relay is unavailable or the jobs are locked; " +
@@ -17,99 +29,100 @@ const OUTCOMES_NOT_RECORDED =
 
 export class Runner {
   readonly #context: Context;
-  readonly #stopping = new Latch();
-  /** A job uses a slot until it is reported and its handler has ended. */
-  readonly #leases = new Map<string, Lease>();
-  #unstarted: Lease[] = [];
-  #slotFreed = new Latch();
+  readonly #relay: Api | Engine;
+  readonly #queues: Queue[];
+  #checkTimer: NodeJS.Timeout | undefined;
+  #isLoopBlocked = false;
   #error: string | undefined;
 
-  constructor(
-    private readonly settings: Settings,
-    send: (message: FromThread) => void,
-  ) {
+  constructor(settings: Settings, send: (message: FromThread) => void) {
+    const log: Log = (level, message, fields) => send({ type: "log", level, message, fields });
+    const stopping = new Latch();
     const fail = (error: unknown) => {
-      this.#error ??= error instanceof Error ? error.message : String(error);
-      this.#stopping.set();
+      if (this.#error === undefined) logFatal(log, error);
+      this.#error ??= messageOf(error);
+      stopping.set();
     };
-    this.#context = { api: new Api(settings.url, settings.token), send, fail };
+    const relay = "url" in settings.relay ? new Api(settings.relay) : new Engine(settings.relay, log, fail);
+    const api = () => (relay instanceof Engine ? relay.api() : relay);
+    this.#relay = relay;
+    this.#context = { settings, api, reporter: new Reporter(api), stopping, send, log, fail };
+    const keepChecking = () => (this.#checkTimer ??= setInterval(() => this.#onTimer(), CHECK_INTERVAL_MS));
+    this.#queues = settings.queues.map((queue) => new Queue(this.#context, queue, keepChecking));
   }
 
   receive(message: ToThread): void {
-    if (message.type === "stop") this.#stopping.set();
-    else this.#leases.get(message.token)?.end(message.outcome);
+    if (message.type === "stop") this.#context.stopping.set();
+    else if (message.type === "succeeded") this.#check();
+    else for (const queue of this.#queues) queue.leases.get(message.token)?.end(message.outcome);
   }
 
   async run(): Promise<void> {
-    const [withdrawal, claimsEnded] = [new AbortController(), new Latch()];
-    void this.#claimJobs(withdrawal.signal)
-      .catch(this.#context.fail)
-      .finally(() => claimsEnded.set());
-    await this.#stopping.wait();
-    withdrawal.abort();
-    this.#slotFreed.set();
+    const { stopping, send } = this.#context;
+    const engine = this.#relay instanceof Engine ? this.#relay : undefined;
+    if (engine) await Promise.race([engine.start(), stopping.wait()]);
+    await this.#serve();
+    await engine?.stop();
+    send({ type: "stopped", error: this.#error });
+    await sleep(TERMINATE_TIMEOUT_MS);
+    this.#warnWhileBlocked("the worker has stopped, but the event loop is blocked", { cause: this.#error });
+  }
+
+  async #serve(): Promise<void> {
+    const { settings, stopping, fail } = this.#context;
+    const claimsEnded = new Latch();
+    const withdrawals = new Map(this.#queues.map((queue) => [queue, new AbortController()]));
+    const claims = [...withdrawals].map(([queue, { signal }]) => queue.claimJobs(signal).catch(fail));
+    void Promise.all(claims).then(() => claimsEnded.set());
+    await stopping.wait();
+    for (const [queue, withdrawal] of withdrawals) {
+      withdrawal.abort();
+      queue.wake();
+    }
     await claimsEnded.wait(WITHDRAW_TIMEOUT_MS);
-    await this.#allReported(this.settings.grace * 1000);
-    for (const lease of this.#leases.values()) lease.cancel("the grace period of the shutdown has ended");
-    if (!(await this.#allReported(STOP_TIMEOUT_MS + REQUEST_TIMEOUT_MS))) this.#error ??= OUTCOMES_NOT_RECORDED;
-    for (const lease of this.#unstarted.splice(0)) releasePermit(lease.flags, this.settings.suspectPermit);
-    this.#context.send({ type: "stopped", error: this.#error });
+    await this.#allReported(settings.grace * 1000);
+    for (const lease of this.#leases()) lease.cancel("the grace period of the shutdown has ended", "advisory");
+    if (!(await this.#allReported(STOP_TIMEOUT_MS + REQUEST_TIMEOUT_MS))) fail(new WorkerError(OUTCOMES_NOT_RECORDED));
+  }
+
+  #leases(): Lease[] {
+    return this.#queues.flatMap((queue) => [...queue.leases.values()]);
   }
 
   async #allReported(timeoutMs: number): Promise<boolean> {
-    const results = await Promise.all([...this.#leases.values()].map((lease) => lease.reported.wait(timeoutMs)));
+    const results = await Promise.all(this.#leases().map((lease) => lease.reported.wait(timeoutMs)));
     return results.every(Boolean);
   }
 
-  async #claimJobs(withdrawn: AbortSignal): Promise<void> {
-    const { queue, name, concurrency, lease } = this.settings;
-    let isFailing = false;
-    while (!this.#stopping.isSet) {
-      const max = Math.min(concurrency - this.#leases.size, MAX_JOBS_PER_CLAIM);
-      if (max <= 0) {
-        await (this.#slotFreed = new Latch()).wait();
-        continue;
-      }
-      try {
-        const request = { worker: name, lease_seconds: lease, max };
-        const requestedAt = performance.now();
-        const [jobs, response] = await this.#context.api.claim(queue, request, withdrawn);
-        isFailing = false;
-        await this.#start(
-          jobs.map((job) => new Lease(this.#context, job, requestedAt)),
-          response,
-        );
-      } catch (error) {
-        if (!(error instanceof Unavailable)) throw error;
-        if (!isFailing && !this.#stopping.isSet) {
-          const fields = { queue, cause: error.message };
-          this.#context.send({ type: "warn", message: "cannot claim jobs; retrying", fields });
-        }
-        isFailing = true;
-        await this.#stopping.wait(1000 * (1 + Math.random()));
-      }
-    }
+  #check(): void {
+    const now = performance.now();
+    for (const queue of this.#queues) queue.check(now);
   }
 
-  async #start(leases: Lease[], response: string): Promise<void> {
-    for (const lease of leases) {
-      // If the lease has ended, another worker may already be running the job.
-      if (this.#stopping.isSet || lease.hasExpired) lease.end(REQUEUE);
-      else if (!admit(lease.job, lease.flags, this.settings.suspectPermit)) lease.end(snooze(1 + Math.random()));
-      this.#occupySlot(lease).catch(this.#context.fail);
+  #onTimer(): void {
+    this.#check();
+    const leases = this.#leases();
+    // A job that has missed its start ends as soon as the event loop reaches it.
+    const isBlocked = leases.some((lease) => lease.hasMissedStart && !lease.hasEnded);
+    if (isBlocked && !this.#isLoopBlocked) {
+      const cause = "jobs cannot start; move blocking work out of the event loop, or lower concurrency";
+      this.#warnWhileBlocked("the event loop is blocked; leaving jobs to other workers", { cause });
     }
-    // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
-    this.#unstarted = leases.filter((lease) => !lease.ended.isSet);
-    await Promise.all(leases.filter((lease) => lease.ended.isSet).map((lease) => lease.reported.wait()));
-    const flagsByToken = new Map(this.#unstarted.splice(0).map((lease) => [lease.job.token, lease.flags]));
-    if (flagsByToken.size > 0) this.#context.send({ type: "start", response, flagsByToken });
+    this.#isLoopBlocked = isBlocked;
+    for (const queue of this.#queues) queue.isPaused = isBlocked;
+    if (leases.length > 0) return;
+    clearInterval(this.#checkTimer);
+    this.#checkTimer = undefined;
   }
 
-  async #occupySlot(lease: Lease): Promise<void> {
-    this.#leases.set(lease.job.token, lease);
-    await lease.supervise(this.settings.timeout);
-    await lease.ended.wait();
-    this.#leases.delete(lease.job.token);
-    this.#slotFreed.set();
+  /** A blocked event loop may never print the warning. */
+  #warnWhileBlocked(message: string, fields: Record<string, unknown>): void {
+    const { settings, log } = this.#context;
+    try {
+      if (settings.logsToConsole) return void writeSync(2, `${oneLine(message, fields)}\n`);
+    } catch {
+      // Standard error is full or closed.
+    }
+    log("warn", message, fields);
   }
 }

@@ -1,0 +1,75 @@
+"""The JSON form of each scalar type."""
+
+import base64
+import math
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from types import NoneType
+from typing import Any, NamedTuple
+from uuid import UUID
+
+
+class _Scalar(NamedTuple):
+    json_type: type
+    encode: Callable[[Any], object]
+    decode: Callable[[Any], object]
+
+
+def _unchanged(value: object) -> object:
+    return value
+
+
+def _parse_datetime(text: str) -> datetime:
+    # Other languages write a Z, which Python 3.10 does not accept.
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
+# A subclass comes before its base class: bool before int, and datetime before date.
+SCALARS: dict[type, _Scalar] = {
+    NoneType: _Scalar(NoneType, _unchanged, _unchanged),
+    bool: _Scalar(bool, _unchanged, _unchanged),
+    int: _Scalar(int, _unchanged, _unchanged),
+    float: _Scalar(float, _unchanged, _unchanged),
+    str: _Scalar(str, _unchanged, _unchanged),
+    bytes: _Scalar(
+        str,
+        lambda value: base64.b64encode(value).decode(),
+        lambda text: base64.b64decode(text, validate=True),
+    ),
+    UUID: _Scalar(str, str, UUID),
+    Decimal: _Scalar(str, str, Decimal),
+    datetime: _Scalar(str, datetime.isoformat, _parse_datetime),
+    date: _Scalar(str, date.isoformat, date.fromisoformat),
+    time: _Scalar(str, time.isoformat, time.fromisoformat),
+    timedelta: _Scalar(float, timedelta.total_seconds, lambda seconds: timedelta(seconds=seconds)),
+}
+
+
+def encode_scalar(value: object, kind: type, path: str) -> object:
+    if not _is_instance(value, kind):
+        raise wrong_type(path, kind.__name__, value)
+    if isinstance(value, float) and not math.isfinite(value):
+        raise ValueError(f"{path}: must be finite, because JSON has no NaN or infinity")
+    return SCALARS[kind].encode(value)
+
+
+def decode_scalar(data: object, kind: type, path: str) -> object:
+    scalar = SCALARS[kind]
+    if not _is_instance(data, scalar.json_type):
+        raise wrong_type(path, scalar.json_type.__name__, data)
+    try:
+        return scalar.decode(data)
+    except (ArithmeticError, ValueError):
+        raise ValueError(f"{path}: is not a valid {kind.__name__}") from None
+
+
+def wrong_type(path: str, expected: str, value: object) -> TypeError:
+    return TypeError(f"{path}: expected {expected}, got {type(value).__name__}".replace("NoneType", "None"))
+
+
+def _is_instance(value: object, kind: type) -> bool:
+    # These subclasses would change their meaning or lose data as their base class.
+    if isinstance(value, bool | datetime):
+        return kind is (bool if isinstance(value, bool) else datetime)
+    return isinstance(value, int | float if kind is float else kind)

@@ -1,0 +1,132 @@
+"""Records outcomes in batches, and retries while the relay is unavailable or a job is locked."""
+
+import json
+import logging
+import random
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from queue import Empty, SimpleQueue
+
+from ._api import MAX_ITEMS_PER_REPORT, Api, Unavailable, WorkerError
+from ._claimed import ClaimedJob, log
+from ._connection import Relay
+from ._outcome import ACKED_IN_SQL, REQUEUE
+from ._slots import Slots
+
+_MIN_RETRY_DELAY = 0.05
+_MAX_RETRY_DELAY = 1.0
+
+# A quarter of the relay's limit, because a proxy may have a lower one.
+_MAX_BATCH_BYTES = 256 * 1024
+
+_Batch = dict[ClaimedJob, dict[str, object]]
+
+
+class Reporter:
+    """A batch is whatever has finished during the previous request, so no outcome waits for a timer."""
+
+    def __init__(self, relay: Relay, slots: Slots, on_error: Callable[[WorkerError], None]) -> None:
+        self._api, self._slots, self._on_error = Api(relay), slots, on_error
+        self._finished: SimpleQueue[ClaimedJob | None] = SimpleQueue()
+        self._warned: set[ClaimedJob] = set()
+        self._is_closed = False
+
+    def add(self, job: ClaimedJob) -> None:
+        self._finished.put(job)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._finished.put(None)
+
+    def run(self) -> None:
+        retries: list[ClaimedJob] = []
+        delay, retry_at = _MIN_RETRY_DELAY, 0.0
+        with closing(self._api):
+            while not self._is_closed:
+                jobs = self._take(max(0, retry_at - time.monotonic()) if retries else None)
+                if not retries:
+                    delay = _MIN_RETRY_DELAY
+                elif time.monotonic() >= retry_at:
+                    jobs, retries, delay = retries + jobs, [], min(delay * 2, _MAX_RETRY_DELAY)
+                for action, batch in _batches(jobs):
+                    self._record(action, batch)
+                if not retries:
+                    retry_at = time.monotonic() + delay * random.uniform(0.5, 1)
+                retries += [job for job in jobs if not job.is_recorded]
+
+    def _take(self, timeout: float | None) -> list[ClaimedJob]:
+        jobs = []
+        with suppress(Empty):
+            jobs.append(self._finished.get(timeout=timeout))
+            jobs += [self._finished.get() for _ in range(self._finished.qsize())]
+        return [job for job in jobs if job]
+
+    def _record(self, action: str, batch: _Batch) -> None:
+        try:
+            statuses = self._send(action, list(batch.values()))
+        except Unavailable as error:
+            for job in batch.keys() - self._warned:
+                job.warn("cannot record a job's outcome; retrying", error)
+            self._warned.update(batch)
+            return
+        except WorkerError as error:
+            self._on_error(error)
+            settled = list(batch)
+        else:
+            settled = [job for job in batch if statuses.get(job.token, "busy") != "busy"]
+            for job in settled:
+                _log(job, statuses[job.token])
+        for job in settled:
+            job.is_recorded = True
+        self._warned.difference_update(settled)
+        self._slots.release(*settled)
+
+    def _send(self, action: str, items: list[dict[str, object]]) -> dict[str, str]:
+        try:
+            return self._api.report(action, items)
+        except WorkerError:
+            # An older relay rejects these fields. Any other cause of a rejection also fails the next request.
+            newer = ("reason", "reset_lost_count")
+            plain = [{name: value for name, value in item.items() if name not in newer} for item in items]
+            if plain == items:
+                raise
+        return self._api.report(action, plain)
+
+
+def _batches(jobs: list[ClaimedJob]) -> Iterator[tuple[str, _Batch]]:
+    batches: dict[str, _Batch] = {}
+    sizes: dict[str, int] = {}
+    for job in jobs:
+        outcome = job.outcome or REQUEUE
+        action, item = outcome.action, {"token": job.token, **outcome.fields}
+        if outcome.reason:
+            item["reason"] = outcome.reason
+        if outcome.resets_lost_count and job.fields["lost_count"] > 0:
+            item["reset_lost_count"] = True
+        batches.setdefault(action, {})[job] = item
+        sizes[action] = sizes.get(action, 0) + (len(json.dumps(item)) if outcome.fields else 0)
+        if len(batches[action]) == MAX_ITEMS_PER_REPORT or sizes[action] >= _MAX_BATCH_BYTES:
+            del sizes[action]
+            yield action, batches.pop(action)
+    yield from batches.items()
+
+
+def _log(job: ClaimedJob, status: str) -> None:
+    """Failures and cancellations have been logged when they happened."""
+    outcome, fields = job.outcome or REQUEUE, job.fields
+    # Before the lease ends, `lost` means that an earlier request or an ack in SQL ended the job.
+    has_expired = status == "lost" and time.monotonic() >= job.expires_at and not job.control.acked
+    if status == "cancelled" or has_expired:
+        if outcome is not REQUEUE and (outcome.action == "ack" or not job.control.cancelled):
+            job.warn("job finished after losing its lease; its outcome was not recorded", status)
+    elif outcome is ACKED_IN_SQL and status == "ok":
+        job.warn("job failed", outcome.fields["error"])
+    elif log.isEnabledFor(logging.INFO):
+        values = fields["id"], fields["event_type"], fields["queue"], fields["attempt"]
+        if outcome.action == "ack" or outcome is ACKED_IN_SQL:
+            duration = job.ended_at - job.started_at
+            log.info("job done: id=%s type=%r queue=%r attempt=%d duration=%.3fs", *values, duration)
+        elif outcome.action == "snooze" and outcome is not REQUEUE:
+            message = "job snoozed: id=%s type=%r queue=%r attempt=%d delay=%.3fs reason=%r"
+            log.info(message, *values, outcome.fields["delay_seconds"], outcome.reason)

@@ -1,0 +1,68 @@
+"""The jobs that a worker holds. A job uses a slot until its outcome is recorded and its handler has ended."""
+
+import threading
+from collections.abc import Callable, Iterable, Iterator
+
+from ._claimed import ClaimedJob
+
+# Scanning the jobs at this interval is much cheaper than a timer for each job.
+_SCAN_INTERVAL = 0.05
+
+# A process runs one suspected poison job at a time.
+suspect_permit = threading.Lock()
+
+
+class Slots:
+    def __init__(self, queues: Iterable[str]) -> None:
+        self._changed = threading.Condition()
+        self._jobs: dict[str, set[ClaimedJob]] = {queue: set() for queue in queues}
+        self._closed = threading.Event()
+
+    def used(self, queue: str) -> int:
+        return len(self._jobs[queue])
+
+    def jobs(self) -> list[ClaimedJob]:
+        with self._changed:
+            return [job for jobs in self._jobs.values() for job in jobs]
+
+    def take(self, jobs: Iterable[ClaimedJob]) -> None:
+        with self._changed:
+            for job in jobs:
+                self._jobs[job.queue].add(job)
+            self._changed.notify_all()
+
+    def release(self, *jobs: ClaimedJob) -> None:
+        """Frees the slots that these jobs no longer need."""
+        with self._changed:
+            for job in jobs:
+                if job.is_recorded and job.has_ended:
+                    self._jobs[job.queue].discard(job)
+                    if job.has_suspect_permit:
+                        job.has_suspect_permit = False
+                        suspect_permit.release()
+            self._changed.notify_all()
+
+    def wait_for(self, condition: Callable[[], object], timeout: float | None = None) -> bool:
+        """Checks the condition after each change to the slots, and after each call of `notify`."""
+        with self._changed:
+            return bool(self._changed.wait_for(condition, timeout))
+
+    def notify(self) -> None:
+        with self._changed:
+            self._changed.notify_all()
+
+    def scans(self) -> Iterator[list[ClaimedJob]]:
+        """Yields the jobs at short intervals until `close` is called. It sleeps while there are none."""
+        while True:
+            self.wait_for(lambda: self._closed.is_set() or any(self._jobs.values()))
+            if self._closed.wait(_SCAN_INTERVAL):
+                return
+            yield self.jobs()
+
+    def close(self) -> None:
+        """Gives up on the remaining outcomes, so that other workers in this process can get the permit."""
+        self._closed.set()
+        jobs = self.jobs()
+        for job in jobs:
+            job.is_recorded = True
+        self.release(*jobs)

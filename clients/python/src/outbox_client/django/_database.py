@@ -1,0 +1,92 @@
+"""Finds the outbox in one of Django's databases, and describes that database to the engine."""
+
+import os
+import re
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import router
+
+from ..migrations import migrate
+
+APP_LABEL = "outbox_client"
+
+# The engine warns that it does not support the last two, which is better than dropping them silently.
+_PARAMETERS = ("options", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslcrl", "require_auth")
+# libpq uses these files in ~/.postgresql without being told to.
+_DEFAULT_FILES = {"sslrootcert": "root.crt", "sslcert": "postgresql.crt", "sslkey": "postgresql.key"}
+
+_FIND_SCHEMA = """SELECT coalesce((
+    SELECT nspname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.oid = to_regclass('outbox_tasks')), current_schema())"""
+
+
+def has_outbox(conn: Any) -> bool:
+    return conn.vendor in ("postgresql", "sqlite") and bool(router.allow_migrate(conn.alias, APP_LABEL))
+
+
+def apply_migrations(apps: object, schema_editor: Any) -> None:
+    conn = schema_editor.connection
+    if has_outbox(conn):
+        migrate(conn, schema=find_schema(conn))
+
+
+def find_schema(conn: Any) -> str | None:
+    """Returns the schema in which the connection finds the outbox tables, or else would create them."""
+    if conn.vendor == "sqlite":
+        return None
+    with conn.cursor() as cursor:
+        cursor.execute(_FIND_SCHEMA)
+        schema: str | None = cursor.fetchone()[0]
+    if schema is None:
+        raise ImproperlyConfigured(
+            f"no schema in the search_path of the database {conn.alias!r} exists; create the schema first"
+        )
+    return schema
+
+
+def engine_database(conn: Any) -> str | Path:
+    return _sqlite_path(conn) if conn.vendor == "sqlite" else _postgres_url(conn)
+
+
+def _sqlite_path(conn: Any) -> Path:
+    if conn.is_in_memory_db():
+        raise ImproperlyConfigured(
+            f"a worker cannot open the in-memory database {conn.alias!r}; set its NAME to a file, "
+            "or run the jobs with outbox_client.testing.drain"
+        )
+    name = os.fspath(conn.settings_dict["NAME"])
+    return Path(unquote(urlsplit(name).path) if name.startswith("file:") else name).absolute()
+
+
+def _postgres_url(conn: Any) -> str:
+    """Reads an open connection, for which libpq has resolved service files, password files and defaults."""
+    conn.ensure_connection()
+    info = conn.connection.info
+    resolved = info.get_parameters() if hasattr(info, "get_parameters") else info.dsn_parameters
+    parameters = {name: resolved.get(name) for name in _PARAMETERS}
+    for name, default in _DEFAULT_FILES.items():
+        path = os.path.expanduser(f"~/.postgresql/{default}")
+        if not parameters[name] and os.path.isfile(path):
+            parameters[name] = path
+    options = [parameters["options"]]
+    if role := conn.settings_dict["OPTIONS"].get("assume_role"):
+        options.append("-c role=" + re.sub(r"([\\\s])", r"\\\1", role))
+    if "default_transaction_isolation" in (parameters["options"] or ""):
+        options.append(r"-c default_transaction_isolation=read\ committed")
+    if resolved.get("channel_binding") == "require":
+        parameters["channel_binding"] = "require"
+    # psycopg puts the result of its own lookup in `resolved`, but that address must not outlive a failover.
+    address = conn.settings_dict["OPTIONS"].get("hostaddr", "")
+    uses_address = address and "," not in address and parameters["sslmode"] != "verify-full"
+    parameters |= {
+        "options": " ".join(filter(None, options)),
+        "host": address if uses_address else info.host,
+        "port": info.port,
+        "dbname": info.dbname,
+        "user": info.user,
+        "password": info.password,
+    }
+    return "postgres:///?" + urlencode({k: v for k, v in parameters.items() if v}, quote_via=quote)

@@ -1,0 +1,184 @@
+"""The Django app: its settings, migrations and task backend."""
+
+from pathlib import Path
+
+import pytest
+
+from databases import Database
+from django_project import Project
+
+PASSWORD = "p@ss/w:o?r#d%20 &,'ü+="
+
+ROUTED_SETTINGS = """
+class Router:
+    def allow_migrate(self, db, app_label, **hints):
+        return db == "jobs"
+    def db_for_write(self, model, **hints):
+        return "jobs"
+    db_for_read = db_for_write
+
+DATABASE_ROUTERS = [Router()]
+DATABASES["default"]["OPTIONS"] = {}
+DATABASES["jobs"] = {"ENGINE": "django.db.backends.postgresql", "PASSWORD": %r, "OPTIONS": {
+    "service": "shop", "assume_role": "shop owner", "options": "-c search_path=missing,shop"}}
+"""
+
+TASKS = """
+import django, importlib, pathlib
+from outbox_client import Permanent
+from outbox_client.django import outbox
+from .models import Order
+
+outbox.queue("tasks-slow", retry={"initial": "10ms"})
+api = importlib.import_module("django.tasks" if django.VERSION >= (6, 0) else "django_tasks")
+
+@api.task
+def note(name, *, repeat=1):
+    with open("notes", "a") as notes:
+        print(name, file=notes)
+    return name * repeat or None
+
+@api.task(takes_context=True, queue_name="slow")
+async def flaky(context):
+    if context.attempt == 1:
+        raise KeyError("first attempt")
+    return [context.attempt, context.task_result.id, await Order.objects.acount()]
+
+@api.task
+def broken():
+    raise Permanent("for good")
+
+def undeclared():
+    pathlib.Path("called").touch()
+"""
+
+TASK_SETTINGS = """
+TASKS = {"default": {"BACKEND": "outbox_client.django.backend.OutboxBackend", "QUEUES": ["default", "slow"]}}
+"""
+
+ENQUEUE_TASKS = """
+import asyncio, contextlib, datetime, json
+from django.db import connection, transaction
+from outbox_client import enqueue_job
+from shop.tasks import *
+
+with contextlib.suppress(KeyError), transaction.atomic():
+    note.enqueue("rolled back")
+    raise KeyError
+tomorrow = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
+for job_type in ["shop.tasks.undeclared", "shop.unused.undeclared"]:
+    enqueue_job(connection, "tasks-default", job_type, {"args": [], "kwargs": {}})
+results = [
+    note.enqueue("low", repeat=2), note.using(priority=9).enqueue("high", repeat=0),
+    note.enqueue("big", repeat=999), note.using(run_after=tomorrow).enqueue("later"),
+    asyncio.run(flaky.aenqueue()), broken.enqueue(),
+]
+assert {result.status for result in results} == {"READY"}
+pathlib.Path("ids").write_text(json.dumps([result.id for result in results]))
+"""
+
+CHECK_RESULTS = """
+import json, pathlib, pytest
+from django.db import connection
+from outbox_client import testing
+from outbox_client.django import outbox
+from shop.tasks import api, note
+
+low, high, big, later, flaky, broken = map(api.default_task_backend.get_result, json.load(open("ids")))
+assert (low.return_value, low.args, low.kwargs, low.attempts) == ("lowlow", ["low"], {"repeat": 2}, 1)
+assert low.enqueued_at <= low.finished_at
+assert (high.return_value, high.task.priority) == (None, 9)
+with pytest.raises(ValueError, match="was not stored"):
+    big.return_value
+assert later.status == "READY" and later.task.run_after > low.finished_at
+assert flaky.return_value == [2, flaky.id, 0] and flaky.task.queue_name == "slow"
+assert [error.exception_class for error in flaky.errors] == [KeyError]
+assert 'raise KeyError("first attempt")' in flaky.errors[0].traceback
+assert broken.status == "FAILED" and [error.traceback for error in broken.errors] == ["for good"]
+for unknown in ["nonsense", "00000000-0000-0000-0000-000000000000"]:
+    with pytest.raises(api.exceptions.TaskResultDoesNotExist):
+        note.get_result(unknown)
+
+testing.reset(connection)
+result = note.enqueue("drained")
+testing.drain(outbox, connection)
+result.refresh()
+assert result.return_value == "drained"
+"""
+
+
+@pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
+def test_django_tasks_run_and_have_results(request, dialect, tmp_path, start):
+    project = Project(tmp_path, start, request.getfixturevalue("postgres") if dialect == "postgres" else None)
+    project.append("mysite/settings.py", TASK_SETTINGS)
+    project.append("shop/tasks.py", TASKS)
+    project.append("shop/unused.py", "open('called', 'w')")
+    project.manage("migrate")
+    project.shell(ENQUEUE_TASKS)
+    worker = project.start_worker("--concurrency", "1")
+    settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL"
+    worker.wait_until(lambda: project.database.query(settled) == [(5,)])
+    assert worker.stop() == 0
+    assert (project.directory / "notes").read_text().split() == ["high", "low", "big"]
+    assert not (project.directory / "called").exists()
+    project.shell(CHECK_RESULTS)
+
+
+def test_the_worker_connects_as_django_does_to_a_routed_database(postgres, tmp_path, start):
+    project, database = Project(tmp_path, start), Database(tmp_path, postgres)
+    password = PASSWORD.replace("'", "''")
+    database.query(f"""CREATE ROLE "shop owner"; CREATE SCHEMA shop AUTHORIZATION "shop owner";
+        CREATE ROLE shop_login LOGIN NOINHERIT PASSWORD '{password}' IN ROLE "shop owner" """)
+    [(rules, sockets, port, name)] = database.query("""SELECT current_setting('hba_file'),
+        current_setting('unix_socket_directories'), current_setting('port'), current_database()""")
+    rules = Path(rules)
+    rules.write_text(
+        f"local all shop_login scram-sha-256\nhost all shop_login all reject\n{rules.read_text()}"
+    )
+    database.query("SELECT pg_reload_conf()")
+    project.append("services", f"[shop]\nhost={sockets}\nport={port}\ndbname={name}\nuser=shop_login\n")
+    project.environment["PGSERVICEFILE"] = "services"
+    project.append("mysite/settings.py", ROUTED_SETTINGS % PASSWORD)
+
+    assert "WARNINGS" not in project.manage("migrate")
+    assert project.database.query("SELECT name FROM sqlite_master WHERE name LIKE 'outbox%'") == []
+    assert "--database" in project.manage("outbox_worker", code=1)
+    project.manage("migrate", "--database", "jobs")
+    project.shell("""from django.db import connections
+from shop.orders import *
+send_receipt.enqueue(connections["jobs"], Receipt(Order.objects.create(email="a@example.org").pk))""")
+    worker = project.start_worker("--database", "jobs", "--queue", "mail", "--reload")
+    worker.wait_until(lambda: database.query("SELECT 1 FROM shop.outbox_tasks WHERE status = 'PUBLISHED'"))
+
+    project.append("shop/jobs.py", "print('the new code')")
+    worker.wait_for("the new code")
+    # The new process prints that line during its imports, before it has signal handlers.
+    worker.wait_until(lambda: worker.output.count("worker started") == 2)
+    assert worker.stop() == 0
+    assert "p@ss" not in worker.output
+    assert "p%40ss" not in worker.output
+
+
+def test_a_new_package_has_an_unapplied_migration_and_mistakes_are_reported(tmp_path, start):
+    project = Project(tmp_path, start)
+    assert "manage.py migrate" in project.manage("outbox_worker", code=1)
+    project.manage("migrate")
+    assert project.database.query("PRAGMA journal_mode") == [("wal",)]
+    project.manage("makemigrations", "--check")
+    current = project.database.describe()
+
+    # Go back to an earlier release's tables, and to Django's records of an earlier package.
+    records = project.database.query("SELECT sql FROM sqlite_master WHERE name = 'django_migrations'")[0][0]
+    for path in project.directory.glob("shop.db*"):
+        path.unlink()
+    old = Database(project.directory, None, "722e7b8", "shop")
+    old.query(records)
+    for name in ["0001_initial", "0002_upgrade", "0002_postgres_33_sqlite_10"]:
+        old.query(f"INSERT INTO django_migrations VALUES (NULL, 'outbox_client', '{name}', '2020-01-01')")
+    assert "Applying outbox_client.0002_upgrade" in project.manage("migrate")
+    assert set(old.describe()) >= set(current)
+
+    project.append("mysite/settings.py", 'DATABASES["default"]["OPTIONS"] = {}\nOUTBOX = {"config": {}}')
+    output = project.manage("check", code=1)
+    assert '"transaction_mode": "IMMEDIATE"' in output
+    assert "unknown key 'config'" in output

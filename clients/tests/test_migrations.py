@@ -1,0 +1,249 @@
+"""The packaged migrations of both clients, compared with those of the binary."""
+
+import asyncio
+import json
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import asyncpg
+import psycopg
+import pytest
+from alembic import command
+from alembic.config import Config
+
+from databases import Database
+from outbox_client.migrations import migrate, migrate_async, migration_sql
+from processes import TIMEOUT, wait_until
+from servers import ROOT
+
+RELEASES = sorted(path.parent.name for path in ROOT.glob("tests/released/*/postgres.sql"))
+ODD_SCHEMA = 'O\'dd "Out:box" %s ? $1 {after}.'
+RECORD = r"\((\d+), '(\w+)', (\w+)"
+
+# Connects to the URL with the driver and its version of `db`, and runs the code.
+NODE_PROGRAM = """
+import { migrationSql } from "outbox-client";
+const url = process.argv[1], isPg = url.startsWith("postgres"), path = url.slice("sqlite://".length);
+const { default: library } = await import(isPg ? "pg" : "better-sqlite3");
+// On a loaded machine, a parallel migration can hold SQLite's lock for longer than the default of 5 seconds.
+const client = isPg ? new library.Client(url) : new library(path, { timeout: 60_000 });
+if (isPg) await client.connect();
+%s
+await (isPg ? client.end() : client.close());
+"""
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def dialect(request):
+    return request.param
+
+
+@pytest.fixture
+def create(request, dialect, tmp_path):
+    server = request.getfixturevalue("postgres") if dialect == "postgres" else None
+    return lambda release=None: Database(tmp_path, server, release)
+
+
+@pytest.fixture
+def node(node_app):
+    def run(database, code):
+        command = ["node", "--input-type=module", "-e", NODE_PROGRAM % code, database.url]
+        return subprocess.check_output(command, cwd=node_app, text=True, timeout=TIMEOUT)
+
+    return run
+
+
+@pytest.fixture
+def clients(node):
+    """Functions that migrate a database with each client."""
+
+    def python(database, **options):
+        with database.connect() as conn:
+            migrate(conn, **options)
+
+    def typescript(database, **options):
+        node(database, f'await (await import("outbox-client")).migrate(client, {json.dumps(options)});')
+
+    return python, typescript
+
+
+def migrated_by_binary(database, **options):
+    database.outbox("migrate", "up", **options)
+    return database.describe(**options)
+
+
+def recipe(text):
+    """Returns the code block in the guide that contains the text."""
+    blocks = re.findall(r"^```\w+\n(.*?)^```", (ROOT / "docs/writing.md").read_text(), re.S | re.M)
+    [block] = [block for block in blocks if text in block]
+    return block
+
+
+def test_every_migration_of_the_binary_is_packaged(create, dialect):
+    database, template = create(), (ROOT / f"clients/migrations/{dialect}.sql").read_text()
+    fix = f'in clients/migrations/{dialect}.sql (see "Packaging a migration" in migrations/README.md)'
+    script = database.outbox("migrate", "sql")
+    packaged, records = migration_sql(dialect), re.findall(rf"(?i)breaking\) values {RECORD}", script)
+    for version, name, breaking in records:
+        if dialect == "sqlite":
+            line = f"{{include migrations/sqlite/{version:0>4}_{name}.sql}}INSERT INTO _outbox_migrations "
+            line += f"(version, name, breaking) VALUES ({version}, '{name}', {breaking});"
+        else:
+            sql = f"v_tables, $outbox_sql${{include migrations/postgres/{name}.sql}}$outbox_sql$"
+            line = f"    , ({version}, '{name}', {breaking}, {sql})"
+            line = line.replace(sql, "'', null") if name.endswith("_functions") else line
+        assert f"({version}, '{name}', {breaking}" in packaged, f"add this line {fix}:\n{line}"
+    assert re.findall(RECORD, template) == records
+    if dialect == "sqlite":
+        return
+    tables = re.findall(r"outbox_\w+", re.search(r"v_tables text := (.*?);", template, re.S)[1])
+    needed = set()
+    for version, _, _, locks in reversed(re.findall(rf"{RECORD}, (v_tables|'[\w ]+')", template)[1:]):
+        needed.update(tables if locks == "v_tables" else locks.strip("'").split())
+        upgrade = database.outbox("migrate", "sql", "--after", str(int(version) - 1))
+        expected = re.search(r"string_to_array\('([\w ]+)', ' '\)\) with ordinality", upgrade)[1].split()
+        assert [table for table in tables if table in needed] == expected, f"correct the locks {fix}"
+
+
+@pytest.mark.parametrize("release", [None, *RELEASES])
+def test_packaged_migrations_give_the_same_schema_as_migrate_up(create, dialect, clients, release):
+    options = {"schema": ODD_SCHEMA} if dialect == "postgres" and not release else {}
+    expected = migrated_by_binary(create(release), **options)
+    for client in clients:
+        database = create(release)
+        client(database, **options)
+        assert database.describe(**options) == expected
+        assert dialect == "postgres" or database.query("PRAGMA journal_mode") == [("wal",)]
+
+
+def test_parallel_processes_migrate_once_and_leave_a_newer_release_alone(create, dialect, clients):
+    database = create()
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(lambda run: run(database), [*clients, *clients, clients[0], migrated_by_binary]))
+    table = "outbox_migrations" if dialect == "postgres" else "_outbox_migrations"
+    database.query(f"INSERT INTO {table} (version, name, breaking) VALUES (9999, 'future', false)")
+    if dialect == "postgres":
+        database.query("ALTER FUNCTION outbox_ack SET work_mem = '1MB'")
+    before = database.describe()
+    for client in clients:
+        client(database)
+    assert database.describe() == before
+
+
+@pytest.mark.parametrize("dialect", ["postgres"])
+def test_a_second_migration_waits_for_the_first_to_commit(create, clients):
+    database = create()
+    with ThreadPoolExecutor() as pool, psycopg.connect(database.url) as first:
+        migrate(first, schema="jobs")
+        second = pool.submit(clients[0], database, schema="jobs")
+        wait_until(lambda: database.query("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+        first.commit()
+        second.result(TIMEOUT)
+
+
+def test_a_failed_or_rolled_back_migration_leaves_nothing(create, dialect, clients):
+    database = create()
+    with database.connect() as conn:
+        conn.execute("BEGIN")
+        migrate(conn)
+        conn.execute("ROLLBACK")
+        conn.execute("CREATE TABLE outbox_relays (mine int)")
+        with pytest.raises(Exception, match=r"outbox_relays.* already exists"):
+            migrate(conn)
+        conn.commit()
+        with pytest.raises(subprocess.CalledProcessError):
+            clients[1](database)
+        # This would fail if the outbox's table existed.
+        conn.execute("CREATE TABLE outbox_tasks (mine int)")
+        with pytest.raises(
+            Exception, match="use another schema" if database.is_postgres else "already exists"
+        ):
+            migrate(conn)
+
+
+@pytest.mark.parametrize("dialect", ["postgres"])
+def test_an_upgrade_script_needs_its_predecessors_and_skips_what_is_applied(create, node):
+    async def install():
+        conn = await asyncpg.connect(database.url)
+        await migrate_async(conn)
+        await conn.close()
+
+    database, upgrade = create(), migration_sql("postgresql", after=8)
+    assert node(database, 'process.stdout.write(migrationSql("postgres", { after: 8 }));') == upgrade
+    with pytest.raises(psycopg.Error, match="starts after migration 8"):
+        database.query(upgrade)
+    asyncio.run(install())
+    database.query(upgrade)
+    old = create("b04bd5a")
+    old.query(upgrade)
+    assert old.outbox("migrate", "status") == database.outbox("migrate", "status")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"dialect": "mysql"}, "dialect: "),
+        ({"dialect": "sqlite", "after": -1}, "after: "),
+        ({"dialect": "sqlite", "schema": "jobs"}, "schema: "),
+        ({"dialect": "postgresql", "schema": "a$outbox_sql$"}, "schema: "),
+    ],
+)
+def test_a_wrong_argument_is_named(arguments, message):
+    with pytest.raises(ValueError, match=message):
+        migration_sql(**arguments)
+
+
+@pytest.mark.filterwarnings("error::sqlalchemy.exc.SAWarning")
+@pytest.mark.parametrize(
+    ("dialect", "driver"), [("sqlite", "pysqlite"), ("postgres", "psycopg"), ("postgres", "asyncpg")]
+)
+def test_the_alembic_recipe_migrates_and_hides_the_tables(create, driver, tmp_path, monkeypatch):
+    monkeypatch.setattr("logging.config.fileConfig", lambda *_: None)
+    database, ini, project = create(), tmp_path / "alembic.ini", tmp_path / "project"
+    command.init(Config(ini), str(project), "async" if driver == "asyncpg" else "generic")
+    imports, _, configure = recipe("include_object").partition("\n\n")
+    env = (project / "env.py").read_text()
+    env = env.replace(
+        "target_metadata = None", f"{imports}\nimport sqlalchemy\ntarget_metadata = sqlalchemy.MetaData()"
+    )
+    env = re.sub(r"context.configure\(\s*connection=.*?\)", " ".join(configure.split()), env, flags=re.S)
+    (project / "env.py").write_text(env)
+    # The second revision stands for one that was written after an upgrade of the client.
+    for revision, previous in [("a", None), ("b", "a")]:
+        header = f"revision, down_revision = {revision!r}, {previous!r}\n"
+        (project / f"versions/{revision}.py").write_text(header + recipe("op.get_bind"))
+    config = Config(ini)
+    url = database.url.replace("://", f"+{driver}://" + ("" if database.is_postgres else "/"))
+    config.set_main_option("sqlalchemy.url", url)
+    command.upgrade(config, "head")
+    command.check(config)
+    assert database.describe() == migrated_by_binary(create())
+
+
+def test_the_knex_and_drizzle_recipes_migrate(create, dialect, node, node_app, tmp_path):
+    expected = migrated_by_binary(create())
+    directory = node_app / f"knex-{dialect}"
+    directory.mkdir(exist_ok=True)
+    for name in ["1.js", "2.js"]:
+        (directory / name).write_text(recipe("fromKnex"))
+    (tmp_path / "meta").mkdir()
+    journal = {"entries": [{"when": 1, "tag": "outbox", "breakpoints": True}]}
+    (tmp_path / "meta/_journal.json").write_text(json.dumps(journal))
+    driver = "drizzle-orm/" + ("node-postgres" if dialect == "postgres" else "better-sqlite3")
+    drizzle = f'import {{ drizzle }} from "{driver}"; const db = drizzle(client);'
+    for program in [
+        f"""import connect from "knex";
+        const knex = connect(isPg ? {{ client: "pg", connection: url }}
+          : {{ client: "better-sqlite3", connection: {{ filename: path }}, useNullAsDefault: true }});
+        await knex.migrate.latest({{ directory: "{directory}" }});
+        await knex.destroy();""",
+        drizzle + recipe("fromDrizzle"),
+        f"""{drizzle} import {{ migrate }} from "{driver}/migrator";
+        import {{ writeFileSync }} from "node:fs";
+        writeFileSync("{tmp_path}/outbox.sql", migrationSql("{dialect}"));
+        await migrate(db, {{ migrationsFolder: "{tmp_path}" }});""",
+    ]:
+        database = create()
+        node(database, program)
+        assert database.describe() == expected

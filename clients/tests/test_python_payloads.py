@@ -1,0 +1,138 @@
+"""How job definitions check, store and restore their payloads."""
+
+import enum
+import json
+import math
+import subprocess
+import sys
+import traceback
+from dataclasses import dataclass, field
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from typing import Annotated, Literal, NewType, TypedDict
+from uuid import UUID
+
+import pydantic
+import pytest
+from typing_extensions import NotRequired
+
+from outbox_client._codec import decode, encode
+
+OrderId = NewType("OrderId", int)
+NOW = datetime(2027, 1, 5, 9, 0, 0, 123, timezone(timedelta(hours=2)))
+
+
+class Size(enum.Enum):
+    SMALL = "s"
+    PRICED = Decimal("1.5")
+
+
+class Options(TypedDict):
+    gift: bool
+    note: "NotRequired[str]"
+
+
+class Customer(pydantic.BaseModel, strict=True):
+    joined: date = pydantic.Field(alias="joinedOn")
+    password: pydantic.SecretStr | None = None
+
+
+@dataclass
+class Line:
+    price: Decimal
+    parts: list["Line"] = field(default_factory=list)
+
+
+@dataclass
+class Refund:
+    price: Decimal
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "stored"),
+    [
+        (None, None, None),
+        (Annotated[OrderId, "documentation"], 2**70, 2**70),
+        (tuple[UUID, bytes, float], (UUID(int=1), b"\xff", 1), [str(UUID(int=1)), "/w==", 1]),
+        (list[date | datetime], [NOW, NOW.date()], ["2027-01-05T09:00:00.000123+02:00", "2027-01-05"]),
+        (tuple[time | timedelta, ...], (time(2, 30), timedelta(seconds=1.5)), ["02:30:00", 1.5]),
+        (dict[int, set[Size]], {7: {Size.PRICED}}, {"7": ["1.5"]}),
+        (dict[Size, Literal[1, "a"]], {Size.SMALL: "a"}, {"s": "a"}),
+        (Options, {"gift": True}, {"gift": True}),
+        (
+            Line | None,
+            Line(Decimal("0.10"), [Line(Decimal(2))]),
+            {"price": "0.10", "parts": [{"price": "2", "parts": []}]},
+        ),
+        (list[Customer], [Customer(joinedOn=NOW.date())], [{"joinedOn": "2027-01-05", "password": None}]),
+    ],
+)
+def test_a_payload_arrives_as_it_was_enqueued(annotation, value, stored):
+    assert encode(value, annotation) == stored
+    assert decode(json.loads(json.dumps(stored)), annotation) == value
+
+
+def test_a_payload_of_another_deployment_or_language_is_accepted():
+    assert decode({"price": "1", "added_later": 1}, Line) == Line(Decimal(1), [])
+    assert decode("2027-01-05T07:00:00.000123Z", datetime) == NOW
+
+
+def test_an_error_names_the_field_without_its_value():
+    secret, loop = "s3cret", []
+    loop.append(loop)
+    with_password = Customer(joinedOn=NOW.date(), password=pydantic.SecretStr(secret))
+    for convert, value, annotation, message in [
+        (encode, Line(Decimal(1), [Line(secret)]), Line, "payload.parts[0].price: expected Decimal, got str"),
+        (encode, {"price": secret}, Line | None, "payload: expected Line, got dict"),
+        (encode, {secret: True}, dict[str, int], "payload[...]: expected int, got bool"),
+        (encode, [math.nan], object, "payload[0]: must be finite"),
+        (encode, [object()], object, "payload[0]: expected value that can be stored"),
+        (encode, 1j, complex, "payload: the type complex cannot be stored"),
+        (encode, loop, object, "payload: contains itself"),
+        (encode, (1, 2), tuple[int], "payload: must have 1 items, not 2"),
+        (encode, {"gift": True, secret: 1}, Options, "payload: has a key that Options does not declare"),
+        (
+            encode,
+            Refund(Decimal(1)),
+            Line | Refund,
+            "payload: the handler would receive this Refund as a Line",
+        ),
+        (encode, with_password, Customer, "payload.password: Pydantic would store a mask"),
+        (encode, Customer.model_construct(joined=secret), Customer, "payload.joinedOn: Input should be"),
+        (decode, {}, Line, "payload.price: is missing"),
+        (decode, {"price": secret}, Line, "payload.price: is not a valid Decimal"),
+        (decode, [secret], list[Size], "payload[0]: must be one of"),
+        (decode, {"joinedOn": secret}, Customer, "payload.joinedOn: Input should be"),
+    ]:
+        with pytest.raises((TypeError, ValueError)) as raised:
+            convert(value, annotation)
+        assert str(raised.value).startswith(message)
+        assert secret not in "".join(traceback.format_exception(raised.value))
+
+
+def test_mypy_rejects_exactly_the_wrong_calls(tmp_path):
+    program = """
+from dataclasses import dataclass
+from outbox_client import Job, Outbox
+app = Outbox()
+@dataclass
+class Receipt:
+    order_id: int
+@app.job(queue="mail")
+def plain(args: Receipt, job: Job) -> str: return ""
+@app.job(queue="mail")
+async def later(args: Receipt) -> int: return 1
+@app.cron("@daily", queue="mail")
+def nightly(job: Job) -> None: ...
+async def main(conn: object) -> None:
+    plain.enqueue(conn, Receipt(1), key=("Order", 1), delay=1)
+    await later.enqueue_async(conn, Receipt(await later(Receipt(1))))
+    plain.enqueue(conn, {"order_id": 1})  # type: ignore[arg-type]
+    await later.enqueue_async(conn, 1)  # type: ignore[arg-type]
+    plain.enqueue(conn, Receipt(1), run_at=1)  # type: ignore[arg-type]
+    Receipt(plain(Receipt(1)))  # type: ignore[arg-type]
+    app.queue("mail", ordering="random")  # type: ignore[arg-type]
+"""
+    # In strict mode, an unused `type: ignore` is an error.
+    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", tmp_path, "-c", program]
+    subprocess.run(command, cwd=tmp_path, check=True)

@@ -1,0 +1,495 @@
+"""What only the Python worker has. The scenarios that all workers share are in test_worker_*.py."""
+
+import asyncio
+import contextvars
+import functools
+import json
+import logging
+import os
+import signal
+import socket
+import sys
+import textwrap
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, closing, contextmanager
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import pytest
+import sqlalchemy
+
+from outbox_client import Job, Snooze, Worker, WorkerError, _connection, _engine, enqueue_job
+from outbox_client._api import Api
+from outbox_client._database_url import engine_url
+from outbox_client._group import WorkerGroup
+from outbox_client._handler import Handler
+from processes import TIMEOUT, free_port, wait_until
+
+PRELUDE = """
+import asyncio, logging, os, sys, time
+from outbox_client import Worker, _watchdog
+logging.basicConfig(level=logging.INFO)
+"""
+
+
+@pytest.fixture
+def run_program(start, tmp_path):
+    def run(source, *arguments):
+        program = PRELUDE + textwrap.dedent(source)
+        return start([sys.executable, "-u", "-c", program, *map(str, arguments)], cwd=tmp_path)
+
+    return run
+
+
+@contextmanager
+def running(worker):
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(worker.run)
+        try:
+            yield lambda condition: wait_until(lambda: condition() or (result.done() and result.result()))
+        finally:
+            worker.stop()
+        result.result()
+
+
+def reports(mock, action):
+    return {item.pop("token").removesuffix(".1"): item for item in map(dict, mock.sent(action))}
+
+
+def test_middleware_wraps_every_kind_of_handler_and_each_job_is_logged(mock, caplog):
+    worker, tenant, seen = Worker(mock.url, "mail"), contextvars.ContextVar("tenant"), []
+
+    @worker.use
+    @contextmanager
+    def outer(job):
+        token = tenant.set(job.event_type)
+        try:
+            yield
+        except KeyError:
+            raise Snooze(5, "translated") from None
+        finally:
+            tenant.reset(token)
+
+    @worker.use
+    @contextmanager
+    def inner(job):
+        seen.append(f"before {tenant.get()}")
+        yield
+        seen.append("after")
+
+    async def record(job):
+        await asyncio.sleep(0)
+        seen.append(f"in {tenant.get()}")
+        return "s3cret"
+
+    worker.handler("plain")(lambda job: seen.append(f"in {tenant.get()}"))
+    worker.handler("async")(record)
+    worker.handler("wrapped")(lambda job: record(job))
+    worker.handler("raising")(lambda job: {}["key"])
+    kinds = ["plain", "async", "wrapped"]
+    done, snoozed = [mock.add_job(kind, payload="s3cret") for kind in kinds], mock.add_job("raising")
+    with caplog.at_level(logging.INFO), running(worker) as wait:
+        wait(lambda: mock.sent("snooze"))
+    assert seen[:-1] == [step for kind in kinds for step in (f"before {kind}", f"in {kind}", "after")]
+    assert reports(mock, "ack") == {job_id: {} for job_id in done}
+    lines = [line.split(" type=")[0] for line in caplog.messages if line.startswith("job ")]
+    assert lines == [*(f"job done: id={job_id}" for job_id in done), f"job snoozed: id={snoozed}"]
+    assert "s3cret" not in caplog.text
+
+    async def async_middleware(job):
+        yield
+
+    for wrong in [None, asynccontextmanager(async_middleware), inner.__wrapped__, record]:
+        with pytest.raises(TypeError, match=r"middleware: .*contextlib\.contextmanager"):
+            worker.use(wrong)
+
+
+def test_a_result_is_stored_whole_or_not_at_all(mock, caplog):
+    worker = Worker(mock.url, "mail", concurrency=10, store_results=True)
+    results = [{"a": [1]}, "é" * 499, None, "é" * 499 + "x", {"s3cret"}, float("nan"), "\ud800"]
+    worker.handler("echo")(lambda job: results[job.payload])
+    jobs = [mock.add_job("echo", payload=index) for index in range(len(results))]
+    with running(worker) as wait:
+        wait(lambda: len(mock.sent("ack")) == len(jobs))
+    stored = [reports(mock, "ack")[job_id].get("result") for job_id in jobs]
+    assert stored == ['{"a":[1]}', f'"{results[1]}"', None, None, None, None, None]
+    assert caplog.text.count("cannot store a job's result") == 4
+    assert "s3cret" not in caplog.text
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs ExceptionGroup")
+def test_an_error_message_includes_causes_and_groups(mock):
+    worker = Worker(mock.url, "mail")
+
+    @worker.handler("fail")
+    def fail(job):
+        error = RuntimeError("cannot send")
+        error.__cause__ = ConnectionRefusedError("port 25")
+        error.__cause__.__cause__ = error
+        raise ExceptionGroup("tasks", [KeyError("user"), error])  # noqa: F821
+
+    mock.add_job("fail")
+    with running(worker) as wait:
+        wait(lambda: mock.sent("nack"))
+    assert mock.sent("nack")[0]["error"].split("\f")[0].split("; caused by ") == [
+        "ExceptionGroup: tasks (2 sub-exceptions)",
+        "KeyError: 'user'",
+        "RuntimeError: cannot send",
+        "ConnectionRefusedError: port 25",
+    ]
+
+
+def test_outcomes_are_batched_within_the_relays_size_limit(sqlite, monkeypatch, caplog):
+    sizes, report, all_failed = [], Api.report, threading.Event()
+
+    def slow_report(api, action, items, *timeout):
+        if action == "nack":
+            sizes.append(len(items))
+            all_failed.wait()
+        return report(api, action, items, *timeout)
+
+    async def fail(job):
+        raise RuntimeError("📦" * 10_000)
+
+    monkeypatch.setattr(Api, "report", slow_report)
+    with closing(sqlite.connect()) as conn, conn:
+        for _ in range(30):
+            enqueue_job(conn, "mail", "fail", max_retries=0)
+    worker = Worker(database=sqlite.path, queue="mail", engine=os.environ["OUTBOX_BIN"], concurrency=30)
+    worker.handler("fail")(fail)
+    with running(worker) as wait:
+        wait(lambda: sum(line.startswith("job failed") for line in caplog.messages) == 30)
+        all_failed.set()
+        wait(lambda: sqlite.count("outbox_tasks WHERE status = 'FAILED'") == 30)
+    assert max(sizes) > 1
+
+
+def test_a_job_for_a_test_needs_no_relay_or_database():
+    noon = datetime(2027, 1, 5, 12, tzinfo=timezone(timedelta(hours=2)))
+    job = Job.for_test(b"\xff", event_type="welcome", attempt=3, created_at=noon)
+    job.ack(None)
+    asyncio.run(job.ack_async(None))
+    assert (job.payload, job.event_type, job.attempt, job.created_at) == (b"\xff", "welcome", 3, noon)
+    assert (job.cancelled, Job.for_test(cancelled=True).cancelled) == (False, True)
+
+
+def test_an_idle_connection_is_replaced_and_uses_keepalive(mock, monkeypatch):
+    with closing(Api(_connection.Relay(_connection.Address(mock.url), None))) as api:
+        api.report("ack", [{"token": "a"}])
+        assert api._http.sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        mock.drop_connections()
+        monkeypatch.setattr(_connection, "_IDLE_TIMEOUT", 0)
+        assert api.report("ack", [{"token": "b"}]) == {"b": "ok"}
+    assert mock.dropped == []
+
+
+def test_several_queues_share_an_engine_with_their_timeouts_policies_and_schedules(outbox):
+    async def hang(job):
+        await asyncio.Event().wait()
+
+    def ack(job):
+        with closing(outbox.connect()) as conn, conn:
+            conn.execute("SELECT 1" if outbox.is_postgres else "BEGIN IMMEDIATE")
+            job.ack(conn)
+
+    group = WorkerGroup(
+        {"mail": {"hang": Handler(hang, timeout=0.1), "ack": Handler(ack)}, "reports": {}},
+        [],
+        database=outbox.url.replace("postgresql:", "postgresql+asyncpg:"),
+        schema=outbox.schema,
+        engine=os.environ["OUTBOX_BIN"],
+        config={
+            "queues": {"mail": {"max_retries": 0, "lease": timedelta(seconds=30)}},
+            "schedules": {"nightly": {"cron": "30 2 * * *", "queue": "reports"}},
+        },
+        snoozes_unknown_types=True,
+        fallback=lambda queue, _: Handler(lambda job: 7, None, json.dumps) if queue == "reports" else None,
+    )
+    hung, acked, new, old = (outbox.add_job(job_type) for job_type in ["hang", "ack", "new", "old"])
+    two_hours = "interval '2 hours'" if outbox.is_postgres else 7_200_000
+    outbox.query(f"UPDATE outbox_tasks SET created_at = created_at - {two_hours} WHERE id = ?", old)
+    with closing(outbox.connect()) as conn, conn:
+        report = enqueue_job(conn, "reports", "build", schema=outbox.schema)
+    with running(group) as wait:
+        # A count of the finished jobs would include the schedule's job at 02:30.
+        for job_id in [hung, acked, old, report]:
+            wait(lambda job_id=job_id: outbox.row(job_id, "status IN ('FAILED', 'PUBLISHED')")[0])
+        wait(lambda: outbox.count("outbox_snoozes") and outbox.count("outbox_schedules"))
+    assert outbox.row(hung, "status, last_error") == ("FAILED", "timed out after 0.1s")
+    assert outbox.row(acked, "status") == ("PUBLISHED",)
+    assert outbox.row(new, "status, retry_count") == ("PENDING", 0)
+    assert "no handler for job type 'old'" in outbox.row(old, "last_error")[0]
+    assert outbox.row(report, "receipt") == ("7",)
+
+
+def test_the_urls_of_applications_are_converted(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    path, asyncpg = tmp_path / "app.db", "postgresql+asyncpg://me:s3cret@db/shop?ssl=verify-full"
+    for database in [asyncpg, sqlalchemy.make_url(asyncpg)]:
+        assert engine_url(database) == "postgres://me:s3cret@db/shop?sslmode=verify-full"
+    relative = ["app.db", "sqlite:app.db", "sqlite://app.db", "sqlite:///app.db", "sqlite:///./app.db"]
+    absolute = [path, f"sqlite://{path}", f"sqlite:///{path}"]
+    for database in [*relative, *absolute, "sqlite+aiosqlite:///app.db?timeout=5"]:
+        assert engine_url(database) == f"sqlite://{path}"
+    assert engine_url("50% a?.db") == f"sqlite://{tmp_path}/50%25%20a%3F.db"
+
+
+def test_wrong_engine_options_name_the_option_without_revealing_secrets():
+    urls = ["mysql://me:s3cret@db/shop", "host=db password=s3cret", "me:s3cret@db/shop", "sqlite:///:memory:"]
+    for options, name in [
+        *(({"database": url}, "database") for url in [*urls, "", 7, None]),
+        ({"url": "postgres://me:s3cret@db/shop", "database": None}, "url"),
+        ({"url": "http://127.0.0.1:9466"}, "database"),
+        ({"queue": None}, "queue"),
+        ({"token": "s3cret"}, "token"),
+        ({"schema": "jobs"}, "schema"),
+        ({"config": "outbox.toml"}, "config"),
+        ({"config": {"store": {"url": "s3cret"}}}, "config"),
+        ({"config": {"sinks": {"s3cret"}}}, "config"),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=f"^{name}: ") as raised:
+            Worker(**{"database": "app.db", "queue": "mail"} | options)
+        assert "s3cret" not in str(raised.value)
+
+
+def test_the_binary_comes_from_the_option_then_the_package_then_path(tmp_path, monkeypatch):
+    def install(name, script):
+        (path := tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f"#!/bin/sh\n{script}\n")
+        path.chmod(0o755)
+        return path
+
+    def error(**options):
+        worker = Worker(database=tmp_path / "app.db", queue="mail", **options)
+        worker.handler("any")(print)
+        with pytest.raises(WorkerError) as raised:
+            worker.run()
+        return str(raised.value)
+
+    # On a platform without a build, the package has no script.
+    install("venv/site/outbox_engine-0.1.1.dist-info/METADATA", "")
+    record = install("venv/site/outbox_engine-0.1.1.dist-info/RECORD", "")
+    record.write_text("")
+    monkeypatch.syspath_prepend(tmp_path / "venv/site")
+    monkeypatch.setenv("PATH", str(tmp_path / "path"))
+    assert "cannot find the outbox binary; install" in error()
+    assert f"{install('path/outbox', 'exit 2')} is too old" in error()
+    install("venv/bin/outbox", "echo 'GLIBC_2.34 not found' >&2; exit 1")
+    record.write_text("../bin/outbox,,\n")
+    assert "exited with code 1 after logging: GLIBC_2.34 not found" in error()
+    assert "is another program" in error(engine=install("other", "echo hello; read a; read b"))
+    assert "is not an executable file" in error(engine=tmp_path / "missing")
+
+
+def test_a_frozen_engine_is_replaced_until_it_cannot_be_restarted(sqlite, tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(_engine, "_PROBE_INTERVAL", 0.3)
+    monkeypatch.setattr(_engine, "_MAX_RESTART_DELAY", 0)
+    binary, pid = tmp_path / "engine", tmp_path / "pid"
+    binary.write_text(f'#!/bin/sh\necho $$ >"{pid}"\nexec "$OUTBOX_BIN" "$@"\n')
+    binary.chmod(0o755)
+    worker = Worker(database=sqlite.path, queue="mail", engine=binary)
+    worker.handler("freeze")(lambda job: os.kill(int(pid.read_text()), signal.SIGSTOP))
+    job_id = sqlite.add_job("freeze")
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(worker.run)
+        try:
+            wait_until(lambda: sqlite.row(job_id, "status, lost_count") == ("PUBLISHED", 0))
+            binary.unlink()
+            os.kill(int(pid.read_text()), signal.SIGKILL)
+            with pytest.raises(WorkerError, match=r"cannot restart the engine.*No such file"):
+                result.result(TIMEOUT)
+        finally:
+            worker.stop()
+    assert "restarting the engine: cause='it does not respond'" in caplog.text
+
+
+def test_an_engine_that_cannot_start_explains_why_and_can_be_stopped(sqlite, caplog):
+    def create(database, **options):
+        worker = Worker(database=database, queue="mail", engine=os.environ["OUTBOX_BIN"], **options)
+        worker.handler("any")(print)
+        return worker
+
+    with pytest.raises(WorkerError, match=r"cannot start the engine: .*max_retry"):
+        create(sqlite.path, config={"queues": {"mail": {"max_retry": 3}}}).run()
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with running(create(f"postgresql://me:s3cret@127.0.0.1:{closed.getsockname()[1]}/shop")) as wait:
+            wait(lambda: any(record.name == "outbox_client.engine" for record in caplog.records))
+    assert "s3cret" not in caplog.text
+
+
+def test_forked_children_obey_signals_and_do_not_keep_the_engine_alive(sqlite, run_program):
+    source = """
+        import multiprocessing, signal
+        worker = Worker(database=sys.argv[1], queue="mail", engine=os.environ["OUTBOX_BIN"])
+
+        @worker.handler("fork")
+        def fork(job):
+            for number in [signal.SIGTERM] * 10 + [0]:
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[120])
+                child.start()
+                os.kill(child.pid, number)
+                if number:
+                    child.join()
+            print("survivor", child.pid, "django" in sys.modules)
+
+        worker.run()
+    """
+    sqlite.add_job("fork")
+    worker = run_program(source, sqlite.path)
+    worker.wait_for("job done")
+    survivor, has_django = worker.output.split("survivor")[1].split()[:2]
+    try:
+        tasks = Path(f"/proc/{worker.popen.pid}/task")
+        (engine,) = {pid for file in tasks.glob("*/children") for pid in file.read_text().split()} - {
+            survivor
+        }
+        worker.kill()
+        # The link disappears when the process exits, even if nothing reaps it.
+        wait_until(lambda: not Path(f"/proc/{engine}/exe").exists())
+    finally:
+        os.kill(int(survivor), signal.SIGKILL)
+    assert has_django == "False"
+
+
+def test_sigterm_stops_both_uvicorn_and_its_worker(mock, run_program, release):
+    source = """
+        import contextlib, fastapi, uvicorn
+        worker = Worker(sys.argv[1], "mail", grace=600)
+
+        @worker.handler("wait")
+        async def wait(job):
+            print("handler started")
+            while not os.path.exists(job.id):
+                await asyncio.sleep(0.02)
+
+        @contextlib.asynccontextmanager
+        async def lifespan(app):
+            task = asyncio.create_task(worker.run_async())
+            yield
+            await task
+
+        uvicorn.run(fastapi.FastAPI(lifespan=lifespan), host="127.0.0.1", port=int(sys.argv[2]))
+    """
+    job_id = mock.add_job("wait")
+    server = run_program(source, mock.url, free_port())
+    server.wait_until(lambda: "handler started" in server.output and "Uvicorn running" in server.output)
+    server.popen.terminate()
+    server.wait_for("Waiting for application shutdown")
+    release(job_id)
+    server.wait()
+    assert "Application shutdown complete" in server.output
+    assert list(reports(mock, "ack")) == [job_id]
+
+
+def test_ctrl_c_ends_run_async_normally_and_restores_the_handlers(mock):
+    worker = Worker(mock.url, "mail")
+    worker.handler("interrupt")(lambda job: os.kill(os.getpid(), signal.SIGINT))
+    mock.add_job("interrupt")
+    handlers = functools.partial(map, signal.getsignal, [signal.SIGINT, signal.SIGTERM])
+    before = list(handlers())
+    asyncio.run(worker.run_async())
+    assert (list(handlers()), len(mock.sent("ack"))) == (before, 1)
+
+
+@pytest.mark.parametrize(
+    ("body", "concurrency", "cause"),
+    [("time.sleep(600)", 2, "block the event loop"), ("await asyncio.sleep(600)", 1, "use all slots")],
+)
+def test_a_worker_exits_if_an_async_handler_never_ends(mock, run_program, body, concurrency, cause):
+    source = f"""
+        _watchdog.STOP_TIMEOUT = _watchdog._HUNG_TIMEOUT = 0.1
+        worker = Worker(sys.argv[1], "mail", concurrency={concurrency}, timeout=0.1)
+
+        @worker.handler("hang")
+        async def hang(job):
+            while True:
+                try:
+                    {body}
+                except (Exception, asyncio.CancelledError):
+                    pass
+
+        worker.run()
+    """
+    mock.add_job("hang")
+    worker = run_program(source, mock.url)
+    assert worker.wait() == 1
+    assert f"WorkerError: cannot run more jobs, because handlers that ignore their cancellation {cause}" in (
+        worker.output
+    )
+    assert mock.sent("nack")[0]["error"] == "timed out after 0.1s"
+
+
+def test_django_connections_recover_but_transactions_and_shared_cursors_stay_open(
+    mock, postgres, run_program
+):
+    source = """
+        import django
+        from asgiref.sync import sync_to_async
+        from django.conf import settings
+        from django.db import connection, transaction
+        from django.utils import translation
+
+        database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "USER": "postgres"}
+        settings.configure(DATABASES={"default": database | {"HOST": "127.0.0.1", "PORT": sys.argv[2]}})
+        django.setup()
+        worker = Worker(sys.argv[1], "mail", concurrency=2)
+
+        def query(sql):
+            with connection.cursor() as cursor:
+                cursor.execute(sql)
+
+        @worker.handler("plain")
+        def plain(job):
+            if job.payload == "begin":
+                transaction.atomic().__enter__()
+            else:
+                query(job.payload)
+
+        @worker.handler("async")
+        async def asynchronous(job):
+            await sync_to_async(plain)(job)
+
+        @worker.handler("language")
+        def language(job):
+            assert translation.get_language() == "en-us"
+            translation.activate("de")
+
+        @worker.handler("hold")
+        async def hold(job):
+            await asyncio.Event().wait()
+
+        worker.run()
+    """
+    worker = run_program(source, mock.url, postgres.rsplit(":", 1)[1])
+
+    def succeeds(job_type, sql):
+        job_id = mock.add_job(job_type, payload=sql)
+        worker.wait_until(lambda: job_id in reports(mock, "ack") | reports(mock, "nack"))
+        return job_id in reports(mock, "ack")
+
+    def recovers(job_type):
+        return not succeeds(job_type, "SELECT pg_terminate_backend(pg_backend_pid())") and all(
+            succeeds(job_type, "SELECT 1") for _ in range(2)
+        )
+
+    def keeps_session(job_type, table):
+        return succeeds(job_type, f"CREATE TEMP TABLE {table} ()") and succeeds(job_type, f"TABLE {table}")
+
+    assert recovers("plain")
+    assert recovers("async")
+    assert not keeps_session("async", "expired")
+    mock.add_job("hold")
+    assert keeps_session("async", "shared")
+    # A connection that dies between two jobs fails neither of them.
+    idle_sessions = "FROM pg_stat_activity WHERE query = 'TABLE shared'"
+    assert succeeds("plain", f"SELECT pg_terminate_backend(pid, 60000) {idle_sessions}")
+    assert succeeds("async", "SELECT 1")
+    assert all(succeeds("language", None) for _ in range(3))
+    assert recovers("async")
+    worker.kill()
+
+    worker = run_program(source, mock.url, postgres.rsplit(":", 1)[1])
+    assert succeeds("async", "begin")
+    assert keeps_session("async", "in_transaction")

@@ -1,0 +1,70 @@
+"""The Python and TypeScript workers with `database`, which start `outbox engine` themselves."""
+
+import os
+import signal
+
+import pytest
+
+from processes import engine_of, is_running, wait_until
+from scenarios import SHORT_LEASE, wait_for_heartbeats, wait_until_done, wait_until_started
+
+
+def test_jobs_complete_once_although_the_engine_is_killed(outbox, start_worker, release):
+    finished, running = outbox.add_job("wait"), outbox.add_job("wait")
+    worker = start_worker(None, database=outbox, concurrency=3)
+    wait_until_started(worker, finished, running)
+    os.kill(engine_of(worker), signal.SIGKILL)
+    release(finished)
+    wait_until_done(worker, outbox, finished)
+    # An earlier job could go to a claim that the killed engine had already sent to the database.
+    wait_until_done(worker, outbox, outbox.add_job("succeed"))
+    release(running)
+    wait_until_done(worker, outbox, running)
+    assert [worker.output.count(f"started {job_id}") for job_id in [finished, running]] == [1, 1]
+    assert worker.stop() == 0
+
+
+@pytest.mark.parametrize("stop_signal", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
+def test_a_signal_to_every_process_loses_no_outcome(sqlite, start_worker, release, stop_signal):
+    job_id = sqlite.add_job("wait")
+    worker = start_worker(None, database=sqlite, lease=SHORT_LEASE, grace=600)
+    wait_until_started(worker, job_id)
+    engine = engine_of(worker)
+    os.kill(engine, stop_signal)
+    worker.popen.send_signal(stop_signal)
+    wait_for_heartbeats(worker, sqlite, job_id, count=1)
+    assert engine_of(worker) == engine
+    release(job_id)
+    assert worker.wait() == 0
+    wait_until_done(worker, sqlite, job_id)
+    assert not is_running(engine)
+
+
+def test_a_killed_worker_leaves_no_child(sqlite, start_worker):
+    job_id = sqlite.add_job("wait")
+    worker = start_worker(None, database=sqlite)
+    wait_until_started(worker, job_id)
+    engine = engine_of(worker)
+    worker.kill()
+    wait_until(lambda: not is_running(engine))
+
+
+def test_the_stored_policy_and_rate_limit_are_kept(sqlite, start_worker):
+    settings = ["--set=queues.mail.max_retries=0", "--set=queues.mail.rate_limit=1/h"]
+    sqlite.run("work", "mail", "--once", *settings, "--", "true")
+    failing, limited = sqlite.add_job("fail_with_cause"), sqlite.add_job("succeed")
+    worker = start_worker(None, database=sqlite, concurrency=2)
+    worker.wait_until(lambda: sqlite.row(failing, "retry_count") == (1,))
+    assert worker.stop() == 0
+    assert [sqlite.row(job_id, "status")[0] for job_id in [failing, limited]] == ["FAILED", "PENDING"]
+
+
+def test_missing_tables_stop_the_worker_with_the_fix(outbox, start_worker, tmp_path):
+    if outbox.is_postgres:
+        outbox.schema = "public"
+    else:
+        (tmp_path / "empty.db").touch()
+        outbox.url = f"sqlite://{tmp_path}/empty.db"
+    worker = start_worker(None, database=outbox)
+    assert worker.wait() == 1
+    assert all(text in worker.output for text in ["WorkerError", "tables", "migrate"])

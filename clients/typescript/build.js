@@ -1,0 +1,18 @@
+// Compiles src twice: to ES modules in dist, and to CommonJS in dist/cjs.
+//
+// Where Node can require an ES module, the export condition "module-sync" makes `require` and `import` share one copy.
+
+import { execFileSync } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import process from "node:process";
+
+import "./bundle-sql.js";
+
+const compiler = createRequire(import.meta.url).resolve("typescript/bin/tsc");
+const compile = (...options) => execFileSync(process.execPath, [compiler, ...options], { stdio: "inherit" });
+
+rmSync("dist", { recursive: true, force: true });
+compile();
+compile("--project", "tsconfig.cjs.json");
+writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');

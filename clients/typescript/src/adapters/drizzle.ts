@@ -1,0 +1,82 @@
+// The adapter for Drizzle ORM.
+
+import type { SqliteStatement } from "../drivers.js";
+import type { Executor, Row, SqliteDatabase } from "../executor.js";
+import type { Parameter } from "../statement.js";
+import { checkLibrary } from "../unsupported.js";
+
+interface DrizzlePostgres {
+  execute(query: never): PromiseLike<unknown>;
+  selectDistinctOn: unknown;
+}
+
+interface DrizzleSqlite {
+  run(query: never): { changes: number };
+  selectDistinct: unknown;
+}
+
+/** postgres.js returns an array with `count`, and pg returns an object. */
+type Result = (Row[] & { count: number | null }) | { rows: Row[]; rowCount: number | null };
+
+// The statement cache belongs to the object that `fromDrizzle` returns, so each database keeps the same one.
+const guarded = new WeakMap<SqliteDatabase, SqliteDatabase>();
+
+/** Adapts a Drizzle transaction or database that uses pg or postgres.js. */
+export function fromDrizzle(tx: DrizzlePostgres): Executor;
+/** Adapts a Drizzle transaction or database that uses better-sqlite3. Calls with the result are synchronous. */
+export function fromDrizzle(tx: DrizzleSqlite): SqliteDatabase;
+export function fromDrizzle(tx: DrizzlePostgres | DrizzleSqlite): Executor | SqliteDatabase {
+  checkLibrary("Drizzle", tx);
+  if ("selectDistinctOn" in tx) return fromPostgres(tx);
+  // Only the driver knows whether the transaction is still open.
+  const database = (tx as { session?: { client?: SqliteDatabase } }).session?.client;
+  if (typeof database?.inTransaction !== "boolean") {
+    throw new TypeError("tx: fromDrizzle supports pg, postgres.js and better-sqlite3; for others, write an Executor");
+  }
+  if (!("rollback" in tx)) return database;
+  const guard = guarded.get(database) ?? onlyInTransaction(database);
+  guarded.set(database, guard);
+  return guard;
+}
+
+function fromPostgres(tx: DrizzlePostgres): Executor {
+  const execute = async (sql: string, params: Parameter[]) => {
+    try {
+      // This is the part of Drizzle's `SQL` class that `execute` uses, so that this package need not import Drizzle.
+      return (await tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never)) as Result;
+    } catch (error) {
+      // Drizzle's own error has the payload in its message, and not the reason for the failure.
+      throw error instanceof Error && "params" in error && error.cause ? (error.cause as Error) : error;
+    }
+  };
+  return {
+    dialect: "postgres",
+    async run(sql, values) {
+      const result = await execute(sql, values);
+      const count = Array.isArray(result) ? result.count : result.rowCount;
+      // The count is null after a statement such as SAVEPOINT. An unknown driver has none, which the caller rejects.
+      return count === null ? 0 : count;
+    },
+    async query(sql, values) {
+      const result = await execute(sql, values);
+      return Array.isArray(result) ? result : result.rows;
+    },
+  };
+}
+
+/** better-sqlite3 ends a transaction at the callback's first `await`, and later statements would commit on their own. */
+function onlyInTransaction(database: SqliteDatabase): SqliteDatabase {
+  return {
+    get inTransaction() {
+      return database.inTransaction;
+    },
+    prepare(sql): SqliteStatement {
+      const statement = database.prepare(sql) as SqliteStatement;
+      const checked = () => {
+        if (database.inTransaction) return statement;
+        throw new Error("conn: the transaction has ended; with better-sqlite3, its callback must not be async");
+      };
+      return { run: (values) => checked().run(values), all: (values) => checked().all(values) };
+    },
+  };
+}

@@ -1,0 +1,55 @@
+// The adapter for Knex.
+
+import type { Executor, Row } from "../executor.js";
+import type { Parameter } from "../statement.js";
+import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
+import { convertPlaceholders } from "./placeholders.js";
+
+interface KnexTransaction {
+  readonly client: { dialect: string };
+  readonly isTransaction?: boolean | undefined;
+  raw(sql: string, bindings?: never): PromiseLike<unknown>;
+}
+
+/** Adapts a Knex transaction, or a Knex instance. */
+export function fromKnex(tx: KnexTransaction): Executor {
+  checkLibrary("Knex", tx);
+  // Knex rejects the queries of a transaction that has ended.
+  const inTransaction = tx.isTransaction === true;
+  if (tx.client.dialect === "sqlite3") {
+    const query = (sql: string, values: Parameter[]) => raw(tx, sql, values) as Promise<Row[]>;
+    const run = async (sql: string, values: Parameter[]) => {
+      // With the sqlite3 driver, a raw query reports no count.
+      const isWrite = /^(INSERT|UPDATE|DELETE)\b[^;]*$/.test(sql);
+      const rows = await query(isWrite ? `${sql} RETURNING 1` : sql, values);
+      return isWrite ? rows.length : 0;
+    };
+    return { dialect: "sqlite", inTransaction, run, query };
+  }
+  if (tx.client.dialect !== "postgresql") throw unsupportedDatabase("Knex");
+  const escape = (text: string) => text.replaceAll("?", "\\?");
+  const execute = (sql: string, values: Parameter[]) => {
+    const converted = values.length > 0 ? convertPlaceholders(sql, () => "?", escape) : escape(sql);
+    return raw(tx, converted, values) as Promise<{ rows: Row[]; rowCount: number | null }>;
+  };
+  return {
+    dialect: "postgres",
+    inTransaction,
+    run: async (sql, values) => (await execute(sql, values)).rowCount ?? 0,
+    query: async (sql, values) => (await execute(sql, values)).rows,
+  };
+}
+
+async function raw(tx: KnexTransaction, sql: string, values: Parameter[]): Promise<unknown> {
+  try {
+    return await (values.length > 0 ? tx.raw(sql, values as never) : tx.raw(sql));
+  } catch (error) {
+    // Knex puts the statement before the driver's message. On SQLite, that text includes the payload.
+    if (error instanceof Error && "code" in error) {
+      const { message, stack } = error;
+      error.message = message.replace(/^.* - /s, "");
+      error.stack = stack?.replace(message, () => error.message);
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,118 @@
+// Builds the configuration of the engine from a worker's options. The engine itself validates the settings in it.
+
+import { resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+
+import { findBinary } from "./engine-binary.js";
+import { stringify } from "./json.js";
+import { messageOf } from "./log.js";
+import type { EngineSettings } from "./messages.js";
+import * as validate from "./validate.js";
+
+type Table = Record<string, unknown>;
+
+export interface EngineOptions {
+  binary: string | null;
+  application: string;
+  schema: string | undefined;
+  config: Table;
+}
+
+export function checkEngineOptions(
+  options: { database: string; schema?: unknown; config?: unknown; engine?: unknown; application?: unknown },
+  policies: Map<string, Table>,
+): EngineOptions {
+  const config = copyTable("config", options.config ?? {});
+  const { url, schema: schemaInUrl } = parseDatabase(options.database);
+  const schema = validate.optionalText("schema", options.schema, 63) ?? (schemaInUrl || undefined);
+  setOnce(config, ["store", "url"], url, "database");
+  if (schema) {
+    if (url.startsWith("sqlite:")) throw new TypeError("schema: is only for PostgreSQL; remove it");
+    setOnce(config, ["store", "postgres", "schema"], schema, "schema");
+  }
+  for (const [queue, policy] of policies) {
+    const field = `queues.${queue}.policy`;
+    setOnce(config, ["queues", queue], copyTable(field, policy), field);
+  }
+  return {
+    binary: validate.optionalText("engine", options.engine, 4096),
+    application: validate.optionalText("application", options.application, 4096) ?? process.argv[1] ?? process.cwd(),
+    schema,
+    config,
+  };
+}
+
+/** Adds the queues and schedules, and finds the binary. */
+export function engineSettings(
+  options: EngineOptions,
+  queues: string[],
+  schedules: Map<string, Table>,
+): EngineSettings {
+  const config = copyTable("config", options.config);
+  setOnce(config, ["workers", "queues"], queues, "Worker.handle");
+  for (const [name, schedule] of schedules) setOnce(config, ["schedules", name], schedule, "Worker.schedule");
+  // Only a queue that has a table is declared, so the other queues keep their stored policies.
+  for (const queue of Object.keys(config.queues ?? {})) {
+    if (queues.includes(queue)) tableAt(config, ["queues", queue]).workers ??= true;
+  }
+  return { ...options, binary: findBinary(options.binary), config };
+}
+
+function parseDatabase(value: unknown): { url: string; schema?: string | null } {
+  const database = validate.text("database", value, 65536);
+  const scheme = /^([a-z][a-z\d]+)(\+\w+)?:/i.exec(database);
+  const rest = database.slice(scheme?.[0].length);
+  switch (scheme?.[1]?.toLowerCase()) {
+    case "postgres":
+    case "postgresql":
+      return withoutSchema(`postgres:${rest}`);
+    case "sqlite":
+      return { url: `sqlite:${rest}` };
+    case "file": {
+      // Prisma and libSQL write a relative path as file:./app.db.
+      const path = rest.startsWith("//") ? fileURLToPath(database) : rest.replace(/\?.*/, "");
+      return { url: sqliteUrl(path) };
+    }
+    case undefined:
+      // A connection string that is mistaken for a path would appear in errors, with its password.
+      if (!/:.*@|\b(password|host|dbname)\s*=/i.test(database)) return { url: sqliteUrl(database) };
+  }
+  throw new TypeError("database: must be like postgres://USER:PASSWORD@HOST/DATABASE, or the path of a SQLite file");
+}
+
+/** Prisma's URLs name the schema in a parameter that PostgreSQL does not have. */
+function withoutSchema(url: string): { url: string; schema: string | null } {
+  const [address = "", query = ""] = url.split(/\?(.*)/);
+  const others = query.split("&").filter((parameter) => parameter && !parameter.startsWith("schema="));
+  const schema = new URLSearchParams(query).get("schema");
+  return { url: others.length > 0 ? `${address}?${others.join("&")}` : address, schema };
+}
+
+function sqliteUrl(path: string): string {
+  if (path === ":memory:") throw new TypeError("database: the engine cannot open an in-memory database; use a file");
+  return `sqlite://${resolve(path).replace(/[%?# ]/g, encodeURIComponent)}`;
+}
+
+function copyTable(field: string, value: unknown): Table {
+  validate.plainObject(field, value);
+  try {
+    return JSON.parse(stringify(value)) as Table;
+  } catch (cause) {
+    throw new TypeError(`${field}: cannot be converted to JSON, because ${messageOf(cause)}`, { cause });
+  }
+}
+
+function setOnce(config: Table, path: string[], value: unknown, source: string): void {
+  const [table, key] = [tableAt(config, path.slice(0, -1)), path.at(-1) ?? ""];
+  if (Object.hasOwn(table, key)) {
+    throw new TypeError(`config.${path.join(".")}: is already set by ${source}; remove it`);
+  }
+  table[key] = value;
+}
+
+/** Creates the tables that are missing. */
+function tableAt(config: Table, path: string[]): Table {
+  const child = (table: Table, key: string, depth: number) =>
+    validate.plainObject(`config.${path.slice(0, depth + 1).join(".")}`, (table[key] ??= {})) as Table;
+  return path.reduce(child, config);
+}

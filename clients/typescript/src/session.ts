@@ -1,0 +1,87 @@
+// One run of a worker, as the application's thread sees it. It starts the thread that talks to the relay, and runs the
+// handlers of the jobs that this thread claims.
+
+import { join } from "node:path";
+import { Worker as Thread } from "node:worker_threads";
+
+import directory from "./directory.cjs";
+import { WorkerError } from "./errors.js";
+import { Execution } from "./execution.js";
+import { Flags } from "./flags.js";
+import type { Handlers } from "./handlers.js";
+import { parse } from "./json.js";
+import { type Log, logFatal } from "./log.js";
+import { ACK, type ClaimedJob, type FromThread, REQUEUE, type Settings, type ToThread } from "./messages.js";
+import { releasePermit } from "./poison.js";
+
+export class Session {
+  readonly #thread: Thread;
+  readonly #executions = new Map<string, Execution>();
+  #isNoticeScheduled = false;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly handlers: Handlers,
+    private readonly log: Log,
+  ) {
+    // The application's flags, such as --import or --input-type, are not meant for this thread.
+    this.#thread = new Thread(join(directory(), "thread/main.js"), { workerData: settings, execArgv: [] });
+  }
+
+  async finished(): Promise<void> {
+    try {
+      await new Promise<void>((resolve, reject) => {
+        this.#thread.on("error", (cause) => {
+          const error = new WorkerError(`the worker thread failed: ${cause.message}`, { cause });
+          logFatal(this.log, error);
+          reject(error);
+        });
+        this.#thread.on("message", (message: FromThread) => {
+          if (message.type === "start") this.#start(message.response, message.flags);
+          else if (message.type === "cancel") this.#executions.get(message.token)?.abort(message.cause);
+          else if (message.type === "log") this.log(message.level, message.message, message.fields);
+          else if (message.error === undefined) resolve();
+          else reject(new WorkerError(message.error));
+        });
+      });
+    } finally {
+      for (const execution of this.#executions.values()) execution.abort("the worker has stopped");
+      await this.#thread.terminate();
+    }
+  }
+
+  stop(): void {
+    this.#send({ type: "stop" });
+  }
+
+  #start(response: string, flags: SharedArrayBuffer): void {
+    const { relay } = this.settings;
+    const schema = "schema" in relay ? relay.schema : undefined;
+    for (const [index, job] of (parse(response) as { jobs: ClaimedJob[] }).jobs.entries()) {
+      const execution = new Execution(job, new Flags(flags, index), schema);
+      this.#executions.set(job.token, execution);
+      // With one callback per handler, a finished job has its outcome before the next handler can block.
+      setImmediate(() => void this.#execute(execution));
+    }
+  }
+
+  async #execute(execution: Execution): Promise<void> {
+    const { claimed, flags } = execution;
+    const outcome = flags.start() ? await execution.run(this.handlers, this.log) : REQUEUE;
+    this.#executions.delete(claimed.token);
+    releasePermit(flags, this.settings.suspectPermit);
+    if (outcome !== ACK) return this.#send({ type: "ended", token: claimed.token, outcome });
+    // If another handler blocks before the notice is sent, the thread finds the flag by itself.
+    flags.succeed();
+    if (this.#isNoticeScheduled) return;
+    this.#isNoticeScheduled = true;
+    setImmediate(() => {
+      this.#isNoticeScheduled = false;
+      this.#send({ type: "succeeded" });
+    });
+  }
+
+  #send(message: ToThread): void {
+    this.#thread.postMessage(message);
+  }
+}

@@ -1,0 +1,19 @@
+// What the parts of the thread share.
+
+import type { Log } from "../log.js";
+import type { FromThread, Settings } from "../messages.js";
+import type { Api } from "./api.js";
+import type { Latch } from "./latch.js";
+import type { Reporter } from "./reporter.js";
+
+export interface Context {
+  settings: Settings;
+  /** Throws `Unavailable` while the engine restarts, and a `WorkerError` if it cannot be restarted. */
+  api: () => Api;
+  reporter: Reporter;
+  stopping: Latch;
+  send: (message: FromThread) => void;
+  log: Log;
+  /** Shuts the worker down with this error. */
+  fail: (error: unknown) => void;
+}

@@ -1,0 +1,117 @@
+// One `outbox engine` child process, which docs/internals/engine.md specifies.
+
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { createInterface } from "node:readline";
+
+import type { Level, Log } from "../log.js";
+import type { Endpoint, EngineSettings } from "../messages.js";
+import { Latch } from "./latch.js";
+
+const PROTOCOL = 1;
+
+/** The exit code for an unknown command. */
+const USAGE_ERROR = 2;
+
+const STOP_TIMEOUT_MS = 5000;
+
+/** How long to wait for the rest of the output, because a process that the engine has started may hold the pipes. */
+const OUTPUT_TIMEOUT_MS = 500;
+
+const LEVELS: Record<string, Level> = { warn: "warn", error: "error" };
+
+const WRONG_BINARY_FIX = "install the outbox release that matches this package";
+
+interface Greeting {
+  protocol?: unknown;
+  url?: unknown;
+  error?: { message?: string };
+}
+
+export class EngineProcess {
+  /** Set when the engine is ready or has exited. */
+  readonly settled = new Latch();
+  readonly exited = new Latch();
+  endpoint: Endpoint | undefined;
+  /** Why the engine has exited. */
+  cause: string | undefined;
+  /** Ctrl-C or a supervisor can reach a new engine before it has begun to ignore signals. */
+  wasInterrupted = false;
+  loggedLines = 0;
+  readonly #child: ChildProcessWithoutNullStreams;
+
+  constructor({ binary, application, config }: EngineSettings, log: Log) {
+    const token = randomBytes(32).toString("hex");
+    // The pipe closes when this thread or process ends in any way, and the engine then stops.
+    const child = (this.#child = spawn(binary, ["engine"]));
+    const onExit = (cause: string) => {
+      this.cause ??= cause;
+      this.exited.set();
+      this.settled.set();
+    };
+    child.on("error", (error) => onExit(`cannot run ${binary}: ${error.message}`));
+    // Without free file descriptors, there are no pipes either.
+    if (child.pid === undefined) return;
+    const outputEnded = new Latch();
+    child.on("close", () => outputEnded.set());
+    child.on("exit", (code, signal) => {
+      this.wasInterrupted = signal === "SIGINT" || signal === "SIGTERM";
+      void outputEnded.wait(OUTPUT_TIMEOUT_MS).then(() => onExit(this.#describeExit(binary, code, signal)));
+    });
+    // A write fails if the engine has exited, which is reported above.
+    child.stdin.on("error", () => undefined);
+    child.stdin.write(`${JSON.stringify({ protocol: PROTOCOL, token, application, config })}\n`);
+    createInterface(child.stdout).once("line", (line) => this.#readGreeting(binary, line, token));
+    createInterface(child.stderr).on("line", (line) => {
+      this.loggedLines++;
+      forward(line, log);
+    });
+  }
+
+  kill(cause: string): void {
+    this.cause ??= cause;
+    this.#child.kill("SIGKILL");
+  }
+
+  /** An engine that is not ready has no work to finish. */
+  async stop(): Promise<void> {
+    // The line also works if a forked process holds the pipe.
+    this.#child.stdin?.end("\n");
+    if (this.endpoint && (await this.exited.wait(STOP_TIMEOUT_MS))) return;
+    this.kill("it did not stop");
+    await this.exited.wait(STOP_TIMEOUT_MS);
+  }
+
+  #readGreeting(binary: string, line: string, token: string): void {
+    const { protocol, url, error } = parseObject(line) as Greeting;
+    if (protocol === PROTOCOL && typeof url === "string") {
+      this.endpoint = { url, token };
+      this.settled.set();
+    } else {
+      const mismatch = `${binary} does not use version ${PROTOCOL} of the engine protocol; ${WRONG_BINARY_FIX}`;
+      this.kill(error?.message ?? mismatch);
+    }
+  }
+
+  #describeExit(binary: string, code: number | null, signal: string | null): string {
+    if (code === USAGE_ERROR && !this.endpoint) {
+      return `${binary} is too old to have the command engine; ${WRONG_BINARY_FIX}`;
+    }
+    return signal ? `${binary} was killed by ${signal}` : `${binary} exited with code ${code}; see its log`;
+  }
+}
+
+function forward(line: string, log: Log): void {
+  if (!line.trim()) return;
+  // A panic or an error of the dynamic linker is plain text.
+  const { level = "warn", message = line, ...fields } = parseObject(line);
+  log(LEVELS[String(level).toLowerCase()] ?? "info", String(message), { ...fields, source: "engine" });
+}
+
+function parseObject(line: string): Record<string, unknown> {
+  try {
+    return line.startsWith("{") ? (JSON.parse(line) as Record<string, unknown>) : {};
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,104 @@
+// Claims the jobs of one queue for its free slots, and hands them to the application's thread.
+
+import { WorkerError } from "../errors.js";
+import { Flags } from "../flags.js";
+import { type ClaimedJob, type QueueSettings, REQUEUE, snooze } from "../messages.js";
+import { admit } from "../poison.js";
+import { Unavailable } from "./api.js";
+import type { Context } from "./context.js";
+import { Latch } from "./latch.js";
+import { Lease } from "./lease.js";
+
+const MAX_JOBS_PER_CLAIM = 100;
+
+/** How long abandoned handlers may hold all slots of a queue before the worker fails. */
+const ABANDONED_SLOTS_TIMEOUT_MS = 10_000;
+
+export class Queue {
+  /** A job uses a slot until it is reported and its handler has ended. */
+  readonly leases = new Map<string, Lease>();
+  #wakeUp = new Latch();
+  #isPaused = false;
+
+  constructor(
+    private readonly context: Context,
+    private readonly settings: QueueSettings,
+    private readonly onClaim: () => void,
+  ) {}
+
+  /** While this is set, no further claim is sent. */
+  set isPaused(value: boolean) {
+    if (this.#isPaused && !value) this.wake();
+    this.#isPaused = value;
+  }
+
+  /** Makes a claim loop that has no free slots look again, and notice a shutdown. */
+  wake(): void {
+    this.#wakeUp.set();
+  }
+
+  check(now: number): void {
+    let stuckSlots = 0;
+    for (const lease of this.leases.values()) {
+      lease.check(now);
+      if (now - (lease.abandonedAt ?? now) >= ABANDONED_SLOTS_TIMEOUT_MS) stuckSlots++;
+    }
+    if (stuckSlots < this.settings.concurrency || this.context.stopping.isSet) return;
+    const cause = "all its slots are held by handlers that did not stop after they were cancelled";
+    const fix = "restart the process, and make the handlers use job.cancelled or job.signal";
+    this.context.fail(new WorkerError(`cannot run the jobs of the queue "${this.settings.name}": ${cause}; ${fix}`));
+  }
+
+  async claimJobs(withdrawn: AbortSignal): Promise<void> {
+    const { settings, stopping } = this.context;
+    const { name: queue, concurrency } = this.settings;
+    let isFailing = false;
+    while (!stopping.isSet) {
+      const max = Math.min(concurrency - this.leases.size, MAX_JOBS_PER_CLAIM);
+      if (max <= 0 || this.#isPaused) {
+        await (this.#wakeUp = new Latch()).wait();
+        continue;
+      }
+      try {
+        const request = { worker: settings.name, lease_seconds: settings.lease, max };
+        const requestedAt = performance.now();
+        const [jobs, response] = await this.context.api().claim(queue, request, withdrawn);
+        isFailing = false;
+        if (jobs.length > 0) await this.#start(jobs, response, requestedAt);
+      } catch (error) {
+        if (!(error instanceof Unavailable)) throw error;
+        if (!isFailing && !stopping.isSet) {
+          this.context.log("warn", "cannot claim jobs; retrying", { queue, cause: error.message });
+        }
+        isFailing = true;
+        await stopping.wait(1000 * (1 + Math.random()));
+      }
+    }
+  }
+
+  async #start(jobs: ClaimedJob[], response: string, requestedAt: number): Promise<void> {
+    const { settings, stopping } = this.context;
+    const flags = Flags.allocate(jobs.length);
+    const leases = jobs.map((job, index) => {
+      const timeout = this.settings.timeouts.get(job.event_type ?? "") ?? settings.timeout ?? Infinity;
+      return new Lease(this.context, job, new Flags(flags, index), timeout, requestedAt, this.#release);
+    });
+    for (const lease of leases) {
+      this.leases.set(lease.job.token, lease);
+      // If the lease has ended, another worker may already be running the job.
+      if (stopping.isSet || this.#isPaused || lease.hasExpired) lease.withdraw(REQUEUE);
+      else if (!admit(lease.job, lease.flags, settings.suspectPermit)) lease.withdraw(snooze(1 + Math.random()));
+    }
+    this.onClaim();
+    // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
+    for (const lease of leases) if (lease.flags.isWithdrawn) await lease.reported.wait();
+    const now = performance.now();
+    for (const lease of leases) lease.handOver(now);
+    this.context.send({ type: "start", response, flags });
+  }
+
+  readonly #release = (lease: Lease): void => {
+    this.leases.delete(lease.job.token);
+    this.wake();
+  };
+}

@@ -1,0 +1,75 @@
+// Opens a database with each library that has an adapter. `transaction` commits unless its callback rejects.
+
+import { PrismaBetterSqlite3 } from "@prisma/adapter-better-sqlite3";
+import { PrismaPg } from "@prisma/adapter-pg";
+import Database from "better-sqlite3";
+import knex from "knex";
+import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect, SqliteDialect } from "kysely";
+import { fromDrizzle } from "outbox-client/drizzle";
+import { fromKnex } from "outbox-client/knex";
+import { fromKysely } from "outbox-client/kysely";
+import { fromPostgres } from "outbox-client/postgres";
+import { fromPrisma } from "outbox-client/prisma";
+import { fromSequelize } from "outbox-client/sequelize";
+import pg from "pg";
+import postgres from "postgres";
+import { Sequelize } from "sequelize";
+
+const library = (adapt, transaction, close) => (db) => ({
+  db,
+  adapt,
+  transaction: (callback) => transaction(db, callback),
+  close: () => close(db),
+});
+
+const transact = (db, callback) => db.transaction(callback);
+const withDrizzle = library(fromDrizzle, transact, (db) => db.$client.end());
+const withKnex = library(fromKnex, transact, (db) => db.destroy());
+const withSequelize = library(fromSequelize, transact, (db) => db.close());
+const withPostgres = library(fromPostgres, (sql, callback) => sql.begin(callback), (sql) => sql.end());
+const withKysely = library(fromKysely, (db, callback) => db.transaction().execute(callback), (db) => db.destroy());
+const withPrisma = library(
+  fromPrisma,
+  (db, callback) => db.$transaction(callback, { maxWait: 60_000, timeout: 60_000 }),
+  (db) => db.$disconnect(),
+);
+
+/** better-sqlite3 cannot await in a transaction, so this keeps an outer one open for the shared tests. */
+async function transactAroundDrizzle(db, callback) {
+  db.run("BEGIN IMMEDIATE");
+  try {
+    const result = await callback(db.transaction((tx) => tx));
+    db.run("COMMIT");
+    return result;
+  } finally {
+    if (db.$client.inTransaction) db.run("ROLLBACK");
+  }
+}
+
+const withSyncDrizzle = library(fromDrizzle, transactAroundDrizzle, (db) => db.$client.close());
+const drizzle = async (driver, client) => (await import(`drizzle-orm/${driver}`)).drizzle(client);
+const prisma = async (name, adapter) => new (await import(name)).PrismaClient({ adapter });
+const postgresJs = (url) => postgres(url, { transform: postgres.camel, onnotice() {} });
+const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()];
+
+export const POSTGRES = {
+  "Drizzle with pg": async (url) => withDrizzle(await drizzle("node-postgres", url)),
+  "Drizzle with postgres.js": async (url) => withDrizzle(await drizzle("postgres-js", postgresJs(url))),
+  Prisma: async (url) => withPrisma(await prisma("@prisma/client", new PrismaPg({ connectionString: url }))),
+  Knex: (url) => withKnex(knex({ client: "pg", connection: url })),
+  Kysely: (url) =>
+    withKysely(new Kysely({ dialect: new PostgresDialect({ pool: new pg.Pool({ connectionString: url }) }), plugins })),
+  Sequelize: (url) => withSequelize(new Sequelize(url, { logging: false })),
+  "postgres.js": (url) => withPostgres(postgresJs(url)),
+};
+
+const knexOn = (client) => (filename) => withKnex(knex({ client, connection: { filename }, useNullAsDefault: true }));
+
+export const SQLITE = {
+  Drizzle: async (path) => withSyncDrizzle(await drizzle("better-sqlite3", path)),
+  Prisma: async (url) => withPrisma(await prisma("prisma-sqlite-client", new PrismaBetterSqlite3({ url }))),
+  "Knex with better-sqlite3": knexOn("better-sqlite3"),
+  "Knex with sqlite3": knexOn("sqlite3"),
+  Kysely: (path) => withKysely(new Kysely({ dialect: new SqliteDialect({ database: new Database(path) }), plugins })),
+  Sequelize: (storage) => withSequelize(new Sequelize({ dialect: "sqlite", storage, logging: false })),
+};

@@ -1,0 +1,55 @@
+// The adapters accept the real types of their libraries, and definitions check their payloads.
+
+import type { PrismaClient } from "@prisma/client";
+import type { Database } from "better-sqlite3";
+import type { BetterSQLite3Database } from "drizzle-orm/better-sqlite3";
+import type { NodePgDatabase } from "drizzle-orm/node-postgres";
+import type { PostgresJsDatabase } from "drizzle-orm/postgres-js";
+import type { Knex } from "knex";
+import type { Kysely } from "kysely";
+import { defineJob, enqueue, getJob, type Job, type JobInfo, migrate, once, Worker } from "outbox-client";
+import { fromDrizzle } from "outbox-client/drizzle";
+import { fromKnex } from "outbox-client/knex";
+import { fromKysely } from "outbox-client/kysely";
+import { fromPostgres } from "outbox-client/postgres";
+import { fromPrisma } from "outbox-client/prisma";
+import { fromSequelize } from "outbox-client/sequelize";
+import { drain } from "outbox-client/testing";
+import type { PoolClient } from "pg";
+import type { Sql } from "postgres";
+import type { Sequelize } from "sequelize";
+import * as v from "valibot";
+import { z } from "zod";
+
+declare const job: Job, client: PoolClient, database: Database;
+declare const drizzlePg: NodePgDatabase, drizzlePostgres: PostgresJsDatabase, drizzleSqlite: BetterSQLite3Database;
+declare const prisma: PrismaClient, knex: Knex, kysely: Kysely<{ a: { b: 1 } }>, sequelize: Sequelize, sql: Sql;
+
+const receipt = defineJob({ queue: "mail", type: "receipt", schema: z.object({ id: z.string().transform(Number) }) });
+const count = defineJob({ queue: "mail", type: "count", schema: v.number() });
+
+drizzlePg.transaction((tx) => receipt.enqueue(fromDrizzle(tx), { id: "1" }) satisfies Promise<string | null>);
+drizzlePostgres.transaction((tx) => job.ack(fromDrizzle(tx)) satisfies Promise<void>);
+drizzleSqlite.transaction((tx) => receipt.enqueue(fromDrizzle(tx), { id: "1" }) satisfies string | null);
+prisma.$transaction((tx) => once(fromPrisma(tx), "a") satisfies Promise<boolean>);
+knex.transaction((tx) => enqueue(fromKnex(tx), "Order", 7, {}, { runAt: new Date() }));
+kysely.transaction().execute((tx) => count.enqueue(fromKysely(tx), 1, { key: ["Order", 7] }));
+sequelize.transaction((tx) => getJob(fromSequelize(tx), "a") satisfies Promise<JobInfo | null>);
+sql.begin((tx) => job.ack(fromPostgres(tx)));
+[client, database, fromDrizzle(drizzlePg), fromDrizzle(drizzleSqlite)].map((conn) => migrate(conn));
+[fromPrisma(prisma), fromKnex(knex), fromKysely(kysely), fromSequelize(sequelize), fromPostgres(sql)].map((conn) => migrate(conn));
+
+// @ts-expect-error The transaction needs its adapter.
+drizzlePg.transaction((tx) => receipt.enqueue(tx, { id: "1" }));
+// @ts-expect-error This is the adapter of another library.
+knex.transaction(async (tx) => fromKysely(tx));
+// @ts-expect-error A producer passes the schema's input.
+receipt.enqueue(client, { id: 1 });
+// @ts-expect-error The payload has the wrong type.
+count.enqueue(database, "1");
+
+const worker = new Worker({ database: "app.db" });
+worker.handle(receipt, (job) => job.payload.id satisfies number);
+// @ts-expect-error A handler receives the schema's output.
+worker.handle(receipt, (job: Job<{ id: string }>) => job);
+drain(worker, database);

@@ -1,0 +1,155 @@
+// Tests a worker that runs job definitions on its own engine. clients/tests/test_typescript.py provides the database.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { env } from "node:process";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { defineJob, enqueueJob, getJob, Permanent, Snooze, Worker, WorkerError } from "outbox-client";
+import pg from "pg";
+import { z } from "zod";
+
+import { connect } from "./database.js";
+import { createWorker, until } from "./worker-support.js";
+
+const database = env.DATABASE_URL;
+const schema = env.OUTBOX_SCHEMA || undefined;
+const { conn, isPostgres, query, close } = await connect(database);
+if (schema) await query(`SET search_path = ${pg.escapeIdentifier(schema)}`);
+const commonjs = createRequire(import.meta.resolve("outbox-client"))("./cjs/index.js");
+const inState = (id, state) => until(async () => (await getJob(conn, id)).state === state && getJob(conn, id));
+const rejects = (create, pattern) => assert.throws(create, ({ stack }) => pattern.test(stack) && !/s3cret/.test(stack));
+
+after(close);
+
+test("one worker runs the definitions of several queues through its middleware", async (t) => {
+  const add = defineJob({ queue: "math", type: "add", schema: z.object({ to: z.coerce.number() }) });
+  const echo = commonjs.defineJob({ queue: "text", type: "echo" });
+  const slow = defineJob({ queue: "text", type: "slow", timeout: 0.2 });
+  const reject = defineJob({ queue: "text", type: "reject" });
+  const { worker, log, logged, run } = createWorker(t, { database, schema, queue: "plain", timeout: 600 });
+  worker
+    .use(async (job, next) => (job.eventType === "add" ? [job.payload.to, await next()] : next()))
+    .use(async (job, next) => (job.eventType === "add" ? (await next()) * 10 : next()))
+    .handle(add, (job) => job.payload.to + 1)
+    .handle(echo, (job) => job.payload)
+    .handle(slow, (job) => sleep(600_000, undefined, { signal: job.signal }))
+    .handle(reject, () => Promise.reject(new commonjs.Permanent("no such user")))
+    .handler("secret", () => "s3cret");
+  const running = run();
+  const resultOf = async (id) => (await inState(await id, "completed")).result;
+  const errorOf = async (id, state = "retrying") => (await inState(await id, state)).error;
+
+  assert.deepEqual(await resultOf(add.enqueue(conn, { to: "41" })), [41, 420]);
+  assert.equal(await resultOf(echo.enqueue(conn, "é".repeat(499))), "é".repeat(499));
+  assert.equal(await resultOf(echo.enqueue(conn, "é".repeat(500))), null);
+  assert.match((await logged(/cannot store a job's result/)).cause, /1002 bytes/);
+  assert.equal(await resultOf(enqueueJob(conn, "plain", "secret", {})), null);
+  assert.equal(await errorOf(slow.enqueue(conn, {})), "timed out after 0.2s");
+  assert.equal(await errorOf(reject.enqueue(conn, {}), "failed"), "no such user");
+  assert.match(await errorOf(enqueueJob(conn, "math", "add", { to: "s3cret" })), /^TypeError: payload\.to(?!.*s3cret)/);
+
+  const unknown = await enqueueJob(conn, "math", "subtract", {});
+  await logged(/unknown type/);
+  assert.equal((await inState(unknown, "waiting")).attempts, 0);
+  await query("BEGIN");
+  const old = await enqueueJob(conn, "math", "divide", {});
+  await query(`UPDATE outbox_tasks SET created_at = ${isPostgres ? "'2020-01-01'" : 1e12} WHERE id = '${old}'`);
+  await query("COMMIT");
+  assert.match(await errorOf(old), /no handler for job type "divide"/);
+
+  worker.stop();
+  await running;
+  const done = log.filter(({ level }) => level === "info").map(({ message, queue }) => `${message} ${queue}`);
+  assert.deepEqual(done, ["job done math", "job done text", "job done text", "job done plain"]);
+});
+
+test("an ack in a transaction uses the worker's schema", async (t) => {
+  const book = defineJob({ queue: "ledger", type: "book" });
+  const { worker, run } = createWorker(t, { database, schema });
+  const other = await connect(database);
+  t.after(other.close);
+  const id = await book.enqueue(conn, {});
+  worker.handle(book, async (job) => {
+    worker.stop();
+    await other.query("BEGIN");
+    await job.ack(other.conn);
+    await other.query("COMMIT");
+  });
+  await run();
+  assert.equal((await getJob(conn, id)).state, "completed");
+});
+
+test("schedules fire, and only a declared policy replaces the stored one", async (t) => {
+  const tick = defineJob({ queue: "ticks", type: "tick", schema: z.object({ full: z.boolean() }) });
+  const firstJob = async (config, prepare) => {
+    const { worker, run } = createWorker(t, { database, schema, ...config });
+    let first;
+    await prepare(worker.handle(tick, (job) => void ((first ??= job), worker.stop())));
+    await run();
+    return [first.maxAttempts, first.payload];
+  };
+  const queues = { ticks: { policy: { max_retries: 17 } } };
+  const enqueue = () => tick.enqueue(conn, { full: false });
+  assert.deepEqual(await firstJob({ queues }, enqueue), [18, { full: false }]);
+  const schedule = (worker) => worker.schedule(tick, "* * * * * *", { payload: { full: true } });
+  assert.deepEqual(await firstJob({}, schedule), [18, { full: true }]);
+  await assert.rejects(
+    firstJob({}, (worker) => worker.schedule(tick, "0 0 * * *")),
+    /schedule "tick": payload\.full/,
+  );
+});
+
+test("more outcomes than fit into one request are all recorded", async (t) => {
+  const config = { database, schema, queue: "bulk", queues: { bulk: { concurrency: 150 } }, storeResults: true };
+  const { worker, run } = createWorker(t, config);
+  await query("BEGIN");
+  for (let index = 0; index < 150; index++) await enqueueJob(conn, "bulk", "burst", index);
+  await query("COMMIT");
+  let [started, release] = [0];
+  const allStarted = new Promise((resolve) => (release = resolve));
+  worker.handler("burst", async ({ payload }) => {
+    if (++started === 150) release(worker.stop());
+    await allStarted;
+    if (payload % 3 === 0) return "stored";
+    throw new Error(`failed query ${"€".repeat(20_000)}`, { cause: new AggregateError([new Error("refused")]) });
+  });
+  await run();
+  const count = async (where) => (await query(`SELECT id FROM outbox_tasks WHERE queue = 'bulk' AND ${where}`)).length;
+  assert.equal(await count(`receipt = '"stored"'`), 50);
+  assert.equal(await count("last_error LIKE 'Error: failed query %; caused by Error: refused'"), 100);
+});
+
+test("the error classes of both builds match each other, but not a subclass", () => {
+  class Gone extends Permanent {}
+  assert.notEqual(commonjs.Snooze, Snooze);
+  assert.ok(new commonjs.Snooze(1) instanceof Snooze && new WorkerError() instanceof commonjs.WorkerError);
+  assert.ok(new Gone() instanceof Gone && new Gone() instanceof commonjs.Permanent);
+  assert.ok(!(new Permanent() instanceof Gone || new Snooze(1) instanceof Permanent || null instanceof Permanent));
+});
+
+test("a wrong option is rejected with its name and without secrets", async (t) => {
+  const [url, job] = ["http://127.0.0.1:9466", defineJob({ queue: "mail", type: "welcome" })];
+  for (const [config, pattern] of [
+    [{ database: undefined }, /database: is missing/],
+    [{ database: "mysql://user:s3cret@127.0.0.1/shop" }, /database: must be like/],
+    [{ database: "host=127.0.0.1 password=s3cret" }, /database: must be like/],
+    [{ database: ":memory:" }, /database: .*in-memory/],
+    [{ database, url }, /url: cannot be combined/],
+    [{ database, token: "s3cret" }, /token: /],
+    [{ database: "app.db", schema: "jobs" }, /schema: is only for PostgreSQL/],
+    [{ database, config: { store: { url: "s3cret" } } }, /config\.store\.url: is already set by database/],
+    [{ database, queues: { mail: { concurrency: 0 } } }, /queues\.mail\.concurrency: /],
+    [{ url, queues: { mail: { policy: {} } } }, /policy: needs the option database/],
+  ]) {
+    rejects(() => new Worker(config), pattern);
+  }
+  rejects(() => new Worker({ url }).handler("welcome", String), /queue: is missing/);
+  rejects(() => new Worker({ url }).handle("welcome", String), /definition: /);
+  rejects(() => new Worker({ url }).schedule(job, "* * * * *"), /needs the option database/);
+  rejects(() => new Worker({ database }).schedule(job, "0 1 * * *").schedule(job, "0 2 * * *"), /name: /);
+  const { worker, run } = createWorker(t, { database, queues: { mial: { concurrency: 2 } } });
+  worker.handle(job, String);
+  await assert.rejects(run(), /queues\.mial: has no handlers/);
+});

@@ -1,0 +1,154 @@
+// Tests how a worker supervises its engine and shares its process. The scenarios that also apply to the Python worker
+// are in clients/tests/test_worker_engine.py.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import process, { env } from "node:process";
+import { describe, test } from "node:test";
+import { fileURLToPath } from "node:url";
+
+import Database from "better-sqlite3";
+import { defineJob, getJob, migrate, WorkerError } from "outbox-client";
+
+import { createWorker, until } from "./worker-support.js";
+
+const job = defineJob({ queue: "mail", type: "welcome" });
+
+/** Returns a database, and a script that records its process id and then becomes the engine. */
+async function createSite(t) {
+  const directory = mkdtempSync(join(tmpdir(), "outbox 100%? "));
+  const [database, engine] = [join(directory, "app.db"), join(directory, "engine")];
+  const db = new Database(database, { timeout: 60_000 });
+  t.after(() => (db.close(), rmSync(directory, { recursive: true })));
+  await migrate(db);
+  const setScript = (text) => writeFileSync(engine, `#!/bin/sh\necho $$ >"$0.pid"\n${text}\n`, { mode: 0o755 });
+  setScript(`exec '${env.OUTBOX_BIN}' "$@"`);
+  const pid = () => Number(readFileSync(`${engine}.pid`, "utf8"));
+  const completed = (id) => until(() => getJob(db, id).state === "completed");
+  return { db, config: { database, engine }, setScript, pid, completed };
+}
+
+const isRunning = (pid) => existsSync(`/proc/${pid}`);
+
+// Nothing here depends on the database that the run provides, so one run is enough.
+describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("sqlite:") }, () => {
+  test("is replaced if it freezes, and cannot hold up a shutdown", async (t) => {
+    const site = await createSite(t);
+    const { worker, logged, run } = createWorker(t, site.config);
+    const frozen = [];
+    const freeze = () => process.kill(frozen[frozen.push(site.pid()) - 1], "SIGSTOP");
+    worker.handle(job, () => void freeze());
+    const running = run();
+    await site.completed(job.enqueue(site.db, {}));
+    assert.equal((await logged(/restarting it/)).cause, "it stopped responding");
+    freeze();
+    worker.stop();
+    await running;
+    assert.deepEqual(frozen.map(isRunning), [false, false]);
+  });
+
+  test("fails the worker if it cannot be restarted", async (t) => {
+    const site = await createSite(t);
+    const { worker, log, run } = createWorker(t, site.config);
+    worker.handle(job, () => {
+      site.setScript("echo 'out of memory' >&2; exit 3");
+      process.kill(site.pid(), "SIGKILL");
+    });
+    job.enqueue(site.db, {});
+    await assert.rejects(run(), /WorkerError: cannot restart the engine: .* exited with code 3/);
+    assert.ok(log.some(({ message, source }) => message === "out of memory" && source === "engine"));
+  });
+
+  test("can be stopped while it waits for the database", async (t) => {
+    const site = await createSite(t);
+    const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+    t.after(() => server.close());
+    await once(server, "listening");
+    const database = `postgresql+asyncpg://user:s3cret@127.0.0.1:${server.address().port}/shop?schema=jobs`;
+    const { worker, log, run } = createWorker(t, { ...site.config, database });
+    worker.handle(job, String);
+    const running = run();
+    await until(() => log.some(({ level, source }) => level === "warn" && source === "engine"));
+    worker.stop();
+    await running;
+    assert.ok(!isRunning(site.pid()));
+    assert.doesNotMatch(JSON.stringify(log), /s3cret/);
+  });
+
+  test("explains why it cannot start", async (t) => {
+    const site = await createSite(t);
+    for (const [config, pattern, script] of [
+      [{ queues: { mail: { policy: { max_retrys: 1 } } } }, /max_retrys/],
+      [{ database: "postgres://user:s3cret@127.0.0.1:port/shop" }, /url/i],
+      [{ engine: dirname(site.config.engine) }, /is not an executable file/],
+      [{}, /is too old/, "exit 2"],
+      [{}, /does not use version 1 of the engine protocol/, "echo hello; exec cat >/dev/null"],
+    ]) {
+      if (script) site.setScript(script);
+      const { worker, log, run } = createWorker(t, { ...site.config, ...config });
+      worker.handle(job, String);
+      const error = await run().catch((error) => error);
+      assert.ok(error instanceof WorkerError);
+      assert.match(error.message, pattern);
+      assert.equal(log.at(-1).cause, error.message);
+      assert.doesNotMatch(JSON.stringify(log), /s3cret/);
+    }
+  });
+
+  test("is restarted, and a finished job is acked, while a handler blocks the event loop", async (t) => {
+    const site = await createSite(t);
+    const [first, second] = [job.enqueue(site.db, "first"), job.enqueue(site.db, "second")];
+    // The other tests share this event loop, so the handler must block in a process of its own.
+    const source = `
+      import { Worker, getJob } from "outbox-client";
+      import Database from "better-sqlite3";
+      import { readFileSync } from "node:fs";
+      const config = ${JSON.stringify({ ...site.config, queue: "mail", concurrency: 2 })};
+      const [worker, db] = [new Worker(config), new Database(config.database)];
+      worker.handler("welcome", ({ payload }) => {
+        if (payload === "first") return void process.kill(Number(readFileSync(config.engine + ".pid")), "SIGKILL");
+        const pause = new Int32Array(new SharedArrayBuffer(4));
+        while (getJob(db, "${first}").state !== "completed") Atomics.wait(pause, 0, 0, 20);
+        worker.stop();
+      });
+      await worker.run();`;
+    const { child } = startProgram(t, source);
+    await site.completed(second);
+    assert.equal(await until(() => child.exitCode !== null && String(child.exitCode)), "0");
+  });
+
+  test("outlives a duplicated signal, which the host also receives, but not a later one", async (t) => {
+    const site = await createSite(t);
+    job.enqueue(site.db, {});
+    const source = `
+      import { Worker } from "outbox-client";
+      let signals = 0;
+      process.on("SIGINT", () => {
+        console.log("host", ++signals);
+        if (signals === 1) process.kill(process.pid, "SIGINT");
+        // The worker ends its window for duplicates in an immediate. After a stall, both timers fire before that.
+        if (signals === 2) setTimeout(() => setImmediate(() => console.log("still running")), 1000);
+      });
+      const worker = new Worker(${JSON.stringify({ ...site.config, queue: "mail", grace: 600 })});
+      await worker.handler("welcome", () => new Promise(() => process.kill(process.pid, "SIGINT"))).run();`;
+    const { child, output } = startProgram(t, source);
+    await until(() => output().includes("still running") || child.exitCode !== null);
+    child.kill("SIGINT");
+    await until(() => child.exitCode !== null && child.stdout.closed);
+    assert.deepEqual([child.exitCode, output()], [130, "host 1\nhost 2\nstill running\nhost 3\n"]);
+  });
+});
+
+function startProgram(t, source) {
+  const options = { cwd: dirname(fileURLToPath(import.meta.url)), stdio: ["ignore", "pipe", "inherit"] };
+  const child = spawn(process.execPath, ["--input-type=module", "--eval", source], options);
+  t.after(() => child.kill("SIGKILL"));
+  let text = "";
+  child.stdout.on("data", (data) => (text += data));
+  return { child, output: () => text };
+}

@@ -1,0 +1,7 @@
+import { env } from "node:process";
+
+export default {
+  dialect: "postgresql",
+  schema: "./src/tables.js",
+  dbCredentials: { url: env.DATABASE_URL },
+};
