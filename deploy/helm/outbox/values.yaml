@@ -12,6 +12,17 @@ imagePullSecrets: []
 # Each key of the Secret is mounted as the file /run/secrets/outbox/KEY.
 existingSecret: ""
 
+# Runs a Deployment, a migration Job and a Service for each database. All other values apply to every shard.
+# A shard's name is its store.name. If every shard names its own Secret, existingSecret is optional.
+#
+# shards:
+#   - name: eu
+#     # The database URL. The default secret is existingSecret, and the default key is store-url.
+#     urlFrom: { secret: outbox-eu, key: store-url }
+#     # The URL of a more privileged role. Required if migration.existingSecret is set, which is the default secret.
+#     migrationUrlFrom: { secret: outbox-eu-owner, key: store-url }
+shards: []
+
 # Required. The contents of outbox.toml, written as YAML. It is stored in a ConfigMap, so keep secrets out of it.
 #
 # config:

@@ -13,8 +13,7 @@ app.kubernetes.io/name: {{ .Chart.Name | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{/* Selects the relays' pods, but not the pod of the migration Job. */}}
+{{/* Selects the pods of a shard's relays, but not its migration Job. With an empty .shard, it selects all relays. */}}
 {{- define "outbox.relayLabels" -}}
-{{ include "outbox.labels" . }}
-app.kubernetes.io/component: relay
+{{- include "outbox.shardLabels" (dict "root" .root "shard" .shard "component" "relay") -}}
 {{- end -}}

@@ -1,9 +1,17 @@
 {{/*
 The part of the pod spec that the relays and the migration Job share. It ends inside the container, so that callers can
-add container fields. Parameters: root, configMap, args, and migrationSecret, which replaces the database URL.
+add container fields. Parameters: root, shard, configMap, args, and migrationUrlFrom, which replaces the database URL.
 */}}
 {{- define "outbox.pod" -}}
 {{- $values := .root.Values -}}
+{{- $url := .migrationUrlFrom | default .shard.urlFrom -}}
+{{- /* The URL's Secret needs its own volume, unless it is the Secret that every pod mounts. */ -}}
+{{- $urlVolume := "" -}}
+{{- if .migrationUrlFrom -}}
+  {{- $urlVolume = "migration" -}}
+{{- else if ne $url.secret .shard.secret -}}
+  {{- $urlVolume = "shard" -}}
+{{- end -}}
 {{- range $values.extraEnv -}}
   {{- if hasPrefix "OUTBOX_" .name -}}
     {{- $setting := trimPrefix "OUTBOX_" .name | lower | replace "__" "." -}}
@@ -24,12 +32,12 @@ volumes:
       name: {{ .configMap | quote }}
   - name: secrets
     secret:
-      secretName: {{ $values.existingSecret | quote }}
+      secretName: {{ .shard.secret | quote }}
       defaultMode: 288 {{- /* 0440 */}}
-  {{- with .migrationSecret }}
-  - name: migration-secrets
+  {{- with $urlVolume }}
+  - name: {{ . }}-secrets
     secret:
-      secretName: {{ quote . }}
+      secretName: {{ quote $url.secret }}
       defaultMode: 288
   {{- end }}
   {{- with $values.extraVolumes }}
@@ -42,7 +50,11 @@ containers:
     args: {{ concat (list "--config" "/etc/outbox/outbox.toml") .args | toJson }}
     env:
       - name: OUTBOX_STORE__URL_FILE
-        value: /run/secrets/{{ if .migrationSecret }}outbox-migration{{ else }}outbox{{ end }}/store-url
+        value: /run/secrets/outbox{{ with $urlVolume }}-{{ . }}{{ end }}/{{ $url.key }}
+      {{- with .shard.name }}
+      - name: OUTBOX_STORE__NAME
+        value: {{ quote . }}
+      {{- end }}
       - name: OUTBOX_HTTP__LISTEN
         value: "[::]:{{ int $values.http.port }}"
       - name: OUTBOX_RELAY__SHUTDOWN_GRACE
@@ -63,8 +75,8 @@ containers:
       - { name: config, mountPath: /etc/outbox, readOnly: true }
       {{- /* Without subPath, Kubernetes updates the files when the Secret changes. */}}
       - { name: secrets, mountPath: /run/secrets/outbox, readOnly: true }
-      {{- if .migrationSecret }}
-      - { name: migration-secrets, mountPath: /run/secrets/outbox-migration, readOnly: true }
+      {{- with $urlVolume }}
+      - { name: {{ . }}-secrets, mountPath: /run/secrets/outbox-{{ . }}, readOnly: true }
       {{- end }}
       {{- with $values.extraVolumeMounts }}
       {{- toYaml . | nindent 6 }}

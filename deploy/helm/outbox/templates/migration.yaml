@@ -1,17 +1,11 @@
 {{- /*
-Hooks run before Helm creates or updates the release's other resources. The Job therefore gets its own ConfigMap and
-service account, which are hooks with a lower weight. Helm deletes all three after the Job has succeeded.
+Hooks run before Helm creates or updates the release's other resources. Each shard's Job therefore gets its own
+ConfigMap, and the Jobs share a service account. These are hooks with a lower weight. Helm deletes all the hooks after
+the Jobs have succeeded.
 */}}
 {{- if .Values.migration.enabled }}
-{{- $name := printf "%s-migrate" (include "outbox.name" .) }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $earlyHook := merge (dict "helm.sh/hook-weight" "-1") $hook }}
-{{- $config := deepCopy .Values.config }}
-{{- /* The relays' password command would replace the password of the privileged role. */}}
-{{- if or .Values.migration.existingSecret .Values.migration.passwordCommand }}
-{{- $store := set ($config.store | default dict) "password_command" (.Values.migration.passwordCommand | default nil) }}
-{{- $config = set $config "store" $store }}
-{{- end }}
 {{- $account := .Values.migration.serviceAccountName | default (include "outbox.serviceAccountName" .) }}
 {{- if and .Values.serviceAccount.create (not .Values.migration.serviceAccountName) }}
 {{- $account = printf "%s-migrate" $account }}
@@ -22,14 +16,23 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "outbox.labels" . | nindent 4 }}
   annotations: {{- merge (deepCopy $earlyHook) .Values.serviceAccount.annotations | toYaml | nindent 4 }}
----
 {{- end }}
+{{- range $shard := include "outbox.shards" . | fromYamlArray }}
+{{- $scope := dict "root" $ "shard" $shard }}
+{{- $name := printf "%s-migrate" $shard.resourceName }}
+{{- $config := deepCopy $.Values.config }}
+{{- /* The relays' password command would replace the password of the privileged role. */}}
+{{- if or $shard.migrationUrlFrom $.Values.migration.passwordCommand }}
+{{- $store := set ($config.store | default dict) "password_command" ($.Values.migration.passwordCommand | default nil) }}
+{{- $config = set $config "store" $store }}
+{{- end }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ quote $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "outbox.labels" . | nindent 4 }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "outbox.shardLabels" $scope | nindent 4 }}
   annotations: {{- toYaml $earlyHook | nindent 4 }}
 data:
   outbox.toml: |
@@ -39,20 +42,21 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ quote $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "outbox.labels" . | nindent 4 }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "outbox.shardLabels" $scope | nindent 4 }}
   annotations: {{- toYaml $hook | nindent 4 }}
 spec:
   backoffLimit: 2
   template:
     metadata:
-      {{- $labels := set (include "outbox.labels" . | fromYaml) "app.kubernetes.io/component" "migration" }}
-      labels: {{- merge $labels .Values.podLabels | toYaml | nindent 8 }}
-      {{- with .Values.migration.podAnnotations }}
+      {{- $labels := include "outbox.shardLabels" (merge (dict "component" "migration") $scope) | fromYaml }}
+      labels: {{- merge $labels $.Values.podLabels | toYaml | nindent 8 }}
+      {{- with $.Values.migration.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
       restartPolicy: Never
       serviceAccountName: {{ quote $account }}
-      {{- include "outbox.pod" (dict "root" . "configMap" $name "args" (list "migrate" "up") "migrationSecret" .Values.migration.existingSecret) | nindent 6 }}
+      {{- include "outbox.pod" (dict "root" $ "shard" $shard "configMap" $name "args" (list "migrate" "up") "migrationUrlFrom" $shard.migrationUrlFrom) | nindent 6 }}
+{{- end }}
 {{- end }}

@@ -8,7 +8,7 @@ metadata:
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
-    matchLabels: {{- include "outbox.relayLabels" . | nindent 6 }}
+    matchLabels: {{- include "outbox.relayLabels" (dict "root" . "shard" dict) | nindent 6 }}
   podMetricsEndpoints:
     - { port: http, path: /metrics }
 {{- end }}

@@ -1,9 +1,9 @@
-{{- /* Reports all missing values at once. This file renders no resource. */}}
+{{- /* Reports all missing and invalid values at once. This file renders no resource. */}}
 {{- $problems := list }}
 {{- if not .Values.image.repository }}
 {{- $problems = append $problems "image.repository is required, because no image is published: build one as docs/install.md describes, push it to your registry, and set image.repository to its name" }}
 {{- end }}
-{{- if not .Values.existingSecret }}
+{{- if not (or .Values.existingSecret .Values.shards) }}
 {{- $problems = append $problems "existingSecret is required: create a Secret with the PostgreSQL URL in the key store-url, and set existingSecret to its name" }}
 {{- end }}
 {{- if not (or .Values.config.queues .Values.config.schedules) }}
@@ -16,6 +16,7 @@
 {{- if and .Values.workerApi.enabled (not $hasJobQueue) }}
 {{- $problems = append $problems "workerApi.enabled is true, but the relay serves the API only if it has a job queue: set config.queues.NAME.workers to true" }}
 {{- end }}
+{{- $problems = concat $problems (include "outbox.shardProblems" . | splitList "\n" | compact) }}
 {{- with $problems }}
 {{- fail (print "invalid values:\n- " (join "\n- " .)) }}
 {{- end }}
