@@ -36,6 +36,11 @@ def only(manifests: list[Manifest], kind: str) -> Manifest:
     return found
 
 
+def for_shard(manifests: list[Manifest], shard: str) -> list[Manifest]:
+    """Returns one shard's manifests, and those that all shards share."""
+    return [manifest for manifest in manifests if manifest["metadata"]["labels"].get("outbox/shard", shard) == shard]
+
+
 def existing_before(manifests: list[Manifest], workload: Manifest, event: str) -> list[Manifest]:
     """Returns the resources that a workload can rely on during the hook event `pre-install` or `pre-upgrade`."""
 

@@ -17,7 +17,7 @@ class Manifests(unittest.TestCase):
         self.assertEqual((chart["version"], chart["appVersion"]), (version, version), "update Chart.yaml")
 
     def test_manifests_match_the_kubernetes_schemas(self) -> None:
-        manifests = render("minimal.yaml") + render("full.yaml")
+        manifests = render("minimal.yaml") + render("full.yaml") + render("shards.yaml")
         # The validator has no schemas for the Prometheus Operator's resources.
         built_in = [manifest for manifest in manifests if "monitoring.coreos.com" not in manifest["apiVersion"]]
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:

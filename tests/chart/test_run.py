@@ -17,7 +17,7 @@ from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from chart import OUTBOX, ROOT, Manifest, existing_before, only, render
+from chart import OUTBOX, ROOT, Manifest, existing_before, for_shard, only, render
 
 # Only a failing test waits this long.
 TIMEOUT_SECONDS = 120
@@ -63,11 +63,12 @@ class Run(unittest.TestCase):
         postgres("pg_ctl", "start", "-l", "log", "-o", f"-k {self.directory} -p 5432 -c listen_addresses= -F")
         self.addCleanup(postgres, "pg_ctl", "stop", "-m", "immediate")
 
-    def url(self, role: str) -> str:
-        return f"postgres:///postgres?host={self.directory}&port=5432&user={role}"
+    def url(self, role: str, database: str = "postgres") -> str:
+        return f"postgres:///{database}?host={self.directory}&port=5432&user={role}"
 
-    def sql(self, statements: str) -> None:
-        subprocess.run(["psql", "-Xq", "-v", "ON_ERROR_STOP=1", self.url("owner"), "-c", statements], check=True)
+    def sql(self, statements: str, database: str = "postgres") -> None:
+        url = self.url("owner", database)
+        subprocess.run(["psql", "-Xq", "-v", "ON_ERROR_STOP=1", url, "-c", statements], check=True)
 
     def start(
         self, manifests: list[Manifest], kind: str, secrets: dict[str, dict[str, str]], event: str = "pre-install"
@@ -152,6 +153,32 @@ class Run(unittest.TestCase):
         self.wait_until(relay, lambda: bool(delivered.search(request(port, "/metrics")[1])))
         relay.terminate()
         self.assertIn("order-7", self.finish(relay))
+
+    def test_each_shard_delivers_its_own_events_under_its_name(self) -> None:
+        secrets = {
+            "outbox": {"eu-url": self.url("owner", "shard_eu")},
+            "outbox-007": {"store-url": self.url("owner", "shard_007")},
+            "outbox-007-owner": {"owner-url": self.url("owner", "shard_007")},
+        }
+
+        def deliver(shard: str) -> None:
+            port = free_port()
+            manifests = for_shard(render("shards.yaml", f"http.port={port}"), shard)
+            self.sql(f"CREATE DATABASE shard_{shard}")
+            self.assertIn("applied", self.finish(self.start(manifests, "Job", secrets)))
+            relay = self.start(manifests, "Deployment", secrets)
+            self.sql(
+                f"INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', 'order-{shard}')",
+                f"shard_{shard}",
+            )
+            delivered = re.compile(rf'^outbox_published_total\S*store="{shard}"\S* 1$', re.MULTILINE)
+            self.wait_until(relay, lambda: bool(delivered.search(request(port, "/metrics")[1])))
+            relay.terminate()
+            (event,) = (json.loads(line) for line in self.finish(relay).splitlines() if line.startswith("{"))
+            self.assertEqual((event["store"], event["aggregate_id"]), (shard, f"order-{shard}"))
+
+        deliver("eu")
+        deliver("007")
 
     def test_a_schedule_fires_without_a_queue(self) -> None:
         port = free_port()

@@ -14,7 +14,8 @@ port, stream = sys.argv[1:]
 def show(message):
     headers = dict(message.headers or {})
     message_id = headers.pop("Nats-Msg-Id", None)
-    assert message_id == headers.get("outbox-id", message_id), message_id
+    prefix = headers["outbox-store"] + ":" if "outbox-store" in headers else ""
+    assert "outbox-id" not in headers or message_id == prefix + headers["outbox-id"], message_id
     print(
         json.dumps(
             {

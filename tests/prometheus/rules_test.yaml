@@ -220,3 +220,132 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations: { summary: 'No process can check for stalled work, so stalls raise no alert', description: 'outbox check' }
+
+  # Customers' dead endpoints raise no alert, unless they are many and the majority.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_endpoints{queue="tenth",state="failing"}', values: '100x30' }
+      - { series: 'outbox_endpoints{queue="tenth",state="healthy"}', values: '900x30' }
+      - { series: 'outbox_failed{queue="tenth"}', values: '500x30' }
+      - { series: 'outbox_blocked_keys{queue="tenth"}', values: '500x30' }
+      - { series: 'outbox_endpoints{queue="few",state="failing"}', values: '2x30' }
+      - { series: 'outbox_endpoints{queue="few",state="healthy"}', values: '1x30' }
+      - { series: 'outbox_endpoints{queue="most",state="failing"}', values: '600x30' }
+      - { series: 'outbox_endpoints{queue="most",state="healthy"}', values: '400x30' }
+    alert_rule_test:
+      - { eval_time: 30m, alertname: OutboxFailed, exp_alerts: [] }
+      - { eval_time: 30m, alertname: OutboxKeysBlocked, exp_alerts: [] }
+      - { eval_time: 14m, alertname: OutboxEndpointsFailing, exp_alerts: [] }
+      - eval_time: 30m
+        alertname: OutboxEndpointsFailing
+        exp_alerts:
+          - exp_labels: { queue: most, severity: ticket }
+            exp_annotations: { summary: 'Most endpoints of queue most are failing: 600', description: 'outbox why most' }
+
+  # Discarded events raise an alert for an hour.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_unexpected_duplicates_total{queue="orders"}', values: '0x10 1x70' }
+      - { series: 'outbox_unexpected_duplicates_total{queue="well"}', values: '0x80' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: OutboxUnexpectedDuplicates
+        exp_alerts:
+          - exp_labels: { queue: orders, severity: ticket }
+            exp_annotations: { summary: 'The broker discarded new events of queue orders as duplicates', description: 'If several databases deliver to one stream, give each its own store.name. Then replay the discarded events.' }
+      - { eval_time: 80m, alertname: OutboxUnexpectedDuplicates, exp_alerts: [] }
+
+  # Two stores have the same queues. The state of `us` neither hides a problem of `eu` nor raises an alert for it.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_oldest_pending_age_seconds{store="eu",queue="orders"}', values: '600x30' }
+      - { series: 'outbox_oldest_pending_age_seconds{store="us",queue="orders"}', values: '900x30' }
+      - { series: 'outbox_queue_paused{store="eu",queue="orders"}', values: '0x30' }
+      - { series: 'outbox_queue_paused{store="us",queue="orders"}', values: '1x30' }
+      - { series: 'outbox_workers{store="eu",queue="mail"}', values: '0x30' }
+      - { series: 'outbox_workers{store="us",queue="mail"}', values: '2x30' }
+      - { series: 'outbox_jobs_due_age_seconds{store="eu",queue="mail"}', values: '200x30' }
+      - { series: 'outbox_jobs_due_age_seconds{store="us",queue="mail"}', values: '200x30' }
+      - { series: 'outbox_stall_check_up{store="eu"}', values: '0x30' }
+      - { series: 'outbox_stall_check_up{store="us"}', values: '1x30' }
+      - { series: 'outbox_sink_up{store="eu",sink="nats",instance="a"}', values: '0x30' }
+      - { series: 'outbox_sink_up{store="us",sink="nats",instance="b"}', values: '0x30' }
+      - { series: 'outbox_pending{store="eu",queue="orders"}', values: '5x30' }
+      - { series: 'outbox_pending{store="us",queue="orders"}', values: '0x30' }
+      - { series: 'outbox_unserved{store="eu",queue="audit"}', values: '7x30' }
+      - { series: 'outbox_published_total{store="us",queue="audit",sink="nats"}', values: '0+5x30' }
+      - { series: 'outbox_failed{store="eu",queue="hooks"}', values: '3x30' }
+      - { series: 'outbox_endpoints{store="us",queue="hooks",state="healthy"}', values: '9x30' }
+      - { series: 'outbox_job_duration_seconds_count{store="eu",queue="mail",type="welcome",outcome="nack"}', values: '0+2x30' }
+      - { series: 'outbox_job_duration_seconds_count{store="us",queue="mail",type="welcome",outcome="ack"}', values: '0+9x30' }
+      - { series: 'outbox_schedule_late_seconds{store="eu",schedule="nightly"}', values: '0+60x30' }
+      - { series: 'outbox_schedule_late_seconds{store="us",schedule="nightly"}', values: '0x30' }
+      - { series: 'outbox_unexpected_duplicates_total{store="eu",queue="orders"}', values: '0x10 1x20' }
+      - { series: 'outbox_unexpected_duplicates_total{store="us",queue="orders"}', values: '0x30' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: OutboxBehind
+        exp_alerts:
+          - exp_labels: { store: eu, queue: orders, severity: page }
+            exp_annotations: { summary: 'Store eu: The oldest event in queue orders has been waiting for 10m 0s', description: 'outbox why orders' }
+      - eval_time: 30m
+        alertname: OutboxNoWorker
+        exp_alerts:
+          - exp_labels: { store: eu, queue: mail, severity: page }
+            exp_annotations: { summary: 'Store eu: Jobs are waiting in queue mail, but it has no worker', description: 'outbox why mail' }
+      - eval_time: 30m
+        alertname: OutboxStallCheckFailing
+        exp_alerts:
+          - exp_labels: { store: eu, severity: ticket }
+            exp_annotations: { summary: 'Store eu: No process can check for stalled work, so stalls raise no alert', description: 'outbox check' }
+      - eval_time: 30m
+        alertname: OutboxSinkDown
+        exp_alerts:
+          - exp_labels: { store: eu, sink: nats, instance: a, severity: page }
+            exp_annotations: { summary: 'Store eu: Sink nats is unavailable on relay a', description: 'outbox why' }
+      - eval_time: 30m
+        alertname: OutboxQueueUnserved
+        exp_alerts:
+          - exp_labels: { store: eu, queue: audit, severity: page }
+            exp_annotations: { summary: 'Store eu: No relay serves queue audit. Pending events: 7', description: 'outbox why audit' }
+      - eval_time: 30m
+        alertname: OutboxFailed
+        exp_alerts:
+          - exp_labels: { store: eu, queue: hooks, severity: ticket }
+            exp_annotations: { summary: 'Store eu: Dead letters in queue hooks: 3', description: 'outbox failed groups' }
+      - eval_time: 30m
+        alertname: OutboxJobsFailing
+        exp_alerts:
+          - exp_labels: { store: eu, queue: mail, type: welcome, severity: ticket }
+            exp_annotations: { summary: 'Store eu: Most attempts of job type welcome in queue mail are failing', description: 'outbox jobs' }
+      - eval_time: 30m
+        alertname: OutboxScheduleLate
+        exp_alerts:
+          - exp_labels: { store: eu, schedule: nightly, severity: ticket }
+            exp_annotations: { summary: 'Store eu: Schedule nightly is late', description: 'outbox why' }
+      - eval_time: 30m
+        alertname: OutboxUnexpectedDuplicates
+        exp_alerts:
+          - exp_labels: { store: eu, queue: orders, severity: ticket }
+            exp_annotations: { summary: 'Store eu: The broker discarded new events of queue orders as duplicates', description: 'If several databases deliver to one stream, give each its own store.name. Then replay the discarded events.' }
+
+  # A store whose relays are all gone is reported for a day. Replacing a relay or naming its store raises no alert.
+  - interval: 5m
+    input_series:
+      - { series: 'outbox_build_info{store="eu",instance="a"}', values: '1x2 stale' }
+      - { series: 'outbox_build_info{instance="b"}', values: '1 stale' }
+      - { series: 'outbox_build_info{store="us",instance="c"}', values: '_ 1 stale' }
+      - { series: 'outbox_build_info{store="us",instance="d"}', values: '_ _ 1x300' }
+    alert_rule_test:
+      - { eval_time: 16m, alertname: OutboxRelaysGone, exp_alerts: [] }
+      - eval_time: 18m
+        alertname: OutboxRelaysGone
+        exp_alerts:
+          - exp_labels: { store: eu, severity: page }
+            exp_annotations: { summary: 'Store eu: No relay or worker is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
+      - eval_time: 24h
+        alertname: OutboxRelaysGone
+        exp_alerts:
+          - exp_labels: { store: eu, severity: page }
+            exp_annotations: { summary: 'Store eu: No relay or worker is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
+      - { eval_time: 24h15m, alertname: OutboxRelaysGone, exp_alerts: [] }

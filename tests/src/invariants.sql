@@ -1,17 +1,17 @@
 -- Returns one row per violation of a table invariant. Runs on both engines. invariants.rs fills in the
 -- placeholders.
 WITH changed AS ({changed_keys}),
--- The rules for blocked keys do not apply to unordered queues, or to changed keys that the next claim has yet
--- to repair.
+-- The rules for blocked keys do not apply to unordered queues without a limit per key, or to changed keys that the next claim has
+-- yet to repair.
 tasks AS (
     SELECT t.seq, t.available_at, b.hold_after, b.follow_from
     FROM outbox_tasks t LEFT JOIN outbox_blocked_keys b USING (queue, aggregate_type, aggregate_id)
     WHERE t.settled_at IS NULL AND (t.queue, t.aggregate_type, t.aggregate_id) NOT IN (SELECT * FROM changed)
-      AND t.queue NOT IN (SELECT queue FROM outbox_queues WHERE NOT ordered)),
+      AND t.queue NOT IN (SELECT queue FROM outbox_queues WHERE NOT ordered AND coalesce(job_policy, '') NOT LIKE '%per_key%')),
 -- The jobs that still belong to their claims. SQLite negates the token of an acked job.
 jobs AS (
     SELECT t.seq, t.queue, t.aggregate_type, t.aggregate_id, t.status, t.available_at, t.last_error,
-        c.queue AS claim_queue, c.task_count, c.seq_from, c.key_type, c.key_id
+        c.queue AS claim_queue, c.task_count, c.seq_from, c.key_type, c.key_id, {is_deferred} AS is_deferred
     FROM outbox_claims c JOIN outbox_tasks t ON t.id = c.job_id AND abs(t.claim_token) = c.token)
 SELECT 'row ' || seq || ': status disagrees with settled_at' FROM outbox_tasks
 WHERE (status IN ('PENDING', 'PROCESSING')) <> (settled_at IS NULL)
@@ -40,7 +40,7 @@ SELECT 'job ' || seq || ': running, but claims would not treat it as a retry' FR
 WHERE available_at IS NULL OR available_at = {infinity} OR last_error IS NULL
 UNION ALL
 SELECT 'job ' || seq || ': running without a block that covers it' FROM jobs JOIN tasks USING (seq)
-WHERE key_id IS NOT NULL AND (hold_after IS NULL OR seq < hold_after)
+WHERE key_id IS NOT NULL AND (hold_after IS NULL AND NOT is_deferred OR seq < hold_after)
 UNION ALL
 SELECT 'key ' || aggregate_id || ': more than one running job' FROM jobs
 WHERE aggregate_type <> 'outbox-job' AND queue IN (SELECT queue FROM outbox_queues WHERE ordered)

@@ -52,12 +52,12 @@ async fn insert(fixture: &mut Fixture, queue: &str, count: i64) -> Result<()> {
     fixture.execute(&sql).await
 }
 
-fn words(command: &str) -> Vec<&str> {
+pub(crate) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
 /// Parses the JSON document in a command's combined output.
-fn document(output: &str) -> Result<Value> {
+pub(crate) fn document(output: &str) -> Result<Value> {
     let line = output
         .lines()
         .find(|line| line.starts_with(['{', '[']))

@@ -109,6 +109,8 @@ pub(crate) async fn connect(url: &str) -> Result<PgConnection> {
 pub(crate) async fn runs_a_job(db: &mut PgConnection, cli: &Cli) -> Result<()> {
     cli.succeeds(&["enqueue", "--queue", "mail", "--type", "welcome"])?;
     let output = cli.succeeds(&["work", "mail", "--once", "--", "echo", "sent"])?;
-    ensure!(!output.contains("WARN"), "{output}");
+    // The saved databases of earlier releases have an old backlog, which a worker reports if it runs for long enough.
+    let mut warnings = output.lines().filter(|line| line.contains("WARN"));
+    ensure!(warnings.all(|line| line.contains("work has stalled")), "{output}");
     until_true(db, "exists (select from outbox_tasks where receipt = 'sent')").await
 }

@@ -67,13 +67,13 @@ async fn check_pages(console: &Console, output: &str) -> Result<()> {
 }
 
 /// Returns a property of each element that matches a CSS selector.
-async fn texts(console: &Console, selector: &str, property: &str) -> Result<Vec<String>> {
+pub(crate) async fn texts(console: &Console, selector: &str, property: &str) -> Result<Vec<String>> {
     let script = format!("return [...document.querySelectorAll('{selector}')].map(one => one.{property})");
     Ok(serde_json::from_value(console.evaluate(&script).await?)?)
 }
 
 /// Checks that the page needs no horizontal scrolling, and that no data became an element.
-async fn check_layout(console: &Console, width: u64) -> Result<()> {
+pub(crate) async fn check_layout(console: &Console, width: u64) -> Result<()> {
     let script =
         "return [innerWidth, document.documentElement.scrollWidth <= innerWidth, document.images.length]";
     let found = console.evaluate(script).await?;

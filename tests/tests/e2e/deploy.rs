@@ -153,6 +153,7 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
 
     let config = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n\
                   [queues.jobs]\nworkers = true\n[workers]\nlisten = \"off\"\n\
+                  [queues.customers]\nsink = \"customers\"\n[sinks.customers]\ntype = \"http\"\nendpoints = true\n\
                   [schedules.yearly]\ncron = \"@yearly\"\nqueue = \"jobs\"\n";
     let mut fixture = Fixture::new(Engine::Sqlite, config.to_owned()).await?;
     fixture
@@ -165,7 +166,8 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     let started = UNIX_EPOCH.elapsed()?.as_secs_f64();
     let relay = fixture.relay_listening("relay", &address)?;
     let is_there = || {
-        let expected = ["outbox_relays 1", "process_open_fds", "outbox_schedule_late_seconds"];
+        let expected =
+            ["outbox_relays 1", "process_open_fds", "outbox_schedule_late_seconds", "outbox_endpoints{"];
         scrape(&address).is_ok_and(|text| expected.iter().all(|metric| text.contains(metric)))
     };
     wait_until("the metrics include the relay's own heartbeat", TIMEOUT, is_there)

@@ -18,6 +18,14 @@ pub(crate) fn documented_grants(role: &str) -> Result<String> {
     Ok(format!("GRANT USAGE ON SCHEMA{grants}").replace(" TO relay", &format!(" TO {role}")))
 }
 
+/// Returns the guide's statements for a read-only role, with `role` as the grantee.
+pub(crate) fn read_only_grants(role: &str) -> Result<String> {
+    let (_, grants) = GUIDE.split_once("### Read-only role").context("no read-only role in the guide")?;
+    let grants =
+        grants.split("```").nth(1).and_then(|block| block.strip_prefix("sql")).context("no grants")?;
+    Ok(grants.replace(" readonly;", &format!(" {role};")))
+}
+
 /// Creates a migrated database and a role without privileges. Returns the owner's connection, the role's name
 /// and a CLI that connects as that role.
 pub(crate) async fn unprivileged_role() -> Result<(PgConnection, String, Cli)> {
@@ -49,10 +57,7 @@ async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;
-    let (_, grants) = GUIDE.split_once("### Read-only role").context("no read-only role in the guide")?;
-    let grants =
-        grants.split("```").nth(1).and_then(|block| block.strip_prefix("sql")).context("no grants")?;
-    sql(&mut db, &grants.replace(" readonly;", &format!(" {role};"))).await?;
+    sql(&mut db, &read_only_grants(&role)?).await?;
     sql(&mut db, "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')").await?;
     for command in [
         &["status"][..],

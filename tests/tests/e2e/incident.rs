@@ -180,7 +180,7 @@ impl Console {
 
     /// Clicks the button or link with this label inside the element that matches the CSS selector `part`.
     /// Retries, because the page may refresh between finding the element and clicking it.
-    async fn click_in(&self, part: &str, label: &str) -> Result<()> {
+    pub(crate) async fn click_in(&self, part: &str, label: &str) -> Result<()> {
         let path = format!(".//*[self::button or self::a or self::summary][normalize-space()='{label}']");
         for _ in 0..5 {
             let part = self.driver.find(By::Css(part)).await?;

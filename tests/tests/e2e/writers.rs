@@ -16,6 +16,18 @@ use uuid::Uuid;
 
 use crate::checker::{Attempt, Outcome};
 
+pub(crate) const TENANTS: [&str; 3] = ["first", "second", "without-endpoints"];
+pub(crate) const PAID: &str = "Paid";
+
+/// Derives an event's tenant from the random part of its id, so that all tenants share the same keys.
+pub(crate) fn tenant(id: Uuid) -> &'static str {
+    TENANTS[usize::from(id.as_bytes()[15]) % TENANTS.len()]
+}
+
+pub(crate) fn event_type(id: Uuid) -> &'static str {
+    if id.as_bytes()[14].is_multiple_of(2) { PAID } else { "Changed" }
+}
+
 /// The parameters of a write workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
@@ -112,11 +124,13 @@ async fn run_postgres(connection: &mut PgConnection, plan: &Transaction) -> Resu
     let mut tx = connection.begin().await?;
     for (id, key) in &plan.events {
         sqlx::query(
-            "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)
-             VALUES ($1, 'Order', $2, 'Changed', json_build_object('key', $2::text))",
+            "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, headers, payload)
+             VALUES ($1, 'Order', $2, $3, json_build_object('tenant', $4::text), json_build_object('key', $2::text))",
         )
         .bind(id)
         .bind(key)
+        .bind(event_type(*id))
+        .bind(tenant(*id))
         .execute(&mut *tx)
         .await?;
     }
@@ -163,11 +177,13 @@ async fn run_sqlite(connection: &mut SqliteConnection, plan: &Transaction) -> Re
     let mut tx = connection.begin_with("BEGIN IMMEDIATE").await?;
     for (id, key) in &plan.events {
         sqlx::query(
-            "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)
-             VALUES (?, 'Order', ?, 'Changed', ?)",
+            "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, headers, payload)
+             VALUES (?, 'Order', ?, ?, json_object('tenant', ?), ?)",
         )
         .bind(id.to_string())
         .bind(key)
+        .bind(event_type(*id))
+        .bind(tenant(*id))
         .bind(format!(r#"{{"key": "{key}"}}"#))
         .execute(&mut *tx)
         .await?;

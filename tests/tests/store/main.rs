@@ -34,6 +34,7 @@ mod released;
 mod repairs;
 mod retention;
 mod reused_ids;
+mod routing;
 mod scan_cursor;
 mod schedules;
 mod search;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::clock::CLOCK_STEP;
 use super::plan::{Fault, Plan, Step};
 use super::producer::Producer;
-use super::scenario::{LEASE, Scenario, Sink};
+use super::scenario::{LEASE, QUEUE, Scenario, Sink};
 use super::settings::SWEEP_INTERVAL;
 use super::store::{OPPORTUNITY_TIMEOUT, Store};
 use super::system::{Broker, Servers, System, TargetRelay};
@@ -82,7 +82,8 @@ async fn inject_relay_faults(
 
 /// Suspends a relay while it holds a claim, because a fault in an idle relay would not test recovery.
 async fn stop_with_a_claim(fixture: &mut Fixture, target: &TargetRelay, timeout: Duration) {
-    let claims = format!("SELECT count(*) FROM outbox_claims WHERE relay = '{}'", target.name);
+    let claims =
+        format!("SELECT count(*) FROM outbox_claims WHERE queue = '{QUEUE}' AND relay = '{}'", target.name);
     let end = Instant::now() + timeout;
     loop {
         target.relay.pause();
@@ -158,7 +159,8 @@ async fn rewrite_during_a_claim(store: &Store) -> Result<()> {
 
 async fn requeue_in_sql(servers: &Servers, duration: Duration) -> Result<()> {
     let mut shell = servers.store.connect().await?;
-    let set_aside = "UPDATE outbox_tasks SET queue = 'aside', status = 'FAILED' WHERE status = 'PENDING'";
+    let set_aside = "UPDATE outbox_tasks SET queue = 'aside', status = 'FAILED'
+        WHERE queue = 'default' AND status = 'PENDING'";
     shell.execute("BEGIN").await?;
     // PostgreSQL also locks the rows that are claimed while the statement runs, so it can deadlock with their settle.
     while let Err(error) = shell.execute(set_aside).await {

@@ -9,6 +9,7 @@
 pub(crate) mod clock;
 mod disk;
 pub(crate) mod failing_rows;
+mod fan_out;
 mod fixed_settings;
 mod full_disk;
 mod inject;
@@ -36,7 +37,7 @@ use producer::Producer;
 use progress::{ORPHANS_RECOVERED, wait_for_current_claims};
 use scenario::{QUEUE, Scenario, Sink};
 use settings::{FailingRows, Retention};
-use system::System;
+use system::{Broker, System};
 
 /// The time allowed for sweeps and safety scans after the last fault. They usually take seconds. However, a sweep
 /// needs 105 s to time out if its connection stopped responding.
@@ -64,6 +65,18 @@ async fn events_keep_moving_under_random_settings_on_postgres() -> Result<()> {
 async fn events_keep_moving_under_random_settings_on_sqlite() -> Result<()> {
     let seed = seed();
     run(Scenario::draw(Engine::Sqlite, seed), seed).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fan_out_reaches_every_receiver_despite_random_faults_on_postgres() -> Result<()> {
+    let seed = seed();
+    run(Scenario::fan_out(Engine::Postgres, seed), seed).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fan_out_reaches_every_receiver_despite_random_faults_on_sqlite() -> Result<()> {
+    let seed = seed();
+    run(Scenario::fan_out(Engine::Sqlite, seed), seed).await
 }
 
 async fn run(scenario: Scenario, seed: u64) -> Result<()> {
@@ -113,11 +126,16 @@ async fn soak(system: &mut System, scenario: &Scenario, seed: u64) -> Result<()>
     attempts.extend(producer.attempts);
     fixture.check_invariants().await?;
     progress.check(fixture).await?;
+    if scenario.has_fan_out {
+        // The first check did not include the copies that were made while it waited.
+        progress.check(fixture).await?;
+    }
     fixture.check_invariants().await?;
     failing_rows::check(fixture, settings).await?;
     wait_for_current_claims(fixture, MAINTENANCE_TIMEOUT).await?;
     if settings.retention != Retention::Keep {
-        let retained = "SELECT count(*) FROM outbox_tasks WHERE aggregate_type = 'Order'";
+        let retained =
+            "SELECT count(*) FROM outbox_tasks WHERE queue = 'default' AND aggregate_type = 'Order'";
         fixture.until(retained, 0, MAINTENANCE_TIMEOUT).await?;
     }
     system.wait_for_relays()?;
@@ -169,6 +187,9 @@ async fn check_deliveries(system: &System, scenario: &Scenario, attempts: &[Atte
     // below.
     check_scans(system)?;
     report.assert_clean();
+    if let (Some(targets), Broker::Http(webhook)) = (&system.fan_out, &system.servers.broker) {
+        targets.check(webhook, attempts)?;
+    }
     if scenario.sink == Sink::Redis {
         ensure!(report.committed > 500, "inconclusive: too few events");
         check_faults_had_effect(system, report.duplicates)?;

@@ -13,6 +13,7 @@ use super::settings::MAX_DELAY;
 use super::store::Store;
 use crate::checker::{Attempt, Outcome};
 use crate::fixture::Database;
+use crate::writers::{event_type, tenant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const KEYS: u32 = 60;
@@ -72,6 +73,7 @@ impl Producer {
             format!("burst{}", if self.rng.random_bool(0.08) { 0 } else { self.rng.random_range(0..KEYS) });
         let mut event = NewEvent::new("Order", &key).priority(self.rng.random_range(0..2));
         let id = event.event_id();
+        event = event.event_type(event_type(id)).header("tenant", tenant(id));
         let mut attempt =
             Attempt { id, key, position: self.attempts.len() as u64, outcome: Outcome::Unknown };
         if self.has_delays && self.rng.random_bool(0.2) {

@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use tokio::time::Instant;
 
 use super::clock::CLOCK_STEP;
+use super::fan_out::DEAD_ENDPOINT;
 use super::settings::{MAX_DELAY, MAX_RETRY_DELAY, SWEEP_INTERVAL, Settings};
 use crate::fixture::Fixture;
 
@@ -73,7 +74,7 @@ impl Progress {
         let limit = self.recovery_time + self.time_per_row * turns + self.row_duration * busiest_key;
         let started = Instant::now();
         if let Err(error) = fixture.until(&format!("SELECT count(*) FROM {rows}"), 0, limit).await {
-            let describe = "'seq ' || seq || ', key ' || aggregate_id || ', ' || status || ', available at ' || \
+            let describe = "queue || ', seq ' || seq || ', key ' || aggregate_id || ', ' || status || ', available at ' || \
                  coalesce(CAST(available_at AS TEXT), 'once') || ', ' || coalesce(last_error, 'no error')";
             let stuck =
                 fixture.texts(&format!("SELECT {describe} FROM {rows} ORDER BY seq LIMIT 10")).await?;
@@ -83,11 +84,12 @@ impl Progress {
         Ok(())
     }
 
-    /// Only the rows that are meant to fail have their own `max_retries`.
+    /// The rows that are meant to fail have their own `max_retries`, or are for the dead endpoint.
     fn deliverable_rows(&self, last_seq: i64) -> String {
         let Settings { is_ordered, dead_letters_block, .. } = self.settings;
         format!(
             "outbox_tasks WHERE seq <= {last_seq} AND status <> 'PUBLISHED' AND max_retries IS NULL
+             AND aggregate_type <> 'endpoint:{DEAD_ENDPOINT}'
              AND NOT ({is_ordered} AND aggregate_id IN (
                  SELECT aggregate_id FROM outbox_tasks
                  WHERE max_retries IS NOT NULL AND (settled_at IS NULL OR {dead_letters_block})))"

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use outbox_tests::proxy::Condition;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 use super::clock::Direction;
 use super::failing_rows::ROWS_PER_KIND;
+use super::fan_out;
 use super::plan::{Fault, soak_duration_or};
 use super::progress::Progress;
 use super::settings::{FailingRows, Retention, Settings, pick};
@@ -38,6 +40,9 @@ pub(super) struct Scenario {
     pub(super) settings: Settings,
     pub(super) sink: Sink,
     pub(super) batch: u32,
+    /// Whether the queue copies its events to the sink's queue, to a job queue and to endpoints.
+    pub(super) has_fan_out: bool,
+    pub(super) store_name: Option<&'static str>,
     /// The number of relays that faults are injected into.
     pub(super) relays: usize,
     pub(super) relay_faults: Vec<Fault>,
@@ -55,6 +60,8 @@ impl Scenario {
             settings,
             sink,
             batch: 100,
+            has_fan_out: false,
+            store_name: None,
             relays: 1,
             relay_faults,
             server_faults,
@@ -95,7 +102,49 @@ impl Scenario {
             server_faults.extend([Direction::Forward, Direction::Back].map(Fault::StepClock));
         }
         let duration = soak_duration_or(10);
-        Self { engine, settings, sink, batch, relays, relay_faults, server_faults, duration }
+        Self {
+            engine,
+            settings,
+            sink,
+            batch,
+            has_fan_out: false,
+            store_name: pick(rng, &[None, Some("shard-1")]),
+            relays,
+            relay_faults,
+            server_faults,
+            duration,
+        }
+    }
+
+    /// Returns a run with fan-out, every fault of the relays, and four other faults.
+    pub(super) fn fan_out(engine: Engine, seed: u64) -> Self {
+        let (drawn, rng) = (Self::draw(engine, seed), &mut StdRng::seed_from_u64(!seed));
+        let Settings { retention, has_notifications, has_delays, .. } = drawn.settings;
+        // Each event has up to four copies, so an unlimited queue would use all of the CPU.
+        let (rate_per_second, rate_burst) = (Some(30), Some(10));
+        let settings = Settings {
+            retention,
+            has_notifications,
+            has_delays,
+            rate_per_second,
+            rate_burst,
+            ..Settings::plain(LEASE)
+        };
+        let mut server_faults = server_faults(engine);
+        // The worker would keep the small disk mounted.
+        server_faults.retain(|fault| *fault != Fault::FullDisk);
+        server_faults.shuffle(rng);
+        server_faults.truncate(if outbox_tests::is_long_run() { usize::MAX } else { 4 });
+        Self {
+            settings,
+            sink: Sink::Http { concurrency: 16, latency: Duration::from_millis(pick(rng, &[20, 150])) },
+            batch: pick(rng, &[10, 100]),
+            has_fan_out: true,
+            relays: 2,
+            relay_faults: relay_faults(engine),
+            server_faults,
+            ..drawn
+        }
     }
 
     /// Returns the configuration that all relays share. The sink listens on `port`.
@@ -107,12 +156,13 @@ impl Scenario {
                  concurrency = {concurrency}"
             ),
         };
-        format!(
-            "{}sink = \"broker\"\ndestination = \"{DESTINATION}\"\nbatch = {}\npublish_timeout = \"1500ms\"\n\
-             [sinks.broker]\n{sink}\n",
-            self.settings.config(self.engine, QUEUE),
-            self.batch
-        )
+        let to_broker = format!("sink = \"broker\"\ndestination = \"{DESTINATION}\"\n");
+        let batch = format!("batch = {}\npublish_timeout = \"1500ms\"\n", self.batch);
+        let delivery = match self.has_fan_out {
+            true => fan_out::config(&self.settings, &to_broker, &batch),
+            false => to_broker + batch.as_str(),
+        };
+        format!("{}{delivery}[sinks.broker]\n{sink}\n", self.settings.config(self.engine, QUEUE))
     }
 
     pub(super) fn progress(&self) -> Progress {

@@ -49,9 +49,13 @@ pub(crate) struct Settings {
     pub(crate) dead_letters_block: bool,
     pub(crate) retention: Retention,
     pub(crate) max_in_flight: Option<u32>,
+    /// Only an unordered job queue can have this.
+    pub(crate) max_in_flight_per_key: Option<u32>,
     pub(crate) rate_per_second: Option<u32>,
     pub(crate) rate_burst: Option<u32>,
     pub(crate) has_notifications: bool,
+    /// `store.postgres.max_connections`
+    pub(crate) max_connections: u32,
     pub(crate) has_schedule: bool,
     pub(crate) has_delays: bool,
     pub(crate) failing_rows: FailingRows,
@@ -72,9 +76,11 @@ impl Settings {
             dead_letters_block: false,
             retention: Retention::Keep,
             max_in_flight: None,
+            max_in_flight_per_key: None,
             rate_per_second: None,
             rate_burst: None,
             has_notifications: true,
+            max_connections: 11,
             has_schedule: false,
             has_delays: false,
             failing_rows: FailingRows::Never,
@@ -95,6 +101,7 @@ impl Settings {
             dead_letters_block: rng.random(),
             retention: pick(rng, retentions),
             max_in_flight,
+            max_in_flight_per_key: None,
             rate_per_second,
             rate_burst: rate_per_second.and(pick(rng, &[None, Some(1), Some(4), Some(500)])),
             has_notifications: rng.random(),
@@ -106,9 +113,15 @@ impl Settings {
                 &[FailingRows::Never, FailingRows::BeforeFaults, FailingRows::AfterFaults],
             ),
             has_clock_steps: rng.random(),
+            max_connections: pick(rng, &[2, 3, 11, 11]),
             starts_with_frozen_claim,
             starts_with_clock_ahead,
         }
+    }
+
+    /// Returns how many jobs of one key may run at once, if that is limited.
+    pub(crate) fn max_runs_per_key(&self) -> Option<u32> {
+        if self.is_ordered { Some(1) } else { self.max_in_flight_per_key }
     }
 
     pub(crate) fn has_low_limits(&self) -> bool {
@@ -121,17 +134,22 @@ impl Settings {
         if engine == Engine::Postgres {
             let wake_up = if self.has_notifications { "notify" } else { "poll" };
             let _ = writeln!(text, "[store.postgres]\nsafety_scan = \"1s\"\nwake_up = \"{wake_up}\"");
+            let _ = writeln!(text, "max_connections = {}", self.max_connections);
         }
         if self.has_schedule {
             let _ = writeln!(text, "[schedules.scripted]\ncron = \"*/5 * * * * *\"\nqueue = \"{queue}\"");
             text += "overlap = \"skip\"\n";
         }
+        text + self.queue_table(queue).as_str()
+    }
+
+    /// Returns only the table of `queue`.
+    pub(crate) fn queue_table(&self, queue: &str) -> String {
         let ordering = if self.is_ordered { "key" } else { "none" };
         let on_failed = if self.dead_letters_block { "block" } else { "skip" };
-        let _ = writeln!(
-            text,
+        let mut text = format!(
             "[queues.{queue}]\nlease = \"{:?}\"\nordering = \"{ordering}\"\non_failed = \"{on_failed}\"\n\
-             max_retries = 100\nretry = {{ initial = \"100ms\", factor = 2.0, max = \"{MAX_RETRY_DELAY:?}\" }}",
+             max_retries = 100\nretry = {{ initial = \"100ms\", factor = 2.0, max = \"{MAX_RETRY_DELAY:?}\" }}\n",
             self.lease
         );
         text += match self.retention {
@@ -140,6 +158,7 @@ impl Settings {
             Retention::Delete => "published = \"delete\"\n",
         };
         text.extend(self.max_in_flight.map(|rows| format!("max_in_flight = {rows}\n")));
+        text.extend(self.max_in_flight_per_key.map(|jobs| format!("max_in_flight_per_key = {jobs}\n")));
         text.extend(self.rate_per_second.map(|rate| format!("rate_limit = \"{rate}/s\"\n")));
         text.extend(self.rate_burst.map(|burst| format!("rate_burst = {burst}\n")));
         text

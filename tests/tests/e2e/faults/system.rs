@@ -12,6 +12,7 @@ use tokio::task::block_in_place;
 use uuid::Uuid;
 
 use super::disk::SmallDisk;
+use super::fan_out::Targets;
 use super::plan::Fault;
 use super::scenario::{DESTINATION, QUEUE, Scenario, Sink};
 use super::store::Store;
@@ -50,6 +51,7 @@ pub(super) struct System {
     /// The relay that runs safety scans undisturbed by faults. `None` on SQLite, which has no safety scans.
     observer: Option<Observer>,
     pub(super) servers: Servers,
+    pub(super) fan_out: Option<Targets>,
 }
 
 /// The database, the broker and their proxies.
@@ -73,7 +75,7 @@ impl System {
                 (redis.port(), Broker::Redis(redis))
             }
             Sink::Http { latency, .. } => {
-                let webhook = Webhook::start(latency).await?;
+                let webhook = Webhook::start(latency, scenario.store_name).await?;
                 (webhook.port, Broker::Http(webhook))
             }
         };
@@ -86,16 +88,21 @@ impl System {
         let (config, sqlite_url) = (scenario.config(broker_link.port()), disk.as_ref().map(SmallDisk::url));
         let (store, mut fixture) =
             Store::start(scenario.engine, &scenario.settings, config, sqlite_url).await?;
+        fixture.environment.extend(scenario.store_name.map(|name| ("OUTBOX_STORE__NAME", name.to_owned())));
         let mut store_link = None;
         if let Ok(server) = store.server() {
             fixture.relays_through(server.port(), store_link.insert(Proxy::to(server.port()).await?).port());
         }
+        let fan_out = match scenario.has_fan_out {
+            true => Some(Targets::start(&mut fixture, broker_link.port()).await?),
+            false => None,
+        };
         let start = |fixture: &Fixture| TargetRelay::start(fixture, 0);
         // The proxy's buffers would take in a large claim for a frozen relay.
         let is_direct = scenario.settings.starts_with_frozen_claim;
         let targets = vec![if is_direct { without_proxy(&mut fixture, start)? } else { start(&fixture)? }];
         let servers = Servers { store, store_link, disk, broker, broker_link };
-        Ok(Self { fixture, targets, observer: None, servers })
+        Ok(Self { fixture, targets, observer: None, servers, fan_out })
     }
 
     pub(super) fn start_other_relays(&mut self, scenario: &Scenario) -> Result<()> {
@@ -125,7 +132,7 @@ impl System {
                 let received = consume("redis_streams.py", &[&redis.port().to_string(), DESTINATION]).await?;
                 received.iter().map(Received::id).collect()
             }
-            Broker::Http(webhook) => Ok(webhook.accepted()),
+            Broker::Http(webhook) => Ok(webhook.arrivals("").iter().map(|arrival| arrival.origin).collect()),
         }
     }
 
@@ -163,7 +170,10 @@ impl System {
     /// half-open. A relay is right to report that, so this error is accepted from the relays behind such a fault.
     pub(super) fn end(mut self, scenario: &Scenario) -> Result<()> {
         let has_link_fault = scenario.server_faults.iter().any(|fault| matches!(fault, Fault::StoreLink(_)));
-        let unfinished_settle = format!("did not stop within the grace period of 10s: queue {QUEUE};");
+        let unfinished_settle = match scenario.has_fan_out {
+            true => "did not stop within the grace period of 10s: queue ".to_owned(),
+            false => format!("did not stop within the grace period of 10s: queue {QUEUE};"),
+        };
         let targets = self.targets.iter_mut().map(|target| (&mut target.relay, has_link_fault));
         let observer = self.observer.iter_mut().map(|observer| (&mut observer.relay, false));
         for (relay, may_be_cut_off) in targets.chain(observer) {

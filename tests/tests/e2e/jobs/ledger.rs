@@ -1,9 +1,12 @@
-//! Creates jobs that change account balances, and checks that each of them took effect once and in order.
+//! Creates jobs that change account balances, and checks that each of them took effect once and in order. Also checks
+//! that a run follows each request for a unique job.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use outbox_schema::NewEvent;
+use outbox_tests::run_log::{self, Run};
 use outbox_tests::scripted_job::{Booking, ScriptedJob};
 
 use crate::fixture::Fixture;
@@ -11,6 +14,8 @@ use crate::fixture::Fixture;
 pub(super) struct Ledger {
     /// The bookings by number, each with whether it must keep its place in its account.
     bookings: Vec<(Booking, bool)>,
+    /// The time of the latest request for each unique key.
+    requests: BTreeMap<String, Duration>,
 }
 
 impl Ledger {
@@ -18,7 +23,7 @@ impl Ledger {
         for statement in Booking::SCHEMA {
             fixture.execute(statement).await?;
         }
-        Ok(Self { bookings: Vec::new() })
+        Ok(Self { bookings: Vec::new(), requests: BTreeMap::new() })
     }
 
     /// Adds a booking to `job`. You must enqueue the returned jobs in the order of the calls.
@@ -33,6 +38,19 @@ impl Ledger {
         self.bookings.push((booking, is_ordered));
         let job = NewEvent::job(&ScriptedJob { booking: Some(booking), ..job })?;
         Ok(job.aggregate("Account", account.to_string()))
+    }
+
+    pub(super) fn unique_job(&mut self, job: &ScriptedJob, key: String) -> Result<NewEvent> {
+        self.requests.insert(key.clone(), run_log::now());
+        Ok(NewEvent::job(job)?.unique_key(key))
+    }
+
+    pub(super) fn check_requests(&self, runs: &[Run]) -> Result<()> {
+        for (key, requested_at) in &self.requests {
+            let has_run = runs.iter().any(|run| run.key.ends_with(key) && run.start >= *requested_at);
+            ensure!(has_run, "no run of the unique key {key} started after its last request");
+        }
+        Ok(())
     }
 
     pub(super) async fn check(&self, fixture: &mut Fixture) -> Result<()> {

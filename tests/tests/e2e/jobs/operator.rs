@@ -130,10 +130,11 @@ fn random_job(workload: &Workload, ledger: &mut Ledger, rng: &mut StdRng) -> Res
     let Settings { is_ordered, dead_letters_block, has_delays, .. } = workload.settings;
     // A flaky job can become a dead letter, which later jobs overtake unless it blocks them.
     let keeps_order = is_ordered && account >= FIRST_ORDERED_ACCOUNT && (dead_letters_block || !job.flaky);
-    Ok(match rng.random_range(0..10) {
+    Ok(match rng.random_range(0..12) {
         0 => NewEvent::job(&job)?,
         1 | 2 => NewEvent::job(&job)?.aggregate("Account", account.to_string()),
         3 if has_delays => ledger.booking_job(job, account, false)?.delay(MAX_DELAY.mul_f64(rng.random())),
+        4 | 5 => ledger.unique_job(&job, format!("doc-{}", account % 3))?,
         _ => ledger.booking_job(job, account, keeps_order)?,
     })
 }

@@ -1,4 +1,4 @@
-//! Checks the run log for overlapping runs of a key, and for more runs than `max_in_flight`.
+//! Checks the run log for more concurrent runs than a key or the queue allows.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,9 +20,12 @@ pub(super) fn check(runs: &[Run], clock_steps: &[Range<Duration>], settings: &Se
             continue;
         }
         running.retain(|(_, end)| *end > run.start);
-        let has_key = settings.is_ordered && !run.key.starts_with(KEYLESS_JOB_TYPE);
-        let same_key = running.iter().find(|(other, _)| has_key && other.key == run.key);
-        ensure!(same_key.is_none(), "runs of one key overlapped within their leases: {same_key:?}, {run:?}");
+        let key_limit = settings.max_runs_per_key().filter(|_| !run.key.starts_with(KEYLESS_JOB_TYPE));
+        let same_key: Vec<_> = running.iter().filter(|(other, _)| other.key == run.key).collect();
+        ensure!(
+            key_limit.is_none_or(|limit| same_key.len() < limit as usize),
+            "too many runs of one key overlapped within their leases: {same_key:?}, {run:?}"
+        );
         running.push((run, end));
         let limit = settings.max_in_flight.unwrap_or(u32::MAX);
         ensure!(

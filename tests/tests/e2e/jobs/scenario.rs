@@ -55,7 +55,9 @@ impl Scenario {
         let rng = &mut StdRng::seed_from_u64(seed);
         let lease = Duration::from_secs(pick(rng, &[2, 2, 3]));
         // Brief retention would delete cancelled jobs before the operator restores them.
-        let settings = Settings::draw(rng, lease, &[Retention::Keep, Retention::Delete]);
+        let mut settings = Settings::draw(rng, lease, &[Retention::Keep, Retention::Delete]);
+        settings.max_in_flight_per_key =
+            pick(rng, &[None, Some(1), Some(1), Some(2)]).filter(|_| !settings.is_ordered);
         let frozen = pick(rng, &[Role::LibraryWorker, Role::Relay]);
         let mut faults = vec![Fault::SuspendInStatement(frozen), Fault::RewriteTable, Fault::OldSnapshot];
         faults.extend((engine == Engine::Postgres).then_some(Fault::CrashAfterClaim));

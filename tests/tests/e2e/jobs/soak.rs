@@ -118,6 +118,7 @@ async fn soak(system: &mut System, scenario: &Scenario, seed: u64) -> Result<()>
     let runs = run_log::read(&system.run_log)?;
     eprintln!("{engine:?}: {injected} faults, {} runs", runs.len());
     ensure!(runs.iter().any(|run| run.start < run.end), "inconclusive: no run was recorded");
+    ledger.check_requests(&runs)?;
     overlaps::check(&runs, &system.clock_steps, settings)?;
     for process in &mut system.processes {
         ensure!(process.try_status()?.is_none(), "a process has exited: {}", process.log());
@@ -157,9 +158,11 @@ async fn missing_effect(system: &mut System, scenario: &Scenario) -> Result<Opti
 }
 
 async fn check_leases(fixture: &mut Fixture, settings: &Settings) -> Result<()> {
-    if settings.is_ordered {
-        let overlaps = fixture.texts("SELECT CAST(seq AS TEXT) FROM leases WHERE other_leases > 0").await?;
-        ensure!(overlaps.is_empty(), "these jobs were leased while their key had a lease: {overlaps:?}");
+    if let Some(limit) = settings.max_runs_per_key() {
+        let overlaps = fixture
+            .texts(&format!("SELECT CAST(seq AS TEXT) FROM leases WHERE other_leases >= {limit}"))
+            .await?;
+        ensure!(overlaps.is_empty(), "these jobs were leased while their key was at its limit: {overlaps:?}");
     }
     let peak = fixture.number("SELECT coalesce(max(all_leases), 0) FROM leases").await?;
     ensure!(

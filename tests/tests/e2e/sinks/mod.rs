@@ -17,6 +17,7 @@ mod nats;
 mod outage;
 mod rabbitmq;
 mod redis;
+mod shards;
 mod tls;
 
 use std::collections::BTreeMap;

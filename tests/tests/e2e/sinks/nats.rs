@@ -367,3 +367,20 @@ async fn a_replay_is_not_dropped_as_a_duplicate() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_of_two_databases_with_one_id_are_both_stored_or_the_loss_is_reported() -> Result<()> {
+    let server = Server::start("")?;
+    server.create("orders").await?;
+    for (name, is_discarded) in [(None, false), (None, true), (Some("a"), false), (Some("b"), false)] {
+        let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
+        fixture.environment.extend(name.map(|name: &str| ("OUTBOX_STORE__NAME", name.to_owned())));
+        fixture.enqueue(vec![NewEvent::new("Order", "1").idempotency_key("order:1")]).await?;
+        let log = fixture.outbox(&["run", "--once"])?;
+        ensure!(log.contains("give each its own store.name") == is_discarded, "{name:?}: {log}");
+    }
+    let messages = server.consume("orders").await?;
+    let stores = messages.iter().map(|message| message.headers.get("outbox-store").map(String::as_str));
+    ensure!(stores.eq([None, Some("a"), Some("b")]), "{messages:?}");
+    Ok(())
+}

@@ -279,11 +279,11 @@ async fn the_sink_reconnects_to_the_new_primary_after_a_failover() -> Result<()>
     fixture.until(published, 5, TIMEOUT).await.with_context(|| relay.log())?;
 
     old.redis.command(&format!("REPLICAOF 127.0.0.1 {}", new.redis.port()))?;
+    fixture.insert("a", 5).await?;
+    relay.wait_for_log("READONLY", TIMEOUT).await?;
     symlink(socket("new"), socket("next"))?;
     std::fs::rename(socket("next"), socket("master"))?;
-    fixture.insert("a", 5).await?;
     fixture.until(published, 10, TIMEOUT).await.with_context(|| relay.log())?;
-    ensure!(relay.log().contains("READONLY"), "the relay never tried the old primary: {}", relay.log());
     ensure!(new.consume("orders").await?.len() == 5, "the new primary should have the five later events");
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())

@@ -3,19 +3,19 @@
 use std::time::Instant;
 
 use outbox_store::contract::{When, insert, row};
-use outbox_store::jobs::Report;
-use outbox_store::{JobPolicy, Ordering};
-use outbox_tests::harness::SqlHarness;
+use outbox_store::jobs::{JobsClaimed, Report};
+use outbox_store::{Claimed, JobPolicy, OnFailed, Ordering};
+use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use super::worker::{ACK, HOUR, Worker};
 use crate::engines::on_each_engine;
 
-fn backlog() -> usize {
+pub(super) fn backlog() -> usize {
     if outbox_tests::is_long_run() { 100_000 } else { 5000 }
 }
 
 /// Inserts jobs with the label `bulk`. `key` is a SQL expression that may use the job's number `n`.
-async fn insert_bulk(h: &dyn SqlHarness, count: usize, key: &str) {
+pub(super) async fn insert_bulk(h: &dyn SqlHarness, count: usize, key: &str) {
     h.sql(&format!(
         "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count})
          INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type)
@@ -79,6 +79,60 @@ async fn a_backlog_of_short_delayed_jobs_does_not_starve_other_keys() {
         h.make_due(&insert(h, &[row("B", "B1").when(When::In(HOUR))]).await).await;
         ack_until_key_b_runs(h).await;
     })
+    .await;
+}
+
+/// The search for a key's next job has to skip its delayed jobs.
+#[tokio::test]
+async fn delayed_jobs_do_not_hide_the_next_job_of_their_key() {
+    for (on_failed, expected) in [(OnFailed::Skip, &["A2", "A3"][..]), (OnFailed::Block, &["A2"])] {
+        let mut policy = JobPolicy::default();
+        policy.on_failed = on_failed;
+        on_each_engine(async |h| {
+            let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+            for label in ["A1", "A2", "dead", "A3"] {
+                insert(h, &[row("A", label)]).await;
+                insert_delayed_jobs(h).await;
+            }
+            let [mut running] = worker.expect(["A1"]).await;
+            h.sql("UPDATE outbox_tasks SET status = 'FAILED' WHERE event_type = 'dead'").await;
+            for label in expected {
+                worker.report(running, ACK).await;
+                [running] = worker.expect([label]).await;
+            }
+            worker.report(running, ACK).await;
+            worker.expect([]).await;
+        })
+        .await;
+    }
+}
+
+/// A claim holds SQLite's write lock, so it must not read a whole backlog.
+#[tokio::test]
+async fn one_claim_on_sqlite_skips_only_some_of_the_delayed_jobs_of_a_key() {
+    let h = SqliteHarness::in_memory_if_possible().await;
+    let mut worker = Worker::new(&h).await;
+    insert(&h, &[row("A", "A1")]).await;
+    insert_delayed_jobs(&h).await;
+    let [job] = worker.expect(["A1"]).await;
+    worker.report(job, ACK).await;
+    let blocked_keys = async || h.texts("SELECT aggregate_id FROM outbox_blocked_keys").await;
+    assert!(matches!(worker.try_claim(1, false).await, JobsClaimed::Nothing(Claimed::Busy)));
+    assert_eq!(blocked_keys().await, ["A"]);
+    worker.expect([]).await;
+    assert!(blocked_keys().await.is_empty());
+}
+
+/// Inserts a backlog for key `A` that is due in an hour.
+async fn insert_delayed_jobs(h: &dyn SqlHarness) {
+    insert(h, &[row("A", "delayed").when(When::In(HOUR))]).await;
+    h.sql(&format!(
+        "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {})
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, available_at)
+         SELECT aggregate_type, aggregate_id, event_type, available_at
+         FROM numbers, (SELECT * FROM outbox_tasks ORDER BY seq DESC LIMIT 1) AS last_job",
+        backlog()
+    ))
     .await;
 }
 

@@ -4,10 +4,13 @@
 mod backlog;
 mod cancel;
 mod claims;
+mod deferred_blocks;
 mod durability;
 mod locks;
+mod per_key;
 mod policy;
 mod postgres;
 mod reports;
 mod transactions;
+mod unique;
 pub(crate) mod worker;

@@ -42,6 +42,14 @@ impl Worker {
         Self { store, policy: policy.for_queue(queue), claimer, claims: 0 }
     }
 
+    /// Replaces the stored policy, and claims with the new one from then on.
+    pub(crate) async fn replace_policy(&mut self, policy: &JobPolicy) {
+        let (name, queues) = (&self.policy.name, self.jobs().job_queues().await.expect("job queues"));
+        let stored = queues.iter().find(|queue| queue.name == *name).map(|queue| queue.policy_json.as_str());
+        self.jobs().replace_policy(name, stored, Some(policy)).await.expect("replace the policy");
+        *self = Self::declare(Arc::clone(&self.store), name, policy).await;
+    }
+
     pub(crate) fn jobs(&self) -> &dyn JobStore {
         self.store.jobs().expect("the store supports jobs")
     }

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::contract::{NewRow, Relay, When, Writer, insert, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::schedules::WaitingRetry;
@@ -15,10 +16,13 @@ use time::OffsetDateTime;
 
 use super::limits::Limits;
 use super::manual::ManualChange;
-use super::reference::{KEYLESS_PREFIX, QUEUES, Reference, State};
+use super::reference::{KEYLESS_PREFIX, QUEUES, Reference, State, UNIQUE_PREFIX};
+use crate::routing::copy_of;
 
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
 const KEYS: [&str; 3] = ["A", "B", "C"];
+/// Keeps a case with a large backlog short.
+const MAX_COPIES: usize = 4;
 
 /// An application transaction that has inserted rows but not yet committed.
 struct OpenTransaction {
@@ -56,7 +60,7 @@ impl<'a> Case<'a> {
         policy.on_failed = if rng.random_bool(0.5) { OnFailed::Skip } else { OnFailed::Block };
         policy.published = if rng.random_bool(0.5) { Published::Keep } else { Published::Delete };
         policy.max_retries = rng.random_range(0..3);
-        if rng.random_bool(0.25) {
+        if rng.random_bool(if has_jobs { 0.4 } else { 0.25 }) {
             policy.ordering = Ordering::None;
         }
         let policy = Arc::new(policy);
@@ -86,7 +90,7 @@ impl<'a> Case<'a> {
     }
 
     fn new_row(&mut self, key: &str) -> (NewRow, bool) {
-        let delayed = self.rng.random_bool(if self.has_jobs { 0.2 } else { 0.1 });
+        let delayed = self.rng.random_bool(if self.has_jobs { 0.3 } else { 0.1 });
         let when = if delayed { When::In(HOUR) } else { When::Now };
         let mut row = row(key, "x").when(when);
         if self.has_jobs {
@@ -94,6 +98,10 @@ impl<'a> Case<'a> {
             if self.rng.random_bool(0.15) {
                 "outbox-job".clone_into(&mut row.aggregate_type);
                 row.aggregate_id = format!("{KEYLESS_PREFIX}{}", self.rng.random::<u32>());
+            } else if delayed && self.rng.random_bool(0.6) {
+                UNIQUE_JOB_TYPE.clone_into(&mut row.aggregate_type);
+                (row.aggregate_id, row.priority) =
+                    (format!("{UNIQUE_PREFIX}{}", self.rng.random_range(0..2)), 0);
             }
         }
         (row, delayed)
@@ -197,6 +205,29 @@ impl<'a> Case<'a> {
             }
         }
         self.compare().await;
+    }
+
+    /// Copies some rows of the first queue to the second, as fan-out does. Many of them already have their copy.
+    pub(super) async fn fan_out(&mut self) {
+        if !self.open.is_empty() {
+            return;
+        }
+        let before = self.h.rows().await;
+        let sources = before.iter().filter(|row| row.queue == QUEUES[0] && self.rng.random_bool(0.7));
+        let (sources, copies): (Vec<_>, Vec<_>) =
+            sources.take(MAX_COPIES).map(|row| (row, copy_of(row, QUEUES[1], None))).unzip();
+        self.log_step(format!("fan-out of {:?}", Vec::from_iter(sources.iter().map(|row| row.seq))));
+        let routing = self.relays[0].store.routing().expect("routing");
+        routing.insert_copies(copies.clone()).await.expect("insert copies");
+        let after = self.h.rows().await;
+        let missing =
+            sources.iter().zip(&copies).filter(|(_, copy)| before.iter().all(|row| row.id != copy.id));
+        let added = &after[before.len()..];
+        assert_eq!(
+            Vec::from_iter(added.iter().map(|row| (&row.key, row.id))),
+            Vec::from_iter(missing.map(|(source, copy)| (&source.key, copy.id)))
+        );
+        self.model.commit(QUEUES[1], added.iter().map(|row| (row.seq, row.key.clone(), false)).collect());
     }
 
     pub(super) async fn begin(&mut self) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use outbox_store::contract::{Available, Row, When, Writer};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
 use outbox_store::jobs::{JobStatus, JobToken, JobsClaimed, LeasedJob, Report, SNOOZED};
+use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -52,7 +53,7 @@ pub(super) async fn run(case: Case<'_>) {
     let leases = Leases::new((*case.policy).clone());
     let mut jobs =
         JobCase { case, workers, leases, tokens: Vec::new(), open_acks: Vec::new(), committed_sql_acks: 0 };
-    jobs.case.change_limits().await;
+    jobs.change_key_limit().await;
     if jobs.case.rng.random_bool(0.15) {
         jobs.case.insert_backlog(FIRST_WINDOW).await;
     }
@@ -71,8 +72,10 @@ pub(super) async fn run(case: Case<'_>) {
 impl JobCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
+            0..2 if self.open_acks.is_empty() => self.case.fan_out().await,
             0..14 => self.case.insert().await,
             14 if self.open_acks.is_empty() => self.case.rewrite_table().await,
+            15 if self.case.rng.random() => self.change_key_limit().await,
             15 => self.case.change_limits().await,
             16..19 => self.case.begin().await,
             19..24 => self.case.end_transaction().await,
@@ -93,6 +96,22 @@ impl JobCase<'_> {
         }
     }
 
+    /// Gives an unordered queue a random `max_in_flight_per_key`, or none. A new policy also replaces the other limits.
+    async fn change_key_limit(&mut self) {
+        if self.case.policy.ordering == Ordering::None {
+            self.case.set_limits(QueueLimits::default()).await;
+            let mut policy = JobPolicy::from_parts(&self.case.policy, RetryPolicy::default());
+            policy.max_in_flight_per_key =
+                self.case.rng.random_bool(0.7).then(|| self.case.rng.random_range(1..4));
+            self.case.log_step(format!("max_in_flight_per_key: {:?}", policy.max_in_flight_per_key));
+            self.leases.max_per_key = policy.max_in_flight_per_key;
+            for worker in &mut self.workers {
+                worker.replace_policy(&policy).await;
+            }
+        }
+        self.case.change_limits().await;
+    }
+
     fn is_locked(&self, token: JobToken) -> bool {
         self.open_acks.iter().any(|open| open.token == token)
     }
@@ -110,9 +129,13 @@ impl JobCase<'_> {
         let queue = self.workers[worker].policy.name.clone();
         self.case.log_step(format!("worker {worker} claims up to {max}, defer_suspects: {defer_suspects}"));
         for _ in 0..MAX_BUSY_CLAIMS {
-            let before = if defer_suspects { self.case.h.rows().await } else { Vec::new() };
+            let may_merge = self.case.has_unique_jobs();
+            let before = if defer_suspects || may_merge { self.case.h.rows().await } else { Vec::new() };
             let admitted = self.case.admitted(&queue).min(max);
             let claimed = self.workers[worker].try_claim(max, defer_suspects).await;
+            if may_merge {
+                self.case.record_merges(&before).await;
+            }
             if defer_suspects {
                 self.record_deferrals(&queue, &before).await;
             }
@@ -157,12 +180,12 @@ impl JobCase<'_> {
 
     /// Finds the jobs that a claim has snoozed. Extends their delay, so that only the test makes them due.
     async fn record_deferrals(&mut self, queue: &str, before: &[Row]) {
-        for (before, row) in before.iter().zip(self.case.h.rows().await) {
+        for row in self.case.h.rows().await {
             let is_snoozed = row.status == "PENDING"
                 && row.available != Available::Parked
                 && row.last_error.as_deref() == Some(SNOOZED);
             let entry = self.case.model.entry(row.seq);
-            if is_snoozed && entry.state == State::Pending && row != *before {
+            if is_snoozed && entry.state == State::Pending && !before.contains(&row) {
                 assert!(entry.lost_count >= SUSPECT_LOST_COUNT.into(), "job {} is no suspect", row.seq);
                 entry.state = State::Waiting;
                 self.case.record_admission(queue, None, 1);

@@ -24,17 +24,26 @@ pub(super) struct Leases {
     policy: QueuePolicy,
     /// The leases that have not been ended or swept, oldest first.
     pub(super) active: Vec<Lease>,
+    pub(super) max_per_key: Option<u32>,
     /// The row of each ack that can still be repeated.
     acked: HashMap<JobToken, i64>,
 }
 
 impl Leases {
     pub(super) fn new(policy: QueuePolicy) -> Self {
-        Self { policy, active: Vec::new(), acked: HashMap::new() }
+        Self { policy, active: Vec::new(), max_per_key: None, acked: HashMap::new() }
     }
 
     fn is_key_leased(&self, entry: &Entry) -> bool {
         self.active.iter().any(|lease| lease.queue == entry.queue && lease.key == entry.key)
+    }
+
+    fn is_key_at_limit(&self, model: &Reference, entry: &Entry) -> bool {
+        let same_key =
+            self.active.iter().filter(|lease| lease.queue == entry.queue && lease.key == entry.key);
+        // A lease has its key only from its row.
+        let leases = same_key.filter(|lease| model.rows[&lease.seq].state != State::Deleted).count();
+        !entry.key.starts_with(KEYLESS_PREFIX) && self.max_per_key.is_some_and(|max| leases >= max as usize)
     }
 
     /// Returns the lease with this token, unless an operator has taken its row away.
@@ -51,6 +60,7 @@ impl Leases {
             model.assert_first_of_key(seq, &[]);
             assert!(!self.is_key_leased(entry), "job {seq} is the second lease of key {}", entry.key);
         }
+        assert!(!self.is_key_at_limit(model, entry), "job {seq} exceeds the limit of key {}", entry.key);
         self.active.push(Lease {
             token,
             queue: queue.to_owned(),
@@ -77,7 +87,8 @@ impl Leases {
             }
             rows = first_of_key.into_values().collect();
         }
-        rows.into_iter().filter(|(_, entry)| entry.state == State::Pending).map(|(seq, _)| *seq).collect()
+        rows.retain(|(_, entry)| entry.state == State::Pending && !self.is_key_at_limit(model, entry));
+        rows.into_iter().map(|(seq, _)| *seq).collect()
     }
 
     /// Applies a report. Returns the expected status, and the outcome and attempt of the run that it ends.

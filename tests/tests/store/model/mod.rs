@@ -13,6 +13,7 @@ mod manual;
 mod progress;
 mod push;
 mod reference;
+mod unique;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -28,6 +29,14 @@ const RELAYS: usize = 3;
 const WORKERS: u64 = 4;
 /// A case uses job queues if its seed is a multiple of this number.
 const JOB_SEED_DIVISOR: u64 = 3;
+
+/// Makes even a claim of one job defer its block, because few cases have enough keys for a large claim.
+const DEFER_ALL_BLOCKS: &str = "DO $$
+    DECLARE source text := pg_get_functiondef('outbox_claim_fast_jobs_v1'::regproc);
+    BEGIN
+        ASSERT source LIKE '%constant int := 32;%';
+        EXECUTE replace(source, 'constant int := 32;', 'constant int := 1;');
+    END $$";
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name)
@@ -92,8 +101,13 @@ async fn postgres_behaves_as_the_model() {
     let cases_per_server = if is_long_run() { 700 } else { 300 / shared().len() as u64 };
     for server in shared() {
         let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
-        for _ in 0..WORKERS {
-            databases.push(Arc::new(PostgresHarness::new(server).await));
+        for worker in 0..WORKERS {
+            let database = PostgresHarness::new(server).await;
+            // A single case runs on the first database.
+            if worker < WORKERS - 1 {
+                database.sql(DEFER_ALL_BLOCKS).await;
+            }
+            databases.push(Arc::new(database));
         }
         let (cases, elapsed) = run(databases, cases_per_server).await;
         report("postgres", cases, elapsed);

@@ -56,7 +56,8 @@ pub(super) async fn run(mut case: Case<'_>) {
 impl PushCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
-            0..23 => self.case.insert().await,
+            0..20 => self.case.insert().await,
+            20..23 => self.case.fan_out().await,
             23 => self.case.rewrite_table().await,
             24 => self.case.change_limits().await,
             25..32 => self.case.begin().await,

@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, HashMap};
 use outbox_store::contract::{Available, Row};
 use outbox_store::{Claim, Event, OnFailed, Ordering, Published, QueuePolicy, Verdict};
 
-/// Applications write to the first queue. The second queue only receives events that an operator moves there.
+/// Applications write to the first queue. The second queue only receives copies, and events that an operator moves
+/// there.
 pub(super) const QUEUES: [&str; 2] = ["default", "other"];
 
 /// The start of the `aggregate_id` of each job that has no ordering key.
 pub(super) const KEYLESS_PREFIX: &str = "keyless-";
+
+/// The start of the `aggregate_id` of each unique job.
+pub(super) const UNIQUE_PREFIX: &str = "unique-";
 
 /// The expected state of a committed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +83,7 @@ pub(super) struct Reference {
     is_ordered: bool,
     max_retries: i64,
     /// The state that a row enters when the sink acknowledges it.
-    acked: State,
+    pub(super) acked: State,
     pub(super) rows: BTreeMap<i64, Entry>,
     /// The rows of each claim that has not been settled or swept, by claim token.
     pub(super) active_claims: HashMap<i64, Vec<i64>>,

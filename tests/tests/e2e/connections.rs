@@ -1,0 +1,35 @@
+//! Tests the limit on a process's connections to PostgreSQL.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use tokio::time::{Instant, sleep};
+
+use crate::fixture::{Engine, Fixture};
+
+const JOBS: i64 = 60;
+const CONNECTIONS: &str = "SELECT count(*) FROM pg_stat_activity \
+    WHERE datname = current_database() AND application_name = 'outbox'";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_busy_worker_with_the_lowest_limit_runs_its_jobs_on_two_connections() -> Result<()> {
+    let mut fixture =
+        Fixture::new(Engine::Postgres, "[store.postgres]\nmax_connections = 2".to_owned()).await?;
+    let mut worker = fixture.start(&["work", "mail", "--concurrency", "20", "--", "sleep", "0.1"])?;
+    fixture
+        .execute(&format!("SELECT outbox_enqueue_job('mail', 'a') FROM generate_series(1, {JOBS})"))
+        .await?;
+    fixture.until("SELECT count(*) FROM outbox_relays", 1, Duration::from_secs(60)).await?;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    // The server lists a closed connection until its process has exited, so leave out the worker's start.
+    fixture.until(&format!("SELECT (({CONNECTIONS}) <= 2)::int::bigint"), 1, Duration::from_secs(60)).await?;
+    while fixture.count("PUBLISHED").await? < JOBS {
+        let connections = fixture.number(CONNECTIONS).await?;
+        ensure!(connections <= 2 && Instant::now() < deadline, "{connections} connections: {}", worker.log());
+        sleep(Duration::from_millis(20)).await;
+    }
+    fixture.until(CONNECTIONS, 2, Duration::from_secs(60)).await?;
+    worker.terminate();
+    ensure!(worker.wait(Duration::from_secs(60))?.success(), "{}", worker.log());
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Tests fan-out and customers' webhook endpoints. Every URL that a relay reads belongs to a socket of the test.
+
+mod config;
+mod endpoints;
+mod receiver;
+mod roles;
+mod targets;
+
+use std::time::Duration;
+
+use anyhow::Result;
+use outbox_schema::NewEvent;
+
+use crate::fixture::Fixture;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const SECRET: &str = "whsec_MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0";
+
+/// Copies every event to the endpoints. It ends inside the sink's table.
+const ENDPOINTS_CONFIG: &str = "[queues.default]\nfan_out.customers = true\n\
+    [queues.customers]\nsink = \"customers\"\n[sinks.customers]\ntype = \"http\"\nendpoints = true\n";
+
+/// Inserts an endpoint of the queue `customers`, for one event type or for all.
+pub(crate) async fn add_endpoint(
+    fixture: &mut Fixture,
+    id: &str,
+    tenant: &str,
+    url: &str,
+    event_type: Option<&str>,
+) -> Result<()> {
+    let types = event_type.map_or("NULL".to_owned(), |name| format!("'[\"{name}\"]'"));
+    let insert = format!(
+        "INSERT INTO outbox_endpoints (id, queue, tenant, url, secret, event_types)
+         VALUES ('{id}', 'customers', '{tenant}', '{url}', '{SECRET}', {types})"
+    );
+    fixture.execute(&insert).await
+}
+
+/// Creates an event of the tenant `acme`.
+fn event(key: &str, event_type: &str) -> NewEvent {
+    NewEvent::new("Order", key).event_type(event_type).header("tenant", "acme")
+}
+
+/// Runs `outbox run --once` with these `--set` arguments, and returns its log.
+fn drain(fixture: &Fixture, settings: &[&str]) -> Result<String> {
+    let settings = settings.iter().flat_map(|setting| ["--set", setting]);
+    fixture.outbox(&settings.chain(["run", "--once"]).collect::<Vec<_>>())
+}
+
+/// Asserts that there is one text for each entry of `expected`, and that it contains that entry.
+#[track_caller]
+fn assert_contain(texts: &[String], expected: &[&str]) {
+    let all_match = texts.iter().zip(expected).all(|(text, part)| text.contains(part));
+    assert!(texts.len() == expected.len() && all_match, "expected {expected:#?} in {texts:#?}");
+}

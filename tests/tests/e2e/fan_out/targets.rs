@@ -1,0 +1,144 @@
+//! Tests which copies fan-out makes for sinks and job queues, and what they contain.
+
+use anyhow::Result;
+
+use super::receiver::Receiver;
+use super::{TIMEOUT, add_endpoint, assert_contain, drain, event};
+use crate::fixture::{Engine, Fixture, on_both_engines};
+
+const COPIES: &str =
+    "SELECT queue || ' ' || event_type FROM outbox_tasks WHERE queue <> 'default' ORDER BY queue, seq";
+const SOURCES: &str = "SELECT event_type || ' ' || status || ' ' || coalesce(receipt, last_error, '')
+    FROM outbox_tasks WHERE queue = 'default' ORDER BY seq";
+
+/// Creates a database with these settings of the source queue. Every other queue can be a target.
+async fn fixture(engine: Engine, receiver: &Receiver, source: &str) -> Result<Fixture> {
+    let sink = "type = \"http\"\nallow_private_addresses = true";
+    let config = format!(
+        "[queues.default]\n{source}\n[queues.jobs]\nworkers = true\n[queues.kept]\nsink = \"hook\"\n\
+         [queues.renamed]\nsink = \"hook\"\ndestination = \"own\"\n[queues.customers]\nsink = \"customers\"\n\
+         [workers]\nlisten = \"off\"\n\
+         [sinks.hook]\n{sink}\nurl = \"{}\"\n[sinks.customers]\n{sink}\nendpoints = true\n",
+        receiver.url("hook")
+    );
+    Fixture::new(engine, config).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_drain_delivers_the_copies_with_the_events_content() -> Result<()> {
+    on_both_engines(async |engine| {
+        let receiver = Receiver::start().await?;
+        let mut fixture = fixture(engine, &receiver, "fan_out = { kept = true, renamed = true }").await?;
+        let paid = event("7", "Paid").bytes([0, 255]).content_type("a/b").destination("orders");
+        let paid = paid.header("X-Outbox-Origin", "forged");
+        let id = paid.event_id().to_string();
+        fixture.enqueue(vec![paid]).await?;
+        drain(&fixture, &[])?;
+
+        let mut requests = receiver.take();
+        requests.sort_by_key(|request| request.header("outbox-queue").to_owned());
+        assert_eq!(requests.len(), 2);
+        for (request, destination) in requests.iter().zip(["orders", "own"]) {
+            let names =
+                ["outbox-aggregate-id", "outbox-event-type", "content-type", "tenant", "outbox-destination"];
+            assert_eq!(names.map(|name| request.header(name)), ["7", "Paid", "a/b", "acme", destination]);
+            assert_eq!(Vec::from_iter(request.headers.get_all("x-outbox-origin")), [&id]);
+            assert_eq!(request.body[..], [0, 255]);
+            assert_ne!(request.header("outbox-id"), id);
+        }
+        assert_eq!(fixture.texts(SOURCES).await?, ["Paid PUBLISHED kept, renamed"]);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_that_cannot_be_routed_becomes_a_dead_letter_without_copies() -> Result<()> {
+    on_both_engines(async |engine| {
+        let filters = "fan_out.customers = 'event_type == \"Long\"'\nfan_out.jobs = 'headers.region == \"eu\"'\n\
+                       fan_out.kept = 'event_type == \"Broken\" and headers.tenant + 1'";
+        let mut fixture = fixture(engine, &Receiver::start().await?, filters).await?;
+        let in_europe = |name| event("1", name).header("region", "eu");
+        let events = vec![event("1", "Unmatched"), in_europe("Broken"), in_europe("Long"), in_europe("Fine")];
+        fixture.enqueue(events).await?;
+        let key = "k".repeat(2550);
+        fixture.execute(&format!("UPDATE outbox_tasks SET aggregate_id = '{key}' WHERE event_type = 'Long'")).await?;
+        drain(&fixture, &[])?;
+        let expected = [
+            "Unmatched FAILED the event matches no filter in queues.default.fan_out",
+            "Broken FAILED the filter queues.default.fan_out.kept failed",
+            "Long FAILED the key is too long for a copy in queue \"customers\"",
+            "Fine PUBLISHED jobs",
+        ];
+        assert_contain(&fixture.texts(SOURCES).await?, &expected);
+        assert_eq!(fixture.texts(COPIES).await?, ["jobs Fine"]);
+
+        fixture.execute("DELETE FROM outbox_tasks").await?;
+        fixture.enqueue(vec![event("1", "Unmatched"), in_europe("Broken"), in_europe("Blocked")]).await?;
+        drain(&fixture, &["queues.default.on_unmatched=drop", "queues.default.on_failed=block"])?;
+        let expected = ["Unmatched PUBLISHED no copies", "Broken FAILED", "Blocked PENDING"];
+        assert_contain(&fixture.texts(SOURCES).await?, &expected);
+        assert_eq!(fixture.texts(COPIES).await?, [""; 0]);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_creates_only_the_missing_copies() -> Result<()> {
+    on_both_engines(async |engine| {
+        let receiver = Receiver::start().await?;
+        let mut fixture = fixture(engine, &receiver, "fan_out = { kept = true, customers = true }").await?;
+        add_endpoint(&mut fixture, "old", "acme", &receiver.url("old"), None).await?;
+        fixture.enqueue(vec![event("1", "Paid")]).await?;
+        drain(&fixture, &[])?;
+        assert_eq!(receiver.take_types(), ["hook Paid", "old Paid"]);
+
+        add_endpoint(&mut fixture, "new", "acme", &receiver.url("new"), None).await?;
+        fixture.outbox(&["replay", "--queue", "default", "--yes"])?;
+        drain(&fixture, &["queues.default.fan_out.jobs=true"])?;
+        assert_eq!(receiver.take_types(), ["new Paid"]);
+        assert_eq!(
+            fixture.texts(COPIES).await?,
+            ["customers Paid", "customers Paid", "jobs Paid", "kept Paid"]
+        );
+        let marked = "SELECT queue FROM outbox_tasks WHERE CAST(headers AS TEXT) LIKE '%x-outbox-replay%'";
+        assert_eq!(fixture.texts(marked).await?, ["default"], "a new copy is not a replay");
+
+        let copy =
+            fixture.texts("SELECT CAST(id AS TEXT) FROM outbox_deliveries WHERE endpoint_id = 'old'").await?;
+        fixture.outbox(&["replay", "--id", &copy[0]])?;
+        drain(&fixture, &[])?;
+        assert_eq!(Vec::from_iter(receiver.take().iter().map(|request| request.header("webhook-id"))), copy);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_the_database_rejects_holds_up_only_its_key() -> Result<()> {
+    on_both_engines(async |engine| {
+        let source = "fan_out.jobs = true\nretry.initial = \"1h\"\nretry.max = \"1h\"";
+        let mut fixture = fixture(engine, &Receiver::start().await?, source).await?;
+        let reject = match engine {
+            Engine::Postgres => {
+                "ALTER TABLE outbox_tasks ADD CHECK (queue <> 'jobs' OR event_type <> 'Rejected')"
+            }
+            Engine::Sqlite => {
+                "CREATE TRIGGER reject BEFORE INSERT ON outbox_tasks
+                 WHEN NEW.queue = 'jobs' AND NEW.event_type = 'Rejected' BEGIN SELECT RAISE(ABORT, 'no'); END"
+            }
+        };
+        fixture.execute(reject).await?;
+        let events = [("1", "Before"), ("1", "Rejected"), ("2", "Other"), ("1", "After"), ("2", "Last")];
+        fixture.enqueue(events.map(|(key, name)| event(key, name)).into()).await?;
+        let _relay = fixture.relay("relay")?;
+        let attempts = "SELECT count(*) FROM outbox_tasks WHERE event_type = 'Rejected' AND retry_count = 1";
+        fixture.until(attempts, 1, TIMEOUT).await?;
+        fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, TIMEOUT).await?;
+        assert_eq!(fixture.texts(COPIES).await?, ["jobs Before", "jobs Other", "jobs Last"]);
+        assert!(fixture.texts(SOURCES).await?[1].starts_with("Rejected PENDING cannot copy the event"));
+        Ok(())
+    })
+    .await
+}
