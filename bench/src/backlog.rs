@@ -61,11 +61,22 @@ pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<(
 
 /// Registers the queue and turns its oldest `count` pending events into dead letters. Then maintains the table as in [`fill`].
 pub(crate) async fn fail_oldest(engine: Engine, url: &str, count: u32) -> Result<()> {
-    let sql = sqlx::raw_sql(sqlx::AssertSqlSafe(format!(
+    let sql = format!(
         "INSERT INTO outbox_queues (queue) VALUES ('default') ON CONFLICT DO NOTHING;
          UPDATE outbox_tasks SET status = 'FAILED', last_error = 'HTTP 42' || (seq % 3)
          WHERE id IN (SELECT id FROM outbox_tasks WHERE settled_at IS NULL ORDER BY seq LIMIT {count})"
-    )));
+    );
+    update(engine, url, sql).await
+}
+
+/// Gives every event the context of a trace that is not sampled. Then maintains the table as in [`fill`].
+pub(crate) async fn add_unsampled_trace(engine: Engine, url: &str) -> Result<()> {
+    let headers = r#"{"traceparent": "00-0123456789abcdef0123456789abcdef-0123456789abcdef-00"}"#;
+    update(engine, url, format!("UPDATE outbox_tasks SET headers = '{headers}'")).await
+}
+
+async fn update(engine: Engine, url: &str, sql: String) -> Result<()> {
+    let sql = sqlx::raw_sql(sqlx::AssertSqlSafe(sql));
     match engine {
         Engine::Postgres => _ = sql.execute(&mut PgConnection::connect(url).await?).await?,
         Engine::Sqlite => _ = sql.execute(&mut open_sqlite(url).await?).await?,
@@ -92,12 +103,16 @@ pub(crate) async fn empty(server: &Server) -> Result<Database> {
     Ok(database)
 }
 
-/// Creates a database with a backlog of jobs, maintained as in [`fill`]. If `work.keys` is zero, the jobs have
-/// no ordering key.
+/// Like [`fill`], but inserts jobs. If `work.keys` is zero, the jobs have no ordering key.
+pub(crate) async fn fill_with_jobs(engine: Engine, url: &str, work: &Workload) -> Result<()> {
+    load(engine, url, work, INSERT_JOBS_POSTGRES, INSERT_JOBS_SQLITE).await?;
+    maintain(engine, url).await
+}
+
+/// Creates a database with a backlog of jobs.
 pub(crate) async fn with_jobs(server: &Server, work: &Workload) -> Result<Database> {
     let database = empty(server).await?;
-    load(server.engine(), &database.url, work, INSERT_JOBS_POSTGRES, INSERT_JOBS_SQLITE).await?;
-    maintain(server.engine(), &database.url).await?;
+    fill_with_jobs(server.engine(), &database.url, work).await?;
     Ok(database)
 }
 

@@ -102,15 +102,19 @@ pub(crate) fn rates(costs: &[Cost]) -> Vec<f64> {
     costs.iter().map(|cost| cost.rate).collect()
 }
 
+/// Returns the PostgreSQL server's CPU time per event in each run, or nothing on SQLite.
+pub(crate) fn database_cpu(costs: &[Cost]) -> Vec<f64> {
+    costs.iter().filter_map(|cost| Some(cost.server?.cpu)).collect()
+}
+
 /// Adds the throughput and resource usage of one variant to the report.
 pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
     report.line(name, "events/s", rates(costs));
     let client_cpu = costs.iter().map(|cost| cost.client_cpu).collect();
     report.line(format!("{name}: process CPU"), "µs/event", client_cpu);
-    let server =
-        |pick: fn(ServerCost) -> f64| costs.iter().filter_map(|cost| cost.server.map(pick)).collect();
-    report.line(format!("{name}: database CPU"), "µs/event", server(|cost| cost.cpu));
-    report.line(format!("{name}: WAL"), "bytes/event", server(|cost| cost.wal));
+    report.line(format!("{name}: database CPU"), "µs/event", database_cpu(costs));
+    let wal = costs.iter().filter_map(|cost| Some(cost.server?.wal)).collect();
+    report.line(format!("{name}: WAL"), "bytes/event", wal);
     let broker_cpu = costs.iter().filter_map(|cost| cost.broker_cpu).collect();
     report.line(format!("{name}: broker CPU"), "µs/event", broker_cpu);
 }

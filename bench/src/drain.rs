@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -10,9 +11,10 @@ use rustix::process::Pid;
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection};
 
-use crate::backlog::{fill, unsettled, with_retained_rows};
-use crate::cost::{Cost, Meter, children, describe, rates, table_stats};
+use crate::backlog::{add_unsampled_trace, fill, unsettled, with_retained_rows};
+use crate::cost::{Cost, Meter, children, database_cpu, describe, rates, table_stats};
 use crate::engine::{Database, Engine, Server, open_sqlite};
+use crate::http_receiver::HttpReceiver;
 use crate::peers::Peer;
 use crate::report::Report;
 use crate::sinks::{self, Broker};
@@ -57,6 +59,12 @@ pub(crate) struct Options {
     /// Deliver to this broker instead of the null sink, and measure its client library as a baseline.
     #[arg(long, value_enum)]
     sink: Option<sinks::Kind>,
+    /// Deliver to an HTTP receiver that responds after this many milliseconds, and skip the baselines.
+    #[arg(long, value_name = "MS", conflicts_with_all = ["sink", "peers"])]
+    http_delay: Option<u64>,
+    /// Compare tracing on and off for events of an unsampled trace, and skip the baselines.
+    #[arg(long, conflicts_with = "peers")]
+    tracing: bool,
     /// Other libraries to compare with, named by their directory in bench/peers.
     #[arg(long = "peer", value_delimiter = ',', conflicts_with = "sink")]
     peers: Vec<String>,
@@ -77,6 +85,8 @@ enum Variant {
     OtherRelay(PathBuf),
     /// One relay, on a table that retains many delivered events.
     WithRetainedRows,
+    /// One relay that exports spans.
+    WithTracing,
     /// A loop that calls the store's `claim` and `settle` methods directly, without a relay.
     Statements,
     /// A minimal version of the claim protocol on PostgreSQL.
@@ -96,6 +106,7 @@ impl Variant {
             Self::Relays(relays) => format!("{relays} relays"),
             Self::OtherRelay(_) => "other relay".to_owned(),
             Self::WithRetainedRows => "relay with retained rows".to_owned(),
+            Self::WithTracing => "relay with tracing".to_owned(),
             Self::Statements => "store loop".to_owned(),
             Self::Sketch => "minimal protocol".to_owned(),
             Self::SqlLoop(synchronous) => format!("SQL loop, synchronous = {synchronous}"),
@@ -116,6 +127,12 @@ impl Variant {
         if options.kept > 0 {
             all.push(Self::WithRetainedRows);
         }
+        if options.tracing {
+            all.push(Self::WithTracing);
+        }
+        if options.http_delay.is_some() || options.tracing {
+            return all;
+        }
         all.push(Self::Statements);
         // These baselines always delete rows, so they are not comparable with `published = "keep"`.
         if options.published == Published::Delete {
@@ -125,9 +142,6 @@ impl Variant {
             }
         }
         all.push(Self::Textbook(work.batch));
-        if work.batch != 50 {
-            all.push(Self::Textbook(50));
-        }
         all.extend(peers.into_iter().map(Self::Peer));
         all
     }
@@ -151,6 +165,8 @@ struct Fixture {
     broker: Option<Broker>,
     broker_processes: Vec<Pid>,
     destination: Destination,
+    /// The receiver for spans, if `--tracing` is set.
+    collector: Option<HttpReceiver>,
 }
 
 pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Result<Report> {
@@ -165,10 +181,22 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     let before = children()?;
     let broker = options.sink.map(Broker::start).transpose()?;
     let broker_processes = children()?.into_iter().filter(|pid| !before.contains(pid)).collect();
-    let destination = Destination { sink: json!({ "type": "null" }), name: "nowhere".to_owned() };
+    let receiver = match options.http_delay {
+        Some(delay) => Some(HttpReceiver::start(move |_| Duration::from_millis(delay)).await?),
+        None => None,
+    };
+    let sink = match &receiver {
+        Some(receiver) => {
+            let url = format!("http://127.0.0.1:{}/", receiver.port());
+            json!({ "type": "http", "url": url, "allow_private_addresses": true })
+        }
+        None => json!({ "type": "null" }),
+    };
+    let destination = Destination { sink, name: "nowhere".to_owned() };
     let published = options.published;
+    let collector = if options.tracing { Some(HttpReceiver::start(|_| Duration::ZERO).await?) } else { None };
     let mut fixture =
-        Fixture { binary, server, work, published, kept, broker, broker_processes, destination };
+        Fixture { binary, server, work, published, kept, broker, broker_processes, destination, collector };
     let variants = Variant::all(engine, &work, &options, peers);
     let mut costs = vec![Vec::new(); variants.len()];
     let (mut clients, mut hot, mut dead) = (Vec::new(), Vec::new(), Vec::new());
@@ -203,15 +231,20 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
 /// Reports the relay's throughput relative to each other variant. The relay must be first in `variants`.
 fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], clients: &[f64]) {
     let (name, relay) = (variants[0].name(), rates(&costs[0]));
-    let mut roofline = vec![0.0; relay.len()];
+    let (relay_cpu, mut roofline) = (database_cpu(&costs[0]), Vec::new());
     for (variant, costs) in variants.iter().zip(costs).skip(1) {
         let (other, rates) = (variant.name(), rates(costs));
         match variant {
-            Variant::WithRetainedRows => report.ratio(format!("{other} / {name}"), &rates, &relay),
+            Variant::WithRetainedRows | Variant::WithTracing => {
+                report.ratio(format!("{other} / {name}"), &rates, &relay);
+            }
             _ => report.ratio(format!("{name} / {other}"), &relay, &rates),
         }
+        if matches!(variant, Variant::OtherRelay(_)) {
+            report.ratio(format!("{name} / {other}: database CPU"), &relay_cpu, &database_cpu(costs));
+        }
         if variant.is_roofline() {
-            roofline = zip_with(&roofline, &rates, f64::max);
+            roofline = if roofline.is_empty() { rates } else { zip_with(&roofline, &rates, f64::max) };
         }
     }
     report.ratio(format!("{name} / roofline"), &relay, &roofline);
@@ -232,7 +265,11 @@ fn title(engine: Engine, work: &Workload, options: &Options) -> String {
         work.keys,
         work.batch,
         options.published.name(),
-        options.sink.map_or_else(|| "null".to_owned(), |kind| format!("{kind:?}")),
+        match (options.sink, options.http_delay) {
+            (Some(kind), _) => format!("{kind:?}"),
+            (None, Some(delay)) => format!("an HTTP receiver that takes {delay} ms"),
+            (None, None) => "null".to_owned(),
+        },
         if options.kept > 0 {
             format!(", with and without {} retained rows", options.kept)
         } else {
@@ -249,10 +286,15 @@ impl Fixture {
         let Self { server, work, .. } = self;
         let cost = match variant {
             Variant::Relays(relays) => return self.relays(*relays).await,
-            Variant::OtherRelay(binary) => self.drain(binary, &server.fresh_database().await?, 1).await?,
+            Variant::OtherRelay(binary) => {
+                self.drain(binary, &server.fresh_database().await?, 1, None).await?
+            }
+            Variant::WithTracing => {
+                self.drain(&self.binary, &server.fresh_database().await?, 1, self.collector.as_ref()).await?
+            }
             Variant::WithRetainedRows => {
                 let kept = self.kept.as_ref().context("the database with retained rows was not created")?;
-                self.drain(&self.binary, kept, 1).await?
+                self.drain(&self.binary, kept, 1, None).await?
             }
             Variant::Statements => roofline::store_loop(server, work, self.published.policy()).await?,
             Variant::Sketch => roofline::sketch(server, work).await?,
@@ -265,16 +307,29 @@ impl Fixture {
 
     async fn relays(&self, relays: u32) -> Result<(Cost, Option<Database>)> {
         let database = self.server.fresh_database().await?;
-        let cost = self.drain(&self.binary, &database, relays).await?;
+        let cost = self.drain(&self.binary, &database, relays, None).await?;
         Ok((cost, (relays == 1).then_some(database)))
     }
 
     /// Drains a backlog with `outbox run --once`. The measurement includes process startup and shutdown.
-    async fn drain(&self, binary: &Path, database: &Database, relays: u32) -> Result<Cost> {
+    async fn drain(
+        &self,
+        binary: &Path,
+        database: &Database,
+        relays: u32,
+        collector: Option<&HttpReceiver>,
+    ) -> Result<Cost> {
         let directory = tempfile::tempdir()?;
         let config = self.config(directory.path(), &database.url)?;
-        check_status(command_for(binary, &config, &["migrate", "up"]))?;
+        if let Some(collector) = collector {
+            let tracing = format!("[tracing]\nendpoint = \"http://127.0.0.1:{}\"\n", collector.port());
+            std::fs::write(&config, std::fs::read_to_string(&config)? + &tracing)?;
+        }
+        migrate(binary, &config)?;
         fill(self.server.engine(), &database.url, &self.work).await?;
+        if self.collector.is_some() {
+            add_unsampled_trace(self.server.engine(), &database.url).await?;
+        }
         let meter = Meter::start(&self.server).await?.with_broker(&self.broker_processes)?;
         let running =
             (0..relays).map(|_| command_for(binary, &config, &["run", "--once"]).spawn().map_err(Into::into));
@@ -370,6 +425,10 @@ fn command_for(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
 /// Runs an `outbox` command and checks that it succeeds.
 pub(crate) fn outbox(config: &Path, arguments: &[&str]) -> Result<()> {
     check_status(command(config, arguments)?)
+}
+
+pub(crate) fn migrate(binary: &Path, config: &Path) -> Result<()> {
+    check_status(command_for(binary, config, &["migrate", "up"]))
 }
 
 fn check_status(mut command: Command) -> Result<()> {

@@ -11,6 +11,7 @@ use outbox_tests::process::Relay;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
+use crate::drain;
 use crate::engine::Engine;
 use crate::report::Report;
 
@@ -65,10 +66,12 @@ pub(crate) async fn run(engine: Engine, seconds: u64) -> Result<Report> {
     }
     let config = directory.path().join("outbox.toml");
     std::fs::write(&config, text)?;
+    let (binary, config) = (drain::binary()?, config.to_string_lossy());
     let mut processes = Vec::new();
     for command in commands.iter().cycle().take(PROCESSES * commands.len()) {
         let log = directory.path().join(format!("{}.log", processes.len()));
-        processes.push(Relay::start(&config, command, &log)?);
+        let arguments = [&["--config", &*config], &command[..]].concat();
+        processes.push(Relay::start_program(&binary, &arguments, &log)?);
     }
 
     sleep(WARM_UP).await;

@@ -1,5 +1,6 @@
 //! Runs jobs through the worker API of an `outbox run` process.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,9 @@ use tokio::time::sleep;
 
 use super::library::{Payload, Progress, STALL_TIMEOUT};
 use crate::cost::{Cost, Meter};
-use crate::drain;
 use crate::engine::Server;
+use crate::workload::Workload;
+use crate::{backlog, drain};
 
 /// The `max` of each claim request.
 const JOBS_PER_REQUEST: u32 = 50;
@@ -48,9 +50,16 @@ struct AckResult {
     status: String,
 }
 
-/// Runs `jobs` jobs. As for the peers, throughput is timed from the first claim to the last ack, and the CPU
-/// time also includes startup and shutdown.
-pub(super) async fn round(server: &Server, url: &str, jobs: u32, concurrency: u32) -> Result<Cost> {
+/// Migrates the database with `binary`, fills it, and runs the jobs. As for the peers, throughput is timed from the first
+/// claim to the last ack, and the CPU time also includes startup and shutdown.
+pub(super) async fn round(
+    binary: &Path,
+    server: &Server,
+    url: &str,
+    work: &Workload,
+    concurrency: u32,
+) -> Result<Cost> {
+    let jobs = work.rows;
     let (directory, port) = (tempfile::tempdir()?, free_port()?);
     let api = Api::new(port)?;
     let config = directory.path().join("outbox.toml");
@@ -60,9 +69,11 @@ pub(super) async fn round(server: &Server, url: &str, jobs: u32, concurrency: u3
         Payload::QUEUE
     );
     std::fs::write(&config, text)?;
+    drain::migrate(binary, &config)?;
+    backlog::fill_with_jobs(server.engine(), url, work).await?;
     let meter = Meter::start(server).await?;
     let arguments = ["--config", &config.to_string_lossy(), "run"];
-    let mut relay = Relay::start_program(&drain::binary()?, &arguments, &directory.path().join("relay.log"))?;
+    let mut relay = Relay::start_program(binary, &arguments, &directory.path().join("relay.log"))?;
     wait_for_port(port, STALL_TIMEOUT).with_context(|| relay.log())?;
     // The API responds with 503 until the relay has started.
     api.post::<AckResponse>("jobs/ack", &Batch { jobs: Vec::new() }).await.with_context(|| relay.log())?;

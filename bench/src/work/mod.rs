@@ -6,15 +6,17 @@ mod latency;
 mod library;
 pub(crate) mod memory;
 
+use std::path::PathBuf;
+
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum, value_parser};
 
-use crate::backlog;
 use crate::cost::{Cost, Meter, describe, rates};
 use crate::engine::{Engine, Server};
 use crate::peers::Peer;
 use crate::report::Report;
 use crate::workload::{Workload, percentile};
+use crate::{backlog, drain};
 
 /// The batch size for peers. River ignores it, and goqite lowers it to its own optimum.
 const PEER_BATCH_SIZE: u32 = 500;
@@ -46,6 +48,9 @@ pub(crate) struct Options {
     /// Number of runs of each variant. The memory variant runs once.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
     runs: u32,
+    /// Also measure HTTP workers with this `outbox` binary, such as an earlier release.
+    #[arg(long, value_name = "PATH")]
+    other_relay: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -65,13 +70,18 @@ enum Variant {
 }
 
 pub(crate) async fn run(engine: Engine, options: Options) -> Result<Report> {
-    let Options { variants, rows, keys, payload, concurrency, samples, waiting, runs } = options;
+    let Options { variants, rows, keys, payload, concurrency, samples, waiting, runs, other_relay } = options;
     let work = Workload { rows, keys, payload, batch: PEER_BATCH_SIZE, runs };
     let server = Server::start(engine)?;
     let mut report = Report::new(format!(
         "{engine:?}: {rows} jobs of {payload} B, an empty handler, concurrency {concurrency}, {runs} runs"
     ));
-    throughput(&mut report, &server, &work, &variants, concurrency).await?;
+    let mut consumers = Vec::new();
+    for &variant in &variants {
+        consumers.extend(Consumer::of(variant, engine, &work)?);
+    }
+    consumers.extend(other_relay.map(Consumer::OtherRelay));
+    throughput(&mut report, &server, &work, consumers, concurrency).await?;
     if variants.contains(&Variant::Latency) {
         let mut rounds = Vec::new();
         for _ in 0..runs {
@@ -96,6 +106,8 @@ enum Consumer {
         keys: u32,
     },
     Http,
+    /// HTTP workers with another `outbox` binary.
+    OtherRelay(PathBuf),
     Peer(Peer),
 }
 
@@ -117,8 +129,16 @@ impl Consumer {
             Self::Library { keys: 0 } => "worker without keys".to_owned(),
             Self::Library { keys } => format!("worker with {keys} keys"),
             Self::Http => "HTTP workers".to_owned(),
+            Self::OtherRelay(_) => "HTTP workers of the other relay".to_owned(),
             Self::Peer(peer) => peer.name().to_owned(),
         }
+    }
+
+    fn is_baseline_for(&self, worker: &Self) -> bool {
+        matches!(
+            (self, worker),
+            (Self::Peer(_), Self::Library { .. } | Self::Http) | (Self::OtherRelay(_), Self::Http)
+        )
     }
 
     /// Runs a new backlog, and checks that every job succeeded on its first run.
@@ -131,9 +151,10 @@ impl Consumer {
                 library::run_jobs(&database.url, work.rows, concurrency).await?;
                 (meter.stop(server, work.rows.into()).await?, database)
             }
-            Self::Http => {
-                let database = backlog::with_jobs(server, &Workload { keys: 0, ..*work }).await?;
-                (http::round(server, &database.url, work.rows, concurrency).await?, database)
+            Self::Http | Self::OtherRelay(_) => {
+                let binary = if let Self::OtherRelay(path) = self { path.clone() } else { drain::binary()? };
+                let (database, work) = (server.fresh_database().await?, Workload { keys: 0, ..*work });
+                (http::round(&binary, server, &database.url, &work, concurrency).await?, database)
             }
         };
         let completed = backlog::completed_without_retry(server.engine(), &database.url).await?;
@@ -151,13 +172,10 @@ async fn throughput(
     report: &mut Report,
     server: &Server,
     work: &Workload,
-    variants: &[Variant],
+    consumers: Vec<Consumer>,
     concurrency: u32,
 ) -> Result<()> {
-    let mut results = Vec::new();
-    for &variant in variants {
-        results.extend(Consumer::of(variant, server.engine(), work)?.map(|consumer| (consumer, Vec::new())));
-    }
+    let mut results: Vec<_> = consumers.into_iter().map(|consumer| (consumer, Vec::new())).collect();
     for run in 1..=work.runs {
         for (consumer, costs) in &mut results {
             let cost = consumer.round(server, work, concurrency).await?;
@@ -168,11 +186,9 @@ async fn throughput(
     for (consumer, costs) in &results {
         describe(report, &consumer.name(), costs);
     }
-    let (peers, workers): (Vec<_>, Vec<_>) =
-        results.iter().partition(|(consumer, _)| matches!(consumer, Consumer::Peer(_)));
-    for (peer, baseline) in peers {
-        for (worker, costs) in &workers {
-            report.ratio(format!("{} / {}", worker.name(), peer.name()), &rates(costs), &rates(baseline));
+    for (other, baseline) in &results {
+        for (worker, costs) in results.iter().filter(|(worker, _)| other.is_baseline_for(worker)) {
+            report.ratio(format!("{} / {}", worker.name(), other.name()), &rates(costs), &rates(baseline));
         }
     }
     Ok(())
