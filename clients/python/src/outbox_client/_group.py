@@ -16,7 +16,7 @@ from ._engine_options import EngineOptions
 from ._handler import Handler, Middleware
 from ._runner import Runner
 from ._settings import Settings
-from ._signals import on_stop_signal
+from ._signals import WAKE_INTERVAL, on_stop_signal
 
 _MAX_WAIT = 24 * validate.DAY
 _MAX_CONCURRENCY = 1000
@@ -104,6 +104,7 @@ class WorkerGroup:
         self._has_started = True
         loop = asyncio.get_running_loop()
         result: Future[None] = Future()
+        stopped = asyncio.wrap_future(result)
 
         def run() -> None:
             try:
@@ -113,14 +114,19 @@ class WorkerGroup:
             else:
                 result.set_result(None)
 
+        async def wait_until_stopped() -> None:
+            # Cancelling `asyncio.wait` does not cancel the future.
+            while not stopped.done():
+                await asyncio.wait([stopped], timeout=WAKE_INTERVAL if handle_signals else None)
+            stopped.result()
+
         with on_stop_signal(self.stop, has_host=not self._owns_loop) if handle_signals else nullcontext():
             threading.Thread(target=run, name="outbox_worker", daemon=True).start()
-            stopped = asyncio.wrap_future(result)
             try:
-                await asyncio.shield(stopped)
+                await wait_until_stopped()
             except asyncio.CancelledError:
                 self.stop()
-                await asyncio.shield(stopped)
+                await wait_until_stopped()
                 raise
 
     def stop(self) -> None:

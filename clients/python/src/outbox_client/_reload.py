@@ -9,6 +9,8 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+from ._signals import DUPLICATE_INTERVAL
+
 _POLL_INTERVAL = 0.3
 _IGNORED_DIRECTORIES = ("__pycache__", "node_modules", "site-packages")
 
@@ -21,9 +23,16 @@ log = logging.getLogger("outbox_client")
 
 def run_with_reload(command: Sequence[str]) -> int:
     """Runs `command` until a signal arrives, and again when a Python file under this directory changes."""
-    signals: list[int] = []
+    # The time at which each signal arrived.
+    signals: list[float] = []
+
+    def record_signal(*_: object) -> None:
+        # The worker cannot recognise a duplicate, because signals are forwarded one poll apart.
+        if not signals or time.monotonic() - signals[0] > DUPLICATE_INTERVAL:
+            signals.append(time.monotonic())
+
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda received, _: signals.append(received))
+        signal.signal(number, record_signal)
     while True:
         sources = _sources()
         code = _run_until_change(command, sources, signals)
@@ -32,11 +41,14 @@ def run_with_reload(command: Sequence[str]) -> int:
             while not signals and _sources() == sources:
                 time.sleep(_POLL_INTERVAL)
         if signals:
+            # SIGTERM kills a worker that is still importing its code. It has no jobs, so the stop is clean.
+            if code == -signal.SIGTERM:
+                return 0
             return 128 - code if code < 0 else code
         log.info("restarting the worker, because a file has changed")
 
 
-def _run_until_change(command: Sequence[str], sources: dict[str, int], signals: list[int]) -> int:
+def _run_until_change(command: Sequence[str], sources: dict[str, int], signals: list[float]) -> int:
     # In the terminal's session, the worker would get Ctrl-C twice, and a second signal ends it at once.
     worker = subprocess.Popen(command, start_new_session=True)
     watchdog = [sys.executable, "-IS", "-c", _WATCHDOG, str(worker.pid)]

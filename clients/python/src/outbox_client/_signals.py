@@ -15,7 +15,12 @@ from typing import Any
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 # A wrapper such as `timeout` forwards a signal that its child has also received. That is not a second signal.
-_DUPLICATE_INTERVAL = 0.3
+DUPLICATE_INTERVAL = 0.3
+
+# Python runs a signal handler only when the main thread is awake. A signal does not wake an idle event loop
+# if it reaches another thread, or arrives just before the loop sleeps. The worker therefore wakes the loop
+# regularly. It cannot use `signal.set_wakeup_fd`, because a process has only one, which the host may need.
+WAKE_INTERVAL = 0.2
 
 
 class _Interrupted(BaseException):
@@ -82,7 +87,7 @@ def _handle(number: int, frame: FrameType | None) -> None:
     is_repeated = False
     for listener in listeners:
         listener.signalled_at = listener.signalled_at or now
-        is_repeated |= now - listener.signalled_at > _DUPLICATE_INTERVAL
+        is_repeated |= now - listener.signalled_at > DUPLICATE_INTERVAL
         listener.stop()
     # A handler that replaced this one can still call it after the workers have stopped.
     is_hosted = not listeners or any(listener.has_host for listener in listeners)
