@@ -41,6 +41,10 @@ class Database:
             conn.commit()
             return rows
 
+    def has_lock_waiter(self, table):
+        waiters = f"SELECT 1 FROM pg_locks WHERE relation = '{table}'::regclass AND NOT granted"
+        return bool(self.query(waiters))
+
     def outbox(self, *arguments, schema="public"):
         settings = {"OUTBOX_STORE__URL": self.url}
         if self.is_postgres:

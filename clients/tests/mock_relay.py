@@ -55,8 +55,11 @@ class MockRelay:
         """Ignores all further requests on the open connections, as a firewall does after an idle timeout."""
         self.dropped_at = time.monotonic()
 
-    def take_jobs(self, count):
+    def take_jobs(self, count, is_withdrawn):
         with self._lock:
+            # With this check inside the lock, a dead worker cannot take a job that was added after its death.
+            if is_withdrawn():
+                return []
             jobs, self._jobs = self._jobs[:count], self._jobs[count:]
             return jobs
 
@@ -100,9 +103,12 @@ class _Handler(BaseHTTPRequestHandler):
             relay.answered.extend(items)
 
     def _wait_for_jobs(self, count):
-        while not (jobs := self.server.relay.take_jobs(count)):
-            if select.select([self.connection], [], [], 0.02)[0]:
-                self.close_connection = True  # The worker has withdrawn the claim.
+        def is_withdrawn(timeout=0):
+            return bool(select.select([self.connection], [], [], timeout)[0])
+
+        while not (jobs := self.server.relay.take_jobs(count, is_withdrawn)):
+            if is_withdrawn(0.02):
+                self.close_connection = True
                 return
         self._respond(200, json.dumps({"jobs": jobs}))
 

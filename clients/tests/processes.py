@@ -3,6 +3,7 @@
 import itertools
 import os
 import random
+import signal
 import socket
 import subprocess
 import tempfile
@@ -69,8 +70,8 @@ class Process:
     def wait_for(self, text):
         self.wait_until(lambda: text in self.output)
 
-    def wait(self):
-        return self.popen.wait(TIMEOUT)
+    def wait(self, timeout=TIMEOUT):
+        return self.popen.wait(timeout)
 
     def stop(self):
         self.popen.terminate()
@@ -87,11 +88,22 @@ class Process:
         self._log.close()
 
 
+def children_of(process):
+    threads = Path(f"/proc/{process.popen.pid}/task").iterdir()
+    return {int(pid) for thread in threads for pid in read(thread / "children").split()}
+
+
 def engine_of(worker):
     """Returns the id of the worker's only child process."""
-    threads = Path(f"/proc/{worker.popen.pid}/task").iterdir()
-    (child,) = (int(pid) for thread in threads for pid in read(thread / "children").split())
+    (child,) = children_of(worker)
     return child
+
+
+def freeze(pid):
+    """Waits for the stop, because all threads keep running until one is scheduled to handle SIGSTOP."""
+    os.kill(pid, signal.SIGSTOP)
+    threads = Path(f"/proc/{pid}/task")
+    wait_until(lambda: all("State:\tT" in read(thread / "status") for thread in threads.iterdir()))
 
 
 def read(path):

@@ -150,10 +150,9 @@ send_receipt.enqueue(connections["jobs"], Receipt(Order.objects.create(email="a@
     worker = project.start_worker("--database", "jobs", "--queue", "mail", "--reload")
     worker.wait_until(lambda: database.query("SELECT 1 FROM shop.outbox_tasks WHERE status = 'PUBLISHED'"))
 
-    project.append("shop/jobs.py", "print('the new code')")
+    # The new process is stopped during its imports, before it has signal handlers.
+    project.append("shop/jobs.py", "import time; print('the new code'); time.sleep(600)")
     worker.wait_for("the new code")
-    # The new process prints that line during its imports, before it has signal handlers.
-    worker.wait_until(lambda: worker.output.count("worker started") == 2)
     assert worker.stop() == 0
     assert "p@ss" not in worker.output
     assert "p%40ss" not in worker.output

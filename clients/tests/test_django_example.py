@@ -14,7 +14,7 @@ import pathlib, time
 
 @outbox.job(queue="mail")
 def wait(name: str) -> None:
-    print("waiting for", name)
+    print(f"waiting for {name}")
     while not pathlib.Path(name).exists():
         time.sleep(0.02)
 """

@@ -10,8 +10,6 @@ from databases import Database
 from processes import engine_of, free_port, is_running, wait_until
 from servers import ROOT
 
-BLOCKED = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-
 
 def test_the_express_example_runs_and_loses_no_outcome(postgres, node_app, tmp_path, start):
     database, port = Database(tmp_path, postgres), free_port()
@@ -44,7 +42,7 @@ def test_the_express_example_runs_and_loses_no_outcome(postgres, node_app, tmp_p
             # The handler waits for this lock, so the signal arrives during the job.
             conn.execute("LOCK TABLE orders")
             worker = run("node", "src/worker.js")
-            worker.wait_until(lambda: database.query(BLOCKED))
+            worker.wait_until(lambda: database.has_lock_waiter("orders"))
             engine = engine_of(worker)
             if number != signal.SIGKILL:
                 os.kill(engine, number)

@@ -42,7 +42,7 @@ def test_the_fastapi_example_runs_and_loses_no_outcome(postgres, tmp_path, start
     with psycopg.connect(database.url) as conn:
         conn.execute("LOCK orders")
         worker = start(work, **options)
-        worker.wait_until(lambda: database.query("SELECT 1 FROM pg_locks WHERE NOT granted"))
+        worker.wait_until(lambda: database.has_lock_waiter("orders"))
         assert request(job)["state"] == "running"
         engine = engine_of(worker)
         for pid in [engine, worker.popen.pid]:

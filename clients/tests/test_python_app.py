@@ -11,7 +11,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 from outbox_client import Job, Outbox, enqueue_job, get_job, testing
-from processes import TIMEOUT, wait_until
+from processes import TIMEOUT, children_of, wait_until
 from servers import TOKEN
 
 WORKER = [sys.executable, "-u", "-m", "outbox_client", "worker"]
@@ -122,16 +122,25 @@ def test_reload_survives_a_syntax_error_and_leaves_no_worker_behind(sqlite, star
     write_jobs(sqlite)
     path = sqlite.directory / "jobs.py"
     source = path.read_text()
+
+    def save(text):
+        # Writing in place first empties the file, which the reloader could see as a change of its own.
+        draft = path.with_suffix(".draft")
+        draft.write_text(text)
+        draft.replace(path)
+
     reloader = start([*WORKER, "jobs:app", "--reload"], cwd=sqlite.directory)
     assert run_job(sqlite, reloader, "identify").result[0] == "version 1"
-    path.write_text("def")
+    save("def")
     reloader.wait_for("restarts when a file changes")
-    path.write_text(source.replace("version 1", "version two"))
+    save(source.replace("version 1", "version two"))
     assert run_job(sqlite, reloader, "identify").result[0] == "version two"
     reloader.popen.send_signal(signal.SIGINT)
     assert reloader.wait() == 0
     reloader = start([*WORKER, "jobs:app", "--reload"], cwd=sqlite.directory)
     run_job(sqlite, reloader, "identify")
+    # The reloader starts its watchdog process after the worker.
+    reloader.wait_until(lambda: len(children_of(reloader)) == 2)
     reloader.kill()
     wait_until(lambda: sqlite.query("SELECT relay FROM outbox_relays WHERE stopped_at IS NULL") == [])
 

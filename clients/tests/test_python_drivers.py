@@ -27,7 +27,8 @@ from servers import TOKEN
 def sqlalchemy_url(outbox, sqlite="pysqlite", postgres="psycopg"):
     if outbox.is_postgres:
         return outbox.url.replace("postgresql:", f"postgresql+{postgres}:")
-    return f"sqlite+{sqlite}:///{outbox.path}"
+    # On a loaded machine, a relay can hold the write lock for longer than the default of 5 seconds.
+    return f"sqlite+{sqlite}:///{outbox.path}?timeout={TIMEOUT}"
 
 
 @contextmanager

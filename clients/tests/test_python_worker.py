@@ -24,13 +24,23 @@ from outbox_client._api import Api
 from outbox_client._database_url import engine_url
 from outbox_client._group import WorkerGroup
 from outbox_client._handler import Handler
-from processes import TIMEOUT, free_port, wait_until
+from processes import TIMEOUT, children_of, free_port, freeze, wait_until
 
-PRELUDE = """
+PRELUDE = f"""
 import asyncio, logging, os, sys, time
 from outbox_client import Worker, _watchdog
 logging.basicConfig(level=logging.INFO)
+_watchdog._START_TIMEOUT = {TIMEOUT}  # See tolerate_stalls.
 """
+
+
+@pytest.fixture(autouse=True)
+def tolerate_stalls(monkeypatch):
+    """Widens two timeouts that no test here waits for, but that a stalled thread can exceed."""
+    # This one requeues a job, which the mock relay never delivers again.
+    monkeypatch.setattr("outbox_client._watchdog._START_TIMEOUT", TIMEOUT)
+    # This one leaves the engine's last output out of an error message.
+    monkeypatch.setattr("outbox_client._engine_process._OUTPUT_TIMEOUT", TIMEOUT)
 
 
 @pytest.fixture
@@ -289,12 +299,26 @@ def test_a_frozen_engine_is_replaced_until_it_cannot_be_restarted(sqlite, tmp_pa
     binary.write_text(f'#!/bin/sh\necho $$ >"{pid}"\nexec "$OUTBOX_BIN" "$@"\n')
     binary.chmod(0o755)
     worker = Worker(database=sqlite.path, queue="mail", engine=binary)
-    worker.handler("freeze")(lambda job: os.kill(int(pid.read_text()), signal.SIGSTOP))
+    frozen, responds = [], _engine._responds
+
+    @worker.handler("freeze")
+    def freeze_engine(job):
+        engine = int(pid.read_text())
+        freeze(engine)
+        frozen.append(engine)
+
+    # On a loaded machine, a healthy engine can also miss the shortened timeout of a probe.
+    monkeypatch.setattr(
+        _engine, "_responds", lambda connection: responds(connection) or int(pid.read_text()) not in frozen
+    )
+    caplog.set_level(logging.INFO)
     job_id = sqlite.add_job("freeze")
     with ThreadPoolExecutor(1) as pool:
         result = pool.submit(worker.run)
         try:
-            wait_until(lambda: sqlite.row(job_id, "status, lost_count") == ("PUBLISHED", 0))
+            # The row changes before the worker has the response to its ack, so wait for the log instead.
+            wait_until(lambda: "job done" in caplog.text or result.done())
+            assert sqlite.row(job_id, "status, lost_count") == ("PUBLISHED", 0)
             binary.unlink()
             os.kill(int(pid.read_text()), signal.SIGKILL)
             with pytest.raises(WorkerError, match=r"cannot restart the engine.*No such file"):
@@ -341,10 +365,7 @@ def test_forked_children_obey_signals_and_do_not_keep_the_engine_alive(sqlite, r
     worker.wait_for("job done")
     survivor, has_django = worker.output.split("survivor")[1].split()[:2]
     try:
-        tasks = Path(f"/proc/{worker.popen.pid}/task")
-        (engine,) = {pid for file in tasks.glob("*/children") for pid in file.read_text().split()} - {
-            survivor
-        }
+        (engine,) = children_of(worker) - {int(survivor)}
         worker.kill()
         # The link disappears when the process exits, even if nothing reaps it.
         wait_until(lambda: not Path(f"/proc/{engine}/exe").exists())
@@ -385,11 +406,12 @@ def test_sigterm_stops_both_uvicorn_and_its_worker(mock, run_program, release):
 
 def test_ctrl_c_ends_run_async_normally_and_restores_the_handlers(mock):
     worker = Worker(mock.url, "mail")
-    worker.handler("interrupt")(lambda job: os.kill(os.getpid(), signal.SIGINT))
+    # The signal goes to the handler's thread, so it does not wake the event loop.
+    worker.handler("interrupt")(lambda job: signal.raise_signal(signal.SIGINT))
     mock.add_job("interrupt")
     handlers = functools.partial(map, signal.getsignal, [signal.SIGINT, signal.SIGTERM])
     before = list(handlers())
-    asyncio.run(worker.run_async())
+    asyncio.run(asyncio.wait_for(worker.run_async(), TIMEOUT))
     assert (list(handlers()), len(mock.sent("ack"))) == (before, 1)
 
 

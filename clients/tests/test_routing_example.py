@@ -53,7 +53,9 @@ def test_the_routing_example_reaches_the_broker_the_worker_and_each_customer(
     _, acme, globex, worker, relay = (serve(*server) for server in zip(servers, ready, strict=True))
 
     stream, log = reads
-    assert relay.wait_until(lambda: (rows := run(log)).count("delivered") == 3 and rows).split() == [
+    deliveries = relay.wait_until(lambda: (rows := run(log)).count("delivered") == 3 and rows).split()
+    # The two customers' events have different ordering keys, so only the order per customer is guaranteed.
+    assert sorted(deliveries, key=lambda row: row.split("|")[0]) == [
         "acme|OrderCreated|delivered|204",
         "acme|OrderPaid|delivered|204",
         "globex|OrderPaid|delivered|204",

@@ -4,7 +4,11 @@ import os
 
 import pytest
 
+from processes import TIMEOUT
 from servers import ROOT
+
+# TIMEOUT is meant for one step. On a loaded machine, a whole file of passing tests uses half of it.
+PROGRAM_TIMEOUT = 3 * TIMEOUT
 
 
 @pytest.mark.parametrize(
@@ -17,12 +21,12 @@ def test_the_typescript_library(name, outbox, node_app, start):
         "VECTORS": str(ROOT / "tests/vectors/enqueue.json"),
     }
     tests = start(["node", node_app / "tests" / name], env=os.environ | environment)
-    assert tests.wait() == 0, tests.output
+    assert tests.wait(PROGRAM_TIMEOUT) == 0, tests.output
 
 
 def test_the_types_match_the_libraries_and_reject_wrong_payloads(node_app, start):
     compiler = start(["node", node_app / "node_modules/typescript/bin/tsc", "-p", node_app / "tests/types"])
-    assert compiler.wait() == 0, compiler.output
+    assert compiler.wait(PROGRAM_TIMEOUT) == 0, compiler.output
 
 
 def test_the_commonjs_build_runs_a_job(node_app, start, tmp_path):

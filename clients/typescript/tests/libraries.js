@@ -63,13 +63,23 @@ export const POSTGRES = {
   "postgres.js": (url) => withPostgres(postgresJs(url)),
 };
 
-const knexOn = (client) => (filename) => withKnex(knex({ client, connection: { filename }, useNullAsDefault: true }));
+// On a loaded machine, an engine can hold the write lock for longer than the drivers wait by default, which is 1 second
+// for sqlite3 and 5 seconds for better-sqlite3.
+const timeout = 60_000;
+const openSqlite = (path) => new Database(path, { timeout });
+// Sequelize has no option for the timeout, so it repeats the wait of 1 second.
+const retry = { match: [/SQLITE_BUSY/], max: timeout / 1000, backoffExponent: 1 };
+
+const knexOn = (client, configure) => (filename) => {
+  const pool = { afterCreate: (conn, done) => (configure(conn), done(null, conn)) };
+  return withKnex(knex({ client, connection: { filename }, pool, useNullAsDefault: true }));
+};
 
 export const SQLITE = {
-  Drizzle: async (path) => withSyncDrizzle(await drizzle("better-sqlite3", path)),
-  Prisma: async (url) => withPrisma(await prisma("prisma-sqlite-client", new PrismaBetterSqlite3({ url }))),
-  "Knex with better-sqlite3": knexOn("better-sqlite3"),
-  "Knex with sqlite3": knexOn("sqlite3"),
-  Kysely: (path) => withKysely(new Kysely({ dialect: new SqliteDialect({ database: new Database(path) }), plugins })),
-  Sequelize: (storage) => withSequelize(new Sequelize({ dialect: "sqlite", storage, logging: false })),
+  Drizzle: async (path) => withSyncDrizzle(await drizzle("better-sqlite3", openSqlite(path))),
+  Prisma: async (url) => withPrisma(await prisma("prisma-sqlite-client", new PrismaBetterSqlite3({ url, timeout }))),
+  "Knex with better-sqlite3": knexOn("better-sqlite3", (conn) => conn.pragma(`busy_timeout = ${timeout}`)),
+  "Knex with sqlite3": knexOn("sqlite3", (conn) => conn.configure("busyTimeout", timeout)),
+  Kysely: (path) => withKysely(new Kysely({ dialect: new SqliteDialect({ database: openSqlite(path) }), plugins })),
+  Sequelize: (storage) => withSequelize(new Sequelize({ dialect: "sqlite", storage, retry, logging: false })),
 };

@@ -2,9 +2,9 @@
 // are in clients/tests/test_worker_engine.py.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -26,14 +26,35 @@ async function createSite(t) {
   const db = new Database(database, { timeout: 60_000 });
   t.after(() => (db.close(), rmSync(directory, { recursive: true })));
   await migrate(db);
-  const setScript = (text) => writeFileSync(engine, `#!/bin/sh\necho $$ >"$0.pid"\n${text}\n`, { mode: 0o755 });
+  const setScript = (text) => writeExecutable(engine, `#!/bin/sh\necho $$ >"$0.pid"\n${text}\n`);
   setScript(`exec '${env.OUTBOX_BIN}' "$@"`);
   const pid = () => Number(readFileSync(`${engine}.pid`, "utf8"));
   const completed = (id) => until(() => getJob(db, id).state === "completed");
   return { db, config: { database, engine }, setScript, pid, completed };
 }
 
+/**
+ * Writes the file in another process. If this one opened it, a child that another test's worker is starting could
+ * inherit the descriptor, and running the file would fail with ETXTBSY.
+ */
+function writeExecutable(path, text) {
+  execFileSync("sh", ["-c", 'printf %s "$1" >"$0" && chmod +x "$0"', path, text]);
+}
+
 const isRunning = (pid) => existsSync(`/proc/${pid}`);
+
+/** Waits for the stop, because all threads keep running until one is scheduled to handle SIGSTOP. */
+async function freeze(pid) {
+  const isStopped = (thread) => {
+    try {
+      return readFileSync(`/proc/${pid}/task/${thread}/status`, "utf8").includes("State:\tT");
+    } catch {
+      return false; // The thread has ended, so the next listing omits it.
+    }
+  };
+  process.kill(pid, "SIGSTOP");
+  await until(() => readdirSync(`/proc/${pid}/task`).every(isStopped));
+}
 
 // Nothing here depends on the database that the run provides, so one run is enough.
 describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("sqlite:") }, () => {
@@ -41,12 +62,15 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
     const site = await createSite(t);
     const { worker, logged, run } = createWorker(t, site.config);
     const frozen = [];
-    const freeze = () => process.kill(frozen[frozen.push(site.pid()) - 1], "SIGSTOP");
-    worker.handle(job, () => void freeze());
+    const freezeEngine = () => {
+      frozen.push(site.pid());
+      return freeze(frozen.at(-1));
+    };
+    worker.handle(job, freezeEngine);
     const running = run();
     await site.completed(job.enqueue(site.db, {}));
     assert.equal((await logged(/restarting it/)).cause, "it stopped responding");
-    freeze();
+    await freezeEngine();
     worker.stop();
     await running;
     assert.deepEqual(frozen.map(isRunning), [false, false]);
@@ -109,7 +133,7 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
       import Database from "better-sqlite3";
       import { readFileSync } from "node:fs";
       const config = ${JSON.stringify({ ...site.config, queue: "mail", concurrency: 2 })};
-      const [worker, db] = [new Worker(config), new Database(config.database)];
+      const [worker, db] = [new Worker(config), new Database(config.database, { timeout: 60_000 })];
       worker.handler("welcome", ({ payload }) => {
         if (payload === "first") return void process.kill(Number(readFileSync(config.engine + ".pid")), "SIGKILL");
         const pause = new Int32Array(new SharedArrayBuffer(4));
