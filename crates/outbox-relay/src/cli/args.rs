@@ -1,10 +1,11 @@
 //! Defines the command line. The doc comments on commands and arguments are their `--help` text.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use outbox_admin::command_line::decode_arguments;
 use outbox_admin::input::status::Status;
 use uuid::Uuid;
@@ -89,7 +90,7 @@ impl Cli {
         let command = ignored.fold(Self::command(), |command, (flag, _)| {
             command.mut_arg(flag, |flag| flag.env(None::<&'static str>))
         });
-        let cli = Self::from_arg_matches(&command.get_matches_from(decode_arguments(std::env::args_os())))
+        let cli = Self::parse_with(command, decode_arguments(std::env::args_os()))
             .unwrap_or_else(|error| error.exit());
         if let Command::Adopt(args) = &cli.command
             && let Some(problem) = args.options.usage_error()
@@ -98,6 +99,20 @@ impl Cli {
         }
         cli
     }
+
+    /// Collects `--set` from before and after each subcommand. Of a global flag, clap keeps only the innermost values.
+    fn parse_with(command: clap::Command, arguments: Vec<OsString>) -> Result<Self, clap::Error> {
+        let command = command.mut_arg("set", |flag| flag.global(false));
+        let set: Vec<Arg> = command.get_arguments().filter(|flag| flag.get_id() == "set").cloned().collect();
+        let matches = add_to_subcommands(command, &set).try_get_matches_from(arguments)?;
+        let levels = std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1));
+        let set = levels.filter_map(|level| level.get_many("set")).flatten().cloned().collect();
+        Ok(Self { set, ..Self::from_arg_matches(&matches)? })
+    }
+}
+
+fn add_to_subcommands(command: clap::Command, flags: &[Arg]) -> clap::Command {
+    command.mut_subcommands(|subcommand| add_to_subcommands(subcommand.args(flags), flags))
 }
 
 #[derive(Debug, Subcommand)]
@@ -552,5 +567,18 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn settings_before_and_after_subcommands_all_apply_in_order() {
+        for line in [
+            "outbox --set a=1 --set b=2 --set a=3 status",
+            "outbox --set a=1 config --set=b=2 show --set a=3",
+            "outbox --set a=1 schedules --set b=2 runs nightly --set a=3",
+            "outbox --set a=1 work mail --set b=2 --set a=3 -- script --set c=4",
+        ] {
+            let cli = Cli::parse_with(Cli::command(), line.split(' ').map(OsString::from).collect()).unwrap();
+            assert_eq!(cli.set, ["a=1", "b=2", "a=3"], "{line}");
+        }
     }
 }
