@@ -42,10 +42,11 @@ fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> 
     Ok(statement.query_row(params![queue, MAX_COUNT, MAX_BLOCKED_KEY_LOOKUPS], |row| {
         let (ready, parked, processing): (u64, u64, u64) = (row.get(0)?, row.get(1)?, row.get(2)?);
         let (oldest, now): (Option<i64>, i64) = (row.get(5)?, row.get(8)?);
+        let claims_without_row: u64 = row.get(9)?;
         let age = |since: i64| Duration::from_millis(now.saturating_sub(since).max(0).cast_unsigned());
         Ok(QueueStats {
             queue: String::from_utf8_lossy(&queue.0).into_owned(),
-            pending: (ready + parked).saturating_sub(processing),
+            pending: (ready + parked + claims_without_row).saturating_sub(processing),
             processing,
             failed: row.get(3)?,
             blocked_keys: row.get(4)?,

@@ -43,5 +43,8 @@ SELECT
         FROM (SELECT * FROM outbox_blocked_keys WHERE queue = ?1 LIMIT ?3) AS b)),
     coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_tasks'), 0),
     coalesce((SELECT paused FROM outbox_queues WHERE queue = ?1), 0),
-    CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)
+    CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER),
+    -- A job that was cancelled while it ran keeps its claim until its worker reports.
+    (SELECT count(*) FROM outbox_claims AS c WHERE queue = ?1 AND job_id IS NOT NULL AND NOT EXISTS (
+        SELECT 1 FROM outbox_tasks WHERE seq = c.seq_from AND claim_token = c.token AND status = 'PROCESSING'))
 FROM (SELECT count(job_policy) AS has_jobs FROM outbox_queues WHERE queue = ?1)

@@ -26,6 +26,8 @@ async fn a_cancelled_job_holds_its_key_and_slot_until_its_worker_reports() {
         assert_eq!(worker.try_report(a, Report::Heartbeat).await, JobStatus::Cancelled);
         assert!(h.begin_ack(&a.to_string()).await.is_err());
         worker.expect([]).await;
+        let stats = &worker.store.stats().await.unwrap()[0];
+        assert_eq!((stats.pending, stats.processing), (2, 2));
 
         worker.report(b, ACK).await;
         let [c] = worker.expect(["C1"]).await;
