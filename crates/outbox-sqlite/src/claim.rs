@@ -14,12 +14,12 @@ use serde_json::Value;
 use crate::claim_plan::BatchLimits;
 use crate::error::Error;
 use crate::options::Synchronous;
-use crate::rows;
 use crate::select::{Selection, next_due, select};
 use crate::shared::Shared;
 use crate::turns::CandidateKind;
 use crate::watch::WalWatcher;
 use crate::writer::{WriteConnection, data_version};
+use crate::{ordering, rows};
 
 /// How often an idle claimer polls for commits by other connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -80,10 +80,13 @@ impl SqliteClaimer {
         claim: impl FnOnce(&Connection, &QueuePolicy, &str) -> Result<T, Error> + Send + 'static,
         finish: fn(&mut T) -> bool,
     ) -> Result<T, StoreError> {
-        self.seen = None;
+        let may_be_first = self.seen.take().is_none();
         let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
         let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let work = move |writer: &mut WriteConnection| {
+            if may_be_first {
+                ordering::prepare_first_claim(writer, &policy)?;
+            }
             // Always flush a claim to disk, regardless of the `synchronous` setting. This also flushes the
             // application's earlier commits, so a power failure cannot roll back an event that we published.
             let (mut claimed, data_version) = writer.transaction(Synchronous::Full, |conn| {

@@ -29,6 +29,7 @@ mod limits;
 mod merge;
 mod migrations;
 mod options;
+mod ordering;
 mod per_key;
 mod retention;
 mod rows;

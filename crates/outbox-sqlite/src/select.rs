@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::keys::{Key, Keys};
 use crate::limits::{self, Admission};
 use crate::turns::CandidateKind;
-use crate::{blocks, merge, per_key, rows};
+use crate::{blocks, merge, ordering, per_key, rows};
 
 /// The most delayed rows that one scan skips in its search for parked rows. The unblocked keys get equal shares.
 const MAX_SKIPPED_DELAYED_ROWS: usize = 4096;
@@ -48,7 +48,7 @@ pub(crate) fn select(
         .unwrap_or_default();
     // A paused queue stays ordered, because ordering may be turned on again before anything is claimed.
     if !paused || policy.ordering == Ordering::Key {
-        record_ordering(conn, policy, was_ordered)?;
+        ordering::record(conn, policy, was_ordered)?;
     }
     if paused {
         return Ok(Selection::Nothing(Claimed::Paused));
@@ -90,22 +90,6 @@ pub(crate) fn select(
         Some(Admission::Wait(wait)) => return Ok(Selection::Limited(wait)),
     }
     Ok(Selection::Rows(found))
-}
-
-/// Records the queue's ordering mode. The trigger `outbox_changed` reads the mode to decide whether a
-/// manually changed row must wait for earlier rows with the same key.
-fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<bool>) -> Result<(), Error> {
-    let is_ordered = policy.ordering == Ordering::Key;
-    if was_ordered != Some(is_ordered) {
-        conn.execute(include_str!("sql/queue_set_ordered.sql"), params![policy.name, is_ordered])?;
-        if is_ordered {
-            if was_ordered.is_some() {
-                conn.execute(include_str!("sql/blocks_rebuild.sql"), [&policy.name])?;
-            }
-            conn.execute(include_str!("sql/block_retried.sql"), [&policy.name])?;
-        }
-    }
-    Ok(())
 }
 
 /// The rows selected for a claim, or the reason why there are none.

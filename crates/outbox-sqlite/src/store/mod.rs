@@ -4,6 +4,8 @@ mod adoption_store;
 mod maintenance;
 mod routing_store;
 mod schedule_store;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 use std::sync::Arc;
