@@ -158,8 +158,11 @@ impl Sink for FanOut {
             }
         }
         let has_copied = reports.iter().any(|report| report.seen.is_accepted());
+        let is_only_failure = failures.len() == 1;
         for (index, error) in failures {
-            let kind = if has_copied && matches!(error, StoreError::Failed(_)) {
+            // On a quiet queue, a retry has no other events beside it to show that the database accepts copies.
+            let keeps_failing_alone = is_only_failure && batch[index].event.retry_count > 0;
+            let kind = if (has_copied || keeps_failing_alone) && matches!(error, StoreError::Failed(_)) {
                 ErrorKind::Unclear
             } else {
                 ErrorKind::Sink

@@ -116,7 +116,7 @@ async fn a_replay_creates_only_the_missing_copies() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_the_database_rejects_holds_up_only_its_key() -> Result<()> {
+async fn a_copy_that_the_database_rejects_holds_up_only_its_key_until_it_is_a_dead_letter() -> Result<()> {
     on_both_engines(async |engine| {
         let source = "fan_out.jobs = true\nretry.initial = \"1h\"\nretry.max = \"1h\"";
         let mut fixture = fixture(engine, &Receiver::start().await?, source).await?;
@@ -138,6 +138,11 @@ async fn a_copy_that_the_database_rejects_holds_up_only_its_key() -> Result<()> 
         fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, TIMEOUT).await?;
         assert_eq!(fixture.texts(COPIES).await?, ["jobs Before", "jobs Other", "jobs Last"]);
         assert!(fixture.texts(SOURCES).await?[1].starts_with("Rejected PENDING cannot copy the event"));
+
+        fixture.execute("UPDATE outbox_tasks SET max_retries = 1 WHERE event_type = 'Rejected'").await?;
+        fixture.outbox(&["retry-now", "--queue", "default", "--yes"])?;
+        fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 4, TIMEOUT).await?;
+        assert!(fixture.texts(SOURCES).await?[1].starts_with("Rejected FAILED"));
         Ok(())
     })
     .await
