@@ -287,3 +287,16 @@ async fn a_timeout_counts_against_an_endpoint_unless_the_relay_was_suspended() -
     assert_contain(&fixture.texts(DELIVERIES).await?, &["did not respond within 6.0 seconds"]);
     Ok(())
 }
+
+/// A concurrent batch could have recorded the failure, and the endpoint would then stay marked as failing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_success_after_a_failure_is_recorded_although_the_endpoint_was_read_as_healthy() -> Result<()> {
+    let (mut fixture, _receiver) = start(Engine::Sqlite, &["error-once"]).await?;
+    let log_writes = "CREATE TABLE writes (error);
+        CREATE TRIGGER log AFTER UPDATE ON outbox_endpoints BEGIN INSERT INTO writes VALUES (NEW.last_error); END";
+    fixture.execute(log_writes).await?;
+    fixture.enqueue(vec![event("1", "Paid"), event("2", "Paid")]).await?;
+    drain(&fixture, &SLOW_RETRIES)?;
+    assert!(fixture.number("SELECT count(*) FROM writes WHERE error IS NULL").await? > 0);
+    Ok(())
+}

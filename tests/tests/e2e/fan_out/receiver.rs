@@ -81,8 +81,13 @@ impl Receiver {
 
 async fn respond(State(requests): State<Requests>, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
     let name = uri.path().split('/').nth(1).unwrap_or_default();
-    requests.lock().expect("lock poisoned").push(Request { name: name.to_owned(), headers, body });
+    let is_first = {
+        let mut requests = requests.lock().expect("lock poisoned");
+        requests.push(Request { name: name.to_owned(), headers, body });
+        requests.len() == 1
+    };
     match name {
+        "error-once" if is_first => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "error" => (StatusCode::INTERNAL_SERVER_ERROR, TOKEN).into_response(),
         "busy" => (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "600")]).into_response(),
         "redirect" => (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, "/followed")]).into_response(),

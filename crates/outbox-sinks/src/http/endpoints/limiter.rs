@@ -45,6 +45,8 @@ struct Lane {
 pub(super) struct Finished {
     pub(super) at: Instant,
     pub(super) error: Option<String>,
+    /// When the endpoint last went from succeeding to failing, or back.
+    pub(super) flipped_at: Option<Instant>,
     was_slow: bool,
 }
 
@@ -150,7 +152,10 @@ impl Slot<'_> {
         let lane = state.lane(self.endpoint);
         lane.window = if error.is_some() { 1 } else { MAX_REQUESTS_PER_ENDPOINT.min(lane.window + 1) };
         let was_slow = at - self.started >= SLOW_RESPONSE_TIME;
-        lane.latest = Some(Finished { at, error: error.map(str::to_owned), was_slow });
+        let flipped_at = lane.latest.as_ref().and_then(|previous| {
+            if previous.error.is_some() == error.is_some() { previous.flipped_at } else { Some(at) }
+        });
+        lane.latest = Some(Finished { at, error: error.map(str::to_owned), flipped_at, was_slow });
     }
 }
 

@@ -162,7 +162,7 @@ impl Endpoints {
         })
     }
 
-    /// Writes the latest result of each endpoint, if it changes the endpoint's row.
+    /// Writes the latest result of each endpoint, if it may change the endpoint's row.
     async fn record_health(&self, batch: &Batch<'_>) {
         let disable_after = self.options.disable_after;
         let change = |target: &Target| {
@@ -171,7 +171,10 @@ impl Endpoints {
             let (error, failing_for) = (latest.error, batch.failing_for(target));
             let is_overdue = failing_for.zip(disable_after).is_some_and(|(time, limit)| time >= limit);
             let is_changed = error != target.health.last_error || error.is_some() != failing_for.is_some();
-            (is_changed || is_overdue).then(|| EndpointResult { id: target.health.id.clone(), error })
+            // Another batch may have written the opposite result after this one read the row.
+            let is_row_stale = latest.flipped_at.is_some_and(|at| at >= batch.began);
+            (is_changed || is_overdue || is_row_stale)
+                .then(|| EndpointResult { id: target.health.id.clone(), error })
         };
         let results: Vec<_> = batch.targets.values().filter_map(change).collect();
         if results.is_empty() {
