@@ -272,8 +272,19 @@ impl Relay {
     }
 
     /// Suspends the process with SIGSTOP. It keeps its connections and locks while suspended.
+    ///
+    /// # Panics
+    /// Panics if the process keeps running.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
+        // The kernel hands the signal to one thread. The others run on until that thread is scheduled.
+        let is_running = |thread: fs::DirEntry| {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            stat.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with(['T', 'Z', 'X']))
+        };
+        let threads = format!("/proc/{}/task", self.child.id());
+        let has_stopped = || !fs::read_dir(&threads).into_iter().flatten().flatten().any(is_running);
+        wait_until("all threads to stop", Duration::from_secs(60), has_stopped).expect("suspend the process");
     }
 
     /// Resumes the process with SIGCONT.

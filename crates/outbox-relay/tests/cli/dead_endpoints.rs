@@ -44,6 +44,15 @@ fn one_dead_endpoint_is_a_note_but_five_without_a_success_are_a_stall() {
             sandbox.run(&["why"]).stdout.contains(failing)
                 && sandbox.json(&["status"]).as_array().unwrap().iter().all(is_idle)
         });
+        wait_until("the waiting deliveries to be parked", || {
+            let ready = "SELECT 1 FROM outbox_tasks WHERE settled_at IS NULL AND available_at IS NULL";
+            !rusqlite::Connection::open(sandbox.path("outbox.db"))
+                .unwrap()
+                .prepare(ready)
+                .unwrap()
+                .exists([])
+                .unwrap()
+        });
         relay.signal(rustix::process::Signal::TERM);
         assert_eq!(relay.wait_for_exit().0, 0);
         sandbox.sql(PASS_AN_HOUR);

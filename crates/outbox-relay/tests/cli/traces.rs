@@ -8,7 +8,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 
 use crate::jobs::unconfigured;
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, wait_until};
 
 const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7";
 
@@ -59,6 +59,7 @@ fn only_sampled_events_get_a_span_and_it_has_none_of_their_data() {
     let run = ["run", "--once", &endpoint, "--set=tracing.headers.api-key=swordfish"];
     sandbox.run_with(&run, &[("OTEL_EXPORTER_OTLP_HEADERS", "other=hunter2")]).success();
 
+    wait_until("the export", || request.is_finished());
     let (head, body) = request.join().unwrap();
     assert!(head.starts_with("POST /v1/traces ") && head.contains("api-key: swordfish"), "{head}");
     let export = ExportTraceServiceRequest::decode(&*body).unwrap();

@@ -452,8 +452,12 @@ async fn events_wait_for_a_queue_whose_node_is_down() -> Result<()> {
     relay.wait_for_log("/queues/away is unroutable", TIMEOUT).await?;
     peer.restart().await?;
     fixture.until(published, 100, TIMEOUT).await.with_context(|| relay.log())?;
-    in_order(&node.consume("here").await?, 50)?;
-    in_order(&node.consume("away").await?, 50)?;
+    for queue in ["here", "away"] {
+        // A confirm can time out while a node restarts. The relay then sends the message again, so check first arrivals.
+        let (mut received, mut seen) = (node.consume(queue).await?, HashSet::new());
+        received.retain(|message| seen.insert(message.headers.get("outbox-seq").cloned()));
+        in_order(&received, 50).with_context(|| relay.log())?;
+    }
     relay.terminate();
     ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())

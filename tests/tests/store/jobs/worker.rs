@@ -66,9 +66,13 @@ impl Worker {
 
     /// Claims up to `max` jobs, retrying while the queue is busy.
     pub(crate) async fn claim(&mut self, max: usize) -> Vec<LeasedJob> {
-        for _ in 0..MAX_BUSY_CLAIMS {
+        for attempt in 0..MAX_BUSY_CLAIMS {
             match self.try_claim(max, false).await {
                 JobsClaimed::Jobs(jobs) => return jobs,
+                // Another worker may be waiting for the CPU while it holds the queue lock.
+                JobsClaimed::Nothing(Claimed::Busy) if attempt >= MAX_BUSY_CLAIMS / 2 => {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
                 JobsClaimed::Nothing(Claimed::Busy) => {}
                 JobsClaimed::Nothing(_) | JobsClaimed::Limited(_) => return Vec::new(),
                 other => panic!("expected jobs, got {other:?}"),
