@@ -147,7 +147,9 @@ async fn missing_effect(system: &mut System, scenario: &Scenario) -> Result<Opti
     if scenario.settings.has_low_limits() {
         return Ok(None);
     }
-    let reachable_limit = scenario.settings.max_in_flight.filter(|limit| *limit <= scenario.slots());
+    // With a small burst, the producer keeps too short a backlog to have that many keys at once.
+    let parallelism = scenario.slots().min(scenario.settings.rate_burst.unwrap_or(u32::MAX));
+    let reachable_limit = scenario.settings.max_in_flight.filter(|limit| *limit <= parallelism);
     let limit_reached = reachable_limit.map(|limit| format!("leases WHERE all_leases >= {limit}"));
     for rows in EFFECTS.map(str::to_owned).into_iter().chain(limit_reached) {
         if system.fixture.number(&format!("SELECT count(*) FROM {rows}")).await? == 0 {
