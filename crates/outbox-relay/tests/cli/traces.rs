@@ -52,12 +52,18 @@ fn a_command_gets_the_context_of_its_job_and_never_that_of_its_worker() {
 
 #[test]
 fn only_sampled_events_get_a_span_and_it_has_none_of_their_data() {
-    let (sandbox, (listener, endpoint)) = (Sandbox::migrated(), collector());
-    let [_, _, id] =
-        ["-00", "-invalid", "-01"].map(|flags| enqueue(&sandbox, "default", &format!("{TRACE}{flags}")));
-    let request = std::thread::spawn(move || receive(&listener));
-    let run = ["run", "--once", &endpoint, "--set=tracing.headers.api-key=swordfish"];
-    sandbox.run_with(&run, &[("OTEL_EXPORTER_OTLP_HEADERS", "other=hunter2")]).success();
+    // An exiting relay waits only 2 seconds for the export. Repeat the run if it reports that this was too short.
+    let exported = (0..3).find_map(|_| {
+        let (sandbox, (listener, endpoint)) = (Sandbox::migrated(), collector());
+        let [_, _, id] =
+            ["-00", "-invalid", "-01"].map(|flags| enqueue(&sandbox, "default", &format!("{TRACE}{flags}")));
+        let request = std::thread::spawn(move || receive(&listener));
+        let run = ["run", "--once", &endpoint, "--set=tracing.headers.api-key=swordfish"];
+        let outcome = sandbox.run_with(&run, &[("OTEL_EXPORTER_OTLP_HEADERS", "other=hunter2")]);
+        assert_eq!(outcome.code, 0, "{outcome:?}");
+        (!outcome.stderr.contains("did not respond before the shutdown")).then_some((id, request))
+    });
+    let (id, request) = exported.expect("every run dropped its spans");
 
     wait_until("the export", || request.is_finished());
     let (head, body) = request.join().unwrap();

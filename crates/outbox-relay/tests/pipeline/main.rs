@@ -60,34 +60,38 @@ async fn a_batch_in_flight_is_settled_at_shutdown() {
     assert_eq!(fixture.claims().await, 0);
 }
 
+/// Enqueues an event for each of `keys`, and stops the relay after `sends` sends. The key `slow` gets no response.
+///
+/// The relay reserves a quarter of the grace period for the settle, and at most 2 seconds. A stall can use that up,
+/// so a late shutdown is repeated with the largest reserve. A relay that keeps waiting for the sink is always late.
+async fn shut_down_during_a_send(keys: &[&str], sends: usize) -> Fixture {
+    for grace in [2, 8, 8] {
+        let mut fixture =
+            Fixture::new(|delivery| if delivery.aggregate_id == "slow" { Reply::Hold } else { Reply::Ack })
+                .await;
+        fixture.grace = Duration::from_secs(grace);
+        for key in keys {
+            fixture.insert("default", key, "1").await;
+        }
+        let (shutdown, run) = fixture.start();
+        assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == sends).await);
+        shutdown.cancel();
+        let Err(error) = run.await.unwrap() else { return fixture };
+        assert!(error.to_string().contains("did not stop within the grace period"), "{error:#}");
+    }
+    panic!("every shutdown exceeded the grace period");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn unacknowledged_events_are_requeued_at_shutdown() {
-    let mut fixture = Fixture::new(|_| Reply::Hold).await;
-    // This leaves the longest possible time for the settle.
-    fixture.grace = Duration::from_secs(8);
-    fixture.insert("default", "a", "1").await;
-    fixture.insert("default", "a", "2").await;
-    let (shutdown, run) = fixture.start();
-    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == 1).await);
-    shutdown.cancel();
-    // The run fails if its shutdown takes longer than the grace period.
-    run.await.unwrap().unwrap();
+    let fixture = shut_down_during_a_send(&["slow", "slow"], 1).await;
     assert_eq!(fixture.count("status = 'PENDING' AND retry_count = 0 AND lost_count = 0").await, 2);
     assert_eq!(fixture.claims().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_events_are_not_requeued_at_shutdown() {
-    let mut fixture =
-        Fixture::new(|delivery| if delivery.aggregate_id == "slow" { Reply::Hold } else { Reply::Ack }).await;
-    fixture.grace = Duration::from_secs(2);
-    for key in ["a", "slow", "b", "a", "slow"] {
-        fixture.insert("default", key, "1").await;
-    }
-    let (shutdown, run) = fixture.start();
-    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == 4).await);
-    shutdown.cancel();
-    run.await.unwrap().unwrap();
+    let fixture = shut_down_during_a_send(&["a", "slow", "b", "a", "slow"], 4).await;
     assert_eq!(fixture.count("status = 'PUBLISHED' AND aggregate_id <> 'slow'").await, 3);
     assert_eq!(fixture.count("status = 'PENDING' AND aggregate_id = 'slow'").await, 2);
     assert_eq!(fixture.claims().await, 0);

@@ -66,10 +66,13 @@ async fn a_connection_is_closed_wherever_its_client_stalls() {
 
 #[tokio::test]
 async fn a_request_in_progress_outlasts_the_timeouts() {
-    let (address, barrier) = start(limits(10, [SHORT; 3])).await;
+    let (address, barrier) = start(limits(10, [LONG; 3])).await;
     let slow = send(address, SLOW).await;
     barrier.wait().await;
-    sleep(SHORT * 2).await;
+    // Short timeouts could expire before the request arrives, so let long ones pass on a paused clock.
+    tokio::time::pause();
+    sleep(LONG * 2).await;
+    tokio::time::resume();
     barrier.wait().await;
     assert!(read_until_closed(slow).await.ends_with("done"));
 }

@@ -56,6 +56,13 @@ async fn accept_client(listener: &TcpListener) -> BufReader<TcpStream> {
     server
 }
 
+/// Accepts the sink's connection, and waits until it starts to send its batch.
+async fn accept_sending_client(listener: &TcpListener) -> BufReader<TcpStream> {
+    let mut server = accept_client(listener).await;
+    line(&mut server, "HPUB orders").await;
+    server
+}
+
 /// Returns the next line that begins with `start`.
 async fn line(server: &mut BufReader<TcpStream>, start: &str) -> String {
     loop {
@@ -88,11 +95,20 @@ async fn rest(mut server: BufReader<TcpStream>) -> usize {
 
 #[tokio::test]
 async fn buffered_messages_are_discarded_at_the_deadline() {
-    let (sink, listener) = sink(json!({})).await;
+    let (sink, listener) = sink(json!({"ack_timeout": "10m"})).await;
     let (events, body) = (events(BODIES), Bytes::from(vec![b'x'; BODY_BYTES]));
     let batch = messages(&events, &body);
-    let publish = sink.publish(&batch, Instant::now() + Duration::from_secs(1));
-    let (answers, server) = tokio::join!(publish, accept_client(&listener));
+    // With a much later deadline, the client could disconnect first because its pings get no response.
+    let deadline = Instant::now() + Duration::from_secs(9);
+    let server = async {
+        let server = accept_sending_client(&listener).await;
+        // The deadline is far enough away for a slow handshake. Skip all but its last second.
+        tokio::time::pause();
+        tokio::time::advance(deadline - Duration::from_secs(1) - Instant::now()).await;
+        tokio::time::resume();
+        server
+    };
+    let (answers, server) = tokio::join!(sink.publish(&batch, deadline), server);
     let silent =
         |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
     assert!(answers.iter().all(silent), "{answers:?}");
@@ -107,8 +123,8 @@ async fn cancelling_a_publish_discards_buffered_messages() {
     let batch = messages(&events, &body);
     let mut publish = Box::pin(sink.publish(&batch, Instant::now() + Duration::from_secs(30)));
     let server = tokio::select! {
-        server = accept_client(&listener) => server,
-        _ = &mut publish => panic!("publish returned before the handshake finished"),
+        server = accept_sending_client(&listener) => server,
+        _ = &mut publish => panic!("publish returned before it sent anything"),
     };
     // Keep publishing until the socket buffers are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;

@@ -57,7 +57,8 @@ fn invalid_options_are_rejected_when_building_the_sink() {
 async fn an_unreachable_server_causes_a_connection_error() {
     // Nothing listens on port 1.
     let sink = config(r#"{"url":"amqp://127.0.0.1:1"}"#).build_sink("orders").unwrap();
-    let deadline = Instant::now() + Duration::from_secs(5);
+    // The connection is refused at once, so the deadline only has to outlast a stall.
+    let deadline = Instant::now() + Duration::from_secs(60);
     let error = sink.pool.get(deadline).await.err().unwrap();
     assert!(error.contains("127.0.0.1:1") && error.contains("cannot connect"), "{error}");
     assert!(sink.check(deadline).await.is_err());

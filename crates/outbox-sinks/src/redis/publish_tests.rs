@@ -299,6 +299,13 @@ async fn bytes_after_cancel(mut fake: FakeServer, given_up: impl Future<Output =
     rest.len()
 }
 
+/// Accepts the sink's connection, and waits until it starts to send its batch.
+async fn accept_sending_client(listener: &TcpListener) -> FakeServer {
+    let mut fake = accept_client(listener).await;
+    fake.0.fill_buf().await.expect("read from the client");
+    fake
+}
+
 const BODIES: usize = 64;
 const BODY_BYTES: usize = 1 << 20;
 
@@ -308,14 +315,20 @@ async fn buffered_messages_are_discarded_at_the_deadline() {
     let events: Vec<Event> = (0..BODIES).map(|n| event(&format!("k{n}"))).collect();
     let body = Bytes::from(vec![b'x'; BODY_BYTES]);
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
+    let deadline = soon();
     let (done, given_up) = tokio::sync::oneshot::channel();
     let publish = async {
-        let answers = sink.publish(&batch, Instant::now() + Duration::from_secs(1)).await;
+        let answers = sink.publish(&batch, deadline).await;
         done.send(()).expect("the receiver is alive");
         answers
     };
     let server = async {
-        bytes_after_cancel(accept_client(&listener).await, async {
+        let fake = accept_sending_client(&listener).await;
+        // The deadline is far enough away for a slow handshake. Skip all but its last second.
+        tokio::time::pause();
+        tokio::time::advance(deadline - Duration::from_secs(1) - Instant::now()).await;
+        tokio::time::resume();
+        bytes_after_cancel(fake, async {
             given_up.await.expect("the publish finishes");
         })
         .await
@@ -337,8 +350,8 @@ async fn cancelling_a_publish_discards_buffered_messages() {
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     let mut publish = Box::pin(sink.publish(&batch, soon()));
     let fake = tokio::select! {
-        fake = accept_client(&listener) => fake,
-        _ = &mut publish => panic!("publish returned before the handshake finished"),
+        fake = accept_sending_client(&listener) => fake,
+        _ = &mut publish => panic!("publish returned before it sent anything"),
     };
     // Let the publish run until the socket buffers are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;

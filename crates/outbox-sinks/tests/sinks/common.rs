@@ -30,6 +30,14 @@ pub(crate) fn messages<'a>(events: &'a [Event]) -> Vec<Message<'a>> {
     events.iter().map(message).collect()
 }
 
+/// Moves Tokio's clock forward. A test can thus set a timeout that no stall reaches, and choose when it expires.
+#[cfg(any(feature = "http", feature = "scripted"))]
+pub(crate) async fn advance_clock_to(time: Instant) {
+    tokio::time::pause();
+    tokio::time::advance(time - Instant::now()).await;
+    tokio::time::resume();
+}
+
 /// Returns a deadline that no test should reach.
 pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)

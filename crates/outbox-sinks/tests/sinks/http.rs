@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::common::{event, messages, soon};
+use crate::common::{advance_clock_to, event, messages, soon};
 use outbox_sinks::{Answer, Cause, Refusal, Sink};
 use outbox_store::Event;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -334,13 +334,19 @@ async fn delivery_succeeds_after_the_receiver_closes_idle_connections() {
 #[tokio::test]
 async fn a_slow_response_is_reported_as_a_timeout() {
     let (url, log) = receiver(|key| if key == "a" { Reply::Silence } else { Reply::Status(200, "") }).await;
-    let sink = sink(&url, r#", "concurrency": 1, "request_timeout": "200ms""#);
-    let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
+    let sink = sink(&url, r#", "concurrency": 1, "request_timeout": "30s""#);
+    let time_out_request = async |number: usize| {
+        log.until("the request arrives", |log| log.count() >= number).await;
+        advance_clock_to(Instant::now() + Duration::from_secs(30)).await;
+    };
+    let events = events(&["a", "b"]);
+    let batch = messages(&events);
+    let (answers, ()) = tokio::join!(sink.publish(&batch, soon()), time_out_request(1));
     let refused = refusal(&answers[0]);
     assert_eq!((refused.cause, refused.silent), (Cause::Destination, true));
     assert!(refused.error.contains("request_timeout"), "{}", refused.error);
     assert_eq!(answers[1], acked());
-    let answers = sink.publish(&messages(&events(&["a"])), soon()).await;
+    let (answers, ()) = tokio::join!(sink.publish(&batch[..1], soon()), time_out_request(3));
     assert_eq!(refusal(&answers[0]).cause, Cause::Sink);
     log.until("both connections are closed", |log| *log.abandoned.lock().unwrap() == 2).await;
 }
@@ -349,12 +355,17 @@ async fn a_slow_response_is_reported_as_a_timeout() {
 async fn nothing_is_sent_after_the_deadline() {
     let (url, log) = receiver(|_| Reply::Silence).await;
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
-    let sink = sink(&url, r#", "concurrency": 2"#);
-    let deadline = Instant::now() + Duration::from_millis(300);
-    let answers = sink.publish(&messages(&events(&keys)), deadline).await;
+    let sink = sink(&url, r#", "concurrency": 2, "request_timeout": "10m""#);
+    let (events, deadline) = (events(&keys), soon());
+    let batch = messages(&events);
+    let approach_deadline = async {
+        log.until("both requests arrive", |log| log.count() >= 2).await;
+        advance_clock_to(deadline - Duration::from_millis(100)).await;
+    };
+    let (answers, ()) = tokio::join!(sink.publish(&batch, deadline), approach_deadline);
     assert_eq!(answers[..2], [Answer::silence(Cause::Sink), Answer::silence(Cause::Sink)]);
     assert!(answers[2..].iter().all(|answer| *answer == Answer::Unsent), "{answers:?}");
-    let answers = sink.publish(&messages(&events(&keys)), deadline).await;
+    let answers = sink.publish(&batch, deadline).await;
     assert!(answers.iter().all(|answer| *answer == Answer::Unsent));
     log.until("both requests are closed", |log| *log.abandoned.lock().unwrap() == 2).await;
     assert_eq!(log.count(), 2);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::common::{event, messages, soon};
+use crate::common::{advance_clock_to, event, messages, soon};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
 use outbox_sinks::{Answer, Cause, Refusal, Sink, SinkConfig, build};
 use tokio::time::{Duration, Instant};
@@ -55,8 +55,13 @@ async fn each_reply_maps_to_the_expected_result() {
 async fn a_lost_reply_times_out_at_the_deadline() {
     let controller = Controller::bind(by_key).await.unwrap();
     let events = [event(1, "lose", "1"), event(2, "lose", "1")];
-    let deadline = Instant::now() + Duration::from_millis(100);
-    let answers = sink(&controller, false).publish(&messages(&events), deadline).await;
+    let (sink, batch, deadline) =
+        (sink(&controller, false), messages(&events), Instant::now() + WAIT_TIMEOUT);
+    let reach_deadline = async {
+        assert!(controller.wait_for(WAIT_TIMEOUT, |recorded| !recorded.is_empty()).await);
+        advance_clock_to(deadline).await;
+    };
+    let (answers, ()) = tokio::join!(sink.publish(&batch, deadline), reach_deadline);
     assert_eq!(answers, [Answer::silence(Cause::Sink), Answer::Unsent]);
     assert_eq!(controller.delivered().len(), 1);
 }

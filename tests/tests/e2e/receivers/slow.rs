@@ -1,8 +1,9 @@
-//! Tests receivers that take long. A held response stands for a slow one, so no test depends on timing.
+//! Tests receivers that take long. A held response stands for a slow one wherever that is possible.
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use outbox_schema::NewEvent;
 
 use super::receiver::{Receiver, Request, Response};
@@ -84,18 +85,34 @@ async fn a_healthy_request_is_not_abandoned_when_its_batch_runs_out_of_time() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timeout_while_the_relay_is_suspended_is_not_an_attempt() -> Result<()> {
-    let receiver = Receiver::start(|_| Response::Held).await?;
-    let mut fixture =
-        fixture(Engine::Sqlite, &receiver, "max_retries = 1", "request_timeout = \"3s\"").await?;
-    fixture.insert("a", 1).await?;
-    // The event has failed before, so one more attempt would make it a dead letter.
-    fixture.execute("UPDATE outbox_tasks SET retry_count = 1").await?;
-    let relay = fixture.relay("relay")?;
-    receiver.wait_for(1, |_| true)?;
-    fixture.pause(&relay).await?;
-    tokio::time::sleep(Duration::from_millis(3500)).await;
-    relay.resume();
-    receiver.wait_for(2, |_| true).with_context(|| relay.log())?;
-    receiver.release();
-    fixture.until(&format!("{PUBLISHED} AND retry_count = 1"), 1, TIMEOUT).await
+    // A busy machine can let a request time out while the relay is running. Only then is the longer timeout used.
+    for timeout in [3, 30].map(Duration::from_secs) {
+        let is_first = AtomicBool::new(true);
+        let receiver = Receiver::start(move |_| match is_first.swap(false, Ordering::Relaxed) {
+            true => Response::Held,
+            false => Response::Status(200),
+        })
+        .await?;
+        let queue = format!("max_retries = 1\n{PATIENT_QUEUE}");
+        let sink = format!("request_timeout = \"{}s\"", timeout.as_secs());
+        let mut fixture = fixture(Engine::Sqlite, &receiver, &queue, &sink).await?;
+        fixture.insert("a", 1).await?;
+        // The event has failed before, so one more attempt would make it a dead letter.
+        fixture.execute("UPDATE outbox_tasks SET retry_count = 1").await?;
+        let (started, suspension) = (Instant::now(), timeout + Duration::from_millis(500));
+        let relay = fixture.relay("relay")?;
+        receiver.wait_for(1, |_| true)?;
+        fixture.pause(&relay).await?;
+        tokio::time::sleep(suspension).await;
+        relay.resume();
+        fixture
+            .until(&format!("{PUBLISHED} OR status = 'FAILED'"), 1, TIMEOUT)
+            .await
+            .with_context(|| relay.log())?;
+        if fixture.number(&format!("{PUBLISHED} AND retry_count = 1")).await? == 1 {
+            return Ok(());
+        }
+        ensure!(started.elapsed() >= suspension + timeout, "the timeout was an attempt: {}", relay.log());
+    }
+    bail!("even the longer timeout was an attempt")
 }
