@@ -12,7 +12,7 @@ from pathlib import Path
 import psycopg
 
 from processes import TIMEOUT
-from servers import RELAY_ENVIRONMENT, ROOT
+from servers import RELAY_ENVIRONMENT, ROOT, create_database
 
 
 class Database:
@@ -22,8 +22,7 @@ class Database:
         self.url = f"{server}/{name}" if server else f"sqlite://{self.path}"
         fixtures = ROOT / "tests/released" / str(release)
         if server:
-            with psycopg.connect(f"{server}/postgres", autocommit=True) as conn:
-                conn.execute(f"CREATE DATABASE {name}")
+            create_database(server, name)
             if release:
                 self._tool("psql", "-vON_ERROR_STOP=1", "-1f", fixtures / "postgres.sql")
         elif release:

@@ -15,10 +15,12 @@ TIMEOUT = 90
 
 
 def wait_until(condition):
-    deadline = time.monotonic() + TIMEOUT
+    deadline, interval = time.monotonic() + TIMEOUT, 0.02
     while not (result := condition()):
         assert time.monotonic() < deadline, "timed out waiting for a condition"
-        time.sleep(0.03)
+        time.sleep(interval)
+        # A long wait polls less often, to save CPU time.
+        interval = min(interval * 1.2, 0.2)
     return result
 
 

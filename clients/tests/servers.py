@@ -1,5 +1,6 @@
 """A private PostgreSQL server, and an outbox with its relay."""
 
+import functools
 import os
 import re
 import shutil
@@ -9,12 +10,12 @@ import sqlite3
 import subprocess
 import tempfile
 import uuid
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import psycopg
 
-from processes import Process, free_port
+from processes import TIMEOUT, Process, free_port, wait_until
 
 ROOT = Path(os.environ["OUTBOX_TEST_ROOT"])
 TOKEN = "s3cret-bearer-token"
@@ -45,6 +46,52 @@ def postgres_server():
                 server.wait()
 
 
+def create_database(server, name, template="template1"):
+    with psycopg.connect(f"{server}/postgres", autocommit=True) as conn:
+        # Since PostgreSQL 15, the default strategy also writes every page to the WAL.
+        strategy = "STRATEGY FILE_COPY" if conn.info.server_version >= 150000 else ""
+        conn.execute(f"CREATE DATABASE {name} TEMPLATE {template} {strategy}")
+    return f"{server}/{name}"
+
+
+def drop_test_databases(server):
+    with psycopg.connect(f"{server}/postgres", autocommit=True) as conn:
+        for (name,) in conn.execute("SELECT datname FROM pg_database WHERE datname ~ '^test_'").fetchall():
+            # PostgreSQL gives sessions 5 seconds to end. If one has stalled, the next call tries again.
+            with suppress(psycopg.errors.ObjectInUse):
+                conn.execute(f"DROP DATABASE {name} WITH (FORCE)")
+
+
+def _migrate(url, schema=None):
+    settings = {"OUTBOX_STORE__URL": url} | ({"OUTBOX_STORE__POSTGRES__SCHEMA": schema} if schema else {})
+    command = [os.environ["OUTBOX_BIN"], "migrate", "up"]
+    subprocess.run(command, env=RELAY_ENVIRONMENT | settings, stdout=subprocess.DEVNULL, check=True)
+
+
+@functools.cache
+def _postgres_template(server, schema):
+    """Returns the name of a migrated database."""
+    name = f"template_{uuid.uuid4().hex}"
+    _migrate(create_database(server, name), schema)
+    # A database cannot be copied while it has a session.
+    with psycopg.connect(f"{server}/postgres", autocommit=True) as conn:
+        wait_until(
+            lambda: not conn.execute("SELECT FROM pg_stat_activity WHERE datname = %s", [name]).rowcount
+        )
+    return name
+
+
+@functools.cache
+def _sqlite_template():
+    """Returns the contents of a migrated database file."""
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory, "outbox.db")
+        _migrate(f"sqlite://{path}")
+        with closing(sqlite3.connect(path)) as conn:
+            conn.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        return path.read_bytes()
+
+
 class Outbox:
     """A migrated database with the table `processed_events`. It uses SQLite unless a server is given."""
 
@@ -54,10 +101,13 @@ class Outbox:
         self.path = directory / "outbox.db"
         self.url = f"sqlite://{self.path}"
         if server:
-            name = f"test_{uuid.uuid4().hex}"
-            with psycopg.connect(f"{server}/postgres", autocommit=True) as conn:
-                conn.execute(f"CREATE DATABASE {name}")
-            self.url = f"{server}/{name}"
+            self.url = create_database(server, f"test_{uuid.uuid4().hex}", _postgres_template(server, schema))
+            self._conn = psycopg.connect(self.url, autocommit=True, prepare_threshold=None)
+            if schema:
+                self.query("SELECT set_config('search_path', quote_ident(?), false)", schema)
+        else:
+            self.path.write_bytes(_sqlite_template())
+            self._conn = sqlite3.connect(self.path, timeout=TIMEOUT, isolation_level=None)
         self._port = free_port()
         self.api = f"http://127.0.0.1:{self._port}"
         (directory / "tokens").write_text(TOKEN)
@@ -69,12 +119,14 @@ class Outbox:
             workers = {{ listen = "127.0.0.1:{self._port}", token_file = "tokens" }}
             queues.mail = {{ workers = true, published = "keep" }}
         """)
-        self.run("migrate", "up")
         guide = (ROOT / "docs/consuming.md").read_text()
         engine = "PostgreSQL" if server else "SQLite"
         self.query(
             re.search(rf"-- {engine}\n(CREATE TABLE IF NOT EXISTS processed_events.*?);", guide, re.S)[1]
         )
+
+    def close(self):
+        self._conn.close()
 
     def run(self, *arguments):
         command = [os.environ["OUTBOX_BIN"], *arguments]
@@ -91,11 +143,9 @@ class Outbox:
         return psycopg.connect(self.url) if self.is_postgres else sqlite3.connect(self.path, timeout=60)
 
     def query(self, sql, *parameters):
-        with closing(self.connect()) as conn, conn:
-            if self.schema:
-                conn.execute("SELECT set_config('search_path', quote_ident(%s), false)", [self.schema])
-            cursor = conn.execute(sql.replace("?", "%s") if self.is_postgres else sql, parameters)
-            return cursor.fetchall() if cursor.description else None
+        """Commits at once. All queries share a connection, because tests poll with them."""
+        cursor = self._conn.execute(sql.replace("?", "%s") if self.is_postgres else sql, parameters)
+        return cursor.fetchall() if cursor.description else None
 
     def add_job(self, job_type, payload="{}"):
         """Inserts a job without using a client, and returns its id."""

@@ -70,7 +70,9 @@ def run_job(outbox, worker, job_type, payload=None):
 
 
 def test_one_command_runs_all_queues_and_replaces_only_declared_policies(outbox, start):
-    outbox.query("INSERT INTO outbox_queues (queue, job_policy) VALUES ('mail', ?)", '{"max_retries": 9}')
+    # With the default delay, a failed job could run again before a stalled test has read its state.
+    policy = json.dumps({"max_retries": 9, "retry": {"initial": "1h", "max": "1h"}})
+    outbox.query("INSERT INTO outbox_queues (queue, job_policy) VALUES ('mail', ?)", policy)
     write_jobs(outbox, REPORTS)
     worker = start([*WORKER, "jobs:app", "--concurrency", "2"], cwd=outbox.directory)
     for job_type, payload, expected in [

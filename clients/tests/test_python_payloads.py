@@ -134,5 +134,5 @@ async def main(conn: object) -> None:
     app.queue("mail", ordering="random")  # type: ignore[arg-type]
 """
     # In strict mode, an unused `type: ignore` is an error.
-    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", tmp_path, "-c", program]
+    command = [sys.executable, "-m", "mypy", "--strict", "-c", program]
     subprocess.run(command, cwd=tmp_path, check=True)

@@ -79,6 +79,8 @@ def test_one_trace_has_the_producer_each_send_and_the_handler(sqlite, collector,
     assert start([sys.executable, "-c", PRODUCER, collector.url, sqlite.path], cwd=HERE).wait() == 0
     unfinished = "SELECT 1 FROM outbox_tasks WHERE settled_at IS NULL"
     worker.wait_until(lambda: not sqlite.query(unfinished))
+    # A stopping relay has only 2 seconds to export its spans, which a stall could exceed.
+    relay.wait_until(lambda: collector.named("send default") and len(collector.named("send hook")) >= 2)
     assert (worker.stop(), relay.stop()) == (0, 0)
 
     names = ["checkout", "send default", "send hook", "process mail"]

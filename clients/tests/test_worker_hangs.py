@@ -2,7 +2,7 @@
 
 import time
 
-from scenarios import all_workers, is_requeued, wait_for_error, wait_until_done
+from scenarios import all_workers, is_requeued, wait_until_done, wait_until_started
 
 pytestmark = all_workers
 
@@ -12,7 +12,7 @@ QUIET_SECONDS = 2
 
 def test_a_hung_event_loop_releases_the_jobs_that_have_not_started(sqlite, serve, release):
     jobs = [sqlite.add_job("ignore_cancellation") for _ in range(4)]
-    worker = serve(sqlite, concurrency=8)
+    worker = serve(sqlite, concurrency=8, real_start_timeout=True)
     worker.wait_until(lambda: any(f"started {job_id}" in worker.output for job_id in jobs))
     waiting = [job_id for job_id in jobs if f"started {job_id}" not in worker.output]
     last_held = time.monotonic()
@@ -30,12 +30,32 @@ def test_a_hung_event_loop_releases_the_jobs_that_have_not_started(sqlite, serve
     assert [worker.output.count(f"started {job_id}") for job_id in jobs] == [1] * 4
 
 
-def test_a_timeout_begins_when_the_handler_starts(sqlite, serve):
-    jobs = [sqlite.add_job("block_for_a_second") for _ in range(5)]
-    worker = serve(sqlite, concurrency=5, timeout=3)
-    wait_until_done(worker, sqlite, *jobs)
+def test_a_timeout_begins_when_the_handler_starts(sqlite, serve, release):
+    # Polling could miss a claim, because the Rust worker requeues a job that cannot start.
+    sqlite.query("CREATE TABLE claimed (job_id)")
+    sqlite.query(
+        "CREATE TRIGGER record AFTER INSERT ON outbox_claims "
+        "BEGIN INSERT INTO claimed VALUES (new.job_id); END"
+    )
+    blocking = sqlite.add_job("ignore_cancellation")
+    worker = serve(sqlite, concurrency=3, timeout=3)
+
+    def wait_for_timeout(job_id):
+        worker.wait_until(lambda: sqlite.row(job_id, "retry_count")[0])
+        assert sqlite.row(job_id, "last_error") == ("timed out after 3s",)
+
+    wait_until_started(worker, blocking)
+    delayed = sqlite.add_job("wait")
+    worker.wait_until(lambda: sqlite.query("SELECT 1 FROM claimed WHERE job_id = ?", delayed))
+    # A timeout that began with the claim would end this much too early. A stall can only make it end later.
+    time.sleep(1.5)
+    before_start = time.monotonic()
+    release(blocking)
+    returning = sqlite.add_job("poll")
+    wait_for_timeout(delayed)
+    assert time.monotonic() - before_start >= 3
     # A timeout fails the attempt even if the handler then returns normally.
-    assert wait_for_error(worker, sqlite, sqlite.add_job("poll")) == "timed out after 3s"
+    wait_for_timeout(returning)
 
 
 def test_a_worker_fails_when_abandoned_handlers_leave_no_room_for_jobs(sqlite, serve, language):

@@ -7,7 +7,7 @@ pytestmark = all_workers
 
 def test_no_job_is_cancelled_while_a_handler_blocks_or_after_a_committed_ack(sqlite, serve, release):
     waiting, acked = sqlite.add_job("wait"), sqlite.add_job("copy_and_wait")
-    worker = serve(sqlite, concurrency=3, lease=SHORT_LEASE)
+    worker = serve(sqlite, concurrency=3, lease=SHORT_LEASE, real_start_timeout=True)
     wait_until_started(worker, waiting, acked)
     blocking = sqlite.add_job("ignore_cancellation")
 

@@ -11,6 +11,10 @@ from mock_relay import PROXY_404, MockRelay
 from scenarios import SHORT_LEASE, wait_until_started
 from servers import TOKEN
 
+# The lease, in seconds, of tests that wait for a whole lease. Two thirds of it remain at a heartbeat, so a
+# stall of 5 seconds does not end it early.
+MIN_LEASE = 9
+
 
 def requeue(job_id):
     return {"token": f"{job_id}.1", "delay_seconds": 0}
@@ -31,7 +35,7 @@ def test_the_options_are_sent_with_a_claim(mock, start_worker):
 @pytest.mark.parametrize("response", ["cancelled", "lost", 503])
 def test_a_job_without_a_lease_is_stopped_and_reported(mock, start_worker, handler, response):
     # Only the 503 needs the lease to end. In the other cases, an expiry would change the logged cause.
-    job_id = mock.add_job(handler, lease_seconds=1 if response == 503 else SHORT_LEASE)
+    job_id = mock.add_job(handler, lease_seconds=MIN_LEASE if response == 503 else SHORT_LEASE)
     worker = start_worker(mock.url)
     mock.responses["snooze"] = [response if response != 503 else "lost"]
     worker.wait_for(f"started {job_id}")
@@ -53,9 +57,9 @@ def test_a_job_is_not_started_if_its_lease_ended_before_the_response_arrived(moc
     assert "mail show" not in worker.output
     # A long wait for a job does not count against its lease.
     wait_for_requests(worker, mock, "claim", 2)
-    time.sleep(2)
+    time.sleep(MIN_LEASE)
     waited = time.monotonic() - before_second_claim
-    mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=2, lease_offset_seconds=waited)
+    mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=MIN_LEASE, lease_offset_seconds=waited)
     wait_for_requests(worker, mock, "ack")
 
 
@@ -74,12 +78,13 @@ def test_busy_and_briefly_failing_heartbeats_do_not_stop_a_job(mock, start_worke
 
 
 def test_a_job_that_ignores_its_timeout_fails_but_keeps_its_slot(mock, start_worker, release):
-    job_id = mock.add_job("work", lease_seconds=3)
+    job_id = mock.add_job("work", lease_seconds=MIN_LEASE)
     worker = start_worker(mock.url, concurrency=2, timeout=2)
     assert wait_for_requests(worker, mock, "nack")[0]["error"] == "timed out after 2s"
-    assert len(mock.sent("heartbeat")) > 2
+    # The first heartbeat is due after the timeout, so the lease was renewed for a cancelled handler.
+    assert mock.sent("heartbeat")
     # The second job also ignores its timeout, so it keeps its slot however long the next steps take.
-    second, third = (mock.add_job(job_type, lease_seconds=3) for job_type in ["work", "wait"])
+    second, third = (mock.add_job(job_type, lease_seconds=MIN_LEASE) for job_type in ["work", "wait"])
     wait_for_requests(worker, mock, "heartbeat", len(mock.sent("heartbeat")) + 1)
     wait_until_started(worker, second)
     assert f"started {third}" not in worker.output

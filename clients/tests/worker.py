@@ -12,9 +12,11 @@ import sys
 import time
 from contextlib import closing
 
-from outbox_client import Permanent, Snooze, Worker, enqueue_job
+from outbox_client import Permanent, Snooze, Worker, _watchdog, enqueue_job
 
 settings = json.loads(sys.argv[1])
+if settings["start_timeout"]:
+    _watchdog._START_TIMEOUT = settings["start_timeout"]
 if not settings["url"]:
     settings["options"] |= {"database": settings["database"]["url"], "schema": settings["database"]["schema"]}
 worker = Worker(settings["url"], settings["queue"], **settings["options"])
@@ -88,11 +90,6 @@ def work(job):
 async def ignore_cancellation(job):
     """Blocks the event loop."""
     work(job)
-
-
-@worker.handler("block_for_a_second")
-async def block_for_a_second(job):
-    time.sleep(1)  # noqa: ASYNC251
 
 
 @worker.handler("wait")

@@ -18,7 +18,11 @@ const schema = env.OUTBOX_SCHEMA || undefined;
 const { conn, isPostgres, query, close } = await connect(database);
 if (schema) await query(`SET search_path = ${pg.escapeIdentifier(schema)}`);
 const commonjs = createRequire(import.meta.resolve("outbox-client"))("./cjs/index.js");
-const inState = (id, state) => until(async () => (await getJob(conn, id)).state === state && getJob(conn, id));
+const inState = (id, state) =>
+  until(async () => {
+    const job = await getJob(conn, id);
+    return job.state === state && job;
+  });
 const rejects = (create, pattern) => assert.throws(create, ({ stack }) => pattern.test(stack) && !/s3cret/.test(stack));
 
 after(close);

@@ -73,7 +73,6 @@ worker
   .handler("generator", function* () {})
   .handler("block", block)
   .handler("ignore_cancellation", (job) => block(job, () => false))
-  .handler("block_for_a_second", () => sleepSync(1000))
   .handler("poll", (job) => poll(job))
   .handler("work", work)
   .handler("hang", work)
