@@ -39,10 +39,13 @@ pub fn spawn(command: Command) -> io::Result<Child> {
 
 /// Returns a command that runs `program` under `setpriv` (util-linux), so that the program is killed when its
 /// parent exits.
+///
+/// The program gets its own session. With autogroup scheduling, Linux divides the CPU equally between sessions, and
+/// each PostgreSQL backend has its own. In the tests' session, all relays and brokers would share one backend's time.
 #[must_use]
 pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]).arg(program);
+    command.args(["--pdeathsig", "KILL", "--", "setsid"]).arg(program);
     command
 }
 
