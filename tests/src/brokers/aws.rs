@@ -10,12 +10,14 @@ use super::{Directory, free_port, kill};
 use crate::process::{STARTUP_TIMEOUT, child_command, python, spawn, wait_until};
 
 /// Runs moto's server with two pure functions cached. Every request calls them so often that they take half of its time.
+/// It also collects garbage less often.
 const MOTO_SERVER: &str = "
-import functools, moto.backends, moto.core.utils
+import functools, gc, moto.backends, moto.core.utils
 moto.core.utils.camelcase_to_underscores = functools.cache(moto.core.utils.camelcase_to_underscores)
 modules = tuple(moto.backends.list_of_moto_modules())
 moto.backends.list_of_moto_modules = lambda: modules
 import moto.server
+gc.set_threshold(100_000)
 moto.server.main()";
 
 /// The region in which the tests create queues and topics.

@@ -337,6 +337,8 @@ fn properties(id: usize, ports: &[(u16, u16)], home: &Path, extra_listeners: &[L
         "group.initial.rebalance.delay.ms=0".to_owned(),
         "auto.create.topics.enable=false".to_owned(),
         "num.partitions=4".to_owned(),
+        // By default, each node allocates 128 MiB for log compaction at startup.
+        "log.cleaner.dedupe.buffer.size=2097152".to_owned(),
         // Detect a killed node quickly, so that its partitions fail over during a short test.
         "broker.session.timeout.ms=3000".to_owned(),
         "broker.heartbeat.interval.ms=500".to_owned(),

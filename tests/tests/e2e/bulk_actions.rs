@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use outbox_tests::process::Relay;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -145,6 +145,21 @@ async fn start_slow_cancel(fixture: &mut Fixture) -> Result<Relay> {
     start_until(fixture, "actions resume 1", 0).await
 }
 
+/// Inserts events, and kills the command that cancels them. Returns the number of events that it had selected.
+async fn kill_an_unfinished_cancel(fixture: &mut Fixture) -> Result<i64> {
+    // The command can be faster than the test, so repeat it with more events if necessary.
+    for events in [3_000, 20_000, 100_000] {
+        insert(fixture, "default", events).await?;
+        start_until(fixture, "cancel --queue default", 0).await?.kill();
+        // One more batch of 500 events may still commit.
+        if fixture.count("PENDING").await? > 500 {
+            return Ok(events);
+        }
+        fixture.outbox(&words("cancel --queue default"))?;
+    }
+    bail!("every cancel finished before it was killed")
+}
+
 async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, _: Engine) -> Result<()> {
     const EVENTS: i64 = 20_000;
     insert(&mut fixture, "default", EVENTS).await?;
@@ -160,8 +175,7 @@ async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, _: En
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_queues WHERE held_until IS NOT NULL").await?, 0);
 
     fixture.outbox(&words("pause default"))?;
-    insert(&mut fixture, "default", EVENTS).await?;
-    start_until(&mut fixture, "cancel --queue default", 0).await?.kill();
+    let selected = kill_an_unfinished_cancel(&mut fixture).await?;
     fixture.outbox(&words("resume default"))?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     fixture.until(unsettled, 0, TIMEOUT).await.with_context(|| relay.log())?;
@@ -171,7 +185,7 @@ async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, _: En
     let result = document(&fixture.outbox_fails(&words("cancel --queue default --format json"))?)?;
     assert_eq!(
         json!([result["events"], result["skipped"], result["state"]]),
-        json!([EVENTS - delivered, delivered, "done"])
+        json!([selected - delivered, delivered, "done"])
     );
     assert!(result["error"].as_str().is_some_and(|error| error.contains("already delivered")), "{result}");
     Ok(())

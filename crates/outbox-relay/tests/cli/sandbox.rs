@@ -204,10 +204,11 @@ impl Sandbox {
 /// Polls until `condition` is true.
 #[track_caller]
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+    let started = Instant::now();
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(25));
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting for: {what}");
+        // Many conditions run a command, so check less often during a long wait.
+        std::thread::sleep(Duration::from_millis(25) + started.elapsed() / 10);
     }
 }
 

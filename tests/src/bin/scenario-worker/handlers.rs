@@ -58,7 +58,6 @@ pub(crate) fn queue() -> Queue<Location> {
         "work" => { poll(&job, || false).await; Ok(()) },
         "hang" => { block(&job); Ok(()) },
         "ignore_cancellation" => { block(&job); Ok(()) },
-        "block_for_a_second" => { std::thread::sleep(Duration::from_secs(1)); Ok(()) },
         "copy" => copy(&job, &database).await,
         "copy_without_commit" => copy(&job, &database).await,
         "copy_and_wait" => { copy(&job, &database).await?; wait(&job).await },
