@@ -11,11 +11,10 @@ fn a_merged_job_links_to_the_job_that_ran() {
     let sandbox = unconfigured();
     let [first, merged, _] =
         ["1", "1", "2"].map(|key| sandbox.enqueue_job("mail", "digest", &["--unique", key]));
-    sandbox.run(&["work", "mail", "--once", "--", "sh", "-c", "echo ran >> runs"]).success();
+    // A worker that exits waits only 2 seconds for the heartbeat that stores its counts, so keep it running.
+    let _worker = sandbox.start(&["work", "mail", "--", "sh", "-c", "echo ran >> runs"]);
+    wait_until("exactly two acks", || sandbox.json(&["jobs"])[0]["types"][0]["acks"] == 2);
     assert_eq!(sandbox.read("runs"), "ran\nran\n");
-    // The count can be too low, because the worker abandons its final heartbeat after 2 seconds.
-    let acks = sandbox.json(&["jobs"])[0]["types"][0]["acks"].as_u64().unwrap_or(0);
-    assert!(acks <= 2, "the merged job is among the {acks} acks");
     assert_eq!(sandbox.json(&["show", &merged])["job"]["merged_into"], first);
     assert_contains(
         &sandbox.run(&["why", &merged]).success(),

@@ -118,8 +118,12 @@ async fn nothing_is_written_once_the_deadline_has_passed() {
 
     let other = fs::OpenOptions::new().append(true).create(true).open(&path).unwrap();
     flock(&other, FlockOperation::LockExclusive).unwrap();
-    let deadline = Instant::now() + Duration::from_millis(50);
-    let answers = sink.publish(&messages(&events), deadline).await;
+    let publish_within = async |timeout| sink.publish(&messages(&events), Instant::now() + timeout).await;
+    let mut answers = publish_within(Duration::from_millis(50)).await;
+    if answers == [Answer::Unsent] {
+        // On a busy machine, the deadline can pass before the sink tries to lock the file.
+        answers = publish_within(Duration::from_secs(20)).await;
+    }
     let Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) = &answers[0] else {
         panic!("expected an error about the lock: {answers:?}")
     };

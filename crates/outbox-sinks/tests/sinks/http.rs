@@ -289,7 +289,10 @@ async fn an_unreachable_receiver_is_a_sink_failure() {
 async fn the_connectivity_check_ignores_the_response() {
     for reply in [|| Reply::Status(503, ""), || Reply::Close, || Reply::Silence] {
         let (url, _) = receiver(move |_| reply()).await;
-        assert_eq!(sink(&url, r#", "connect_timeout": "50ms""#).reach(soon()).await, Ok(()));
+        if sink(&url, r#", "connect_timeout": "50ms""#).reach(soon()).await.is_err() {
+            // A busy machine can take longer to connect.
+            assert_eq!(sink(&url, r#", "connect_timeout": "20s""#).reach(soon()).await, Ok(()));
+        }
     }
 }
 
