@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,8 @@ use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
+
+static SHARE_SESSION: AtomicBool = AtomicBool::new(false);
 
 /// Spawns `command` from a thread that lives as long as this process.
 ///
@@ -40,13 +43,24 @@ pub fn spawn(command: Command) -> io::Result<Child> {
 /// Returns a command that runs `program` under `setpriv` (util-linux), so that the program is killed when its
 /// parent exits.
 ///
-/// The program gets its own session. With autogroup scheduling, Linux divides the CPU equally between sessions, and
-/// each PostgreSQL backend has its own. In the tests' session, all relays and brokers would share one backend's time.
+/// By default, the program gets its own session. With autogroup scheduling, Linux divides the CPU equally between
+/// sessions, and each PostgreSQL backend has its own. In the tests' session, all relays and brokers would share one
+/// backend's time.
 #[must_use]
 pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--", "setsid"]).arg(program);
+    command.args(["--pdeathsig", "KILL", "--"]);
+    if !SHARE_SESSION.load(Ordering::Relaxed) {
+        command.arg("setsid");
+    }
+    command.arg(program);
     command
+}
+
+/// Makes [`child_command`] keep its programs in this process's session. A benchmark needs this, so that they get no
+/// larger share of the CPU than the code that they are compared with.
+pub fn share_session_with_children() {
+    SHARE_SESSION.store(true, Ordering::Relaxed);
 }
 
 /// Returns the Python interpreter that has the broker client libraries installed. `scripts/test` puts the
