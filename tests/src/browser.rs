@@ -44,6 +44,8 @@ impl Browser {
             "disable-background-networking",
             "disable-component-update",
             "disable-sync",
+            // Chromium exits when this pipe closes. With a port, it would outlive a killed driver.
+            "remote-debugging-pipe",
         ];
         let mut arguments: Vec<String> = flags.iter().map(|flag| format!("--{flag}")).collect();
         arguments.push(format!("--window-size={width},{height}"));
