@@ -1,4 +1,4 @@
-//! Suspends a relay until its lease expires, and checks that the resumed relay cannot settle its batch.
+//! Suspends a relay, expires its lease, and checks that the resumed relay cannot settle its batch.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -29,7 +29,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
         Controller::bind(|delivery| if delivery.relay == "sleeper" { Reply::Hold } else { Reply::Ack })
             .await?;
     let config = format!(
-        "[queues.default]\nsink = \"scripted\"\nlease = \"5s\"\npublish_timeout = \"4s\"\n\
+        "[queues.default]\nsink = \"scripted\"\nlease = \"20m\"\npublish_timeout = \"10m\"\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n[sweeper]\ninterval = \"200ms\"\n",
         sink.address()
     );
@@ -44,6 +44,8 @@ async fn sleeper(engine: Engine) -> Result<()> {
     fixture.pause(&sleeper).await?;
     // The responses stay in the socket buffer until the relay resumes.
     sink.answer_held(|_| Some(Reply::Ack));
+    // With a short lease instead, the second relay could lose its claim too.
+    fixture.execute("UPDATE outbox_claims SET lease_until = claimed_at").await?;
 
     let second = fixture.relay("second")?;
     let all_published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";

@@ -8,7 +8,7 @@ use outbox_store::contract::{Harness, Relay, insert, row};
 use outbox_store::{Claimed, Claimer, QueuePolicy, Selection, Store, StoreError, Verdict};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::shared;
+use outbox_tests::postgres::{Postgres, shared, until_true};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio_util::sync::CancellationToken;
 
@@ -212,27 +212,41 @@ async fn a_search_path_error_names_the_trigger_function() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_events_are_delivered_during_a_bulk_retry() {
     for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        h.edit(
-            "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, failed_at, settled_at, event_type)
-             SELECT 'Order', i::text, 'FAILED', now(), now(), 'old' FROM generate_series(1, 30000) i",
-        )
-        .await;
-        let store = h.store().await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let mut claimer = store.claimer(Arc::clone(&policy));
-        let retry = tokio::spawn({
-            let store = h.store().await;
-            async move { store.retry_failed(&Selection::All).await }
-        });
-        let mut new = 0;
-        while new < 3 && !retry.is_finished() {
-            insert(&h, &[row("new", "new")]).await;
-            new += deliver_until_new(store.as_ref(), &policy, claimer.as_mut()).await;
-        }
-        assert!(!retry.is_finished(), "new events were delayed until the bulk retry finished");
-        assert_eq!(retry.await.expect("join").expect("retry"), 30_000);
+        // If the claimer stalls, a short retry can finish first. Only then is the long one needed.
+        assert!(
+            delivers_during_retry(server, 6_000).await || delivers_during_retry(server, 30_000).await,
+            "new events were delayed until the bulk retry finished"
+        );
     }
+}
+
+/// Retries dead letters, and returns whether three new events were delivered in turn before that finished.
+async fn delivers_during_retry(server: &'static Postgres, dead_letters: u64) -> bool {
+    let h = PostgresHarness::new(server).await;
+    h.edit(&format!(
+        "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, failed_at, settled_at, event_type)
+         SELECT 'Order', i::text, 'FAILED', now(), now(), 'old' FROM generate_series(1, {dead_letters}) i"
+    ))
+    .await;
+    let store = h.store().await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let mut claimer = store.claimer(Arc::clone(&policy));
+    let retry = tokio::spawn({
+        let store = h.store().await;
+        async move { store.retry_failed(&Selection::All).await }
+    });
+    // Deliveries before the first batch would prove nothing.
+    let mut observer = PgConnection::connect(h.url()).await.expect("connect");
+    let has_started = "EXISTS (SELECT FROM outbox_tasks WHERE status = 'PENDING')";
+    until_true(&mut observer, has_started).await.expect("the first batch");
+    let mut new = 0;
+    while new < 3 && !retry.is_finished() {
+        insert(&h, &[row("new", "new")]).await;
+        new += deliver_until_new(store.as_ref(), &policy, claimer.as_mut()).await;
+    }
+    let was_running = !retry.is_finished();
+    assert_eq!(retry.await.expect("join").expect("retry"), dead_letters);
+    was_running
 }
 
 /// Claims and settles batches until one contains events labelled `new`, and returns the number of those

@@ -388,8 +388,14 @@ async fn a_timeout_does_not_affect_a_concurrent_batch() {
     let (hasty, patient) = (run_of("a", 1..11), run_of("b", 11..21));
     // Create and connect both producers.
     tokio::join!(mock.publish(&hasty, soon()), mock.publish(&patient, soon()));
-    mock.cluster.broker_round_trip_time(-1, Duration::from_millis(800)).unwrap();
-    let (hasty, patient) = tokio::join!(mock.publish(&hasty, after(200)), mock.publish(&patient, soon()));
+    // Both batches stay unacknowledged until the first one has timed out.
+    mock.cluster.broker_down(-1).unwrap();
+    let hasty = async {
+        let answers = mock.publish(&hasty, after(200)).await;
+        mock.cluster.broker_up(-1).unwrap();
+        answers
+    };
+    let (patient, hasty) = tokio::join!(mock.publish(&patient, soon()), hasty);
     assert!(causes(&hasty).iter().all(|cause| *cause == Some(Cause::Sink)), "{hasty:?}");
     assert!(patient.iter().all(Answer::is_acked), "{patient:?}");
 }

@@ -12,7 +12,7 @@ use super::{COUNT_UNFINISHED, TIMEOUT, job_queue, on_both_engines, start_worker}
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_processes_share_the_limit_and_a_killed_one_leaks_no_slot() -> Result<()> {
     on_both_engines(async |engine| {
-        let mut fixture = job_queue(engine, "max_in_flight = 4\nlease = \"3s\"\nordering = \"none\"").await?;
+        let mut fixture = job_queue(engine, "max_in_flight = 4\nlease = \"1h\"\nordering = \"none\"").await?;
         let gate = fixture.path("gate");
         let job = ScriptedJob { gate: Some(gate.clone()), ..ScriptedJob::default() };
         fixture.enqueue((0..40).map(|_| NewEvent::job(&job)).collect::<Result<_, _>>()?).await?;
@@ -23,6 +23,8 @@ async fn three_processes_share_the_limit_and_a_killed_one_leaks_no_slot() -> Res
         let others = [start_worker(&fixture, "other-1", 3, &[])?, start_worker(&fixture, "other-2", 3, &[])?];
         fixture.until(&running_on("other-%"), 1, TIMEOUT).await?;
         killed.kill();
+        // With a short lease instead, the other workers could lose their jobs too.
+        fixture.execute("UPDATE outbox_claims SET lease_until = claimed_at WHERE worker = 'killed'").await?;
         fixture.until(&running_on("other-%"), 4, TIMEOUT).await?;
         let logs: String = others.iter().map(Relay::log).collect();
         ensure!(logs.matches(RUN_STARTED).count() <= 4, "{logs}");
