@@ -181,7 +181,7 @@ mod tests {
         stream.read_u8().await
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn latency_delays_data_without_limiting_bandwidth() {
         let proxy = Proxy::to(echo().await).await.expect("start proxy");
         proxy.set_condition(Condition::Latency(Duration::from_millis(200)));

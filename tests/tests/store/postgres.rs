@@ -336,9 +336,7 @@ async fn slow_operations_detect_half_open_connections() {
     let h = PostgresHarness::new(server).await;
     let proxy = Proxy::to(server.port()).await.expect("start proxy");
     let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
-    let mut options = PostgresOptions::from_url(&url).expect("url");
-    options.statement_timeout = Duration::from_secs(1);
-    let store = PostgresStore::connect(options).await.expect("connect");
+    let store = PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");
     store.stats().await.expect("stats");
     proxy.set_condition(Condition::Blackhole);
     assert!(

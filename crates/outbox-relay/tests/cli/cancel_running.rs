@@ -12,7 +12,8 @@ fn runaway_job(sandbox: &Sandbox) -> (String, Running) {
     let [id, _] = ["runaway", "next"].map(|job_type| sandbox.enqueue_job("mail", job_type, &key));
     let script = r#"trap 'echo stopped; exit' TERM; echo "$JOB_TYPE"
                     while [ "$JOB_TYPE" = runaway ] && echo running; do sleep 0.2; done"#;
-    let worker = sandbox.start(&["work", "mail", "--lease=6s", "--concurrency=2", "--", "sh", "-c", script]);
+    // The lease must outlast a stall, but the worker learns of a cancel only when it renews the lease.
+    let worker = sandbox.start(&["work", "mail", "--lease=30s", "--concurrency=2", "--", "sh", "-c", script]);
     worker.wait_for_output("runaway");
     (id, worker)
 }

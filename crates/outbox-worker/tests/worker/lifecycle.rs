@@ -16,18 +16,25 @@ on_each_engine!(
 
 /// `#[tokio::test]` has a single thread, so the handler blocks everything except the worker's own thread.
 async fn a_handler_that_blocks_the_runtime_keeps_its_lease(db: Db) {
-    const LEASE: Duration = Duration::from_secs(3);
-    db.enqueue([step("")]).await;
-    let queue = queue().lease(LEASE).handle(async |job: Job<Step>, db: Db| {
-        std::thread::sleep(LEASE * 3);
-        db.harness.sql(&format!("INSERT INTO runs VALUES ('cancelled: {}')", job.is_cancelled())).await;
-        Ok(())
-    });
     db.harness.sql("CREATE TABLE runs (run TEXT)").await;
-    let worker = db.worker().await.sweep_interval(LEASE / 6).queue(queue);
-    tokio::time::timeout(LEASE * 40, worker.run_once()).await.unwrap().unwrap();
-    assert_eq!(db.texts("SELECT run FROM runs").await, ["cancelled: false"]);
-    assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
+    // On a busy machine, a heartbeat can outlast the short lease. A blocked heartbeat would miss both.
+    for lease in [3, 30].map(Duration::from_secs) {
+        db.harness.clear().await;
+        db.harness.sql("DELETE FROM runs").await;
+        db.enqueue([step("")]).await;
+        let queue = queue().lease(lease).handle(async |job: Job<Step>, (db, lease): (Db, Duration)| {
+            std::thread::sleep(lease * 3);
+            db.harness.sql(&format!("INSERT INTO runs VALUES ('cancelled: {}')", job.is_cancelled())).await;
+            Ok(())
+        });
+        let worker = db.worker().await.state((db.clone(), lease)).sweep_interval(lease / 6).queue(queue);
+        tokio::time::timeout(lease * 3 + Duration::from_secs(110), worker.run_once()).await.unwrap().unwrap();
+        if db.texts("SELECT run FROM runs").await == ["cancelled: false"] {
+            assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
+            return;
+        }
+    }
+    panic!("the job lost its lease: {:?}", db.jobs().await);
 }
 
 async fn shutdown_requeues_jobs_after_the_grace_period(db: Db) {

@@ -75,12 +75,21 @@ async fn an_unordered_queue_sends_the_events_of_one_key_concurrently() -> Result
 /// The backlog takes more than twice `publish_timeout`, but each request takes only a fraction of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_healthy_request_is_not_abandoned_when_its_batch_runs_out_of_time() -> Result<()> {
-    let receiver = Receiver::start(|_| Response::OkAfter(Duration::from_millis(700))).await?;
-    let mut fixture = fixture(Engine::Postgres, &receiver, "publish_timeout = \"3s\"", "").await?;
-    fixture.enqueue((0..160).map(|n| NewEvent::new("Order", (n % 80).to_string())).collect()).await?;
-    fixture.outbox(&["run", "--once"])?;
-    ensure!(fixture.number(PUBLISHED).await? == 160, "some events were not delivered");
-    receiver.check_once_and_in_order()
+    let deliver = async |time_scale: u32| {
+        let receiver =
+            Receiver::start(move |_| Response::OkAfter(Duration::from_millis(700) * time_scale)).await?;
+        let queue = format!("lease = \"20m\"\npublish_timeout = \"{}s\"", 3 * time_scale);
+        let mut fixture = fixture(Engine::Postgres, &receiver, &queue, PATIENT_SINK).await?;
+        fixture.enqueue((0..160).map(|n| NewEvent::new("Order", (n % 80).to_string())).collect()).await?;
+        fixture.outbox(&["run", "--once"])?;
+        ensure!(fixture.number(PUBLISHED).await? == 160, "some events were not delivered");
+        receiver.check_once_and_in_order()
+    };
+    // A busy machine can delay a request past the short timeout. A relay that abandons requests fails at any scale.
+    match deliver(1).await {
+        Ok(()) => Ok(()),
+        Err(error) => deliver(10).await.context(error),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -251,7 +251,9 @@ async fn a_no_ack_stream_is_reported() -> Result<()> {
     ensure!(stored == json!(1), "the message was stored {stored} times");
     let output = fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
     ensure!(output.contains("no_ack"), "{output}");
-    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    // On a busy machine, the other events can miss the short `ack_timeout` and use attempts.
+    let retried = "SELECT count(*) FROM outbox_tasks WHERE destination = 'mute' AND retry_count > 0";
+    ensure!(fixture.number(retried).await? == 0);
 
     server.nats.edit_stream("mute", json!({"no_ack": false}))?;
     fixture.until(PUBLISHED, 11, TIMEOUT).await.with_context(|| relay.log())

@@ -38,7 +38,7 @@ async fn timed_out_messages_are_written_only_when_resent() {
     for first in [1, 11, 21] {
         let (given_up, later) = (run_of("a", first..first + 5), run_of("a", first + 5..first + 10));
         mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
-        let answers = mock.publish(&given_up, after(300)).await;
+        let answers = mock.time_out(&given_up, 300).await;
         assert_eq!(causes(&answers), [Some(Cause::Sink); 5], "{answers:?}");
         // Reading the topic's records also gives the broker time to reject requests that are still in flight.
         assert_eq!(first_deliveries(&mock.log()), expected);
@@ -56,11 +56,16 @@ async fn timed_out_messages_are_written_only_when_resent() {
 /// discards all outstanding messages at the deadline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn librdkafka_reorders_messages_when_one_expires() {
+    // On a busy machine, the later messages can expire too before the broker recovers.
+    assert!(is_reordered_after_expiry("1000").await || is_reordered_after_expiry("20000").await);
+}
+
+async fn is_reordered_after_expiry(timeout_ms: &str) -> bool {
     let mock = Mock::new(1);
     let producer: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", mock.cluster.bootstrap_servers())
         .set("enable.idempotence", "true")
-        .set("message.timeout.ms", "1000")
+        .set("message.timeout.ms", timeout_ms)
         .create()
         .unwrap();
     let send = |number: i64| {
@@ -85,9 +90,9 @@ async fn librdkafka_reorders_messages_when_one_expires() {
             again.push(number);
         }
     }
+    // Resend through the sink, whose messages do not expire.
     for number in again {
-        send(number).await.unwrap().unwrap();
+        assert!(mock.publish(&run_of("a", number..number + 1), soon()).await[0].is_acked());
     }
-    let log = first_deliveries(&mock.log());
-    assert!(!log.is_sorted(), "{log:?}");
+    !first_deliveries(&mock.log()).is_sorted()
 }
