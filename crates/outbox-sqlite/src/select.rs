@@ -573,8 +573,11 @@ fn select_unordered(
     now: i64,
 ) -> Result<SelectedRows, Error> {
     if blocks::exist(conn, &policy.name)? {
-        conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?
-            .execute(params![policy.name, limits.rows])?;
+        conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?.execute(params![
+            policy.name,
+            limits.rows,
+            now
+        ])?;
         conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
     }
     // One row more than fits shows whether more can be claimed.

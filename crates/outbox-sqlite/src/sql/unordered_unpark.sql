@@ -1,5 +1,6 @@
 -- Makes parked rows ready again. In a queue that is now unordered, they no longer wait for earlier rows.
-UPDATE outbox_tasks SET available_at = NULL
+-- A unique job becomes due at ?3 instead, because unique_duplicates.sql cannot find ready rows.
+UPDATE outbox_tasks SET available_at = CASE aggregate_type WHEN 'outbox-unique' THEN ?3 END
 WHERE seq IN (
     SELECT seq
     FROM outbox_tasks INDEXED BY outbox_followers

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use outbox_schema::UNIQUE_JOB_TYPE;
-use outbox_store::contract::{NewRow, When, insert, row};
+use outbox_store::contract::{Available, NewRow, When, insert, row};
 use outbox_store::{JobPolicy, Ordering, Published};
 use outbox_tests::harness::SqlHarness;
 
@@ -61,6 +61,27 @@ async fn merged_jobs_are_deleted_if_the_queue_keeps_no_completed_jobs() {
         insert(h, &[request("A"), request("A"), request("A")]).await;
         Worker::declare(h.store().await, "default", policy).await.expect(["reindex"]).await;
         assert_eq!(h.rows().await.len(), 1);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn parked_duplicates_still_merge_after_the_ordering_or_the_key_limit_is_removed() {
+    on_each_ordering(Published::Keep, async |h, policy| {
+        let mut policy = policy.clone();
+        policy.max_in_flight_per_key = (policy.ordering == Ordering::None).then_some(1);
+        let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+        insert(h, &[request("A")]).await;
+        let [running] = worker.expect(["reindex"]).await;
+        insert(h, &[request("A"), request("A"), request("A")]).await;
+        worker.expect([]).await;
+        worker.report(running, ACK).await;
+        assert_eq!(h.rows().await.iter().filter(|row| row.available == Available::Parked).count(), 3);
+
+        (policy.ordering, policy.max_in_flight_per_key) = (Ordering::None, None);
+        worker.replace_policy(&policy).await;
+        worker.expect(["reindex"]).await;
+        assert!(h.rows().await.iter().all(|row| row.status != "PENDING"));
     })
     .await;
 }

@@ -64,7 +64,7 @@ impl Worker {
         }
     }
 
-    /// Claims up to `max` jobs, retrying while the queue is busy.
+    /// Claims up to `max` jobs, retrying while the queue is busy or a job has just become due.
     pub(crate) async fn claim(&mut self, max: usize) -> Vec<LeasedJob> {
         for attempt in 0..MAX_BUSY_CLAIMS {
             match self.try_claim(max, false).await {
@@ -73,7 +73,7 @@ impl Worker {
                 JobsClaimed::Nothing(Claimed::Busy) if attempt >= MAX_BUSY_CLAIMS / 2 => {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
-                JobsClaimed::Nothing(Claimed::Busy) => {}
+                JobsClaimed::Nothing(Claimed::Busy | Claimed::Empty { next_due: Some(Duration::ZERO) }) => {}
                 JobsClaimed::Nothing(_) | JobsClaimed::Limited(_) => return Vec::new(),
                 other => panic!("expected jobs, got {other:?}"),
             }
