@@ -12,7 +12,7 @@ use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::Postgres;
 use sqlx::{Connection, PgConnection};
 
-use super::jobs::worker::{ACK, Worker};
+use super::jobs::worker::{ACK, Worker, nack};
 use super::pages::{PageCounter, exclusive_servers};
 
 const BATCH_SIZE: i64 = 50;
@@ -74,16 +74,46 @@ async fn a_pinned_snapshot_does_not_make_jobs_with_a_key_read_more() {
     }
 }
 
+/// The job statistics must not read a key's dead claims and blocks again for each job that waits behind a running job or a retry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pinned_snapshot_does_not_make_job_statistics_read_more_per_waiting_job() {
+    const WAITING_JOBS: i64 = 1000;
+    /// One index lookup takes three or four pages, and only the jobs behind a retry need one.
+    const MAX_PAGES_PER_JOB: i64 = 4;
+    let (servers, _guard) = exclusive_servers().await;
+    for server in servers {
+        let h = PostgresHarness::new(server).await;
+        let _pin = pin_snapshot(&h).await;
+        let mut pages = PageCounter::start(&h, &["outbox_claims", "outbox_blocked_keys"]).await;
+        run_jobs(h.url(), 1000).await;
+        let mut worker =
+            Worker::declare(Arc::new(connect(h.url()).await), "default", &JobPolicy::default()).await;
+        let mut producer = PgConnection::connect(h.url()).await.expect("connect");
+        insert_jobs(&mut producer, 5).await;
+        for token in &worker.expect([""; 5]).await[..3] {
+            worker.report(*token, nack(false)).await;
+        }
+        insert_jobs(&mut producer, WAITING_JOBS).await;
+        disconnect(worker, producer).await;
+        pages.take_count().await;
+
+        let store = connect(h.url()).await;
+        assert_eq!(store.operate().expect("operate").job_stats().await.expect("statistics").len(), 1);
+        store.close().await;
+        let count = pages.take_count().await;
+        eprintln!("{count} pages for {WAITING_JOBS} waiting jobs");
+        assert!(count < WAITING_JOBS * MAX_PAGES_PER_JOB, "{count} pages");
+    }
+}
+
 /// Runs `count` jobs on five keys, and disconnects. Every tenth job is retried once.
 async fn run_jobs(url: &str, count: i32) {
-    let store = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect");
+    let store = connect(url).await;
     let mut producer = PgConnection::connect(url).await.expect("connect");
     let mut worker = Worker::declare(Arc::new(store), "default", &JobPolicy::default()).await;
     // Small groups let the keys run out of jobs, which deletes their blocks.
     for _ in 0..count / 20 {
-        let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) \
-            SELECT 'Account', (i % 5)::text FROM generate_series(1, 20) i";
-        sqlx::query(insert).execute(&mut producer).await.expect("insert");
+        insert_jobs(&mut producer, 20).await;
         while let jobs @ [_, ..] = &worker.claim(5).await[..] {
             let retry =
                 || Report::Nack { error: "nack".to_owned(), permanent: false, delay: Some(Duration::ZERO) };
@@ -92,6 +122,20 @@ async fn run_jobs(url: &str, count: i32) {
             worker.jobs().report(&reports.collect::<Vec<_>>()).await.expect("report");
         }
     }
+    disconnect(worker, producer).await;
+}
+
+async fn insert_jobs(producer: &mut PgConnection, count: i64) {
+    let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) \
+        SELECT 'Account', (i % 5)::text FROM generate_series(1, $1) i";
+    sqlx::query(insert).bind(count).execute(producer).await.expect("insert");
+}
+
+async fn connect(url: &str) -> PostgresStore {
+    PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect")
+}
+
+async fn disconnect(worker: Worker, producer: PgConnection) {
     let Worker { store, claimer, .. } = worker;
     drop(claimer);
     store.close().await;
@@ -127,7 +171,7 @@ async fn pages(server: &'static Postgres, batches: i64, stats_calls: u32) -> i64
 /// Inserts, claims and settles `batches` batches, queries the statistics `stats_calls` times, and
 /// disconnects.
 async fn run_workload(url: &str, batches: i64, stats_calls: u32) {
-    let store = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect");
+    let store = connect(url).await;
     let mut producer = PgConnection::connect(url).await.expect("connect");
     let mut policy = QueuePolicy::named("default");
     policy.published = Published::Delete;

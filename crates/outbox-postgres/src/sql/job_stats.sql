@@ -22,7 +22,10 @@ due as materialized (
       and (available_at = 'infinity' or last_error is not null)
     order by seq limit 1) first
   where first.available_at = 'infinity'),
+-- The keys that cannot start another job. They are read once, because an old snapshot keeps each key's deleted claims in the index.
 full_keys as materialized (
+  select key_type, key_id from {schema}.outbox_claims where $3 and queue = /*unescape*/($1) and key_id is not null
+  union all
   select key.* from {schema}.outbox_claims c, lateral (
     select aggregate_type, aggregate_id from {schema}.outbox_tasks where id = c.job_id offset 0) key
   where $6::bigint is not null and c.queue = /*unescape*/($1) group by 1, 2 having count(*) >= $6)
@@ -36,11 +39,12 @@ select
   (select (extract(epoch from now()) - extract(epoch from d.since))::float8
     from (select * from due where (aggregate_type, aggregate_id) not in (select * from full_keys) order by since offset 0) d
     where not $3 or coalesce(
-      (select false from {schema}.outbox_claims
-        where queue = /*unescape*/($1) and key_type = d.aggregate_type and key_id = d.aggregate_id),
       -- After outbox_ack, the key's row in outbox_blocked_keys remains until the next claim, so check that the job still blocks
-      -- the key.
-      (select false from {schema}.outbox_blocked_keys b, lateral (
+      -- the key. Reading the newest block first skips the deleted ones.
+      (select false from (
+          select * from {schema}.outbox_blocked_keys
+          where queue = /*unescape*/($1) and aggregate_type = d.aggregate_type and aggregate_id = d.aggregate_id
+          order by no desc limit 1) b, lateral (
           select from {schema}.outbox_tasks t
           where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
             and seq = b.hold_after and settled_at is null and available_at is not null
@@ -49,7 +53,6 @@ select
           where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
             and seq = b.hold_after and failed_at is not null
           limit 1) head
-        where b.queue = /*unescape*/($1) and b.aggregate_type = d.aggregate_type and b.aggregate_id = d.aggregate_id
-          and not b.released and b.hold_after < d.seq limit 1),
+        where not b.released and b.hold_after < d.seq),
       true)
     order by d.since limit 1) as due_for
