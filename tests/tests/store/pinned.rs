@@ -78,10 +78,10 @@ async fn a_pinned_snapshot_does_not_make_jobs_with_a_key_read_more() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_job_statistics_read_more_per_waiting_job() {
     const WAITING_JOBS: i64 = 1000;
-    /// One index lookup takes three or four pages, and only the jobs behind a retry need one.
+    /// Each job needs at most one index lookup, which takes three pages.
     const MAX_PAGES_PER_JOB: i64 = 4;
     let (servers, _guard) = exclusive_servers().await;
-    for server in servers {
+    for (server, are_parked) in servers.iter().flat_map(|server| [(server, false), (server, true)]) {
         let h = PostgresHarness::new(server).await;
         let _pin = pin_snapshot(&h).await;
         let mut pages = PageCounter::start(&h, &["outbox_claims", "outbox_blocked_keys"]).await;
@@ -94,11 +94,16 @@ async fn a_pinned_snapshot_does_not_make_job_statistics_read_more_per_waiting_jo
             worker.report(*token, nack(false)).await;
         }
         insert_jobs(&mut producer, WAITING_JOBS).await;
+        if are_parked {
+            worker.expect([]).await;
+        }
         disconnect(worker, producer).await;
         pages.take_count().await;
 
         let store = connect(h.url()).await;
-        assert_eq!(store.operate().expect("operate").job_stats().await.expect("statistics").len(), 1);
+        let admin = store.operate().expect("operate");
+        admin.outstanding("default").await.expect("outstanding work");
+        assert_eq!(admin.job_stats().await.expect("statistics").len(), 1);
         store.close().await;
         let count = pages.take_count().await;
         eprintln!("{count} pages for {WAITING_JOBS} waiting jobs");

@@ -80,7 +80,8 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
   select 'stranded', updated_at, id, seq, aggregate_type, aggregate_id from parked p
   where status = 'PENDING' and available_at = 'infinity' and (
     select true from {schema}.outbox_blocked_keys b
-    where b.queue = /*unescape*/($1) and b.aggregate_type = p.aggregate_type and b.aggregate_id = p.aggregate_id limit 1) is null
+    where b.queue = /*unescape*/($1) and b.aggregate_type = p.aggregate_type and b.aggregate_id = p.aggregate_id
+    order by no desc limit 1) is null -- Reading the newest block first skips the deleted ones.
   union all
   select 'snoozed', held_since, id, seq, aggregate_type, aggregate_id from this, snoozed where not has_jobs
   union all
