@@ -7,7 +7,7 @@ from contextlib import closing
 
 from ._api import WorkerError
 from ._claimed import log
-from ._connection import NETWORK_ERRORS, Address, Connection, Relay
+from ._connection import NETWORK_ERRORS, REQUEST_TIMEOUT, Address, Connection, Relay
 from ._engine_options import EngineOptions
 from ._engine_process import EngineProcess
 
@@ -15,11 +15,12 @@ _POLL_INTERVAL = 0.2
 
 # A frozen engine looks like one that waits for its database, so both are replaced after this time.
 _START_TIMEOUT = 60.0
-_STOP_TIMEOUT = 10.0
 
-# The time between probes, and their timeout. A probe does not need the database.
+# A probe does not need the database.
 _PROBE_INTERVAL = 3.0
-_MAX_FAILED_PROBES = 3
+# The timeouts of consecutive probes, all of which must fail. A slow engine gets as long as for any request.
+# The first probe also times out if this whole process was suspended, so a second one confirms it.
+_PROBE_TIMEOUTS = (REQUEST_TIMEOUT, 3.0)
 
 _MIN_RESTART_DELAY = 0.1
 _MAX_RESTART_DELAY = 2.0
@@ -40,6 +41,7 @@ class Engine:
     ) -> None:
         self._options, self._relay, self._on_ready, self._on_error = options, relay, on_ready, on_error
         self._stopping, self._stopped = threading.Event(), threading.Event()
+        self._stop_deadline = 0.0
         self._has_served = False
         self._failures = 0
 
@@ -59,9 +61,12 @@ class Engine:
         finally:
             self._stopped.set()
 
-    def stop(self) -> None:
+    def stop(self, timeout: float) -> None:
+        """Kills the engine if it has not exited within the timeout."""
+        self._stop_deadline = time.monotonic() + timeout
         self._stopping.set()
-        self._stopped.wait(2 * _STOP_TIMEOUT)
+        # A probe that is in progress can delay the kill.
+        self._stopped.wait(timeout + REQUEST_TIMEOUT)
 
     def _run_process(self, binary: str, request: bytes) -> str | None:
         """Returns why the process has ended, or `None` if the worker has stopped it."""
@@ -71,7 +76,7 @@ class Engine:
             address = self._wait_until_ready(process)
             cause = self._serve(process, address) if address else "it is still waiting for the database"
             if self._stopping.is_set():
-                stop_timeout = _STOP_TIMEOUT if address else 0.0
+                stop_timeout = max(0, self._stop_deadline - time.monotonic()) if address else 0.0
                 return None
             return cause
         except WorkerError as error:
@@ -101,21 +106,22 @@ class Engine:
         ready_at = probed_at = time.monotonic()
         failed_probes = 0
         with closing(Connection(self._relay)) as connection:
-            while process.exit_code is None and failed_probes < _MAX_FAILED_PROBES:
+            while process.exit_code is None and failed_probes < len(_PROBE_TIMEOUTS):
                 if self._stopping.wait(_POLL_INTERVAL):
                     break
                 if time.monotonic() - probed_at >= _PROBE_INTERVAL:
                     probed_at = time.monotonic()
-                    failed_probes = 0 if _responds(connection) else failed_probes + 1
+                    timeout = _PROBE_TIMEOUTS[failed_probes]
+                    failed_probes = 0 if _responds(connection, timeout) else failed_probes + 1
                     if not failed_probes and probed_at - ready_at >= _STABLE_TIME:
                         self._failures = 0
         self._failures += 1
         return "it does not respond" if process.exit_code is None else process.describe_exit()
 
 
-def _responds(connection: Connection) -> bool:
+def _responds(connection: Connection, timeout: float) -> bool:
     try:
-        connection.request("HEAD", "/v1/openapi.json", None, _PROBE_INTERVAL)
+        connection.request("HEAD", "/v1/openapi.json", None, timeout)
     except NETWORK_ERRORS:
         return False
     return True

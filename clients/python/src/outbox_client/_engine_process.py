@@ -17,7 +17,7 @@ log = logging.getLogger("outbox_client.engine")
 _LEVELS = {"ERROR": logging.ERROR, "WARN": logging.WARNING, "INFO": logging.INFO}
 
 # A forked process can keep a pipe open after the engine has exited, so the end of its output may never come.
-_OUTPUT_TIMEOUT = 1.0
+_OUTPUT_TIMEOUT = 10.0
 
 
 class EngineProcess:
@@ -54,7 +54,8 @@ class EngineProcess:
                 raise WorkerError(f"cannot start the engine: {response['error']['message']}")
             if response["protocol"] == PROTOCOL:
                 return Address(response["url"])
-        self.stop(_OUTPUT_TIMEOUT)
+        # Without a response, only the exit code shows the cause.
+        self.stop(0 if self._response else _OUTPUT_TIMEOUT)
         if self._response or self.exit_code in (0, 2):
             raise WorkerError(
                 f"cannot start the engine: {self._binary} is too old, or is another program; {INSTALL_FIX}"
@@ -62,7 +63,7 @@ class EngineProcess:
         raise WorkerError(f"cannot start the engine: {self.describe_exit()}")
 
     def describe_exit(self) -> str:
-        self._logger.join(_OUTPUT_TIMEOUT)
+        self._wait_for_log()
         code = self.exit_code or 0
         text = f"it was killed by signal {-code}" if code < 0 else f"it exited with code {code}"
         return f"{text} after logging: {self.last_log_line}" if code > 0 and self.last_log_line else text
@@ -80,9 +81,14 @@ class EngineProcess:
         self._popen.kill()
         with suppress(subprocess.TimeoutExpired):
             self._popen.wait(_OUTPUT_TIMEOUT)
-        self._logger.join(_OUTPUT_TIMEOUT)
+        self._wait_for_log()
         with suppress(OSError):
             self._stdin.close()
+
+    def _wait_for_log(self) -> None:
+        # The log does not explain a kill, so it must not delay the restart.
+        if (code := self.exit_code) is not None and code >= 0:
+            self._logger.join(_OUTPUT_TIMEOUT)
 
     def _exchange(self, request: bytes) -> None:
         with suppress(OSError, ValueError):  # The engine has exited, and its output or exit code tells why.

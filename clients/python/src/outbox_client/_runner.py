@@ -20,8 +20,9 @@ from ._signals import interrupt_task
 from ._slots import Slots
 from ._watchdog import STOP_TIMEOUT, watch
 
-# How long a shutdown waits for the responses to the claims that it has withdrawn.
-_WITHDRAW_TIMEOUT = 2.0
+# The time for all steps of a shutdown that follow the grace period: cancelled handlers stop, withdrawn claims
+# return, outcomes are recorded, and the engine exits.
+_SHUTDOWN_TIMEOUT = STOP_TIMEOUT + REQUEST_TIMEOUT
 
 
 class Runner:
@@ -32,6 +33,7 @@ class Runner:
         # Unlike an Event, a SimpleQueue is safe to use in a signal handler.
         self._stops: SimpleQueue[None] = SimpleQueue()
         self._is_stopping = False
+        self._shutdown_deadline = 0.0
         self._error: BaseException | None = None
 
     def stop(self) -> None:
@@ -48,7 +50,7 @@ class Runner:
         except BaseException as error:
             self._fail(error)
         if engine:
-            engine.stop()
+            engine.stop(self._remaining_time())
         if self._error:
             raise self._error
 
@@ -73,10 +75,7 @@ class Runner:
         for claimer in claimers.values():
             claimer.stop()
         log.info("worker stopping: jobs=%d grace=%gs", len(slots.jobs()), settings.grace)
-        deadline = time.monotonic() + _WITHDRAW_TIMEOUT
-        for thread in threads:
-            thread.join(max(0, deadline - time.monotonic()))
-        self._finish_jobs(slots)
+        self._finish_jobs(slots, threads)
         reporter.close()
         slots.close()
         for executor in executors.values():
@@ -91,20 +90,27 @@ class Runner:
         log.info("worker started: name=%r queues=%r", self._settings.name, list(self._settings.handlers))
         slots.notify()
 
-    def _finish_jobs(self, slots: Slots) -> None:
+    def _finish_jobs(self, slots: Slots, claimer_threads: list[threading.Thread]) -> None:
         def are_recorded() -> bool:
             return all(job.is_recorded for job in slots.jobs())
 
         slots.wait_for(are_recorded, self._settings.grace)
+        self._shutdown_deadline = time.monotonic() + _SHUTDOWN_TIMEOUT
         for job in slots.jobs():
             job.cancel("the grace period of the shutdown has ended")
-        if not slots.wait_for(are_recorded, STOP_TIMEOUT + REQUEST_TIMEOUT):
+        # A withdrawn claim can still return jobs, which are then requeued.
+        for thread in claimer_threads:
+            thread.join(self._remaining_time())
+        if not slots.wait_for(are_recorded, self._remaining_time()):
             self._fail(
                 WorkerError(
                     "cannot record all job outcomes before stopping, because the relay is unavailable or the "
                     "jobs are locked; those jobs will run again when their leases expire"
                 )
             )
+
+    def _remaining_time(self) -> float:
+        return max(0, self._shutdown_deadline - time.monotonic())
 
     def _spawn(self, name: str, target: Callable[..., None], *arguments: object) -> threading.Thread:
         def run() -> None:

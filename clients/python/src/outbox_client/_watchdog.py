@@ -12,8 +12,9 @@ from ._outcome import nack
 from ._settings import Settings
 from ._slots import Slots
 
-# How long a job may wait for the event loop before it is left to other workers.
-_START_TIMEOUT = 2.0
+# A job may wait for the event loop for a third of its lease, or at least this long. It is then left to other
+# workers.
+_MIN_START_TIMEOUT = 2.0
 
 # How long a cancelled handler may take to stop before its job is reported anyway. Heartbeats continue until
 # then, so that its key's next job does not start early.
@@ -42,7 +43,7 @@ def watch(
             elif now - job.started_at >= job.timeout:
                 cause = f"timed out after {job.timeout:g}s"
                 job.cancel(cause, nack(cause))
-            elif now - job.queued_on_loop_at >= _START_TIMEOUT:
+            elif now - job.queued_on_loop_at >= max(job.lease / 3, _MIN_START_TIMEOUT):
                 claimers[job.queue].pause_until_idle(loop)
                 cause = "the event loop is blocked, so it cannot start; run blocking code in plain handlers"
                 job.cancel(cause, unless_started=True)

@@ -13,10 +13,8 @@ const PROTOCOL = 1;
 /** The exit code for an unknown command. */
 const USAGE_ERROR = 2;
 
-const STOP_TIMEOUT_MS = 5000;
-
 /** How long to wait for the rest of the output, because a process that the engine has started may hold the pipes. */
-const OUTPUT_TIMEOUT_MS = 500;
+const OUTPUT_TIMEOUT_MS = 10_000;
 
 const LEVELS: Record<string, Level> = { warn: "warn", error: "error" };
 
@@ -56,7 +54,9 @@ export class EngineProcess {
     child.on("close", () => outputEnded.set());
     child.on("exit", (code, signal) => {
       this.wasInterrupted = signal === "SIGINT" || signal === "SIGTERM";
-      void outputEnded.wait(OUTPUT_TIMEOUT_MS).then(() => onExit(this.#describeExit(binary, code, signal)));
+      // The output does not explain a kill, so it must not delay the restart.
+      const timeoutMs = signal ? 0 : OUTPUT_TIMEOUT_MS;
+      void outputEnded.wait(timeoutMs).then(() => onExit(this.#describeExit(binary, code, signal)));
     });
     // A write fails if the engine has exited, which is reported above.
     child.stdin.on("error", () => undefined);
@@ -74,12 +74,12 @@ export class EngineProcess {
   }
 
   /** An engine that is not ready has no work to finish. */
-  async stop(): Promise<void> {
+  async stop(timeoutMs: number): Promise<void> {
     // The line also works if a forked process holds the pipe.
     this.#child.stdin?.end("\n");
-    if (this.endpoint && (await this.exited.wait(STOP_TIMEOUT_MS))) return;
+    if (this.endpoint && (await this.exited.wait(timeoutMs))) return;
     this.kill("it did not stop");
-    await this.exited.wait(STOP_TIMEOUT_MS);
+    await this.exited.wait(OUTPUT_TIMEOUT_MS);
   }
 
   #readGreeting(binary: string, line: string, token: string): void {

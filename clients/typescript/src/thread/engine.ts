@@ -3,7 +3,7 @@
 import { WorkerError } from "../errors.js";
 import type { Log } from "../log.js";
 import type { EngineSettings } from "../messages.js";
-import { Api, Unavailable } from "./api.js";
+import { Api, REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
 import { EngineProcess } from "./engine-process.js";
 import { Latch } from "./latch.js";
 
@@ -18,10 +18,12 @@ const FIRST_RESTART_DELAY_MS = 100;
 const START_SILENCE_TIMEOUT_MS = 60_000;
 
 const PROBE_INTERVAL_MS = 2000;
-const PROBE_TIMEOUT_MS = 3000;
 
-/** A single probe also times out if this whole process was suspended. */
-const MAX_FAILED_PROBES = 3;
+/**
+ * The timeouts of consecutive probes, all of which must fail. A slow engine gets as long as for any request. The first
+ * probe also times out if this whole process was suspended, so a second one confirms it.
+ */
+const PROBE_TIMEOUTS_MS = [REQUEST_TIMEOUT_MS, 3000];
 
 export class Engine {
   readonly #ready = new Latch();
@@ -50,9 +52,10 @@ export class Engine {
     throw this.#error ?? new Unavailable("the engine is restarting");
   }
 
-  async stop(): Promise<void> {
+  /** Kills the engine if it has not exited within the timeout. */
+  async stop(timeoutMs: number): Promise<void> {
     this.#stopping.set();
-    await this.#process?.stop();
+    await this.#process?.stop(timeoutMs);
   }
 
   async #supervise(): Promise<void> {
@@ -82,12 +85,19 @@ export class Engine {
     if (!child.endpoint) return false;
     const [api, readyAt] = [(this.#api = new Api(child.endpoint)), performance.now()];
     this.#ready.set();
-    let failedProbes = 0;
-    while (!(await child.exited.wait(failedProbes > 0 ? FIRST_RESTART_DELAY_MS : PROBE_INTERVAL_MS))) {
-      failedProbes = (await api.isResponsive(PROBE_TIMEOUT_MS)) ? 0 : failedProbes + 1;
-      if (failedProbes === MAX_FAILED_PROBES) child.kill("it stopped responding");
+    while (!(await child.exited.wait(PROBE_INTERVAL_MS))) {
+      // An engine that is shutting down no longer accepts requests.
+      if ((await isFrozen(child, api)) && !this.#stopping.isSet) child.kill("it stopped responding");
     }
     this.#api = undefined;
     return performance.now() - readyAt >= STABLE_RUN_MS;
   }
+}
+
+async function isFrozen(child: EngineProcess, api: Api): Promise<boolean> {
+  for (const timeoutMs of PROBE_TIMEOUTS_MS) {
+    // A probe also fails if the engine has just exited.
+    if ((await api.isResponsive(timeoutMs)) || (await child.exited.wait(FIRST_RESTART_DELAY_MS))) return false;
+  }
+  return true;
 }

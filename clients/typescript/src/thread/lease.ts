@@ -13,8 +13,8 @@ import { Latch } from "./latch.js";
 /** How long a cancelled handler may take to stop before its job is reported anyway. */
 export const STOP_TIMEOUT_MS = 10_000;
 
-/** How long a job may wait for the application's event loop before it is left to other workers. */
-const START_TIMEOUT_MS = 2000;
+/** A job may wait for the event loop for a third of its lease, or at least this long. It is then left to others. */
+const MIN_START_TIMEOUT_MS = 2000;
 
 const RETRY_INTERVAL_MS = 1000;
 
@@ -58,7 +58,7 @@ export class Lease {
 
   /** Begins the wait for the handler's start. */
   handOver(now: number): void {
-    if (this.#phase === "waiting") this.#deadline = now + START_TIMEOUT_MS;
+    if (this.#phase === "waiting") this.#deadline = now + Math.max(this.#lengthMs / 3, MIN_START_TIMEOUT_MS);
   }
 
   /** Acts on what the application's thread has written to the flags, and on the deadlines that have passed. */

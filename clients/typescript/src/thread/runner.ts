@@ -17,8 +17,11 @@ import { Reporter } from "./reporter.js";
 /** One timer serves the deadlines of all jobs. */
 const CHECK_INTERVAL_MS = 50;
 
-/** How long a shutdown waits for the response to a claim that it has withdrawn. */
-const WITHDRAW_TIMEOUT_MS = 2000;
+/**
+ * The time for all steps of a shutdown that follow the grace period: cancelled handlers stop, withdrawn claims return,
+ * outcomes are recorded, and the engine exits.
+ */
+const SHUTDOWN_TIMEOUT_MS = STOP_TIMEOUT_MS + REQUEST_TIMEOUT_MS;
 
 /** How long the application's thread may take to end this one before its event loop counts as blocked. */
 const TERMINATE_TIMEOUT_MS = 5000;
@@ -33,6 +36,7 @@ export class Runner {
   readonly #queues: Queue[];
   #checkTimer: NodeJS.Timeout | undefined;
   #isLoopBlocked = false;
+  #shutdownDeadline = 0;
   #error: string | undefined;
 
   constructor(settings: Settings, send: (message: FromThread) => void) {
@@ -62,7 +66,7 @@ export class Runner {
     const engine = this.#relay instanceof Engine ? this.#relay : undefined;
     if (engine) await Promise.race([engine.start(), stopping.wait()]);
     await this.#serve();
-    await engine?.stop();
+    await engine?.stop(this.#remainingMs());
     send({ type: "stopped", error: this.#error });
     await sleep(TERMINATE_TIMEOUT_MS);
     this.#warnWhileBlocked("the worker has stopped, but the event loop is blocked", { cause: this.#error });
@@ -79,10 +83,16 @@ export class Runner {
       withdrawal.abort();
       queue.wake();
     }
-    await claimsEnded.wait(WITHDRAW_TIMEOUT_MS);
     await this.#allReported(settings.grace * 1000);
+    this.#shutdownDeadline = performance.now() + SHUTDOWN_TIMEOUT_MS;
     for (const lease of this.#leases()) lease.cancel("the grace period of the shutdown has ended", "advisory");
-    if (!(await this.#allReported(STOP_TIMEOUT_MS + REQUEST_TIMEOUT_MS))) fail(new WorkerError(OUTCOMES_NOT_RECORDED));
+    // A withdrawn claim can still return jobs, which are then requeued.
+    await claimsEnded.wait(this.#remainingMs());
+    if (!(await this.#allReported(this.#remainingMs()))) fail(new WorkerError(OUTCOMES_NOT_RECORDED));
+  }
+
+  #remainingMs(): number {
+    return this.#shutdownDeadline - performance.now();
   }
 
   #leases(): Lease[] {
