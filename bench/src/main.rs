@@ -190,7 +190,6 @@ enum Benchmark {
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    outbox_tests::process::share_session_with_children();
     let json = arguments.json.as_deref();
     match arguments.command {
         Command::Benchmark(benchmark) => print(&measure(benchmark).await?, json),

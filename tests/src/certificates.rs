@@ -20,7 +20,7 @@ const SCRIPT: &str = r"
     cp ca.crt clients.pem
 ";
 
-/// Generates test certificates in `directory`. Returns `false` if `openssl` is not installed.
+/// Generates test certificates in `directory`.
 ///
 /// - `ca.crt`: the CA that signs the server and client certificates.
 /// - `server.crt` and `server.key`: valid for the name `localhost`, but not for any IP address.
@@ -31,11 +31,8 @@ const SCRIPT: &str = r"
 ///
 /// # Errors
 /// Returns an error if `openssl` fails. The error includes its output.
-pub fn make_certificates(directory: &Path) -> Result<bool> {
-    if Command::new("openssl").arg("version").output().is_err() {
-        return Ok(false);
-    }
+pub fn make_certificates(directory: &Path) -> Result<()> {
     let output = Command::new("sh").arg("-c").arg(SCRIPT).current_dir(directory).output()?;
     ensure!(output.status.success(), "openssl: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(true)
+    Ok(())
 }

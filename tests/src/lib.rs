@@ -1,11 +1,26 @@
-//! Support code for the integration tests: temporary servers, relay processes and store contract harnesses.
-#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this crate is not released")]
+//! Support code for all groups of tests: temporary servers, relay processes, fixtures and store contract harnesses.
+#![allow(
+    missing_docs,
+    clippy::exhaustive_enums,
+    clippy::exhaustive_structs,
+    reason = "this crate is not released"
+)]
 
 pub mod brokers;
 pub mod browser;
 pub mod certificates;
+pub mod checker;
+pub mod cli;
+pub mod clock;
+pub mod consume;
+pub mod diagnosis;
+pub mod endpoints;
+pub mod fixture;
+pub mod grants;
 pub mod harness;
+pub mod http;
 pub mod invariants;
+pub mod job_queue;
 pub mod kerberos;
 pub mod pgbouncer;
 pub mod postgres;
@@ -13,7 +28,26 @@ pub mod process;
 pub mod protocol;
 pub mod proxy;
 pub mod run_log;
+pub mod schedules;
 pub mod scripted_job;
+pub mod sqlite_shell;
+mod test_databases;
+pub mod writers;
+
+use std::time::Duration;
+
+/// How long a test waits for something before it fails. This only detects a hang, so no test depends on its speed.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the seed for a test's random choices. It is 1 unless `OUTBOX_TEST_SEED` is set, as `scripts/test --random` does.
+///
+/// # Panics
+/// Panics if the variable is not a number.
+#[must_use]
+pub fn seed() -> u64 {
+    std::env::var("OUTBOX_TEST_SEED")
+        .map_or(1, |seed| seed.parse().expect("OUTBOX_TEST_SEED is not a number"))
+}
 
 /// Records that the current test was skipped, so that it is not counted as passed.
 ///
@@ -42,13 +76,4 @@ pub fn skip(reason: &str) {
 #[must_use]
 pub fn is_long_run() -> bool {
     std::env::var_os("OUTBOX_TEST_LONG").is_some()
-}
-
-/// Waits until fewer than two CPU-heavy tests are running. Hold the permit for the whole test.
-///
-/// Call this in soak tests, memory tests and tests that start their own Kafka or RabbitMQ. Running more than
-/// two such tests at once would cause timeouts on a small machine.
-pub async fn heavy_test_permit() -> tokio::sync::SemaphorePermit<'static> {
-    static PERMITS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
-    PERMITS.acquire().await.expect("the semaphore is never closed")
 }

@@ -19,6 +19,7 @@ use tokio::sync::OnceCell;
 
 use crate::brokers::free_port;
 use crate::process::{STARTUP_TIMEOUT, cpu_time, spawn, wait_until};
+use crate::{HANG_TIMEOUT, test_databases};
 
 /// Options for a temporary server.
 #[derive(Clone, Debug)]
@@ -55,60 +56,32 @@ fn installed_bin() -> anyhow::Result<PathBuf> {
         .context("no PostgreSQL in /usr/lib/postgresql: install it (Debian: apt-get install postgresql) or set OUTBOX_TEST_POSTGRES_BIN")
 }
 
-/// Returns the servers for the store contract tests: the installed version, and a second version if
-/// `OUTBOX_TEST_POSTGRES18_BIN` is set. Each starts once per test binary, with `fsync` and autovacuum disabled.
+/// Returns the server that a test binary's tests share. It starts on first use.
 ///
 /// # Panics
-/// Panics if a server cannot be started.
-pub fn shared() -> &'static [Postgres] {
-    static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(start_each_version);
-    &SERVERS
+/// Panics if the server cannot be started.
+pub fn shared() -> &'static Postgres {
+    static SERVER: LazyLock<Postgres> = LazyLock::new(start_installed);
+    &SERVER
 }
 
-/// Starts new servers with the same versions and settings as [`shared`].
-///
-/// # Panics
-/// Panics if a server cannot be started.
-pub fn start_each_version() -> Vec<Postgres> {
-    let newest = std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(|bin| start_shared(bin.into()));
-    std::iter::once(start_installed()).chain(newest).collect()
-}
-
-/// Starts a new server of the installed version, with the same settings as [`shared`].
+/// Starts a new server of the installed version, with `fsync` and autovacuum disabled.
 ///
 /// # Panics
 /// Panics if the server cannot be started.
 pub fn start_installed() -> Postgres {
-    start_shared(installed_bin().expect("cannot find PostgreSQL"))
-}
-
-/// Returns a server running the oldest supported version. It starts once per test binary.
-///
-/// If `OUTBOX_TEST_POSTGRES13_BIN` is not set, records the calling test as skipped and returns `None`.
-///
-/// # Panics
-/// Panics if the server cannot be started.
-pub fn oldest() -> Option<&'static Postgres> {
-    static SERVER: LazyLock<Option<Postgres>> =
-        LazyLock::new(|| std::env::var_os("OUTBOX_TEST_POSTGRES13_BIN").map(|bin| start_shared(bin.into())));
-    if SERVER.is_none() {
-        crate::skip("OUTBOX_TEST_POSTGRES13_BIN is not set");
-    }
-    SERVER.as_ref()
-}
-
-fn start_shared(bin: PathBuf) -> Postgres {
-    // Autovacuum would keep visiting the hundreds of databases that finished tests leave behind.
+    // Autovacuum would take locks and snapshots, and change query plans, at times that a test cannot control.
     let settings = vec!["autovacuum=off".to_owned()];
-    Postgres::start(Options { bin, fsync: false, settings }).expect("cannot start PostgreSQL")
+    let installed = Options::installed().expect("cannot find PostgreSQL");
+    Postgres::start(Options { fsync: false, settings, ..installed }).expect("cannot start PostgreSQL")
 }
 
 /// Waits until a SQL expression or scalar query evaluates to true.
 ///
 /// # Errors
-/// Returns an error if the query fails or is still not true after a minute.
+/// Returns an error if the query fails or is still not true after [`HANG_TIMEOUT`].
 pub async fn until_true(connection: &mut PgConnection, condition: &str) -> anyhow::Result<()> {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    let deadline = tokio::time::Instant::now() + HANG_TIMEOUT;
     let query = || sqlx::query_scalar::<_, bool>(AssertSqlSafe(format!("select ({condition}) is true")));
     while !query().fetch_one(&mut *connection).await? {
         ensure!(tokio::time::Instant::now() < deadline, "timed out waiting for: {condition}");
@@ -124,7 +97,7 @@ pub async fn until_true(connection: &mut PgConnection, condition: &str) -> anyho
 pub fn psql(url: &str, script: &str) -> anyhow::Result<()> {
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(script.as_bytes())?;
-    let mut psql = Command::new(installed_bin()?.join("psql"));
+    let mut psql = Command::new("psql");
     let output = psql.args(["-qX", "-v", "ON_ERROR_STOP=1", "-d", url, "-f"]).arg(file.path()).output()?;
     ensure!(output.status.success(), "psql: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
@@ -151,7 +124,7 @@ pub struct Postgres {
     port: u16,
     supervisor: Mutex<Child>,
     databases: AtomicU32,
-    template: OnceCell<String>,
+    template: OnceCell<()>,
 }
 
 impl Postgres {
@@ -282,8 +255,7 @@ impl Postgres {
             }
             pids.iter().all(|&pid| has_exited(pid))
         };
-        wait_until("PostgreSQL to exit", Duration::from_secs(60), has_stopped)
-            .with_context(|| describe_running(&pids))
+        wait_until("PostgreSQL to exit", HANG_TIMEOUT, has_stopped).with_context(|| describe_running(&pids))
     }
 
     /// Returns the process IDs of the server, starting with the postmaster.
@@ -323,38 +295,52 @@ impl Postgres {
         format!("postgres:///{database}?host={}&port={}&user=postgres", self.dir.display(), self.port)
     }
 
-    /// Creates an empty database and returns its URL.
+    /// Creates an empty database and returns its URL. The database is dropped when the calling test ends.
     ///
     /// # Errors
     /// Returns an error if the connection or `CREATE DATABASE` fails.
     pub async fn create_database(&self) -> anyhow::Result<String> {
-        self.copy_database("template0").await
+        self.create_database_with_encoding("UTF8").await
     }
 
-    async fn copy_database(&self, template: &str) -> anyhow::Result<String> {
+    /// Works like [`Postgres::create_database`], with another encoding.
+    ///
+    /// # Errors
+    /// Returns an error if the connection or `CREATE DATABASE` fails.
+    pub async fn create_database_with_encoding(&self, encoding: &str) -> anyhow::Result<String> {
+        self.create_test_database(&format!("TEMPLATE template0 ENCODING '{encoding}'")).await
+    }
+
+    async fn create_test_database(&self, options: &str) -> anyhow::Result<String> {
         let name = format!("t{}", self.databases.fetch_add(1, Ordering::Relaxed));
-        let mut admin = PgConnection::connect(&self.url("postgres")).await?;
-        // Copying the files takes half the time of the default since PostgreSQL 15.
-        let strategy = if admin.server_version_num() >= Some(150_000) { "STRATEGY FILE_COPY" } else { "" };
-        let create = format!("CREATE DATABASE {name} TEMPLATE {template} {strategy}");
-        sqlx::raw_sql(AssertSqlSafe(create)).execute(&mut admin).await?;
-        admin.close().await?;
+        self.create_named_database(&name, options).await?;
+        test_databases::drop_when_test_ends(&self.dir, self.url("postgres"), name.clone());
         Ok(self.url(&name))
     }
 
-    /// Creates a database with the current schema and returns its URL. Only the first call runs the migrations.
+    async fn create_named_database(&self, name: &str, options: &str) -> anyhow::Result<()> {
+        let mut admin = PgConnection::connect(&self.url("postgres")).await?;
+        // Copying the files takes half the time of the default since PostgreSQL 15.
+        let strategy = if admin.server_version_num() >= Some(150_000) { "STRATEGY FILE_COPY" } else { "" };
+        let create = format!("CREATE DATABASE {name} {options} {strategy}");
+        sqlx::raw_sql(AssertSqlSafe(create)).execute(&mut admin).await?;
+        Ok(admin.close().await?)
+    }
+
+    /// Works like [`Postgres::create_database`], and adds the current schema. Only the first call runs the migrations.
     ///
     /// # Errors
     /// Returns an error if the database cannot be created or migrated.
     pub async fn create_migrated_database(&self) -> anyhow::Result<String> {
         let migrate = async || {
-            let url = self.create_database().await?;
-            let store = PostgresStore::connect(PostgresOptions::from_url(&url)?).await?;
+            self.create_named_database("migrated", "TEMPLATE template0").await?;
+            let store = PostgresStore::connect(PostgresOptions::from_url(&self.url("migrated"))?).await?;
             store.migrate().await?;
             store.close().await;
-            anyhow::Ok(url.rsplit('/').next().unwrap_or_default().to_owned())
+            anyhow::Ok(())
         };
-        self.copy_database(self.template.get_or_try_init(migrate).await?).await
+        self.template.get_or_try_init(migrate).await?;
+        self.create_test_database("TEMPLATE migrated").await
     }
 }
 
@@ -441,6 +427,8 @@ fn settings(options: &Options, dir: &Path, port: u16) -> Vec<String> {
         format!("unix_socket_directories={}", dir.display()),
         "wal_level=logical".to_owned(),
         "max_connections=300".to_owned(),
+        // The default uses /dev/shm, which has only 64 MB in a container.
+        "dynamic_shared_memory_type=mmap".to_owned(),
     ];
     if !options.fsync {
         settings.extend(["fsync=off".to_owned(), "full_page_writes=off".to_owned()]);

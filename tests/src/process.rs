@@ -5,7 +5,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
@@ -13,8 +12,6 @@ use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
-
-static SHARE_SESSION: AtomicBool = AtomicBool::new(false);
 
 /// Spawns `command` from a thread that lives as long as this process.
 ///
@@ -42,25 +39,11 @@ pub fn spawn(command: Command) -> io::Result<Child> {
 
 /// Returns a command that runs `program` under `setpriv` (util-linux), so that the program is killed when its
 /// parent exits.
-///
-/// By default, the program gets its own session. With autogroup scheduling, Linux divides the CPU equally between
-/// sessions, and each PostgreSQL backend has its own. In the tests' session, all relays and brokers would share one
-/// backend's time.
 #[must_use]
 pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]);
-    if !SHARE_SESSION.load(Ordering::Relaxed) {
-        command.arg("setsid");
-    }
-    command.arg(program);
+    command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     command
-}
-
-/// Makes [`child_command`] keep its programs in this process's session. A benchmark needs this, so that they get no
-/// larger share of the CPU than the code that they are compared with.
-pub fn share_session_with_children() {
-    SHARE_SESSION.store(true, Ordering::Relaxed);
 }
 
 /// Returns the Python interpreter that has the broker client libraries installed. `scripts/test` puts the
@@ -116,6 +99,14 @@ pub fn orders_bin() -> anyhow::Result<PathBuf> {
 /// Returns an error if the binary is missing. The error includes the build command.
 pub fn released_app_bin() -> anyhow::Result<PathBuf> {
     find_binary("compat", "OUTBOX_RELEASED_APP_BIN", "cargo build -p compat")
+}
+
+/// Returns the path of the `job-worker` test program, from `OUTBOX_JOB_WORKER_BIN` or else the target directory.
+///
+/// # Errors
+/// Returns an error if the binary is missing. The error includes the build command.
+pub fn job_worker_bin() -> anyhow::Result<PathBuf> {
+    find_binary("job-worker", "OUTBOX_JOB_WORKER_BIN", "cargo build -p outbox-tests")
 }
 
 /// Returns the CPU time used by these processes and their exited children, at clock tick resolution.

@@ -237,7 +237,7 @@ mod tests {
 
     #[tokio::test]
     async fn callers_share_the_open_connection_if_the_server_refuses_another() {
-        let postgres = &outbox_tests::postgres::shared()[0];
+        let postgres = outbox_tests::postgres::shared();
         let mut admin = PgConnection::connect(&postgres.url("postgres")).await.unwrap();
         sqlx::query("create role pool_of_one login connection limit 1").execute(&mut admin).await.unwrap();
         let url = postgres.url("postgres").replacen("//postgres", "//pool_of_one", 1);
@@ -260,7 +260,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_connection_in_regular_use_stays_open() {
-        let url = outbox_tests::postgres::shared()[0].url("postgres");
+        let url = outbox_tests::postgres::shared().url("postgres");
         let server = Arc::new(Server::new(PostgresOptions::from_url(&url).unwrap(), None));
         let pool = Pool::quick(server, 2, Duration::from_secs(60));
         let mut first = pool.acquire().await.unwrap();

@@ -34,7 +34,7 @@ pub struct RabbitMq {
     directory: Directory,
     port: u16,
     /// The TLS port, which requires a client certificate. `None` if `openssl` is not installed.
-    tls_port: Option<u16>,
+    tls_port: u16,
     dist_port: u16,
     mapper_port: u16,
     server: Mutex<Child>,
@@ -106,8 +106,8 @@ impl RabbitMq {
         mapper: Option<Child>,
         vhosts: usize,
     ) -> Result<Self> {
-        let (port, dist_port) = (free_port()?, free_port()?);
-        let tls_port = if make_certificates(directory.path())? { Some(free_port()?) } else { None };
+        let (port, dist_port, tls_port) = (free_port()?, free_port()?, free_port()?);
+        make_certificates(directory.path())?;
         write_files(directory.path(), port, tls_port, vhosts)?;
         let server = spawn(server(directory.path(), port, dist_port, mapper_port)?)?;
         let node = Self {
@@ -171,9 +171,9 @@ impl RabbitMq {
     /// Returns the TLS URL of `vhost` and the directory that contains `ca.crt`, `client.crt` and
     /// `client.key`.
     #[must_use]
-    pub fn tls(&self, vhost: &Vhost) -> Option<(String, &Path)> {
-        let url = format!("amqps://guest:guest@localhost:{}/{}", self.tls_port?, vhost.name);
-        Some((url, self.directory.path()))
+    pub fn tls(&self, vhost: &Vhost) -> (String, &Path) {
+        let url = format!("amqps://guest:guest@localhost:{}/{}", self.tls_port, vhost.name);
+        (url, self.directory.path())
     }
 
     /// Runs `rabbitmqctl ARGUMENTS…` against this node.
@@ -223,7 +223,7 @@ impl Vhost {
     }
 }
 
-fn write_files(directory: &Path, port: u16, tls_port: Option<u16>, vhost_count: usize) -> Result<()> {
+fn write_files(directory: &Path, port: u16, tls_port: u16, vhost_count: usize) -> Result<()> {
     let definitions = directory.join("definitions.json");
     fs::write(
         directory.join("rabbitmq.conf"),
@@ -231,7 +231,7 @@ fn write_files(directory: &Path, port: u16, tls_port: Option<u16>, vhost_count: 
             "listeners.tcp.1 = 127.0.0.1:{port}\nload_definitions = {}\nmax_message_size = {MAX_MESSAGE_BYTES}\n\
              disk_free_limit.absolute = 10MB\n{}",
             definitions.display(),
-            tls_port.map(|port| tls_settings(directory, port)).unwrap_or_default()
+            tls_settings(directory, tls_port)
         ),
     )?;
     fs::write(directory.join("enabled_plugins"), "[].\n")?;

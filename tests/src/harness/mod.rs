@@ -38,13 +38,12 @@ pub trait SqlHarness: Harness {
     }
 }
 
-/// Creates a fresh database on SQLite and on each shared PostgreSQL server.
+/// Creates a fresh database on each engine.
 pub async fn each_engine() -> Vec<Box<dyn SqlHarness>> {
-    let mut all: Vec<Box<dyn SqlHarness>> = vec![Box::new(SqliteHarness::new().await)];
-    for server in crate::postgres::shared() {
-        all.push(Box::new(PostgresHarness::new(server).await));
-    }
-    all
+    vec![
+        Box::new(SqliteHarness::new().await),
+        Box::new(PostgresHarness::new(crate::postgres::shared()).await),
+    ]
 }
 
 /// Returns the offset of `available_at` from now, in milliseconds. Returns `None` for a row that is ready

@@ -42,16 +42,7 @@ async fn run(db: impl SqliteExecutor<'_>, sql: String) {
 impl SqliteHarness {
     /// Creates a migrated database.
     pub async fn new() -> Self {
-        Self::in_directory(TempDir::new().expect("directory")).await
-    }
-
-    /// Creates a migrated database in `/dev/shm` if available. Every claim flushes the database file, so
-    /// tests run faster on a RAM disk.
-    pub async fn in_memory_if_possible() -> Self {
-        Self::in_directory(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("directory")).await
-    }
-
-    async fn in_directory(dir: TempDir) -> Self {
+        let dir = TempDir::new().expect("directory");
         let mut store_options = SqliteOptions::new(dir.path().join("outbox.db"), "migrate");
         store_options.create = true;
         let store = SqliteStore::open(store_options).await.expect("open");

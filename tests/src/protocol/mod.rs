@@ -22,7 +22,7 @@ mod search;
 mod state;
 mod step;
 
-pub use search::{Outcome, search};
+pub use search::{Outcome, assert_holds, search};
 
 /// The size of the model, the faults that it includes and the protocol rules that it applies.
 #[derive(Clone, Copy, Debug)]

@@ -100,3 +100,13 @@ fn trace(seen: &[Node], mut index: usize) -> String {
     lines.reverse();
     lines.join("\n")
 }
+
+/// Panics unless every reachable state of the model is in order and can make progress.
+pub fn assert_holds(config: &ModelConfig) {
+    match search(config) {
+        Outcome::Holds { states } => assert!(states > 1000, "the search visited only {states} states"),
+        Outcome::Bounded => panic!("{config:?} has more than {} states", config.max_states),
+        Outcome::Inversion(trace) => panic!("{config:?}: out of order\n{trace}"),
+        Outcome::Stuck(trace) => panic!("{config:?}: stuck\n{trace}"),
+    }
+}

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::cli::{connect, sql};
+use outbox_tests::fixture::{Database, Engine, Fixture};
+use outbox_tests::grants::{documented_grants, unprivileged_role};
 use serde_json::Value;
-
-use crate::cli::{connect, sql};
-use crate::fixture::{Database, Engine, Fixture};
-use crate::grants::{documented_grants, unprivileged_role};
 
 const CONFIG: &str = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n";
 const INSERT: &str =

@@ -5,11 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::cli::{Cli, connect, delivers, runs_a_job, sql};
 use outbox_tests::postgres::{Options, Postgres, shared, until_true};
 use outbox_tests::process::Relay;
 use sqlx::PgConnection;
-
-use crate::cli::{Cli, connect, delivers, runs_a_job, sql};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -226,36 +225,30 @@ async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
 /// timeouts that are set on the role.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn role_settings_are_reported_or_overridden() -> Result<()> {
-    for server in shared() {
-        let url = server.create_database().await?;
-        let mut db = connect(&url).await?;
-        let name = url.rsplit('/').next().unwrap_or_default().to_owned();
-        let cli = Cli::new(&format!("url = \"{url}\""))?;
-        cli.succeeds(&["migrate", "up"])?;
-        sql(
-            &mut db,
-            &format!("alter role postgres in database {name} set default_transaction_read_only = on"),
-        )
+    let url = shared().create_database().await?;
+    let mut db = connect(&url).await?;
+    let name = url.rsplit('/').next().unwrap_or_default().to_owned();
+    let cli = Cli::new(&format!("url = \"{url}\""))?;
+    cli.succeeds(&["migrate", "up"])?;
+    sql(&mut db, &format!("alter role postgres in database {name} set default_transaction_read_only = on"))
         .await?;
-        for command in ["run", "check"] {
-            cli.fails(&[command], &["default_transaction_read_only = off"])?;
-        }
-        let mut settings = format!(
-            "set default_transaction_read_only = off; alter role postgres in database {name} reset default_transaction_read_only;"
-        );
-        let known = "select string_agg(name, ' ') from pg_settings where name in ('idle_session_timeout', 'transaction_timeout')";
-        let known: Option<String> = sqlx::query_scalar(known).fetch_one(&mut db).await?;
-        for setting in
-            known.context("PostgreSQL 14 and later should have a session timeout setting")?.split(' ')
-        {
-            settings.push_str(&format!("alter database {name} set {setting} = '300ms';"));
-        }
-        sql(&mut db, &settings).await?;
-        let relay = cli.relay()?;
-        delivers(&mut db, &relay).await?;
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        delivers(&mut db, &relay).await?;
-        ensure!(!relay.log().contains("WARN") && !relay.log().contains("ERROR"), "{}", relay.log());
+    for command in ["run", "check"] {
+        cli.fails(&[command], &["default_transaction_read_only = off"])?;
     }
+    let mut settings = format!(
+        "set default_transaction_read_only = off; alter role postgres in database {name} reset default_transaction_read_only;"
+    );
+    let known = "select string_agg(name, ' ') from pg_settings where name in ('idle_session_timeout', 'transaction_timeout')";
+    let known: Option<String> = sqlx::query_scalar(known).fetch_one(&mut db).await?;
+    for setting in known.context("PostgreSQL 14 and later should have a session timeout setting")?.split(' ')
+    {
+        settings.push_str(&format!("alter database {name} set {setting} = '300ms';"));
+    }
+    sql(&mut db, &settings).await?;
+    let relay = cli.relay()?;
+    delivers(&mut db, &relay).await?;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    delivers(&mut db, &relay).await?;
+    ensure!(!relay.log().contains("WARN") && !relay.log().contains("ERROR"), "{}", relay.log());
     Ok(())
 }

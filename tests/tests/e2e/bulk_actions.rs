@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::Relay;
+use outbox_tests::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 use tokio::time::sleep;
-
-use crate::chaos::seed;
-use crate::fixture::{Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 const CONFIG: &str = "[queues.default]\nsink = \"null\"\n[queues.aside]\nsink = \"null\"\nkeep_for = \"1s\"\n\

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use outbox_tests::fixture::{Engine, Fixture};
 use tokio::time::{Instant, sleep};
-
-use crate::fixture::{Engine, Fixture};
 
 const JOBS: i64 = 60;
 const CONNECTIONS: &str = "SELECT count(*) FROM pg_stat_activity \

@@ -1,97 +1,19 @@
-//! Tests the commands and console pages for customers' endpoints and for the copies that fan-out makes.
+//! Tests the commands for customers' endpoints and for the copies that fan-out makes.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use axum::Router;
-use axum::http::StatusCode;
-use axum::routing::post;
-use outbox_tests::browser::Browser;
+use outbox_tests::cli::sql;
+use outbox_tests::endpoints::{CONFIG, KEY, SOURCE, URL_SECRET, assert_contains, delivered, without_secrets};
+use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
+use outbox_tests::grants::{read_only_grants, unprivileged_role};
+use outbox_tests::http::{free_address, get};
 use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::{Value, json};
-use thirtyfour::prelude::*;
-use tokio::net::TcpListener;
 
 use crate::bulk_actions::{document, words};
-use crate::cli::sql;
-use crate::console_jobs::{check_layout, texts};
-use crate::fixture::{Engine, Fixture, on_both_engines};
-use crate::grants::{read_only_grants, unprivileged_role};
-use crate::incident::{Console, open};
-use crate::zombie::{free_address, get};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-const CONFIG: &str = r#"
-[queues.default.fan_out]
-audit = "true"
-customers = "true"
-[queues.audit]
-sink = "null"
-[queues.customers]
-sink = "customers"
-max_retries = 0
-[sinks.null]
-type = "null"
-[sinks.customers]
-type = "http"
-endpoints = true
-allow_private_addresses = true
-tenant_header = "account"
-"#;
-
-const KEY: &str = "MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0";
-
-/// The password, path and query of every endpoint's URL contain this text.
-const URL_SECRET: &str = "hunter2";
-
-const MARKUP: &str = "</a></td><img id=injected src=x>";
-
-const SOURCE: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
-
-/// Fans out two events to three endpoints of one tenant, and stops the relay. `good` has received both. `bad` and `bad-2` have
-/// two dead letters each, and `bad` is disabled. Another tenant's endpoint `idle` has no deliveries.
-async fn delivered(engine: Engine) -> Result<Fixture> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?;
-    let receiver = Router::new().route("/good/{secret}", post(async || StatusCode::OK));
-    let receiver = tokio::spawn(axum::serve(listener, receiver).into_future());
-    let mut fixture = Fixture::new(engine, CONFIG.to_owned()).await?;
-    for (id, tenant) in [("good", "acme"), ("bad", "acme"), ("bad-2", "acme"), ("idle", "other")] {
-        fixture
-            .execute(&format!(
-                "INSERT INTO outbox_endpoints (id, queue, tenant, url, secret) VALUES ('{id}', 'customers', '{tenant}',
-                 'http://user:{URL_SECRET}@{address}/{id}/{URL_SECRET}?token={URL_SECRET}', 'whsec_{KEY}')"
-            ))
-            .await?;
-    }
-    fixture
-        .execute(&format!(
-            r#"INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload, headers) VALUES
-               ('{SOURCE}', 'Order', '1', 'Paid', '1', '{{"account": "acme"}}'),
-               ('0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d91', 'Order', '2', 'Paid', '2', '{{"account": "acme"}}')"#
-        ))
-        .await?;
-    let mut relay = fixture.relay("relay")?;
-    for (query, count) in [
-        ("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL OR failed_at IS NOT NULL", 10),
-        ("SELECT count(failing_since) FROM outbox_endpoints", 2),
-        // Commands read the queues' sinks from the heartbeat, and a stopping relay may give up on its final one.
-        ("SELECT count(*) FROM outbox_relays", 1),
-    ] {
-        fixture.until(query, count, TIMEOUT).await.with_context(|| relay.log())?;
-    }
-    relay.terminate();
-    relay.wait(TIMEOUT)?;
-    receiver.abort();
-    fixture.execute("UPDATE outbox_endpoints SET disabled_at = created_at WHERE id = 'bad'").await?;
-    Ok(fixture)
-}
-
-fn without_secrets(output: String) -> Result<String> {
-    ensure!(!output.contains(URL_SECRET) && !output.contains(KEY), "a secret is shown: {output}");
-    Ok(output)
-}
 
 fn text(fixture: &Fixture, command: &str) -> Result<String> {
     without_secrets(fixture.outbox(&words(command))?)
@@ -104,11 +26,6 @@ fn json_of(fixture: &Fixture, command: &str) -> Result<Value> {
 /// Returns one key of each object in an array.
 fn column(array: &Value, key: &str) -> Value {
     array.as_array().into_iter().flatten().map(|object| object[key].clone()).collect()
-}
-
-#[track_caller]
-fn assert_contains(output: &str, fragments: &[&str]) {
-    assert!(fragments.iter().all(|fragment| output.contains(fragment)), "expected {fragments:?} in {output}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -283,79 +200,4 @@ async fn a_read_only_role_lists_endpoints_or_gets_the_statement_that_allows_it()
         assert!(!sqlx::query_scalar::<_, bool>(readable).bind(&role).fetch_one(&mut db).await?);
     }
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_console_leads_from_an_endpoint_to_its_deliveries_and_keeps_customers_text_as_text() -> Result<()>
-{
-    let mut fixture = delivered(Engine::Postgres).await?;
-    let (tenant, error) =
-        (format!("{MARKUP}&id=bad{}", "W".repeat(900)), format!("{MARKUP}{}", "W".repeat(400)));
-    fixture
-        .execute(&format!(
-            r#"UPDATE outbox_endpoints SET id = '{}', tenant = '{tenant}', last_error = '{error}', event_types = '["{error}"]'
-               WHERE id = 'idle'"#,
-            "W".repeat(64)
-        ))
-        .await?;
-    let address = free_address()?;
-    let _console = fixture.start(&["console", "--actions", "--listen", &address])?;
-    wait_until("the console", STARTUP_TIMEOUT, || std::net::TcpStream::connect(&address).is_ok())?;
-    for page in [
-        "/events?endpoint=a%20b",
-        "/events?endpoint=bad&key=Order/1",
-        "/endpoints?status=x",
-        "/endpoints?id=%00",
-    ] {
-        assert_contains(&get(&address, page)?, &["400 Bad Request", "Invalid value for"]);
-    }
-    assert_contains(&get(&address, "/endpoints?tenant=%00")?, &["No matching endpoints."]);
-    let browser = Browser::start(1280, 1000)?;
-    let console = Console { driver: open(&browser).await?, address };
-    let result = check_pages(&console, &error).await;
-    console.driver.clone().quit().await?;
-    result?;
-    let failed = fixture.texts("SELECT endpoint_id FROM outbox_deliveries WHERE status = 'failed'").await?;
-    assert_eq!(failed, ["bad", "bad"]);
-    Ok(())
-}
-
-async fn check_pages(console: &Console, error: &str) -> Result<()> {
-    for width in [1280, 1000, 720, 360] {
-        let screen = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
-        console.driver.cdp().send_raw("Emulation.setDeviceMetricsOverride", screen).await?;
-        for page in
-            [&format!("/event/{SOURCE}"), "/failures?endpoint=bad", "/events?endpoint=good", "/endpoints"]
-        {
-            console.visit(page).await?;
-            console
-                .evaluate("document.querySelectorAll('details[id]').forEach(one => one.open = true)")
-                .await?;
-            check_layout(console, width).await?;
-            without_secrets(console.driver.source().await?)?;
-        }
-    }
-    console.wait_for_heading("4 endpoints: 1 failing, 1 disabled.").await?;
-    let errors = texts(console, "[data-l=\"Last error\"]", "innerText").await?;
-    ensure!(errors.iter().any(|text| text == error), "{errors:?}");
-    let tenants = texts(console, "[data-l=Tenant] a", "textContent").await?;
-    let tenant = tenants.iter().find(|text| text.contains("injected")).context("no tenant with markup")?;
-    console.click(tenant).await?;
-    console.wait_for_heading("1 endpoint found.").await?;
-
-    console.visit(&format!("/event/{SOURCE}")).await?;
-    let endpoints = texts(console, ".copies [data-l=Endpoint]", "textContent").await?;
-    ensure!(endpoints == ["bad", "bad-2", "–", "good"], "{endpoints:?}");
-    let links = texts(console, ".copies a", "textContent").await?;
-    console.click(links.first().context("no link to a copy")?).await?;
-    console.driver.query(By::LinkText(SOURCE)).first().await?;
-
-    console.click_in("nav", "Endpoints").await?;
-    console.wait_for_heading("4 endpoints: 1 failing, 1 disabled.").await?;
-    console.click("All").await?;
-    console.wait_for_heading("2 events found.").await?;
-    console.click("Retry failed events").await?;
-    console.wait_for_heading("Retry 2 events?").await?;
-    console.click("Retry 2 events").await?;
-    console.wait_for_heading("Queued 2 events for retry.").await
 }

@@ -1,46 +1,27 @@
-//! End-to-end tests that run relay processes against real databases. The relays deliver to real brokers or a
-//! scripted sink.
+//! End-to-end tests that run relay and worker processes against real databases. The relays deliver to the scripted,
+//! file and HTTP sinks.
 
 mod adopt;
 mod advance_seq;
 mod authentication;
 mod bulk_actions;
-mod chaos;
-mod checker;
-mod cli;
+mod commands;
 mod connections;
-mod console;
-mod console_jobs;
-mod deploy;
 mod endpoint_operations;
 mod fan_out;
-mod faults;
-mod fixture;
 mod grants;
-mod incident;
 mod jobs;
-mod languages;
-mod litestream;
-mod memory;
-mod oldest_postgres;
 mod operate;
-mod orders;
-mod poolers;
 mod privileges;
 mod receivers;
 mod released;
-mod repairs;
 mod restored;
-mod rollbacks;
 mod schedules;
 mod shells;
-mod sinks;
-mod stalls;
 mod tls;
 mod triggers;
 mod typed_input;
 mod unreadable_rows;
 mod upgrades;
 mod why;
-mod writers;
 mod zombie;

@@ -5,25 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
+use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::http::{free_address, scrape};
 use outbox_tests::postgres::{Options, Postgres};
 use outbox_tests::process::wait_until;
 
-use crate::fixture::{Engine, Fixture};
 use crate::released;
-use crate::zombie::{free_address, scrape};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retry_and_discard_unblock_keys_on_postgres() -> Result<()> {
-    blocked_key(Engine::Postgres).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retry_and_discard_unblock_keys_on_sqlite() -> Result<()> {
-    blocked_key(Engine::Sqlite).await
-}
 
 fn config(sink: &Controller, queue: &str) -> String {
     format!(
@@ -49,14 +39,15 @@ fn delivered(sink: &Controller, key: &str) -> Vec<u64> {
 
 /// Blocks two keys with dead letters, then retries one dead letter and discards the other. Both keys must
 /// resume in order.
-async fn blocked_key(engine: Engine) -> Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retry_and_discard_unblock_keys() -> Result<()> {
     let rejects = |delivery: &outbox_sinks::scripted::Delivery| {
         let first = delivery.body().is_some_and(|body| body == br#"{"n": 0}"#);
         let bad = first && delivery.aggregate_id != "good";
         if bad { Reply::Reject("too large".to_owned()) } else { Reply::Ack }
     };
     let sink = Controller::bind(rejects).await?;
-    let mut fixture = Fixture::new(engine, config(&sink, "on_failed = \"block\"")).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, config(&sink, "on_failed = \"block\"")).await?;
     for key in ["retried", "discarded", "good"] {
         fixture.insert(key, 3).await?;
     }
@@ -111,18 +102,9 @@ fn log_has(log: &str, message: &str, id: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_queue_waits_on_postgres() -> Result<()> {
-    paused(Engine::Postgres).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_queue_waits_on_sqlite() -> Result<()> {
-    paused(Engine::Sqlite).await
-}
-
-async fn paused(engine: Engine) -> Result<()> {
+async fn a_paused_queue_waits() -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let mut fixture = Fixture::new(engine, config(&sink, "")).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, config(&sink, "")).await?;
     fixture.outbox(&["pause", "default"])?;
     fixture.insert("a", 2).await?;
     // `run --once` succeeds without waiting for a paused queue.

@@ -2,11 +2,11 @@
 //! ownership and grants.
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::cli::{Cli, connect, delivers, runs_a_job, sql};
+use outbox_tests::fixture::Engine;
+use outbox_tests::grants::{documented_grants, unprivileged_role};
 use sqlx::PgConnection;
 
-use crate::cli::{Cli, connect, delivers, runs_a_job, sql};
-use crate::fixture::Engine;
-use crate::grants::{documented_grants, unprivileged_role};
 use crate::released::{RELEASES, restore};
 
 const INSERT: &str =

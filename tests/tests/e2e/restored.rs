@@ -5,11 +5,13 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::process::wait_until;
+use outbox_tests::sqlite_shell::shell;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::shells::{TIMEOUT, shell, start};
+use crate::shells::start;
 
 /// Replaces the database (second path) with the backup (first path).
 type Restore = fn(&Path, &Path) -> std::io::Result<()>;
@@ -28,15 +30,15 @@ fn restored(restore: Restore) -> Result<()> {
     let file = |name: &str| directory.path().join(name);
     let (database, backup, events) = (file("app.db"), file("backup.db"), file("events.jsonl"));
     let mut migrate = start(directory.path(), &["migrate", "up"])?;
-    ensure!(migrate.wait(TIMEOUT)?.success(), "migrate up: {}", migrate.log());
+    ensure!(migrate.wait(HANG_TIMEOUT)?.success(), "migrate up: {}", migrate.log());
     let delivered = |id: &str| fs::read_to_string(&events).is_ok_and(|text| text.contains(id));
 
     let mut relay = start(directory.path(), &["run"])?;
     let before = insert(&database)?;
-    wait_until("the first event is delivered", TIMEOUT, || delivered(&before))
+    wait_until("the first event is delivered", HANG_TIMEOUT, || delivered(&before))
         .with_context(|| relay.log())?;
     let settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL";
-    wait_until("the first event is settled", TIMEOUT, || {
+    wait_until("the first event is settled", HANG_TIMEOUT, || {
         shell(&database, settled).is_ok_and(|count| count == "1")
     })?;
     shell(&database, &format!(".backup '{}'", backup.display()))?;
@@ -46,7 +48,7 @@ fn restored(restore: Restore) -> Result<()> {
     restore(&backup, &database)?;
     let after = insert(&database)?;
 
-    let ended = relay.wait(TIMEOUT)?;
+    let ended = relay.wait(HANG_TIMEOUT)?;
     let log = relay.log();
     ensure!(ended.code() == Some(1), "{ended}: {log}");
     let last = log.lines().last().unwrap_or_default();
@@ -54,7 +56,7 @@ fn restored(restore: Restore) -> Result<()> {
     ensure!(!delivered(&after), "the old relay must not deliver from the restored file");
 
     let relay = start(directory.path(), &["run"])?;
-    wait_until("the event in the restored file is delivered", TIMEOUT, || delivered(&after))
+    wait_until("the event in the restored file is delivered", HANG_TIMEOUT, || delivered(&after))
         .with_context(|| relay.log())?;
     let integrity = shell(&database, "PRAGMA integrity_check")?;
     ensure!(integrity == "ok", "{integrity}");

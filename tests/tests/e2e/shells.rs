@@ -6,25 +6,16 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::process::{Relay, wait_until};
+use outbox_tests::sqlite_shell::shell;
 use tempfile::TempDir;
 use uuid::Uuid;
 
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: usize = 30;
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Runs SQL in a new `sqlite3` process, and returns its output.
-pub(crate) fn shell(database: &Path, sql: &str) -> Result<String> {
-    let mut command = Command::new("sqlite3");
-    command.args(["-bail", "-cmd", ".timeout 30000"]).arg(database).arg(sql).stdin(Stdio::null());
-    let output = command.output().context("cannot run sqlite3; is it installed?")?;
-    ensure!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-}
 
 pub(crate) fn start(directory: &Path, arguments: &[&str]) -> Result<Relay> {
     let config = directory.join("outbox.toml");

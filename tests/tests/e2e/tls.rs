@@ -5,10 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Result, ensure};
 use outbox_tests::certificates::make_certificates;
+use outbox_tests::cli::Cli;
 use outbox_tests::postgres::{Options, Postgres};
 use tempfile::TempDir;
-
-use crate::cli::Cli;
 
 /// Starts a server that presents `server.crt` and requires a client certificate from the role `guest`.
 fn server(certificates: &TempDir) -> Result<Postgres> {
@@ -32,10 +31,7 @@ fn server(certificates: &TempDir) -> Result<Postgres> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
     let certificates = TempDir::new()?;
-    if !make_certificates(certificates.path())? {
-        outbox_tests::skip("openssl is not installed");
-        return Ok(());
-    }
+    make_certificates(certificates.path())?;
     fs::set_permissions(certificates.path(), fs::Permissions::from_mode(0o755))?;
     outbox_tests::postgres::chown_to_server(&certificates.path().join("server.key"))?;
     let server = server(&certificates)?;

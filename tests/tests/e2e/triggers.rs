@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
-
-use crate::fixture::{Engine, Fixture};
+use outbox_tests::fixture::{Engine, Fixture};
 
 const ROWS: i64 = 20;
 

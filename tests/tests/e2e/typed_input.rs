@@ -1,10 +1,9 @@
 //! Tests what commands report about their input on PostgreSQL. The CLI tests cover the details on SQLite.
 
 use anyhow::{Result, ensure};
+use outbox_tests::cli::{Cli, connect, sql};
+use outbox_tests::grants::{documented_grants, unprivileged_role};
 use outbox_tests::postgres::shared;
-
-use crate::cli::{Cli, connect, sql};
-use crate::grants::{documented_grants, unprivileged_role};
 
 const ENQUEUE: [&str; 7] =
     ["enqueue", "--aggregate-type", "shop/Order", "--aggregate-id", "7", "--key", "order:7"];
@@ -25,7 +24,7 @@ async fn a_repeated_idempotency_key_is_reported_with_any_privileges() -> Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_output_and_extreme_values_are_accepted() -> Result<()> {
-    let url = shared()[0].create_database().await?;
+    let url = shared().create_database().await?;
     let cli = Cli::new(&format!("url = \"{}\"", url.replace("postgres@", "postgres:hunter2@")))?;
     let output = cli.succeeds(&["migrate", "up"])?;
     let database = format!("Database: {} (PostgreSQL at ", url.rsplit('/').next().unwrap_or_default());

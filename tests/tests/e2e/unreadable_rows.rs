@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::postgres::shared;
 use serde_json::Value;
-use uuid::Uuid;
-
-use crate::fixture::{Database, Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
@@ -23,10 +21,8 @@ type = "null"
 "#;
 
 async fn postgres(encoding: &str) -> Result<Fixture> {
-    let (server, name) = (&shared()[0], format!("encoded_{}", Uuid::now_v7().simple()));
-    let mut admin = Database::connect(Engine::Postgres, &server.url("postgres")).await?;
-    admin.execute(&format!("CREATE DATABASE {name} ENCODING '{encoding}' TEMPLATE template0")).await?;
-    Fixture::with_url(Engine::Postgres, server.url(&name), CONFIG.to_owned()).await
+    let url = shared().create_database_with_encoding(encoding).await?;
+    Fixture::with_url(Engine::Postgres, url, CONFIG.to_owned()).await
 }
 
 /// Inserts an event whose `column` is the SQL expression `value`.

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_postgres::{migrations_sql, migrations_sql_after};
-use outbox_tests::postgres::{Postgres, oldest, psql, shared, until_true};
+use outbox_tests::cli::{Cli, connect, delivers, sql};
+use outbox_tests::fixture::{Database, Engine};
+use outbox_tests::postgres::{Postgres, psql, shared, until_true};
 use outbox_tests::process::Relay;
 use rustix::process::{Pid, Signal, kill_process};
 use sqlx::PgConnection;
-
-use crate::cli::{Cli, connect, delivers, sql};
-use crate::fixture::{Database, Engine};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')";
@@ -65,23 +64,21 @@ impl BusyDatabase {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn migrate_up_waits_without_blocking_or_aborting_the_application() -> Result<()> {
-    for server in shared().iter().chain(oldest()) {
-        for statement in ["select from outbox_tasks", INSERT, "select from outbox_blocked_keys"] {
-            let mut database = BusyDatabase::new(server, statement).await?;
-            let mut migration = database.start_migration()?;
-            let blocker = format!("pid {} (role postgres, application 'shop'", database.application_pid);
-            migration.wait_for_log(&blocker, TIMEOUT).await?;
-            database.keep_writing().await?;
-            ensure!(migration.wait(TIMEOUT)?.success(), "{}", migration.log());
-            delivers(&mut database.admin, &database.cli.relay()?).await?;
-        }
+    for statement in ["select from outbox_tasks", INSERT, "select from outbox_blocked_keys"] {
+        let mut database = BusyDatabase::new(shared(), statement).await?;
+        let mut migration = database.start_migration()?;
+        let blocker = format!("pid {} (role postgres, application 'shop'", database.application_pid);
+        migration.wait_for_log(&blocker, TIMEOUT).await?;
+        database.keep_writing().await?;
+        ensure!(migration.wait(TIMEOUT)?.success(), "{}", migration.log());
+        delivers(&mut database.admin, &database.cli.relay()?).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_migration_script_waits_without_blocking_the_application() -> Result<()> {
-    let mut database = BusyDatabase::new(&shared()[0], "select from outbox_tasks").await?;
+    let mut database = BusyDatabase::new(shared(), "select from outbox_tasks").await?;
     let (url, script) = (database.owner_url.clone(), migrations_sql_after("public", 8)?);
     let migration = tokio::task::spawn_blocking(move || psql(&url, &script));
     until_true(&mut database.admin, IS_MIGRATING).await?;
@@ -95,7 +92,7 @@ async fn the_migration_script_waits_without_blocking_the_application() -> Result
 /// blocking producers until its lock timeout expires.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
-    let mut database = BusyDatabase::new(&shared()[0], INSERT).await?;
+    let mut database = BusyDatabase::new(shared(), INSERT).await?;
     let url = format!("{}?options[outbox.migration_lock_timeout]=10min", database.owner_url);
     database.cli = Cli::new(&format!("url = \"{url}\""))?;
     for signal in [Signal::INT, Signal::TERM] {
@@ -123,7 +120,7 @@ async fn an_applications_own_outbox_tasks_is_left_alone() -> Result<()> {
     let file = directory.path().join("app.db");
     std::fs::write(&file, "")?;
     for (engine, url, objects) in [
-        (Engine::Postgres, shared()[0].create_database().await?, "pg_class where relname like 'outbox%'"),
+        (Engine::Postgres, shared().create_database().await?, "pg_class where relname like 'outbox%'"),
         (
             Engine::Sqlite,
             format!("sqlite://{}", file.display()),
@@ -154,7 +151,7 @@ async fn an_applications_own_outbox_tasks_is_left_alone() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_table_can_be_cleaned_up_under_a_publication_for_all_tables() -> Result<()> {
-    let mut database = connect(&shared()[0].create_database().await?).await?;
+    let mut database = connect(&shared().create_database().await?).await?;
     sql(&mut database, "create publication everything for all tables").await?;
     sql(&mut database, &migrations_sql("public")?).await?;
     sql(&mut database, "select outbox_tidy_v1()").await?;

@@ -1,17 +1,16 @@
 //! Tests that `outbox why` and `outbox check` diagnose each cause of stuck events, and that the suggested
 //! fixes work.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
+use outbox_tests::diagnosis::{apply_fix, arguments, command, run, why};
+use outbox_tests::fixture::{Database, Engine, Fixture};
+use outbox_tests::http::{free_address, get};
 use outbox_tests::process::{Relay, wait_until};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
-
-use crate::fixture::{Database, Engine, Fixture};
-use crate::zombie::{free_address, get};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
@@ -38,44 +37,6 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
         );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-}
-
-/// Waits until `outbox why` reports that authentication to a sink failed.
-pub(crate) async fn wait_for_authentication_failure(fixture: &Fixture) -> Result<()> {
-    let end = tokio::time::Instant::now() + TIMEOUT;
-    loop {
-        let output = fixture.outbox(&["why", "--format", "json"])?;
-        if output.contains("authentication to sink") {
-            return Ok(());
-        }
-        ensure!(tokio::time::Instant::now() < end, "expected an authentication failure, got {output}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-pub(crate) fn why(fixture: &Fixture, arguments: &[&str]) -> Result<Value> {
-    let output = fixture.outbox(&[&["why", "--format", "json"], arguments].concat())?;
-    serde_json::from_str(&output).with_context(|| output.clone())
-}
-
-/// Lets a shell split a suggested command into its arguments.
-fn arguments(command: &str) -> Result<Vec<String>> {
-    let command = command.strip_prefix("outbox ").with_context(|| format!("not a command: {command}"))?;
-    let words = Command::new("sh").args(["-c", &format!("printf '%s\\n' {command}")]).output()?;
-    Ok(String::from_utf8(words.stdout)?.lines().map(str::to_owned).collect())
-}
-
-fn run(fixture: &Fixture, command: &str) -> Result<String> {
-    fixture.outbox(&arguments(command)?.iter().map(String::as_str).collect::<Vec<_>>())
-}
-
-fn command(reason: &Value) -> Result<&str> {
-    reason["command"].as_str().with_context(|| format!("no command is suggested: {reason}"))
-}
-
-/// Runs the command that `outbox why` suggests as the fix for `reason`.
-pub(crate) fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
-    run(fixture, command(reason)?).map(drop)
 }
 
 /// Waits until every event is settled and `outbox why` reports nothing.

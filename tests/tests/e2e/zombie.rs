@@ -1,15 +1,12 @@
 //! Suspends a relay, expires its lease, and checks that the resumed relay cannot settle its batch.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
-use outbox_tests::brokers::free_port;
+use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::http::{free_address, scrape};
 use outbox_tests::process::wait_until;
-
-use crate::fixture::{Engine, Fixture};
 
 const ROWS: i64 = 30;
 
@@ -83,22 +80,4 @@ async fn sleeper(engine: Engine) -> Result<()> {
 
 fn lost_one(line: &str) -> bool {
     line.starts_with("outbox_lease_lost_total") && line.ends_with(" 1")
-}
-
-pub(crate) fn free_address() -> Result<String> {
-    Ok(format!("127.0.0.1:{}", free_port()?))
-}
-
-pub(crate) fn scrape(address: &str) -> Result<String> {
-    get(address, "/metrics")
-}
-
-/// Sends a GET request, and returns the whole response, including the status line and headers.
-pub(crate) fn get(address: &str, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(Duration::from_secs(20)))?;
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
-    Ok(text)
 }

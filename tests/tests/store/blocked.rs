@@ -11,7 +11,7 @@ use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::Postgres;
 use sqlx::{Connection, PgConnection};
 
-use super::pages::{PageCounter, exclusive_servers};
+use super::pages::{PageCounter, exclusive_server};
 
 const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "outbox_blocked_keys"];
 
@@ -31,22 +31,19 @@ fn rows() -> usize {
 /// Delivering a backlog accesses about as many pages whether or not one of its keys is blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_blocked_key_does_not_increase_page_reads_for_other_keys() {
-    let (servers, _guard) = exclusive_servers().await;
-    for server in servers {
-        let (baseline, blocked) = (pages_per_row(server, false).await, pages_per_row(server, true).await);
-        // Without a blocked key, the last two phases do the same work. Use the higher count for both, because
-        // a late vacuum can lower either count.
-        let steady = baseline[1].max(baseline[2]);
-        let baseline = [baseline[0], steady, steady];
-        for ((phase, max_ratio), (baseline, blocked)) in
-            PHASES.into_iter().zip(baseline.into_iter().zip(blocked))
-        {
-            eprintln!("{phase}: {blocked:.2} pages per row, {baseline:.2} with nothing blocked");
-            assert!(
-                blocked < baseline * max_ratio,
-                "{phase}: {blocked:.2} pages per row, {baseline:.2} with nothing blocked"
-            );
-        }
+    let (server, _guard) = exclusive_server().await;
+    let (baseline, blocked) = (pages_per_row(server, false).await, pages_per_row(server, true).await);
+    // Without a blocked key, the last two phases do the same work. Use the higher count for both, because
+    // a late vacuum can lower either count.
+    let steady = baseline[1].max(baseline[2]);
+    let baseline = [baseline[0], steady, steady];
+    for ((phase, max_ratio), (baseline, blocked)) in PHASES.into_iter().zip(baseline.into_iter().zip(blocked))
+    {
+        eprintln!("{phase}: {blocked:.2} pages per row, {baseline:.2} with nothing blocked");
+        assert!(
+            blocked < baseline * max_ratio,
+            "{phase}: {blocked:.2} pages per row, {baseline:.2} with nothing blocked"
+        );
     }
 }
 

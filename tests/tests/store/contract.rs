@@ -1,7 +1,6 @@
-//! Runs every store contract case on SQLite and on each shared PostgreSQL server.
+//! Runs every store contract case on SQLite and on PostgreSQL.
 
-use outbox_store::contract;
-use outbox_store::for_each_case;
+use outbox_store::{contract, for_each_case};
 use outbox_tests::harness::SqlHarness;
 
 mod sqlite {
@@ -25,16 +24,15 @@ mod sqlite {
 mod postgres {
     use super::*;
     use outbox_tests::harness::PostgresHarness;
+    use outbox_tests::postgres::shared;
 
     macro_rules! case {
         ($module:ident, $case:ident) => {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $case() {
-                for server in outbox_tests::postgres::shared() {
-                    let harness = PostgresHarness::new(server).await;
-                    contract::$module::$case(&harness).await;
-                    harness.assert_invariants().await;
-                }
+                let harness = PostgresHarness::new(shared()).await;
+                contract::$module::$case(&harness).await;
+                harness.assert_invariants().await;
             }
         };
     }

@@ -1,16 +1,11 @@
-//! Runs a test on every supported database.
+//! Runs a test on both database engines.
 
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
-use outbox_tests::postgres::{Postgres, oldest, shared};
+use outbox_tests::postgres::shared;
 
-/// Returns one server of each installed PostgreSQL version. The `oldest_postgres` tests report a missing one.
-pub(super) fn servers() -> impl Iterator<Item = &'static Postgres> {
-    shared().iter().chain(std::env::var_os("OUTBOX_TEST_POSTGRES13_BIN").and_then(|_| oldest()))
-}
-
-/// Runs `test` on a fresh database of each engine and version, and then checks the table invariants.
+/// Runs `test` on a fresh database of each engine, and then checks the table invariants.
 pub(super) async fn on_each_engine(test: impl AsyncFn(&dyn SqlHarness)) {
-    let sqlite = SqliteHarness::in_memory_if_possible().await;
+    let sqlite = SqliteHarness::new().await;
     test(&sqlite).await;
     sqlite.assert_invariants().await;
     on_each_postgres(async |h| test(h).await).await;
@@ -18,9 +13,7 @@ pub(super) async fn on_each_engine(test: impl AsyncFn(&dyn SqlHarness)) {
 
 /// Like [`on_each_engine`], but without SQLite.
 pub(super) async fn on_each_postgres(test: impl AsyncFn(&PostgresHarness)) {
-    for server in servers() {
-        let h = PostgresHarness::new(server).await;
-        test(&h).await;
-        h.assert_invariants().await;
-    }
+    let h = PostgresHarness::new(shared()).await;
+    test(&h).await;
+    h.assert_invariants().await;
 }

@@ -40,163 +40,148 @@ impl Database {
 
 #[tokio::test]
 async fn every_field_is_stored_by_a_role_that_may_only_insert() {
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        let event = NewEvent::new("Order", "101")
-            .event_type("OrderCreated")
-            .json_text("{\"total\": 1.0,  \"note\": \"ü\"}")
-            .content_type("application/vnd.order+json")
-            .header("traceparent", "00-1-2-01")
-            .header("quoted", "a\"b\\c")
-            .destination("orders.created")
-            .queue("orders")
-            .max_retries(2)
-            .priority(-3);
-        let id = event.event_id();
-        let mut tx = db.producer.begin().await.unwrap();
-        assert_eq!(enqueue(&mut tx, event).await.unwrap(), Enqueued::Inserted(id));
-        tx.commit().await.unwrap();
+    let mut db = database(shared(), "public").await;
+    let event = NewEvent::new("Order", "101")
+        .event_type("OrderCreated")
+        .json_text("{\"total\": 1.0,  \"note\": \"ü\"}")
+        .content_type("application/vnd.order+json")
+        .header("traceparent", "00-1-2-01")
+        .header("quoted", "a\"b\\c")
+        .destination("orders.created")
+        .queue("orders")
+        .max_retries(2)
+        .priority(-3);
+    let id = event.event_id();
+    let mut tx = db.producer.begin().await.unwrap();
+    assert_eq!(enqueue(&mut tx, event).await.unwrap(), Enqueued::Inserted(id));
+    tx.commit().await.unwrap();
 
-        let row = sqlx::query(
-            "SELECT *, payload::text AS json, headers::text AS head, status::text AS state FROM outbox_tasks",
-        )
-        .fetch_one(&mut db.owner)
-        .await
-        .unwrap();
-        assert_eq!(row.get::<uuid::Uuid, _>("id"), id);
-        assert_eq!(row.get::<String, _>("aggregate_type"), "Order");
-        assert_eq!(row.get::<String, _>("aggregate_id"), "101");
-        assert_eq!(row.get::<String, _>("event_type"), "OrderCreated");
-        // The payload is stored byte for byte, including whitespace.
-        assert_eq!(row.get::<String, _>("json"), "{\"total\": 1.0,  \"note\": \"ü\"}");
-        assert_eq!(row.get::<Option<Vec<u8>>, _>("payload_bytes"), None);
-        assert_eq!(row.get::<String, _>("content_type"), "application/vnd.order+json");
-        assert_eq!(row.get::<String, _>("head"), r#"{"traceparent":"00-1-2-01","quoted":"a\"b\\c"}"#);
-        assert_eq!(row.get::<String, _>("destination"), "orders.created");
-        assert_eq!(row.get::<String, _>("queue"), "orders");
-        assert_eq!(row.get::<i32, _>("max_retries"), 2);
-        assert_eq!(row.get::<i16, _>("priority"), -3);
-        assert_eq!(row.get::<String, _>("state"), "PENDING");
-    }
+    let row = sqlx::query(
+        "SELECT *, payload::text AS json, headers::text AS head, status::text AS state FROM outbox_tasks",
+    )
+    .fetch_one(&mut db.owner)
+    .await
+    .unwrap();
+    assert_eq!(row.get::<uuid::Uuid, _>("id"), id);
+    assert_eq!(row.get::<String, _>("aggregate_type"), "Order");
+    assert_eq!(row.get::<String, _>("aggregate_id"), "101");
+    assert_eq!(row.get::<String, _>("event_type"), "OrderCreated");
+    // The payload is stored byte for byte, including whitespace.
+    assert_eq!(row.get::<String, _>("json"), "{\"total\": 1.0,  \"note\": \"ü\"}");
+    assert_eq!(row.get::<Option<Vec<u8>>, _>("payload_bytes"), None);
+    assert_eq!(row.get::<String, _>("content_type"), "application/vnd.order+json");
+    assert_eq!(row.get::<String, _>("head"), r#"{"traceparent":"00-1-2-01","quoted":"a\"b\\c"}"#);
+    assert_eq!(row.get::<String, _>("destination"), "orders.created");
+    assert_eq!(row.get::<String, _>("queue"), "orders");
+    assert_eq!(row.get::<i32, _>("max_retries"), 2);
+    assert_eq!(row.get::<i16, _>("priority"), -3);
+    assert_eq!(row.get::<String, _>("state"), "PENDING");
 }
 
 #[tokio::test]
 async fn payloads_keep_their_kind() {
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        let events = [
-            NewEvent::new("Order", "1").json("text").unwrap(),
-            NewEvent::new("Order", "2").bytes([0, 0xff, b'\'', 0]),
-            NewEvent::new("Order", "3"),
-        ];
-        enqueue_all(&mut db.producer, events).await.unwrap();
-        let stored = db
-            .column("SELECT concat_ws('|', payload::text, encode(payload_bytes, 'hex')) FROM outbox_tasks ORDER BY seq")
-            .await;
-        assert_eq!(stored, ["\"text\"", "00ff2700", ""]);
-    }
+    let mut db = database(shared(), "public").await;
+    let events = [
+        NewEvent::new("Order", "1").json("text").unwrap(),
+        NewEvent::new("Order", "2").bytes([0, 0xff, b'\'', 0]),
+        NewEvent::new("Order", "3"),
+    ];
+    enqueue_all(&mut db.producer, events).await.unwrap();
+    let stored = db
+        .column("SELECT concat_ws('|', payload::text, encode(payload_bytes, 'hex')) FROM outbox_tasks ORDER BY seq")
+        .await;
+    assert_eq!(stored, ["\"text\"", "00ff2700", ""]);
 }
 
 #[tokio::test]
 async fn delays_use_the_database_clock() {
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        let mut tx = db.producer.begin().await.unwrap();
-        enqueue(&mut tx, NewEvent::new("Order", "now")).await.unwrap();
-        enqueue(&mut tx, NewEvent::new("Order", "later").delay(Duration::from_secs(3600))).await.unwrap();
-        tx.commit().await.unwrap();
-        let waits = db
-            .column(
-                "SELECT CASE WHEN available_at IS NULL THEN 'ready'
-                     WHEN available_at - created_at BETWEEN '1 hour' AND '1 hour 1 minute' THEN 'an hour' END
-                 FROM outbox_tasks ORDER BY seq",
-            )
-            .await;
-        assert_eq!(waits, ["ready", "an hour"]);
-    }
+    let mut db = database(shared(), "public").await;
+    let mut tx = db.producer.begin().await.unwrap();
+    enqueue(&mut tx, NewEvent::new("Order", "now")).await.unwrap();
+    enqueue(&mut tx, NewEvent::new("Order", "later").delay(Duration::from_secs(3600))).await.unwrap();
+    tx.commit().await.unwrap();
+    let waits = db
+        .column(
+            "SELECT CASE WHEN available_at IS NULL THEN 'ready'
+                 WHEN available_at - created_at BETWEEN '1 hour' AND '1 hour 1 minute' THEN 'an hour' END
+             FROM outbox_tasks ORDER BY seq",
+        )
+        .await;
+    assert_eq!(waits, ["ready", "an hour"]);
 }
 
 #[tokio::test]
 async fn an_idempotency_key_inserts_once() {
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        let event = |total: i32| {
-            NewEvent::new("Invoice", "1").idempotency_key("invoice:1:send").json(&total).unwrap()
-        };
-        let first = enqueue(&mut db.producer, event(1)).await.unwrap();
-        let mut tx = db.producer.begin().await.unwrap();
-        let again = enqueue(&mut tx, event(2)).await.unwrap();
-        // The previous call must not have aborted the transaction.
-        enqueue(&mut tx, NewEvent::new("Invoice", "2")).await.unwrap();
-        tx.commit().await.unwrap();
-        assert_eq!(again, Enqueued::Duplicate(first.id()));
-        assert_eq!(
-            db.column("SELECT coalesce(payload::text, '') FROM outbox_tasks ORDER BY seq").await,
-            ["1", ""]
-        );
-    }
+    let mut db = database(shared(), "public").await;
+    let event =
+        |total: i32| NewEvent::new("Invoice", "1").idempotency_key("invoice:1:send").json(&total).unwrap();
+    let first = enqueue(&mut db.producer, event(1)).await.unwrap();
+    let mut tx = db.producer.begin().await.unwrap();
+    let again = enqueue(&mut tx, event(2)).await.unwrap();
+    // The previous call must not have aborted the transaction.
+    enqueue(&mut tx, NewEvent::new("Invoice", "2")).await.unwrap();
+    tx.commit().await.unwrap();
+    assert_eq!(again, Enqueued::Duplicate(first.id()));
+    assert_eq!(
+        db.column("SELECT coalesce(payload::text, '') FROM outbox_tasks ORDER BY seq").await,
+        ["1", ""]
+    );
 }
 
 #[tokio::test]
 async fn sql_derives_the_same_id_from_an_idempotency_key() {
     let sql = "SELECT encode(set_byte(set_byte(hash, 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid::text
         FROM substring(sha256(convert_to('default', 'UTF8') || '\\x00' || convert_to('invoice:123:send-email', 'UTF8')) FOR 16) AS hash";
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        let expected = outbox_schema::idempotent_id("default", "invoice:123:send-email").to_string();
-        assert_eq!(db.column(sql).await, [expected]);
-    }
+    let mut db = database(shared(), "public").await;
+    let expected = outbox_schema::idempotent_id("default", "invoice:123:send-email").to_string();
+    assert_eq!(db.column(sql).await, [expected]);
 }
 
 #[tokio::test]
 async fn a_batch_preserves_order_and_reports_duplicates() {
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
-        enqueue(&mut db.producer, keyed("old")).await.unwrap();
-        let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
-        // The INSERT privilege is sufficient for a batch without idempotency keys.
-        let inserted = enqueue_all(&mut db.producer, plain.clone()).await.unwrap();
-        assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
+    let mut db = database(shared(), "public").await;
+    let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
+    enqueue(&mut db.producer, keyed("old")).await.unwrap();
+    let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
+    // The INSERT privilege is sufficient for a batch without idempotency keys.
+    let inserted = enqueue_all(&mut db.producer, plain.clone()).await.unwrap();
+    assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
 
-        let events = [keyed("new"), keyed("old"), keyed("new"), NewEvent::new("Order", "last")];
-        let error = enqueue_all(&mut db.producer, events.clone()).await.unwrap_err();
-        assert!(error.to_string().contains("permission denied"), "{error}");
-        let producer: Vec<String> =
-            sqlx::query_scalar("SELECT current_user::text").fetch_all(&mut db.producer).await.unwrap();
-        let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {}", producer[0]);
-        sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
-        let enqueued = enqueue_all(&mut db.producer, events.clone()).await.unwrap();
-        let duplicates: Vec<bool> = enqueued.iter().map(|one| one.is_duplicate()).collect();
-        assert_eq!(duplicates, [false, true, true, false]);
-        assert!(enqueued.iter().zip(&events).all(|(one, event)| one.id() == event.event_id()));
+    let events = [keyed("new"), keyed("old"), keyed("new"), NewEvent::new("Order", "last")];
+    let error = enqueue_all(&mut db.producer, events.clone()).await.unwrap_err();
+    assert!(error.to_string().contains("permission denied"), "{error}");
+    let producer: Vec<String> =
+        sqlx::query_scalar("SELECT current_user::text").fetch_all(&mut db.producer).await.unwrap();
+    let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {}", producer[0]);
+    sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
+    let enqueued = enqueue_all(&mut db.producer, events.clone()).await.unwrap();
+    let duplicates: Vec<bool> = enqueued.iter().map(|one| one.is_duplicate()).collect();
+    assert_eq!(duplicates, [false, true, true, false]);
+    assert!(enqueued.iter().zip(&events).all(|(one, event)| one.id() == event.event_id()));
 
-        let mut in_order = vec!["keyed".to_owned()];
-        in_order.extend((0..2500).map(|n| n.to_string()));
-        in_order.extend(["keyed".to_owned(), "last".to_owned()]);
-        assert_eq!(db.column("SELECT aggregate_id FROM outbox_tasks ORDER BY seq").await, in_order);
-    }
+    let mut in_order = vec!["keyed".to_owned()];
+    in_order.extend((0..2500).map(|n| n.to_string()));
+    in_order.extend(["keyed".to_owned(), "last".to_owned()]);
+    assert_eq!(db.column("SELECT aggregate_id FROM outbox_tasks ORDER BY seq").await, in_order);
 }
 
 #[tokio::test]
 async fn any_schema_name_is_supported() {
-    for server in shared() {
-        let mut db = database(server, "my \"out box").await;
-        let outbox = Outbox::in_schema("my \"out box").unwrap();
-        let mut tx = db.producer.begin().await.unwrap();
-        outbox.enqueue(&mut tx, NewEvent::new("Order", "1")).await.unwrap();
-        outbox.enqueue_all(&mut *tx, [NewEvent::new("Order", "2")]).await.unwrap();
-        tx.commit().await.unwrap();
-        let rows = db.column("SELECT aggregate_id FROM \"my \"\"out box\".outbox_tasks ORDER BY seq").await;
-        assert_eq!(rows, ["1", "2"]);
-        let error = enqueue(&mut db.producer, NewEvent::new("Order", "3")).await.unwrap_err();
-        assert!(error.to_string().contains("does not exist"), "{error}");
-    }
+    let mut db = database(shared(), "my \"out box").await;
+    let outbox = Outbox::in_schema("my \"out box").unwrap();
+    let mut tx = db.producer.begin().await.unwrap();
+    outbox.enqueue(&mut tx, NewEvent::new("Order", "1")).await.unwrap();
+    outbox.enqueue_all(&mut *tx, [NewEvent::new("Order", "2")]).await.unwrap();
+    tx.commit().await.unwrap();
+    let rows = db.column("SELECT aggregate_id FROM \"my \"\"out box\".outbox_tasks ORDER BY seq").await;
+    assert_eq!(rows, ["1", "2"]);
+    let error = enqueue(&mut db.producer, NewEvent::new("Order", "3")).await.unwrap_err();
+    assert!(error.to_string().contains("does not exist"), "{error}");
 }
 
 #[tokio::test]
 async fn enqueueing_works_in_a_spawned_task() {
-    let mut db = database(&shared()[0], "public").await;
+    let mut db = database(shared(), "public").await;
     let enqueueing = async move {
         let mut tx = db.producer.begin().await.unwrap();
         enqueue(&mut tx, NewEvent::new("Order", "1")).await.unwrap();

@@ -39,7 +39,7 @@ fn created(order_id: &str) -> Enqueued {
 }
 
 async fn with_orders() -> Database {
-    let mut db = database(&shared()[0], "public").await;
+    let mut db = database(shared(), "public").await;
     sqlx::raw_sql(ORDERS).execute(&mut db.owner).await.unwrap();
     sqlx::raw_sql("GRANT INSERT ON orders TO PUBLIC").execute(&mut db.owner).await.unwrap();
     db
@@ -98,7 +98,7 @@ fn rusqlite() {
 /// code block.
 #[tokio::test]
 async fn custom_schema() {
-    let mut db = database(&shared()[0], "messaging").await;
+    let mut db = database(shared(), "messaging").await;
     let outbox = Outbox::in_schema("messaging").unwrap();
     outbox.enqueue(&mut db.producer, outbox_schema::NewEvent::new("Order", "101")).await.unwrap();
     let call = "SELECT messaging.outbox_enqueue('Order', '102')";
@@ -114,17 +114,15 @@ async fn producer_sql() {
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
         sql_blocks(guide).partition(|block| block.starts_with("-- SQLite"));
     assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 4));
-    for server in shared() {
-        let mut db = database(server, "public").await;
-        for block in &on_postgres {
-            sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(&mut db.producer).await.expect(block);
-        }
-        let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
-        assert_eq!(rows, ["Order", "Order", "Invoice", "Invoice"]);
-        // The examples must use the default queue. An event in any other queue would make `outbox check` fail
-        // with the quickstart configuration.
-        assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
+    let mut db = database(shared(), "public").await;
+    for block in &on_postgres {
+        sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(&mut db.producer).await.expect(block);
     }
+    let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
+    assert_eq!(rows, ["Order", "Order", "Invoice", "Invoice"]);
+    // The examples must use the default queue. An event in any other queue would make `outbox check` fail
+    // with the quickstart configuration.
+    assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
     let connection = rusqlite::Connection::open_in_memory().unwrap();
     connection.execute_batch(include_str!("../../../migrations/sqlite/0001_outbox.sql")).unwrap();
     connection.execute_batch(on_sqlite[0]).unwrap();
@@ -136,15 +134,13 @@ async fn consumer_sql() {
     const ROW_COUNTS: &str =
         "SELECT (SELECT count(*) FROM processed_events), (SELECT count(*) FROM processed_seqs)";
     let twice = |engine| consumer_blocks(engine).chain(consumer_blocks(engine));
-    for server in shared() {
-        let url = server.create_database().await.unwrap();
-        let mut connection = sqlx::PgConnection::connect(&url).await.unwrap();
-        for block in twice(Engine::Postgres) {
-            sqlx::raw_sql(block).execute(&mut connection).await.expect(block);
-        }
-        let counts: (i64, i64) = sqlx::query_as(ROW_COUNTS).fetch_one(&mut connection).await.unwrap();
-        assert_eq!(counts, (1, 1));
+    let url = shared().create_database().await.unwrap();
+    let mut connection = sqlx::PgConnection::connect(&url).await.unwrap();
+    for block in twice(Engine::Postgres) {
+        sqlx::raw_sql(block).execute(&mut connection).await.expect(block);
     }
+    let counts: (i64, i64) = sqlx::query_as(ROW_COUNTS).fetch_one(&mut connection).await.unwrap();
+    assert_eq!(counts, (1, 1));
     let connection = rusqlite::Connection::open_in_memory().unwrap();
     for block in twice(Engine::Sqlite) {
         connection.execute_batch(block).expect(block);

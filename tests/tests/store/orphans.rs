@@ -37,43 +37,41 @@ pub(super) async fn rows_read(db: &mut PgConnection) -> i64 {
 #[tokio::test]
 async fn bounded_batches_recover_every_orphan() {
     const LIMIT: i32 = 30;
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        sqlx::raw_sql(FIXTURE_SQL).execute(&mut db).await.expect("rows");
-        let (mut step, mut kind, mut id, mut seq) = (Some(0), String::new(), String::new(), 0_i64);
-        let (mut recovered, mut batches) = (0, 0);
-        while let Some(current_step) = step {
-            let mut batch = db.begin().await.expect("begin");
-            let before = rows_read(&mut batch).await;
-            let query = "SELECT * FROM outbox_recover_orphans_v2('default', 60000, true, $1, $2, $3, $4, $5)";
-            let row = sqlx::query(query).bind(current_step).bind(&kind).bind(&id).bind(seq).bind(LIMIT);
-            let row = row.fetch_one(&mut *batch).await.expect("recover batch");
-            let read = rows_read(&mut batch).await - before;
-            assert!(read <= i64::from(LIMIT) * 2, "one batch of step {current_step} read {read} rows");
-            batch.commit().await.expect("commit");
-            (recovered, batches) = (recovered + row.get::<i64, _>("recovered"), batches + 1);
-            step = row.get("next_step");
-            if step.is_some() {
-                (kind, id, seq) = (row.get("next_type"), row.get("next_id"), row.get("next_seq"));
-            }
+    let h = PostgresHarness::new(shared()).await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    sqlx::raw_sql(FIXTURE_SQL).execute(&mut db).await.expect("rows");
+    let (mut step, mut kind, mut id, mut seq) = (Some(0), String::new(), String::new(), 0_i64);
+    let (mut recovered, mut batches) = (0, 0);
+    while let Some(current_step) = step {
+        let mut batch = db.begin().await.expect("begin");
+        let before = rows_read(&mut batch).await;
+        let query = "SELECT * FROM outbox_recover_orphans_v2('default', 60000, true, $1, $2, $3, $4, $5)";
+        let row = sqlx::query(query).bind(current_step).bind(&kind).bind(&id).bind(seq).bind(LIMIT);
+        let row = row.fetch_one(&mut *batch).await.expect("recover batch");
+        let read = rows_read(&mut batch).await - before;
+        assert!(read <= i64::from(LIMIT) * 2, "one batch of step {current_step} read {read} rows");
+        batch.commit().await.expect("commit");
+        (recovered, batches) = (recovered + row.get::<i64, _>("recovered"), batches + 1);
+        step = row.get("next_step");
+        if step.is_some() {
+            (kind, id, seq) = (row.get("next_type"), row.get("next_id"), row.get("next_seq"));
         }
-        assert_eq!(recovered, 80);
-        assert!(batches > 400 / LIMIT, "recovery took only {batches} batches");
-        let remaining = "SELECT queue, count(*) FROM outbox_tasks WHERE status = 'PROCESSING' GROUP BY queue";
-        let remaining: Vec<(String, i64)> = sqlx::query_as(remaining).fetch_all(&mut db).await.expect("rows");
-        assert_eq!(remaining, [("other".to_owned(), 80)]);
-        let blocked = "SELECT aggregate_id FROM outbox_blocked_keys WHERE NOT released";
-        let blocked: Vec<String> = sqlx::query_scalar(blocked).fetch_all(&mut db).await.expect("keys");
-        assert_eq!(blocked, ["3"], "only the key with a blocking event should stay blocked");
     }
+    assert_eq!(recovered, 80);
+    assert!(batches > 400 / LIMIT, "recovery took only {batches} batches");
+    let remaining = "SELECT queue, count(*) FROM outbox_tasks WHERE status = 'PROCESSING' GROUP BY queue";
+    let remaining: Vec<(String, i64)> = sqlx::query_as(remaining).fetch_all(&mut db).await.expect("rows");
+    assert_eq!(remaining, [("other".to_owned(), 80)]);
+    let blocked = "SELECT aggregate_id FROM outbox_blocked_keys WHERE NOT released";
+    let blocked: Vec<String> = sqlx::query_scalar(blocked).fetch_all(&mut db).await.expect("keys");
+    assert_eq!(blocked, ["3"], "only the key with a blocking event should stay blocked");
 }
 
 /// The sweep must find an orphan at the end of a queue, even if scanning the queue takes several rounds of
 /// batches.
 #[tokio::test]
 async fn a_sweep_continues_to_the_last_row() {
-    let h = PostgresHarness::new(&shared()[0]).await;
+    let h = PostgresHarness::new(shared()).await;
     h.edit("ALTER TABLE outbox_tasks DISABLE TRIGGER USER").await;
     h.edit("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', '1' FROM generate_series(1, 210000)").await;
     h.edit("INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, claim_token, updated_at) VALUES ('Order', '2', 'PROCESSING', 1, now() - '1d'::interval)").await;

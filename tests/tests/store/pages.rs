@@ -5,8 +5,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::is_long_run;
-use outbox_tests::postgres::{Postgres, start_each_version, start_installed};
+use outbox_tests::postgres::{Postgres, start_installed};
 use sqlx::{Connection, PgConnection};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -16,17 +15,14 @@ const COUNT_PAGE_ACCESSES: &str = "SELECT sum(heap_blks_read + heap_blks_hit + i
 const COUNT_OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
     WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
 
-/// Returns servers that no other test uses until the guard is dropped.
+/// Returns a server that no other test uses until the guard is dropped.
 ///
 /// When a long transaction ends, claims in every database on that server rescan older rows. Transactions of
 /// other tests would therefore distort the page counts.
-///
-/// Except in a long run, only the installed version of PostgreSQL is measured.
-pub(super) async fn exclusive_servers() -> (&'static [Postgres], MutexGuard<'static, ()>) {
-    static SERVERS: LazyLock<Vec<Postgres>> =
-        LazyLock::new(|| if is_long_run() { start_each_version() } else { vec![start_installed()] });
+pub(super) async fn exclusive_server() -> (&'static Postgres, MutexGuard<'static, ()>) {
+    static SERVER: LazyLock<Postgres> = LazyLock::new(start_installed);
     static IN_USE: Mutex<()> = Mutex::const_new(());
-    (&SERVERS, IN_USE.lock().await)
+    (&SERVER, IN_USE.lock().await)
 }
 
 /// Counts page accesses for a set of tables and their indexes.

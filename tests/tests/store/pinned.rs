@@ -13,7 +13,7 @@ use outbox_tests::postgres::Postgres;
 use sqlx::{Connection, PgConnection};
 
 use super::jobs::worker::{ACK, Worker, nack};
-use super::pages::{PageCounter, exclusive_servers};
+use super::pages::{PageCounter, exclusive_server};
 
 const BATCH_SIZE: i64 = 50;
 
@@ -28,30 +28,26 @@ const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "out
 /// rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_claims_read_more() {
-    let (servers, _guard) = exclusive_servers().await;
-    for server in servers {
-        let early = pages_per_row(server, 20).await;
-        let late = pages_per_row(server, 200).await;
-        eprintln!("pages per row: {early:.1} after 20 batches, {late:.1} after 200");
-        assert!(
-            late < early * MAX_GROWTH_FACTOR,
-            "pages per row: {early:.1} after 20 batches, {late:.1} after 200"
-        );
-    }
+    let (server, _guard) = exclusive_server().await;
+    let early = pages_per_row(server, 20).await;
+    let late = pages_per_row(server, 200).await;
+    eprintln!("pages per row: {early:.1} after 20 batches, {late:.1} after 200");
+    assert!(
+        late < early * MAX_GROWTH_FACTOR,
+        "pages per row: {early:.1} after 20 batches, {late:.1} after 200"
+    );
 }
 
 /// The statistics query skips delivered rows. It reads only the few dead index entries of retried rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_statistics_read_everything() {
-    let (servers, _guard) = exclusive_servers().await;
+    let (server, _guard) = exclusive_server().await;
     const BATCHES: i64 = 200;
     const STATS_CALLS: u32 = 10;
-    for server in servers {
-        let all = pages(server, BATCHES, STATS_CALLS).await - pages(server, BATCHES, 0).await;
-        let (per_call, rows) = (all / i64::from(STATS_CALLS), BATCHES * BATCH_SIZE);
-        eprintln!("{per_call} pages per statistics query after {rows} rows");
-        assert!(per_call < rows / 5, "{per_call} pages per statistics query after {rows} rows");
-    }
+    let all = pages(server, BATCHES, STATS_CALLS).await - pages(server, BATCHES, 0).await;
+    let (per_call, rows) = (all / i64::from(STATS_CALLS), BATCHES * BATCH_SIZE);
+    eprintln!("{per_call} pages per statistics query after {rows} rows");
+    assert!(per_call < rows / 5, "{per_call} pages per statistics query after {rows} rows");
 }
 
 /// Each job leaves dead versions of its key's claim and block, which later jobs of that key must not read.
@@ -59,19 +55,17 @@ async fn a_pinned_snapshot_does_not_make_statistics_read_everything() {
 async fn a_pinned_snapshot_does_not_make_jobs_with_a_key_read_more() {
     /// Within one measurement, the indexes gain a level.
     const MAX_JOB_GROWTH_FACTOR: f64 = 1.3;
-    let (servers, _guard) = exclusive_servers().await;
-    for server in servers {
-        let h = PostgresHarness::new(server).await;
-        let _pin = pin_snapshot(&h).await;
-        let mut pages = PageCounter::start(&h, TABLES).await;
-        let mut counts = Vec::new();
-        for jobs in [200, 200, 1000, 200] {
-            run_jobs(h.url(), jobs).await;
-            counts.push(pages.take_count().await as f64 / f64::from(jobs));
-        }
-        eprintln!("pages per job: {counts:.1?}");
-        assert!(counts[3] < counts[1] * MAX_JOB_GROWTH_FACTOR, "pages per job: {counts:.1?}");
+    let (server, _guard) = exclusive_server().await;
+    let h = PostgresHarness::new(server).await;
+    let _pin = pin_snapshot(&h).await;
+    let mut pages = PageCounter::start(&h, TABLES).await;
+    let mut counts = Vec::new();
+    for jobs in [200, 200, 1000, 200] {
+        run_jobs(h.url(), jobs).await;
+        counts.push(pages.take_count().await as f64 / f64::from(jobs));
     }
+    eprintln!("pages per job: {counts:.1?}");
+    assert!(counts[3] < counts[1] * MAX_JOB_GROWTH_FACTOR, "pages per job: {counts:.1?}");
 }
 
 /// The job statistics must not read a key's dead claims and blocks again for each job that waits behind a running job or a retry.
@@ -80,8 +74,8 @@ async fn a_pinned_snapshot_does_not_make_job_statistics_read_more_per_waiting_jo
     const WAITING_JOBS: i64 = 1000;
     /// Each job needs at most one index lookup, which takes three pages.
     const MAX_PAGES_PER_JOB: i64 = 4;
-    let (servers, _guard) = exclusive_servers().await;
-    for (server, are_parked) in servers.iter().flat_map(|server| [(server, false), (server, true)]) {
+    let (server, _guard) = exclusive_server().await;
+    for are_parked in [false, true] {
         let h = PostgresHarness::new(server).await;
         let _pin = pin_snapshot(&h).await;
         let mut pages = PageCounter::start(&h, &["outbox_claims", "outbox_blocked_keys"]).await;

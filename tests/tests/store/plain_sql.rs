@@ -13,19 +13,11 @@ const POSTGRES_INSERT: &str = "INSERT INTO outbox_tasks (id, aggregate_type, agg
 const SQLITE_INSERT: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
     VALUES ('01980a3c-5f5e-7c3b-9c57-0c5b1f1e7a01', 'Order', '101', '{\"event\": \"OrderCreated\"}');";
 
-/// Runs a program and asserts that it succeeds. If the program cannot be started, records the test as skipped
-/// and returns `false`.
-fn run(program: &str, args: &[&str]) -> bool {
-    match Command::new(program).args(args).stdin(Stdio::null()).output() {
-        Ok(output) => {
-            assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-            true
-        }
-        Err(error) => {
-            outbox_tests::skip(&format!("cannot run {program} ({error}); install it"));
-            false
-        }
-    }
+/// Runs a program and asserts that it succeeds.
+fn run(program: &str, args: &[&str]) {
+    let output = Command::new(program).args(args).stdin(Stdio::null()).output();
+    let output = output.unwrap_or_else(|error| panic!("cannot run {program}: {error}; install it"));
+    assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 async fn assert_delivered(h: &dyn Harness) {
@@ -42,16 +34,13 @@ async fn assert_delivered(h: &dyn Harness) {
 
 #[tokio::test]
 async fn an_insert_only_role_can_enqueue_with_psql() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let role = format!("plain_{}", rand::random::<u32>());
-        h.edit(&format!("CREATE ROLE {role} LOGIN")).await;
-        h.edit(&format!("GRANT INSERT ON outbox_tasks TO {role}")).await;
-        let url = h.url().replace("//postgres@", &format!("//{role}@"));
-        if run("psql", &["-X", "-v", "ON_ERROR_STOP=1", "-d", &url, "-c", POSTGRES_INSERT]) {
-            assert_delivered(&h).await;
-        }
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let role = format!("plain_{}", rand::random::<u32>());
+    h.edit(&format!("CREATE ROLE {role} LOGIN")).await;
+    h.edit(&format!("GRANT INSERT ON outbox_tasks TO {role}")).await;
+    let url = h.url().replace("//postgres@", &format!("//{role}@"));
+    run("psql", &["-X", "-v", "ON_ERROR_STOP=1", "-d", &url, "-c", POSTGRES_INSERT]);
+    assert_delivered(&h).await;
 }
 
 fn path_str(path: &Path) -> &str {
@@ -61,9 +50,8 @@ fn path_str(path: &Path) -> &str {
 #[tokio::test]
 async fn the_sqlite_shell_can_enqueue() {
     let h = SqliteHarness::new().await;
-    if run("sqlite3", &[path_str(&h.path()), SQLITE_INSERT]) {
-        assert_delivered(&h).await;
-    }
+    run("sqlite3", &[path_str(&h.path()), SQLITE_INSERT]);
+    assert_delivered(&h).await;
 }
 
 /// An embedded relay shares its process with an application connection. Meanwhile, short-lived `sqlite3`
@@ -75,15 +63,13 @@ async fn sqlite_shells_can_enqueue_while_an_embedded_relay_runs() {
     for n in 1..=30 {
         let insert =
             format!("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '{n}')");
-        if !run("sqlite3", &["-cmd", ".timeout 30000", path_str(&h.path()), &insert]) {
-            return;
-        }
+        run("sqlite3", &["-cmd", ".timeout 30000", path_str(&h.path()), &insert]);
         let claim = relay.rows().await;
         assert_eq!((claim.events.len(), claim.events[0].seq), (1, n));
         relay.publish(&claim).await;
         relay.store.checkpoint().await.expect("checkpoint");
     }
-    assert!(run("sqlite3", &[path_str(&h.path()), "PRAGMA wal_checkpoint"]));
+    run("sqlite3", &[path_str(&h.path()), "PRAGMA wal_checkpoint"]);
     let rows = h.rows().await;
     assert_eq!(rows.iter().filter(|row| row.status == "PUBLISHED").count(), 30);
 }
@@ -92,9 +78,8 @@ async fn sqlite_shells_can_enqueue_while_an_embedded_relay_runs() {
 async fn python_can_enqueue_on_sqlite() {
     let h = SqliteHarness::new().await;
     let script = "import sqlite3, sys\nwith sqlite3.connect(sys.argv[1]) as db: db.execute(sys.argv[2])";
-    if run("python3", &["-c", script, path_str(&h.path()), SQLITE_INSERT]) {
-        assert_delivered(&h).await;
-    }
+    run("python3", &["-c", script, path_str(&h.path()), SQLITE_INSERT]);
+    assert_delivered(&h).await;
 }
 
 /// Default IDs are time-ordered (UUIDv7). With random IDs, each insert and delete would touch a different

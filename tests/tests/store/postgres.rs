@@ -58,58 +58,54 @@ async fn run(db: &mut PgConnection, sql: impl Into<String>) {
 #[tokio::test]
 async fn the_migration_script_supports_schema_names_that_need_quoting() {
     const SCHEMA: &str = "we\"ird 'x' 5%s";
-    for server in shared() {
-        let url = server.create_database().await.expect("database");
-        let mut db = PgConnection::connect(&url).await.expect("connect");
-        let mut options = PostgresOptions::from_url(&url).expect("url");
-        SCHEMA.clone_into(&mut options.schema);
-        options.behind_pooler = true;
-        let store = PostgresStore::connect(options).await.expect("connect");
-        assert_eq!(store.schema_state().await.expect("state"), SchemaState::Missing);
-        run(&mut db, migrations_sql(SCHEMA).expect("script")).await;
-        assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
-        assert_eq!(store.migrate().await.expect("migrate"), [0; 0]);
+    let url = shared().create_database().await.expect("database");
+    let mut db = PgConnection::connect(&url).await.expect("connect");
+    let mut options = PostgresOptions::from_url(&url).expect("url");
+    SCHEMA.clone_into(&mut options.schema);
+    options.behind_pooler = true;
+    let store = PostgresStore::connect(options).await.expect("connect");
+    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Missing);
+    run(&mut db, migrations_sql(SCHEMA).expect("script")).await;
+    assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
+    assert_eq!(store.migrate().await.expect("migrate"), [0; 0]);
 
-        let role = format!("producer_{}", rand::random::<u32>());
-        let insert = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
-                      VALUES (gen_random_uuid(), 'Order', '101', '{\"event\": \"OrderCreated\"}'::jsonb);";
-        let late = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, available_at) VALUES ('Order', '102', now());";
-        let quoted = "\"we\"\"ird 'x' 5%s\"";
-        run(
-            &mut db,
-            format!(
-                "create role {role}; grant usage on schema {quoted} to {role}; \
-                 grant insert on {quoted}.outbox_tasks to {role}; set role {role}; set search_path = {quoted}; {insert} {late} \
-                 reset role; reset search_path; drop owned by {role}; drop role {role};"
-            ),
-        )
-        .await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let claim = claim(&store, &policy).await;
-        assert_eq!(claim.events.len(), 2);
-        assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
-        assert!(matches!(store.claimer(policy).claim().await.expect("claim"), Claimed::Empty { .. }));
-    }
+    let role = format!("producer_{}", rand::random::<u32>());
+    let insert = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
+                  VALUES (gen_random_uuid(), 'Order', '101', '{\"event\": \"OrderCreated\"}'::jsonb);";
+    let late = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, available_at) VALUES ('Order', '102', now());";
+    let quoted = "\"we\"\"ird 'x' 5%s\"";
+    run(
+        &mut db,
+        format!(
+            "create role {role}; grant usage on schema {quoted} to {role}; \
+             grant insert on {quoted}.outbox_tasks to {role}; set role {role}; set search_path = {quoted}; {insert} {late} \
+             reset role; reset search_path; drop owned by {role}; drop role {role};"
+        ),
+    )
+    .await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let claim = claim(&store, &policy).await;
+    assert_eq!(claim.events.len(), 2);
+    assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
+    assert!(matches!(store.claimer(policy).claim().await.expect("claim"), Claimed::Empty { .. }));
 }
 
 /// Another session deletes one claimed row and updates another, which changes that row's `ctid`. The
 /// remaining rows must still be settled.
 #[tokio::test]
 async fn rows_whose_ctid_changed_are_settled() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
-        let store = open(&h, Duration::from_secs(10)).await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let claim = claim(&store, &policy).await;
-        h.edit("UPDATE outbox_tasks SET destination = 'elsewhere' WHERE aggregate_id = 'A'").await;
-        h.edit("DELETE FROM outbox_tasks WHERE aggregate_id = 'B'").await;
-        assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
-        let rows = h.rows().await;
-        assert_eq!(rows.len(), 2);
-        assert!(rows.iter().all(|row| row.status == "PUBLISHED"), "{rows:?}");
-        assert_eq!(h.claims().await, [0; 0]);
-    }
+    let h = PostgresHarness::new(shared()).await;
+    insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
+    let store = open(&h, Duration::from_secs(10)).await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let claim = claim(&store, &policy).await;
+    h.edit("UPDATE outbox_tasks SET destination = 'elsewhere' WHERE aggregate_id = 'A'").await;
+    h.edit("DELETE FROM outbox_tasks WHERE aggregate_id = 'B'").await;
+    assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
+    let rows = h.rows().await;
+    assert_eq!(rows.len(), 2);
+    assert!(rows.iter().all(|row| row.status == "PUBLISHED"), "{rows:?}");
+    assert_eq!(h.claims().await, [0; 0]);
 }
 
 /// `CLUSTER` reorders the table, so claimed rows can swap their `ctid` values. Settling must still record
@@ -123,10 +119,8 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
         (Published::Keep, ["200"; 3]),
         (Published::Delete, ["200"; 3]),
     ];
-    for (server, (published, [second, fifth, sixth])) in
-        shared().iter().flat_map(|one| cases.map(|case| (one, case)))
-    {
-        let h = PostgresHarness::new(server).await;
+    for (published, [second, fifth, sixth]) in cases {
+        let h = PostgresHarness::new(shared()).await;
         let mut db = PgConnection::connect(h.url()).await.expect("connect");
         // Leave free slots at the start of the page, as in a busy table. The row versions that the claim
         // writes fill these slots in seq order.
@@ -199,140 +193,128 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
 /// and `EXECUTE` grants of the existing functions, regardless of the default privileges.
 #[tokio::test]
 async fn an_upgrade_by_an_external_tool_preserves_owners_and_grants() {
-    for server in shared() {
-        let url = server.create_database().await.expect("database");
-        let mut db = PgConnection::connect(&url).await.expect("connect");
-        for file in FIRST_RELEASE_MIGRATIONS {
-            run(&mut db, file.replace("{schema}", "public")).await;
-        }
-        let list = "create table outbox_migrations (version bigint primary key, name text not null, \
-                    breaking boolean not null, applied_at timestamptz not null default now()); \
-                    insert into outbox_migrations select n, n::text, n = 1 from generate_series(1, 8) n";
-        run(&mut db, list).await;
-        let number = rand::random::<u32>();
-        let (owner, relay) = (format!("owner_{number}"), format!("relay_{number}"));
-        let privileges = format!(
-            "create role {owner}; create role {relay}; grant create on schema public to {owner}; \
-             alter function outbox_claim_v1 owner to {owner}; grant execute on function outbox_claim_v1 to {relay}; \
-             alter default privileges revoke execute on functions from public"
-        );
-        run(&mut db, privileges).await;
-
-        let store =
-            PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");
-        let SchemaState::Behind { applied: 8, needed } = store.schema_state().await.expect("state") else {
-            panic!("expected an outdated schema at version 8");
-        };
-        run(&mut db, migrations_sql_after("public", 8).expect("script")).await;
-        assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: needed });
-        let script = migrations_sql_after("public", needed).expect("script");
-        assert!(script.starts_with("-- Nothing to do") && script.lines().count() == 1, "{script}");
-        let select_privileges = "select proowner::regrole::text, has_function_privilege($1, oid, 'execute'), \
-                   has_function_privilege('public', oid, 'execute') from pg_proc where proname = 'outbox_settle_v2'";
-        let privileges: (String, bool, bool) =
-            sqlx::query_as(select_privileges).bind(&relay).fetch_one(&mut db).await.expect("read privileges");
-        assert_eq!(privileges, (owner.clone(), true, false));
-        run(&mut db, format!("drop owned by {owner}, {relay} cascade; drop role {owner}, {relay}")).await;
+    let url = shared().create_database().await.expect("database");
+    let mut db = PgConnection::connect(&url).await.expect("connect");
+    for file in FIRST_RELEASE_MIGRATIONS {
+        run(&mut db, file.replace("{schema}", "public")).await;
     }
+    let list = "create table outbox_migrations (version bigint primary key, name text not null, \
+                breaking boolean not null, applied_at timestamptz not null default now()); \
+                insert into outbox_migrations select n, n::text, n = 1 from generate_series(1, 8) n";
+    run(&mut db, list).await;
+    let number = rand::random::<u32>();
+    let (owner, relay) = (format!("owner_{number}"), format!("relay_{number}"));
+    let privileges = format!(
+        "create role {owner}; create role {relay}; grant create on schema public to {owner}; \
+         alter function outbox_claim_v1 owner to {owner}; grant execute on function outbox_claim_v1 to {relay}; \
+         alter default privileges revoke execute on functions from public"
+    );
+    run(&mut db, privileges).await;
+
+    let store = PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");
+    let SchemaState::Behind { applied: 8, needed } = store.schema_state().await.expect("state") else {
+        panic!("expected an outdated schema at version 8");
+    };
+    run(&mut db, migrations_sql_after("public", 8).expect("script")).await;
+    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: needed });
+    let script = migrations_sql_after("public", needed).expect("script");
+    assert!(script.starts_with("-- Nothing to do") && script.lines().count() == 1, "{script}");
+    let select_privileges = "select proowner::regrole::text, has_function_privilege($1, oid, 'execute'), \
+               has_function_privilege('public', oid, 'execute') from pg_proc where proname = 'outbox_settle_v2'";
+    let privileges: (String, bool, bool) =
+        sqlx::query_as(select_privileges).bind(&relay).fetch_one(&mut db).await.expect("read privileges");
+    assert_eq!(privileges, (owner.clone(), true, false));
+    run(&mut db, format!("drop owned by {owner}, {relay} cascade; drop role {owner}, {relay}")).await;
 }
 
 /// The migration script must not commit, because the external tool that runs the script controls the
 /// transaction.
 #[tokio::test]
 async fn the_migration_script_runs_inside_an_external_transaction() {
-    for server in shared() {
-        let url = server.create_database().await.expect("database");
-        let mut db = PgConnection::connect(&url).await.expect("connect");
-        let store =
-            PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");
-        let script = migrations_sql_in_transaction("public", 0).expect("script");
-        let mut transaction = db.begin().await.expect("begin");
-        run(&mut transaction, script.clone()).await;
-        transaction.rollback().await.expect("rollback");
-        assert_eq!(store.schema_state().await.expect("state"), SchemaState::Missing);
-        let mut transaction = db.begin().await.expect("begin");
-        run(&mut transaction, script).await;
-        transaction.commit().await.expect("commit");
-        assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
-    }
+    let url = shared().create_database().await.expect("database");
+    let mut db = PgConnection::connect(&url).await.expect("connect");
+    let store = PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");
+    let script = migrations_sql_in_transaction("public", 0).expect("script");
+    let mut transaction = db.begin().await.expect("begin");
+    run(&mut transaction, script.clone()).await;
+    transaction.rollback().await.expect("rollback");
+    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Missing);
+    let mut transaction = db.begin().await.expect("begin");
+    run(&mut transaction, script).await;
+    transaction.commit().await.expect("commit");
+    assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
 }
 
 /// If settling a claim waits too long for a row lock, the server cancels the statement. Nothing is changed,
 /// so the relay can retry.
 #[tokio::test]
 async fn waiting_for_a_row_lock_times_out() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let seqs = insert(&h, &[row("A", "A1")]).await;
-        let store = open(&h, Duration::from_millis(300)).await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let claim = claim(&store, &policy).await;
-        let mut other_session = h.begin().await;
-        other_session.lock_row(seqs[0]).await;
-        let result = store.settle(&policy, &claim, &published(&claim)).await;
-        assert!(matches!(result, Err(StoreError::Unavailable(_))), "{result:?}");
-        assert_eq!(h.claims().await, [claim.token]);
-        other_session.rollback().await;
-        assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let seqs = insert(&h, &[row("A", "A1")]).await;
+    let store = open(&h, Duration::from_millis(300)).await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let claim = claim(&store, &policy).await;
+    let mut other_session = h.begin().await;
+    other_session.lock_row(seqs[0]).await;
+    let result = store.settle(&policy, &claim, &published(&claim)).await;
+    assert!(matches!(result, Err(StoreError::Unavailable(_))), "{result:?}");
+    assert_eq!(h.claims().await, [claim.token]);
+    other_session.rollback().await;
+    assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
 }
 
 /// A claim must fail quickly if the table is locked, even with a long statement timeout. A waiting claim
 /// would keep the queue lock and block other relays.
 #[tokio::test]
 async fn a_claim_fails_quickly_on_a_locked_table() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        insert(&h, &[row("A", "A1")]).await;
-        let store = open(&h, Duration::from_secs(120)).await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let mut index_build = PgConnection::connect(h.url()).await.expect("connect");
-        run(&mut index_build, "begin; lock table outbox_tasks in share mode").await;
-        let mut claimer = store.claimer(Arc::clone(&policy));
-        let waited = tokio::time::timeout(Duration::from_secs(60), claimer.claim()).await;
-        assert!(matches!(waited, Ok(Err(StoreError::Conflict(_)))), "{waited:?}");
-        run(&mut index_build, "rollback").await;
-        assert_eq!(claim(&store, &policy).await.events.len(), 1);
-    }
+    let h = PostgresHarness::new(shared()).await;
+    insert(&h, &[row("A", "A1")]).await;
+    let store = open(&h, Duration::from_secs(120)).await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let mut index_build = PgConnection::connect(h.url()).await.expect("connect");
+    run(&mut index_build, "begin; lock table outbox_tasks in share mode").await;
+    let mut claimer = store.claimer(Arc::clone(&policy));
+    let waited = tokio::time::timeout(Duration::from_secs(60), claimer.claim()).await;
+    assert!(matches!(waited, Ok(Err(StoreError::Conflict(_)))), "{waited:?}");
+    run(&mut index_build, "rollback").await;
+    assert_eq!(claim(&store, &policy).await.events.len(), 1);
 }
 
 /// If settling a claim has to wait for a locked row, the relay must release the queue lock, so that other
 /// keys can be claimed.
 #[tokio::test]
 async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let seqs = insert(&h, &[row("A", "A1")]).await;
-        let store = open(&h, Duration::from_secs(120)).await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let held = claim(&store, &policy).await;
-        let mut other_session = h.begin().await;
-        other_session.lock_row(seqs[0]).await;
-        insert(&h, &[row("B", "B1")]).await;
-        let verdicts = [Verdict::Retry { after: Duration::ZERO, error: "nack".to_owned() }];
-        let settle =
-            async { while !matches!(store.settle(&policy, &held, &verdicts).await, Ok(Settled::Done)) {} };
-        let mut observer = PgConnection::connect(h.url()).await.expect("connect");
-        let claims = async {
-            let waiting = "select exists (select from pg_stat_activity \
-                           where datname = current_database() and wait_event_type = 'Lock')";
-            while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&mut observer).await.expect("waiting") {}
-            let mut claimer = store.claimer(Arc::clone(&policy));
-            while !matches!(claimer.claim().await.expect("claim"), Claimed::Rows(_)) {}
-            other_session.rollback().await;
-        };
-        let both = async { tokio::join!(settle, claims) };
-        tokio::time::timeout(Duration::from_secs(60), both)
-            .await
-            .expect("the settle and the claim should both finish");
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let seqs = insert(&h, &[row("A", "A1")]).await;
+    let store = open(&h, Duration::from_secs(120)).await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let held = claim(&store, &policy).await;
+    let mut other_session = h.begin().await;
+    other_session.lock_row(seqs[0]).await;
+    insert(&h, &[row("B", "B1")]).await;
+    let verdicts = [Verdict::Retry { after: Duration::ZERO, error: "nack".to_owned() }];
+    let settle =
+        async { while !matches!(store.settle(&policy, &held, &verdicts).await, Ok(Settled::Done)) {} };
+    let mut observer = PgConnection::connect(h.url()).await.expect("connect");
+    let claims = async {
+        let waiting = "select exists (select from pg_stat_activity \
+                       where datname = current_database() and wait_event_type = 'Lock')";
+        while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&mut observer).await.expect("waiting") {}
+        let mut claimer = store.claimer(Arc::clone(&policy));
+        while !matches!(claimer.claim().await.expect("claim"), Claimed::Rows(_)) {}
+        other_session.rollback().await;
+    };
+    let both = async { tokio::join!(settle, claims) };
+    tokio::time::timeout(Duration::from_secs(60), both)
+        .await
+        .expect("the settle and the claim should both finish");
 }
 
 /// If an idle connection becomes half-open, the next operation must detect the problem within seconds, even
 /// if that operation has a much longer timeout.
 #[tokio::test]
 async fn slow_operations_detect_half_open_connections() {
-    let server = &shared()[0];
+    let server = shared();
     let h = PostgresHarness::new(server).await;
     let proxy = Proxy::to(server.port()).await.expect("start proxy");
     let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
@@ -350,106 +332,98 @@ async fn slow_operations_detect_half_open_connections() {
 /// When a call is cancelled, its connection must not be reused while the statement is still running.
 #[tokio::test]
 async fn connections_of_cancelled_calls_are_not_reused() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let seqs = insert(&h, &[row("A", "A1")]).await;
-        let store = open(&h, Duration::from_secs(10)).await;
-        let policy = Arc::new(QueuePolicy::named("default"));
-        let claim = claim(&store, &policy).await;
-        let mut other_session = h.begin().await;
-        other_session.lock_row(seqs[0]).await;
-        for _ in 0..20 {
-            let verdicts = published(&claim);
-            let settle = store.settle(&policy, &claim, &verdicts);
-            assert!(
-                tokio::time::timeout(Duration::from_millis(20), settle).await.is_err(),
-                "the settle should block on the row lock"
-            );
-            store.ping().await.expect("ping");
-        }
-        other_session.rollback().await;
-        // One of the cancelled statements may still acquire the row lock. Either way, the claim is settled
-        // once.
-        store.settle(&policy, &claim, &published(&claim)).await.expect("settle");
-        assert_eq!(h.rows().await[0].status, "PUBLISHED");
+    let h = PostgresHarness::new(shared()).await;
+    let seqs = insert(&h, &[row("A", "A1")]).await;
+    let store = open(&h, Duration::from_secs(10)).await;
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let claim = claim(&store, &policy).await;
+    let mut other_session = h.begin().await;
+    other_session.lock_row(seqs[0]).await;
+    for _ in 0..20 {
+        let verdicts = published(&claim);
+        let settle = store.settle(&policy, &claim, &verdicts);
+        assert!(
+            tokio::time::timeout(Duration::from_millis(20), settle).await.is_err(),
+            "the settle should block on the row lock"
+        );
+        store.ping().await.expect("ping");
     }
+    other_session.rollback().await;
+    // One of the cancelled statements may still acquire the row lock. Either way, the claim is settled
+    // once.
+    store.settle(&policy, &claim, &published(&claim)).await.expect("settle");
+    assert_eq!(h.rows().await[0].status, "PUBLISHED");
 }
 
 /// At isolation levels above READ COMMITTED, a claim would not see the changes made by the previous holder of
 /// the queue lock.
 #[tokio::test]
 async fn isolation_above_read_committed_is_rejected() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let url = h.url();
-        let mut db = PgConnection::connect(url).await.expect("connect");
-        run(
-            &mut db,
-            "do $$ begin execute format('alter database %I set default_transaction_isolation = %L', current_database(), \
-             'repeatable read'); end $$",
-        )
-        .await;
-        let result = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.err();
-        assert!(
-            matches!(&result, Some(StoreError::Unfit(text)) if text.contains("READ COMMITTED")),
-            "{result:?}"
-        );
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let url = h.url();
+    let mut db = PgConnection::connect(url).await.expect("connect");
+    run(
+        &mut db,
+        "do $$ begin execute format('alter database %I set default_transaction_isolation = %L', current_database(), \
+         'repeatable read'); end $$",
+    )
+    .await;
+    let result = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.err();
+    assert!(
+        matches!(&result, Some(StoreError::Unfit(text)) if text.contains("READ COMMITTED")),
+        "{result:?}"
+    );
 }
 
 /// A claim changes no indexed column, so all its updates are heap-only tuple (HOT) updates. An index on
 /// `status` would prevent HOT updates.
 #[tokio::test]
 async fn claims_are_hot_updates() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let rows: Vec<_> = (0..200).map(|_| row("A", "A")).collect();
-        insert(&h, &rows).await;
-        let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        let mut transaction = db.begin().await.expect("begin");
-        run(
-            &mut transaction,
-            "select count(*) from outbox_claim_v1('default', 1, 'r', 60000, 100, 1 << 24, false, 0, '-infinity', '{}', \
-             '{}', '{}', 0, false, 100)",
-        )
-        .await;
-        let updates: (i64, i64) = sqlx::query_as(
-            "select pg_stat_get_xact_tuples_updated('outbox_tasks'::regclass), \
-             pg_stat_get_xact_tuples_hot_updated('outbox_tasks'::regclass)",
-        )
-        .fetch_one(&mut *transaction)
-        .await
-        .expect("counts");
-        assert_eq!(updates, (100, 100));
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let rows: Vec<_> = (0..200).map(|_| row("A", "A")).collect();
+    insert(&h, &rows).await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    let mut transaction = db.begin().await.expect("begin");
+    run(
+        &mut transaction,
+        "select count(*) from outbox_claim_v1('default', 1, 'r', 60000, 100, 1 << 24, false, 0, '-infinity', '{}', \
+         '{}', '{}', 0, false, 100)",
+    )
+    .await;
+    let updates: (i64, i64) = sqlx::query_as(
+        "select pg_stat_get_xact_tuples_updated('outbox_tasks'::regclass), \
+         pg_stat_get_xact_tuples_hot_updated('outbox_tasks'::regclass)",
+    )
+    .fetch_one(&mut *transaction)
+    .await
+    .expect("counts");
+    assert_eq!(updates, (100, 100));
 }
 
 /// A safety scan claims rows on both sides of the scan cursor. Only the rows that the cursor has already
 /// passed count as missed events.
 #[tokio::test]
 async fn a_safety_scan_counts_only_missed_rows() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
-        let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        for (ordering, tail) in [("", ", 0, false, 100"), ("_unordered", "")] {
-            let missed = |full: bool| {
-                AssertSqlSafe(format!(
-                    "select outcome, missed from outbox_claim{ordering}_v1('default', {}, 'r', 60000, 100, 1 << 24, {full}, 3, \
-                     '-infinity', '{{}}', '{{}}', '{{}}'{tail}) where outcome is not null",
-                    rand::random::<i32>(),
-                ))
-            };
-            let mut transaction = db.begin().await.expect("begin");
-            let regular: (String, i64) =
-                sqlx::query_as(missed(false)).fetch_one(&mut *transaction).await.expect("claim");
-            transaction.rollback().await.expect("rollback");
-            let mut transaction = db.begin().await.expect("begin");
-            let full: (String, i64) =
-                sqlx::query_as(missed(true)).fetch_one(&mut *transaction).await.expect("claim");
-            transaction.rollback().await.expect("rollback");
-            assert_eq!((regular, full), (("Rows".into(), 0), ("Rows".into(), 2)), "{ordering}");
-        }
+    let h = PostgresHarness::new(shared()).await;
+    insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    for (ordering, tail) in [("", ", 0, false, 100"), ("_unordered", "")] {
+        let missed = |full: bool| {
+            AssertSqlSafe(format!(
+                "select outcome, missed from outbox_claim{ordering}_v1('default', {}, 'r', 60000, 100, 1 << 24, {full}, 3, \
+                 '-infinity', '{{}}', '{{}}', '{{}}'{tail}) where outcome is not null",
+                rand::random::<i32>(),
+            ))
+        };
+        let mut transaction = db.begin().await.expect("begin");
+        let regular: (String, i64) =
+            sqlx::query_as(missed(false)).fetch_one(&mut *transaction).await.expect("claim");
+        transaction.rollback().await.expect("rollback");
+        let mut transaction = db.begin().await.expect("begin");
+        let full: (String, i64) =
+            sqlx::query_as(missed(true)).fetch_one(&mut *transaction).await.expect("claim");
+        transaction.rollback().await.expect("rollback");
+        assert_eq!((regular, full), (("Rows".into(), 0), ("Rows".into(), 2)), "{ordering}");
     }
 }
 
@@ -457,106 +431,96 @@ async fn a_safety_scan_counts_only_missed_rows() {
 /// their `seq` range, and further delayed rows are omitted.
 #[tokio::test]
 async fn big_backlogs_are_estimated() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let store = open(&h, Duration::from_secs(10)).await;
-        h.edit(
-            "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, available_at)
-             SELECT 'Order', '1', CASE WHEN i > 30000 THEN now() + '1h'::interval END FROM generate_series(1, 45000) i",
-        )
-        .await;
-        let stats = store.stats().await.expect("stats");
-        // Counting stops at 10,000 ready rows and 10,000 delayed rows. The estimate adds the remaining `seq`
-        // range of 35,000, which spans the other 20,000 ready rows and all 15,000 delayed rows.
-        assert_eq!(stats[0].pending, 10_000 + 35_000 + 10_000, "{stats:?}");
-        h.edit("DELETE FROM outbox_tasks WHERE seq > 9000").await;
-        assert_eq!(store.stats().await.expect("stats")[0].pending, 9000);
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let store = open(&h, Duration::from_secs(10)).await;
+    h.edit(
+        "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, available_at)
+         SELECT 'Order', '1', CASE WHEN i > 30000 THEN now() + '1h'::interval END FROM generate_series(1, 45000) i",
+    )
+    .await;
+    let stats = store.stats().await.expect("stats");
+    // Counting stops at 10,000 ready rows and 10,000 delayed rows. The estimate adds the remaining `seq`
+    // range of 35,000, which spans the other 20,000 ready rows and all 15,000 delayed rows.
+    assert_eq!(stats[0].pending, 10_000 + 35_000 + 10_000, "{stats:?}");
+    h.edit("DELETE FROM outbox_tasks WHERE seq > 9000").await;
+    assert_eq!(store.stats().await.expect("stats")[0].pending, 9000);
 }
 
 /// Statistics include unregistered queues, whether their names sort before, between or after registered ones.
 #[tokio::test]
 async fn statistics_include_unregistered_queues() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        h.edit("INSERT INTO outbox_queues (queue) VALUES ('m')").await;
-        h.edit(
-            "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, available_at, status, settled_at, failed_at)
-             VALUES ('a', 'Order', '1', NULL, 'PENDING', NULL, NULL), ('b', 'Order', '1', now() + '1h', 'PENDING', NULL, NULL),
-               ('f', 'Order', '1', NULL, 'FAILED', now(), now()), ('m', 'Order', '1', NULL, 'PENDING', NULL, NULL),
-               ('n', 'Order', '1', NULL, 'PENDING', NULL, NULL), ('z', 'Order', '1', now() + '1h', 'PENDING', NULL, NULL)",
-        )
-        .await;
-        let store = open(&h, Duration::from_secs(10)).await;
-        let stats = store.stats().await.expect("stats");
-        let found: Vec<_> =
-            stats.iter().map(|queue| (queue.queue.as_str(), queue.pending + queue.failed)).collect();
-        assert_eq!(found, [("a", 1), ("b", 1), ("default", 0), ("f", 1), ("m", 1), ("n", 1), ("z", 1)]);
-    }
+    let h = PostgresHarness::new(shared()).await;
+    h.edit("INSERT INTO outbox_queues (queue) VALUES ('m')").await;
+    h.edit(
+        "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, available_at, status, settled_at, failed_at)
+         VALUES ('a', 'Order', '1', NULL, 'PENDING', NULL, NULL), ('b', 'Order', '1', now() + '1h', 'PENDING', NULL, NULL),
+           ('f', 'Order', '1', NULL, 'FAILED', now(), now()), ('m', 'Order', '1', NULL, 'PENDING', NULL, NULL),
+           ('n', 'Order', '1', NULL, 'PENDING', NULL, NULL), ('z', 'Order', '1', now() + '1h', 'PENDING', NULL, NULL)",
+    )
+    .await;
+    let store = open(&h, Duration::from_secs(10)).await;
+    let stats = store.stats().await.expect("stats");
+    let found: Vec<_> =
+        stats.iter().map(|queue| (queue.queue.as_str(), queue.pending + queue.failed)).collect();
+    assert_eq!(found, [("a", 1), ("b", 1), ("default", 0), ("f", 1), ("m", 1), ("n", 1), ("z", 1)]);
 }
 
 /// The first release's function `outbox_discard_failed_v1` stores the receipt text that its caller passes.
 #[tokio::test]
 async fn discarded_rows_store_the_given_receipt() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        h.edit(
-            "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, settled_at, failed_at)
-             VALUES ('Order', '1', 'FAILED', now(), now()), ('Order', '2', 'FAILED', now(), now())",
-        )
-        .await;
-        let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        run(
-            &mut db,
-            "select outbox_discard_failed_v1(array[id], null, 'sent by post') from outbox_tasks where aggregate_id = '1';
-             select outbox_discard_failed_v1(null, 'default', 'discarded')",
-        )
-        .await;
-        let rows = h.rows().await;
-        let receipts: Vec<_> = rows.iter().map(|row| (row.receipt.as_deref(), row.failed)).collect();
-        assert_eq!(receipts, [(Some("sent by post"), false), (Some("discarded"), false)]);
-    }
+    let h = PostgresHarness::new(shared()).await;
+    h.edit(
+        "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, settled_at, failed_at)
+         VALUES ('Order', '1', 'FAILED', now(), now()), ('Order', '2', 'FAILED', now(), now())",
+    )
+    .await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    run(
+        &mut db,
+        "select outbox_discard_failed_v1(array[id], null, 'sent by post') from outbox_tasks where aggregate_id = '1';
+         select outbox_discard_failed_v1(null, 'default', 'discarded')",
+    )
+    .await;
+    let rows = h.rows().await;
+    let receipts: Vec<_> = rows.iter().map(|row| (row.receipt.as_deref(), row.failed)).collect();
+    assert_eq!(receipts, [(Some("sent by post"), false), (Some("discarded"), false)]);
 }
 
 /// Applying retention to one queue must not scan the rows that other queues keep.
 #[tokio::test]
 async fn retention_does_not_scan_other_queues() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        h.edit(
-            "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, status, settled_at)
-             SELECT CASE WHEN i > 10 THEN 'other' ELSE 'default' END, 'Order', '1', 'PUBLISHED', now() - '2d'::interval
-             FROM generate_series(1, 20000) i",
-        )
-        .await;
-        let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        let mut transaction = db.begin().await.expect("begin");
-        let number = async |transaction: &mut PgConnection, sql| {
-            sqlx::query_scalar::<_, i64>(sql).fetch_one(transaction).await.expect("number")
-        };
-        let purge = "select outbox_purge_v1('default', 86400000, null, 1000)";
-        assert_eq!(number(&mut transaction, purge).await, 10);
-        let read = "select pg_stat_get_xact_tuples_fetched('outbox_settled'::regclass)";
-        let read = number(&mut transaction, read).await;
-        assert!((10..100).contains(&read), "{read} rows read");
-    }
+    let h = PostgresHarness::new(shared()).await;
+    h.edit(
+        "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, status, settled_at)
+         SELECT CASE WHEN i > 10 THEN 'other' ELSE 'default' END, 'Order', '1', 'PUBLISHED', now() - '2d'::interval
+         FROM generate_series(1, 20000) i",
+    )
+    .await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    let mut transaction = db.begin().await.expect("begin");
+    let number = async |transaction: &mut PgConnection, sql| {
+        sqlx::query_scalar::<_, i64>(sql).fetch_one(transaction).await.expect("number")
+    };
+    let purge = "select outbox_purge_v1('default', 86400000, null, 1000)";
+    assert_eq!(number(&mut transaction, purge).await, 10);
+    let read = "select pg_stat_get_xact_tuples_fetched('outbox_settled'::regclass)";
+    let read = number(&mut transaction, read).await;
+    assert!((10..100).contains(&read), "{read} rows read");
 }
 
 /// After a connection fails, the pool discards its other idle connections too, so only one call fails.
 #[tokio::test]
 async fn terminated_sessions_cause_only_one_error() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let store = open(&h, Duration::from_secs(10)).await;
-        let (one, other) = tokio::join!(store.ping(), store.ping());
-        one.and(other).expect("open two connections");
-        h.edit(
-            "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
-             WHERE datname = current_database() AND application_name = 'outbox' AND pid <> pg_backend_pid()",
-        )
-        .await;
-        assert!(matches!(store.ping().await, Err(StoreError::Unavailable(_))));
-        let (one, other) = tokio::join!(store.ping(), store.ping());
-        one.and(other).expect("the pool should reconnect after one error");
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let store = open(&h, Duration::from_secs(10)).await;
+    let (one, other) = tokio::join!(store.ping(), store.ping());
+    one.and(other).expect("open two connections");
+    h.edit(
+        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+         WHERE datname = current_database() AND application_name = 'outbox' AND pid <> pg_backend_pid()",
+    )
+    .await;
+    assert!(matches!(store.ping().await, Err(StoreError::Unavailable(_))));
+    let (one, other) = tokio::join!(store.ping(), store.ping());
+    one.and(other).expect("the pool should reconnect after one error");
 }

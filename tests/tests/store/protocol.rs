@@ -1,15 +1,6 @@
 //! Model-checks the claim protocol in small configurations, and shows that each of its rules is necessary.
 
-use outbox_tests::protocol::{ModelConfig, Outcome, Rules, search};
-
-fn assert_holds(config: &ModelConfig) {
-    match search(config) {
-        Outcome::Holds { states } => assert!(states > 1000, "the search visited only {states} states"),
-        Outcome::Bounded => panic!("{config:?} has more than {} states", config.max_states),
-        Outcome::Inversion(trace) => panic!("{config:?}: out of order\n{trace}"),
-        Outcome::Stuck(trace) => panic!("{config:?}: stuck\n{trace}"),
-    }
-}
+use outbox_tests::protocol::{ModelConfig, Outcome, Rules, assert_holds, search};
 
 fn assert_rule_is_needed(config: &ModelConfig, disable: impl FnOnce(&mut Rules)) {
     let mut broken = *config;
@@ -51,22 +42,6 @@ fn invariants_hold_with_two_relays_and_writers_in_any_order() {
 fn invariants_hold_with_one_relay_with_applications_that_lock_rows() {
     assert_holds(&ModelConfig { locks: true, ..small() });
     assert_holds(&ModelConfig { locks: true, block: true, ..small() });
-}
-
-/// Set `OUTBOX_TEST_PROTOCOL_ROWS=4` to run this test. It takes minutes and uses gigabytes of memory.
-#[test]
-fn larger_models_when_enabled() {
-    let Some(rows) = std::env::var("OUTBOX_TEST_PROTOCOL_ROWS").ok().and_then(|rows| rows.parse().ok())
-    else {
-        outbox_tests::skip("set OUTBOX_TEST_PROTOCOL_ROWS to check larger models");
-        return;
-    };
-    let max_states = 100_000_000;
-    for block in [false, true] {
-        assert_holds(&ModelConfig { rows, block, max_states, followers: 2, ..small() });
-        assert_holds(&ModelConfig { rows, block, max_states, relays: 2, ..small() });
-        assert_holds(&ModelConfig { rows, block, max_states, serial: false, ..small() });
-    }
 }
 
 #[test]

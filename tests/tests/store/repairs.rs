@@ -69,24 +69,22 @@ async fn a_moved_event_waits_for_a_predecessor_beyond_the_claim_window() {
 
 #[tokio::test]
 async fn an_uncommitted_update_preserves_order_without_blocking_other_keys() {
-    for server in shared() {
-        for isolation in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] {
-            let h = PostgresHarness::new(server).await;
-            let mut relay = Relay::new(&h, 10).await;
-            insert(&h, &[row("A", "A1")]).await;
-            assert_eq!(relay.drain().await, ["A1"]);
-            let mut shell = PgConnection::connect(h.url()).await.expect("connect");
-            for sql in [isolation, "UPDATE outbox_tasks SET status = 'PENDING'"] {
-                raw_sql(sql).execute(&mut shell).await.expect("update");
-            }
-            for label in ["B1", "B2", "B3"] {
-                insert(&h, &[row("B", label)]).await;
-                assert_eq!(relay.drain().await, [label]);
-            }
-            raw_sql("COMMIT").execute(&mut shell).await.expect("commit");
-            insert(&h, &[row("A", "A2")]).await;
-            assert_eq!(relay.drain().await, ["A1", "A2"]);
+    for isolation in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] {
+        let h = PostgresHarness::new(shared()).await;
+        let mut relay = Relay::new(&h, 10).await;
+        insert(&h, &[row("A", "A1")]).await;
+        assert_eq!(relay.drain().await, ["A1"]);
+        let mut shell = PgConnection::connect(h.url()).await.expect("connect");
+        for sql in [isolation, "UPDATE outbox_tasks SET status = 'PENDING'"] {
+            raw_sql(sql).execute(&mut shell).await.expect("update");
         }
+        for label in ["B1", "B2", "B3"] {
+            insert(&h, &[row("B", label)]).await;
+            assert_eq!(relay.drain().await, [label]);
+        }
+        raw_sql("COMMIT").execute(&mut shell).await.expect("commit");
+        insert(&h, &[row("A", "A2")]).await;
+        assert_eq!(relay.drain().await, ["A1", "A2"]);
     }
 }
 
@@ -287,19 +285,15 @@ async fn ordering_enabled_during_a_pause_applies_to_requeued_events() {
 /// performs that update when the claim changes the key's row in `outbox_blocked_keys`.
 #[tokio::test]
 async fn a_follower_that_is_updated_during_a_claim_is_not_overtaken() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        insert(&h, &["A1", "A2"].map(|label| row("A", label).when(When::Parked))).await;
-        h.put_block("A", -100, true).await;
-        h.sql(
-            "CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS
-             $$BEGIN UPDATE public.outbox_tasks SET destination = 'x' WHERE seq = 1; RETURN NULL; END$$",
-        )
+    let h = PostgresHarness::new(shared()).await;
+    insert(&h, &["A1", "A2"].map(|label| row("A", label).when(When::Parked))).await;
+    h.put_block("A", -100, true).await;
+    h.sql(
+        "CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS
+         $$BEGIN UPDATE public.outbox_tasks SET destination = 'x' WHERE seq = 1; RETURN NULL; END$$",
+    )
+    .await;
+    h.sql("CREATE TRIGGER touch AFTER UPDATE ON outbox_blocked_keys FOR EACH ROW EXECUTE FUNCTION touch()")
         .await;
-        h.sql(
-            "CREATE TRIGGER touch AFTER UPDATE ON outbox_blocked_keys FOR EACH ROW EXECUTE FUNCTION touch()",
-        )
-        .await;
-        assert_eq!(Relay::new(&h, 64).await.drain().await, ["A1", "A2"]);
-    }
+    assert_eq!(Relay::new(&h, 64).await.drain().await, ["A1", "A2"]);
 }

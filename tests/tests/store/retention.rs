@@ -126,7 +126,7 @@ async fn sqlite_statements_do_not_read_the_rows_outside_their_batch() {
             ($name, include_str!(concat!("../../../crates/outbox-sqlite/src/sql/", $name, ".sql")))
         };
     }
-    let h = SqliteHarness::in_memory_if_possible().await;
+    let h = SqliteHarness::new().await;
     let store = h.store().await;
     insert_protected(&h, &*store).await;
     h.sql("UPDATE outbox_tasks SET settled_at = 1").await;
@@ -160,7 +160,7 @@ async fn sqlite_statements_do_not_read_the_rows_outside_their_batch() {
 /// Whatever these calls read, they read it without the write lock.
 #[tokio::test]
 async fn a_sweep_that_changes_nothing_does_not_take_the_sqlite_write_lock() {
-    let h = SqliteHarness::in_memory_if_possible().await;
+    let h = SqliteHarness::new().await;
     let (store, policy) = (h.store().await, policy());
     insert_protected(&h, &*store).await;
     let application = h.begin().await;
@@ -173,7 +173,7 @@ async fn a_sweep_that_changes_nothing_does_not_take_the_sqlite_write_lock() {
 
 #[tokio::test]
 async fn the_selection_of_an_expired_action_is_deleted_in_batches_on_sqlite() {
-    let h = SqliteHarness::in_memory_if_possible().await;
+    let h = SqliteHarness::new().await;
     let store = h.store().await;
     insert_protected(&h, &*store).await;
     h.sql("UPDATE outbox_actions SET lease_until = 0").await;

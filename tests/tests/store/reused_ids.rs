@@ -142,7 +142,7 @@ async fn a_new_event_inherits_no_history_from_earlier_releases() {
     const SQLITE: &str = include_str!("../../../migrations/sqlite/0009_reused_ids.sql");
     const POSTGRES: &str = include_str!("../../../migrations/postgres/0030_reused_ids.sql");
     for is_reused_first in [true, false] {
-        let h = SqliteHarness::in_memory_if_possible().await;
+        let h = SqliteHarness::new().await;
         let revert = ["DROP TRIGGER outbox_id_reused", "ALTER TABLE outbox_action_events DROP original_id"];
         let migrate = async || {
             rusqlite::Connection::open(h.path()).and_then(|db| db.execute_batch(SQLITE)).expect("migrate");

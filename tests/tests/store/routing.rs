@@ -178,7 +178,7 @@ async fn check_validation(mut run: impl AsyncFnMut(String) -> Option<String>) {
 
 #[tokio::test]
 async fn an_invalid_endpoint_is_rejected_without_quoting_its_secrets() {
-    let sqlite = SqliteHarness::in_memory_if_possible().await;
+    let sqlite = SqliteHarness::new().await;
     let mut db = SqliteConnection::connect(&format!("sqlite://{}", sqlite.path().display())).await.unwrap();
     let describe = |error| format!("{error:?}");
     check_validation(async |sql| {

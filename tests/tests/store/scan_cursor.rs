@@ -52,45 +52,42 @@ async fn claimed(claimer: &mut dyn Claimer) -> Vec<String> {
 /// operation detects the lost connection. This test uses a ping.
 #[tokio::test]
 async fn a_lost_connection_resets_the_cursor() {
-    for server in shared() {
-        let (h, store, mut claimer) = loop {
-            let h = PostgresHarness::new(server).await;
-            let (store, mut claimer) = drained(&h, Duration::from_secs(3600)).await;
-            undo_settle(&h, "A2").await;
-            // The scan cursor can also move back when an unrelated transaction ends anywhere on the server.
-            // If the claim already finds the row for that reason, the test would prove nothing, so start
-            // over.
-            if claimed(claimer.as_mut()).await.is_empty() {
-                break (h, store, claimer);
-            }
-        };
-        let terminate_others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
-            WHERE datname = current_database() AND pid <> pg_backend_pid()";
-        h.edit(terminate_others).await;
-        while store.ping().await.is_err() {}
-        assert_eq!(claimed(claimer.as_mut()).await, ["A2"]);
-    }
+    let server = shared();
+    let (h, store, mut claimer) = loop {
+        let h = PostgresHarness::new(server).await;
+        let (store, mut claimer) = drained(&h, Duration::from_secs(3600)).await;
+        undo_settle(&h, "A2").await;
+        // The scan cursor can also move back when an unrelated transaction ends anywhere on the server.
+        // If the claim already finds the row for that reason, the test would prove nothing, so start
+        // over.
+        if claimed(claimer.as_mut()).await.is_empty() {
+            break (h, store, claimer);
+        }
+    };
+    let terminate_others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+        WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    h.edit(terminate_others).await;
+    while store.ping().await.is_err() {}
+    assert_eq!(claimed(claimer.as_mut()).await, ["A2"]);
 }
 
 /// The safety scan finds a row that the scan cursor has passed, even if the cursor never moves back.
 #[tokio::test]
 async fn a_safety_scan_finds_rows_before_the_cursor() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let (_store, mut claimer) = drained(&h, Duration::ZERO).await;
-        undo_settle(&h, "A2").await;
-        let found = async {
-            loop {
-                let found = claimed(claimer.as_mut()).await;
-                if !found.is_empty() {
-                    return found;
-                }
-                tokio::task::yield_now().await;
+    let h = PostgresHarness::new(shared()).await;
+    let (_store, mut claimer) = drained(&h, Duration::ZERO).await;
+    undo_settle(&h, "A2").await;
+    let found = async {
+        loop {
+            let found = claimed(claimer.as_mut()).await;
+            if !found.is_empty() {
+                return found;
             }
-        };
-        let found = tokio::time::timeout(Duration::from_secs(30), found)
-            .await
-            .expect("the safety scan did not find the event");
-        assert_eq!(found, ["A2"]);
-    }
+            tokio::task::yield_now().await;
+        }
+    };
+    let found = tokio::time::timeout(Duration::from_secs(30), found)
+        .await
+        .expect("the safety scan did not find the event");
+    assert_eq!(found, ["A2"]);
 }

@@ -62,7 +62,7 @@ async fn assert_stall_holds_no_lock(
 
 #[tokio::test]
 async fn a_client_that_stops_reading_a_large_claim_holds_no_lock() {
-    let server = &shared()[0];
+    let server = shared();
     let pooler = Pgbouncer::start(server, "pool_mode = session").unwrap();
     let h = &PostgresHarness::new(server).await;
     let payload = Payload::Binary(vec![b'x'; 1_000_000].into());
@@ -160,7 +160,7 @@ async fn a_job_that_is_deleted_before_the_read_does_not_start_or_block_others() 
 /// The claim does not return the locations of this many rows.
 #[tokio::test]
 async fn a_huge_claim_is_read_whole_and_unblocks_its_keys() {
-    let h = &PostgresHarness::new(&shared()[0]).await;
+    let h = &PostgresHarness::new(shared()).await;
     let mut relay = Relay::new(h, 6000).await;
     insert(h, &[row("A", "A1")]).await;
     let first = relay.expect(&["A1"]).await;

@@ -76,96 +76,88 @@ async fn listen(h: &PostgresHarness) -> PgListener {
 
 #[tokio::test]
 async fn a_commit_wakes_a_sleeping_claimer_with_one_notification() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let (store, mut listener) = (store(&h).await, listen(&h).await);
-        store.register_queues(&["default", "other"]).await.expect("register");
-        let mut claimer = claimer(&store);
-        fall_asleep(&h, &mut claimer).await;
+    let h = PostgresHarness::new(shared()).await;
+    let (store, mut listener) = (store(&h).await, listen(&h).await);
+    store.register_queues(&["default", "other"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    fall_asleep(&h, &mut claimer).await;
 
-        // Neither a rolled-back insert nor an insert into another queue sends a notification.
-        let mut writer = h.begin().await;
-        writer.insert(&row("A", "A0")).await;
-        writer.rollback().await;
-        h.edit(
-            "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('other', 'Order', 'B')",
-        )
+    // Neither a rolled-back insert nor an insert into another queue sends a notification.
+    let mut writer = h.begin().await;
+    writer.insert(&row("A", "A0")).await;
+    writer.rollback().await;
+    h.edit("INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('other', 'Order', 'B')")
         .await;
-        assert_eq!(count_notifications(&h, &mut listener).await, 0);
+    assert_eq!(count_notifications(&h, &mut listener).await, 0);
 
-        let role = format!("writer_{}", std::process::id());
-        h.edit(&format!("CREATE ROLE {role}")).await;
-        h.edit(&format!("GRANT INSERT ON outbox_tasks TO {role}")).await;
-        let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        let as_role = format!("SET ROLE {role}");
-        sqlx::query(AssertSqlSafe(as_role)).execute(&mut db).await.expect("role");
-        let rows = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', i::text FROM generate_series(1, 50) i";
-        sqlx::query(rows).execute(&mut db).await.expect("insert");
-        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer was not woken");
-        assert_eq!(count_notifications(&h, &mut listener).await, 1);
-        expect_rows(&mut claimer, 50).await;
-        drop(db);
-        h.edit(&format!("DROP OWNED BY {role}")).await;
-        h.edit(&format!("DROP ROLE {role}")).await;
-    }
+    let role = format!("writer_{}", std::process::id());
+    h.edit(&format!("CREATE ROLE {role}")).await;
+    h.edit(&format!("GRANT INSERT ON outbox_tasks TO {role}")).await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    let as_role = format!("SET ROLE {role}");
+    sqlx::query(AssertSqlSafe(as_role)).execute(&mut db).await.expect("role");
+    let rows = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', i::text FROM generate_series(1, 50) i";
+    sqlx::query(rows).execute(&mut db).await.expect("insert");
+    timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer was not woken");
+    assert_eq!(count_notifications(&h, &mut listener).await, 1);
+    expect_rows(&mut claimer, 50).await;
+    drop(db);
+    h.edit(&format!("DROP OWNED BY {role}")).await;
+    h.edit(&format!("DROP ROLE {role}")).await;
 }
 
 /// Application test suites truncate tables while a relay is running. The relay must still find new events
 /// without notifications, which are unavailable behind a pooler.
 #[tokio::test]
 async fn polling_finds_events_inserted_after_a_truncate() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let mut options = PostgresOptions::from_url(h.url()).expect("options");
-        options.wake_up = false;
-        let store = PostgresStore::connect(options).await.expect("connect");
-        store.register_queues(&["default"]).await.expect("register");
-        let mut claimer = claimer(&store);
-        let rows = ["A", "B", "C"].map(|key| row(key, key));
-        insert(&h, &rows).await;
-        expect_rows(&mut claimer, 3).await;
-        h.edit("DELETE FROM outbox_claims").await;
-        h.edit("DELETE FROM outbox_tasks").await;
+    let h = PostgresHarness::new(shared()).await;
+    let mut options = PostgresOptions::from_url(h.url()).expect("options");
+    options.wake_up = false;
+    let store = PostgresStore::connect(options).await.expect("connect");
+    store.register_queues(&["default"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    let rows = ["A", "B", "C"].map(|key| row(key, key));
+    insert(&h, &rows).await;
+    expect_rows(&mut claimer, 3).await;
+    h.edit("DELETE FROM outbox_claims").await;
+    h.edit("DELETE FROM outbox_tasks").await;
+    expect_empty(&mut claimer).await;
+    while timeout(Duration::from_secs(2), claimer.wait(FOREVER)).await.is_ok() {
         expect_empty(&mut claimer).await;
-        while timeout(Duration::from_secs(2), claimer.wait(FOREVER)).await.is_ok() {
-            expect_empty(&mut claimer).await;
-        }
-
-        h.edit("TRUNCATE outbox_tasks RESTART IDENTITY").await;
-        insert(&h, &rows).await;
-        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("polling missed the new events");
-        expect_rows(&mut claimer, 3).await;
     }
+
+    h.edit("TRUNCATE outbox_tasks RESTART IDENTITY").await;
+    insert(&h, &rows).await;
+    timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("polling missed the new events");
+    expect_rows(&mut claimer, 3).await;
 }
 
 #[tokio::test]
 async fn producers_do_not_notify_while_claimers_are_awake() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let (store, mut listener) = (store(&h).await, listen(&h).await);
-        store.register_queues(&["default"]).await.expect("register");
-        let mut claimer = claimer(&store);
-        insert(&h, &[row("A", "A1")]).await;
-        assert_eq!(count_notifications(&h, &mut listener).await, 0);
+    let h = PostgresHarness::new(shared()).await;
+    let (store, mut listener) = (store(&h).await, listen(&h).await);
+    store.register_queues(&["default"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    insert(&h, &[row("A", "A1")]).await;
+    assert_eq!(count_notifications(&h, &mut listener).await, 0);
 
+    expect_rows(&mut claimer, 1).await;
+    h.edit("DELETE FROM outbox_claims").await;
+    h.edit("DELETE FROM outbox_tasks").await;
+    fall_asleep(&h, &mut claimer).await;
+    // After several non-empty claims, the claimer stops requesting notifications.
+    for key in ["B", "C", "D"] {
+        insert(&h, &[row(key, key)]).await;
         expect_rows(&mut claimer, 1).await;
-        h.edit("DELETE FROM outbox_claims").await;
-        h.edit("DELETE FROM outbox_tasks").await;
-        fall_asleep(&h, &mut claimer).await;
-        // After several non-empty claims, the claimer stops requesting notifications.
-        for key in ["B", "C", "D"] {
-            insert(&h, &[row(key, key)]).await;
-            expect_rows(&mut claimer, 1).await;
-        }
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        while count_sleepers(&h).await > 0 {
-            assert!(Instant::now() < deadline, "the busy claimer still requests notifications");
-            tokio::task::yield_now().await;
-        }
-        count_notifications(&h, &mut listener).await;
-        insert(&h, &[row("E", "E1")]).await;
-        assert_eq!(count_notifications(&h, &mut listener).await, 0);
     }
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while count_sleepers(&h).await > 0 {
+        assert!(Instant::now() < deadline, "the busy claimer still requests notifications");
+        tokio::task::yield_now().await;
+    }
+    count_notifications(&h, &mut listener).await;
+    insert(&h, &[row("E", "E1")]).await;
+    assert_eq!(count_notifications(&h, &mut listener).await, 0);
 }
 
 /// A transaction sends no notification if it inserts an event while all claimers are awake. Claimers must
@@ -173,44 +165,40 @@ async fn producers_do_not_notify_while_claimers_are_awake() {
 /// events that were just committed.
 #[tokio::test]
 async fn a_transaction_that_did_not_notify_is_not_missed() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let (store, mut listener) = (store(&h).await, listen(&h).await);
-        store.register_queues(&["default"]).await.expect("register");
-        let mut claimer = claimer(&store);
-        let mut writer = h.begin().await;
-        writer.insert(&row("A", "A1")).await;
-        for _ in 0..8 {
-            expect_empty(&mut claimer).await;
-            claimer.wait(FOREVER).await;
-            assert_eq!(count_sleepers(&h).await, 0);
-        }
+    let h = PostgresHarness::new(shared()).await;
+    let (store, mut listener) = (store(&h).await, listen(&h).await);
+    store.register_queues(&["default"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    let mut writer = h.begin().await;
+    writer.insert(&row("A", "A1")).await;
+    for _ in 0..8 {
         expect_empty(&mut claimer).await;
-        writer.commit().await;
-        assert_eq!(count_notifications(&h, &mut listener).await, 0);
-        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer slept through the commit");
-        assert_eq!(count_sleepers(&h).await, 1);
-        expect_rows(&mut claimer, 1).await;
+        claimer.wait(FOREVER).await;
+        assert_eq!(count_sleepers(&h).await, 0);
     }
+    expect_empty(&mut claimer).await;
+    writer.commit().await;
+    assert_eq!(count_notifications(&h, &mut listener).await, 0);
+    timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer slept through the commit");
+    assert_eq!(count_sleepers(&h).await, 1);
+    expect_rows(&mut claimer, 1).await;
 }
 
 #[tokio::test]
 async fn a_sleeping_claimer_polls_after_losing_its_session() {
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let store = store(&h).await;
-        store.register_queues(&["default"]).await.expect("register");
-        let mut claimer = claimer(&store);
-        fall_asleep(&h, &mut claimer).await;
-        h.edit(
-            "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'
-             AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
-        )
-        .await;
-        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer was not woken");
-        insert(&h, &[row("A", "A1")]).await;
-        expect_rows(&mut claimer, 1).await;
-    }
+    let h = PostgresHarness::new(shared()).await;
+    let store = store(&h).await;
+    store.register_queues(&["default"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    fall_asleep(&h, &mut claimer).await;
+    h.edit(
+        "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'
+         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
+    )
+    .await;
+    timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer was not woken");
+    insert(&h, &[row("A", "A1")]).await;
+    expect_rows(&mut claimer, 1).await;
 }
 
 /// The proxy accepts the `LISTEN` connection but never serves it. Claims must continue in the meantime.
@@ -218,58 +206,52 @@ async fn a_sleeping_claimer_polls_after_losing_its_session() {
 async fn a_stalled_listen_connection_does_not_block_claims() {
     /// The time allowed for claiming, which is shorter than the store's connection timeout.
     const CLAIM_TIMEOUT: Duration = Duration::from_secs(8);
-    for server in shared() {
-        let h = PostgresHarness::new(server).await;
-        let proxy = Proxy::to(server.port()).await.expect("start proxy");
-        let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
-        let store =
-            PostgresStore::connect(PostgresOptions::from_url(&url).expect("options")).await.expect("connect");
-        store.register_queues(&["default"]).await.expect("register");
-        let mut claimer = claimer(&store);
-        expect_empty(&mut claimer).await;
-        proxy.set_condition(Condition::StallNew);
-        let waits = async {
-            for _ in 0..20 {
-                claimer.wait(Duration::from_millis(10)).await;
+    let server = shared();
+    let h = PostgresHarness::new(server).await;
+    let proxy = Proxy::to(server.port()).await.expect("start proxy");
+    let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
+    let store =
+        PostgresStore::connect(PostgresOptions::from_url(&url).expect("options")).await.expect("connect");
+    store.register_queues(&["default"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    expect_empty(&mut claimer).await;
+    proxy.set_condition(Condition::StallNew);
+    let waits = async {
+        for _ in 0..20 {
+            claimer.wait(Duration::from_millis(10)).await;
+        }
+        insert(&h, &[row("A", "A1")]).await;
+        loop {
+            match claimer.claim().await.expect("claim") {
+                Claimed::Rows(claim) => return claim.events.len(),
+                _ => claimer.wait(FOREVER).await,
             }
-            insert(&h, &[row("A", "A1")]).await;
-            loop {
-                match claimer.claim().await.expect("claim") {
-                    Claimed::Rows(claim) => return claim.events.len(),
-                    _ => claimer.wait(FOREVER).await,
-                }
-            }
-        };
-        assert_eq!(
-            timeout(CLAIM_TIMEOUT, waits).await.expect("the claimer blocked on the LISTEN connection"),
-            1
-        );
-    }
+        }
+    };
+    assert_eq!(timeout(CLAIM_TIMEOUT, waits).await.expect("the claimer blocked on the LISTEN connection"), 1);
 }
 
 /// A claimer polls if `wake_up = "poll"` is set. It also polls behind a transaction pooler, where session
 /// locks and `LISTEN` do not work.
 #[tokio::test]
 async fn claimers_poll_when_notifications_are_disabled() {
-    for server in shared() {
-        for (behind_pooler, wake_up) in [(true, true), (false, false)] {
-            let h = PostgresHarness::new(server).await;
-            let mut options = PostgresOptions::from_url(h.url()).expect("options");
-            (options.behind_pooler, options.wake_up) = (behind_pooler, wake_up);
-            let (store, mut listener) =
-                (PostgresStore::connect(options).await.expect("connect"), listen(&h).await);
-            store.register_queues(&["default"]).await.expect("register");
-            let mut claimer = claimer(&store);
-            // Run twice as many empty claims as it normally takes for a claimer to go to sleep.
-            for _ in 0..8 {
-                expect_empty(&mut claimer).await;
-                claimer.wait(Duration::from_millis(20)).await;
-                assert_eq!(count_sleepers(&h).await, 0);
-            }
-            insert(&h, &[row("A", "A1")]).await;
-            timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer did not poll");
-            expect_rows(&mut claimer, 1).await;
-            assert_eq!(count_notifications(&h, &mut listener).await, 0);
+    for (behind_pooler, wake_up) in [(true, true), (false, false)] {
+        let h = PostgresHarness::new(shared()).await;
+        let mut options = PostgresOptions::from_url(h.url()).expect("options");
+        (options.behind_pooler, options.wake_up) = (behind_pooler, wake_up);
+        let (store, mut listener) =
+            (PostgresStore::connect(options).await.expect("connect"), listen(&h).await);
+        store.register_queues(&["default"]).await.expect("register");
+        let mut claimer = claimer(&store);
+        // Run twice as many empty claims as it normally takes for a claimer to go to sleep.
+        for _ in 0..8 {
+            expect_empty(&mut claimer).await;
+            claimer.wait(Duration::from_millis(20)).await;
+            assert_eq!(count_sleepers(&h).await, 0);
         }
+        insert(&h, &[row("A", "A1")]).await;
+        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer did not poll");
+        expect_rows(&mut claimer, 1).await;
+        assert_eq!(count_notifications(&h, &mut listener).await, 0);
     }
 }

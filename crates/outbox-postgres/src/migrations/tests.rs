@@ -105,7 +105,7 @@ impl Database {
 
 #[tokio::test]
 async fn migrations_declare_their_locks_and_avoid_blocking_index_builds() {
-    let mut database = Database::with(&shared()[0], &MIGRATIONS[..1]).await;
+    let mut database = Database::with(shared(), &MIGRATIONS[..1]).await;
     for Migration { name, change, .. } in &MIGRATIONS[1..] {
         match change {
             Change::Sql { sql, locks } => {
@@ -140,7 +140,7 @@ async fn only_the_tables_that_a_migration_needs_are_locked() {
         },
         Migration { version: 902, name: "functions", breaking: false, change: Change::Functions },
     ];
-    let database = Database::with(&shared()[0], MIGRATIONS).await;
+    let database = Database::with(shared(), MIGRATIONS).await;
     let _producer = database.open_producer_transaction().await;
     assert_eq!(database.migrator(60).migrate().await.unwrap(), [0; 0]);
     assert_eq!(database.migrator(60).apply(NARROW).await.unwrap(), [901, 902]);
@@ -148,7 +148,7 @@ async fn only_the_tables_that_a_migration_needs_are_locked() {
 
 #[tokio::test]
 async fn a_migration_lock_timeout_names_the_blocking_connection() {
-    let mut database = Database::with(&shared()[0], &MIGRATIONS[..8]).await;
+    let mut database = Database::with(shared(), &MIGRATIONS[..8]).await;
     let mut producer = database.open_producer_transaction().await;
     let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut producer).await.unwrap();
     let error = database.migrator(10).migrate().await.unwrap_err();
@@ -174,31 +174,29 @@ async fn autovacuum_yields_to_a_migration() {
 
 #[tokio::test]
 async fn an_index_build_lets_producers_write_and_resumes_after_an_interruption() {
-    for server in shared() {
-        let mut database = Database::with(server, &WITH_INDEX[..1]).await;
-        let producer = database.open_producer_transaction().await;
-        let migrator = database.migrator(60);
-        let write_during_the_build = async {
-            database.until(IS_WAITING).await;
-            database.run(&format!("set lock_timeout = '30s'; {INSERT}")).await.unwrap();
-        };
-        tokio::select! {
-            outcome = migrator.apply(WITH_INDEX) => panic!("the build did not wait for the producer: {outcome:?}"),
-            () = write_during_the_build => {}
-        }
-        migrator.close().await;
-        database.until(&format!("not {IS_WAITING} and not ({INDEX_IS_DONE})")).await;
-        producer.close().await.unwrap();
-
-        let (first, second) = tokio::join!(migrator.apply(WITH_INDEX), migrator.apply(WITH_INDEX));
-        assert_eq!([first.unwrap(), second.unwrap()].concat(), [2]);
-        database.until(INDEX_IS_DONE).await;
+    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
+    let producer = database.open_producer_transaction().await;
+    let migrator = database.migrator(60);
+    let write_during_the_build = async {
+        database.until(IS_WAITING).await;
+        database.run(&format!("set lock_timeout = '30s'; {INSERT}")).await.unwrap();
+    };
+    tokio::select! {
+        outcome = migrator.apply(WITH_INDEX) => panic!("the build did not wait for the producer: {outcome:?}"),
+        () = write_during_the_build => {}
     }
+    migrator.close().await;
+    database.until(&format!("not {IS_WAITING} and not ({INDEX_IS_DONE})")).await;
+    producer.close().await.unwrap();
+
+    let (first, second) = tokio::join!(migrator.apply(WITH_INDEX), migrator.apply(WITH_INDEX));
+    assert_eq!([first.unwrap(), second.unwrap()].concat(), [2]);
+    database.until(INDEX_IS_DONE).await;
 }
 
 #[tokio::test]
 async fn a_slow_index_build_outlasts_the_statement_timeout() {
-    let mut database = Database::with(&shared()[0], &WITH_INDEX[..1]).await;
+    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
     let producer = database.open_producer_transaction().await;
     let migrator = database.migrator(5);
     let (applied, ()) = tokio::join!(migrator.apply(WITH_INDEX), async {
@@ -211,9 +209,9 @@ async fn a_slow_index_build_outlasts_the_statement_timeout() {
 
 #[tokio::test]
 async fn printed_scripts_build_an_index_in_a_transaction_only_on_a_tiny_table() {
-    Database::with(&shared()[0], WITH_INDEX).await.until(INDEX_IS_DONE).await;
+    Database::with(shared(), WITH_INDEX).await.until(INDEX_IS_DONE).await;
 
-    let mut database = Database::with(&shared()[0], &WITH_INDEX[..1]).await;
+    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
     database.run(&format!("{INSERT} from generate_series(1, 10000)")).await.unwrap();
     let in_transaction = script::transaction_body(&[&WITH_INDEX[1]]);
     let error = database.run(&in_transaction).await.unwrap_err();

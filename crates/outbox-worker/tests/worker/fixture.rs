@@ -77,7 +77,7 @@ pub(crate) struct Db {
 
 impl Db {
     pub(crate) async fn sqlite() -> Self {
-        let harness = SqliteHarness::in_memory_if_possible().await;
+        let harness = SqliteHarness::new().await;
         let options =
             SqliteConnectOptions::new().filename(harness.path()).busy_timeout(Duration::from_secs(60));
         // With one connection, a test fails if an ack leaves the connection unusable.

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::Engine;
+use outbox_tests::seed;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert, on_both_engines};
-use crate::chaos::seed;
-use crate::fixture::Engine;
 
 on_both_engines!(
     every_committed_row_is_delivered_or_reported,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
+use outbox_tests::fixture::{Database, Engine};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{ADOPT_EVENTS, App, EVENTS, on_both_engines, run};
-use crate::fixture::{Database, Engine};
 
 on_both_engines!(no_event_is_lost_and_no_producer_fails);
 

@@ -1,10 +1,10 @@
 //! Tests presets, custom mappings, mistakes and the life cycle of an adoption.
 
 use anyhow::{Result, ensure};
+use outbox_tests::fixture::Engine;
 use serde_json::json;
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert, on_both_engines, payloads};
-use crate::fixture::Engine;
 
 on_both_engines!(
     rows_in_every_state_come_along_and_undo_stops_forwarding,

@@ -1,7 +1,6 @@
 //! Tests `outbox adopt` on both engines.
 
 mod commits;
-mod debezium;
 mod live;
 mod mapping;
 mod postgres;
@@ -10,10 +9,9 @@ mod review;
 mod sqlite;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::{Database, Engine, Fixture};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, raw_sql};
-
-use crate::fixture::{Database, Engine, Fixture};
 
 /// An application's table in the textbook layout. `n` numbers its rows.
 const EVENTS: &str = "CREATE TABLE events (
@@ -114,7 +112,7 @@ async fn run(database: &mut Database, script: &str) -> Result<()> {
 macro_rules! on_both_engines {
     ($($name:ident),* $(,)?) => {$(
         mod $name {
-            use crate::fixture::Engine;
+            use outbox_tests::fixture::Engine;
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn on_postgres() -> anyhow::Result<()> {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use outbox_tests::cli::Cli;
+use outbox_tests::fixture::Engine;
+use outbox_tests::grants::documented_grants;
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert, run};
-use crate::cli::Cli;
-use crate::fixture::Engine;
-use crate::grants::documented_grants;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -1,9 +1,9 @@
 //! Pastes the commands that `outbox adopt` proposes for tables in the style of well-known frameworks.
 
 use anyhow::{Result, ensure};
+use outbox_tests::fixture::Engine;
 
 use super::{App, on_both_engines};
-use crate::fixture::Engine;
 
 on_both_engines!(
     a_django_model_is_adopted,

@@ -1,10 +1,10 @@
 //! Tests what `outbox adopt` and `outbox check` find in a table's rows.
 
 use anyhow::{Result, ensure};
+use outbox_tests::fixture::Engine;
 use serde_json::json;
 
 use super::{ADOPT_EVENTS, App, insert, on_both_engines};
-use crate::fixture::Engine;
 
 on_both_engines!(
     a_preset_that_knows_no_status_is_rejected,

@@ -1,9 +1,9 @@
 //! Tests conflict clauses, updates and table kinds that only SQLite has.
 
 use anyhow::{Result, ensure};
+use outbox_tests::fixture::Engine;
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert};
-use crate::fixture::Engine;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_conflict_clause_neither_replaces_nor_drops_an_event() -> Result<()> {

@@ -4,12 +4,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use outbox_schema::NewEvent;
+use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 use outbox_tests::process::wait_until;
 use tokio::net::TcpSocket;
 
 use super::receiver::{Receiver, Request, TOKEN};
 use super::{ENDPOINTS_CONFIG, SECRET, TIMEOUT, add_endpoint, assert_contain, drain, event};
-use crate::fixture::{Engine, Fixture, on_both_engines};
 
 const NEW_SECRET: &str = "whsec_YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4";
 

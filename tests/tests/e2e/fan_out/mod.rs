@@ -10,31 +10,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use outbox_schema::NewEvent;
-
-use crate::fixture::Fixture;
+use outbox_tests::endpoints::{SECRET, add_endpoint};
+use outbox_tests::fixture::Fixture;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const SECRET: &str = "whsec_MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0";
 
 /// Copies every event to the endpoints. It ends inside the sink's table.
 const ENDPOINTS_CONFIG: &str = "[queues.default]\nfan_out.customers = true\n\
     [queues.customers]\nsink = \"customers\"\n[sinks.customers]\ntype = \"http\"\nendpoints = true\n";
-
-/// Inserts an endpoint of the queue `customers`, for one event type or for all.
-pub(crate) async fn add_endpoint(
-    fixture: &mut Fixture,
-    id: &str,
-    tenant: &str,
-    url: &str,
-    event_type: Option<&str>,
-) -> Result<()> {
-    let types = event_type.map_or("NULL".to_owned(), |name| format!("'[\"{name}\"]'"));
-    let insert = format!(
-        "INSERT INTO outbox_endpoints (id, queue, tenant, url, secret, event_types)
-         VALUES ('{id}', 'customers', '{tenant}', '{url}', '{SECRET}', {types})"
-    );
-    fixture.execute(&insert).await
-}
 
 /// Creates an event of the tenant `acme`.
 fn event(key: &str, event_type: &str) -> NewEvent {

@@ -3,13 +3,13 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::cli::{connect, sql};
+use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::grants::{documented_grants, read_only_grants};
 use outbox_tests::postgres::{Options, shared};
 
 use super::receiver::Receiver;
 use super::{ENDPOINTS_CONFIG, add_endpoint, drain, event};
-use crate::cli::{connect, sql};
-use crate::fixture::{Engine, Fixture};
-use crate::grants::{documented_grants, read_only_grants};
 
 const MIGRATION: &str = include_str!("../../../../migrations/postgres/0038_routing.sql");
 
@@ -39,7 +39,7 @@ fn producer_grants(role: &str) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_documented_roles_cannot_read_the_secrets_of_a_new_database() -> Result<()> {
-    let url = shared()[0].create_migrated_database().await?;
+    let url = shared().create_migrated_database().await?;
     for grants in [read_only_grants, producer_grants] {
         check_secrets_are_hidden(&create_role(&url, grants).await?.1).await?;
     }
@@ -48,7 +48,7 @@ async fn the_documented_roles_cannot_read_the_secrets_of_a_new_database() -> Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upgrade_keeps_backups_working_and_gives_no_role_the_secrets() -> Result<()> {
-    let url = shared()[0].create_migrated_database().await?;
+    let url = shared().create_migrated_database().await?;
     let mut owner = connect(&url).await?;
     sql(&mut owner, "DROP TABLE outbox_endpoints; DROP VIEW outbox_deliveries").await?;
     let grant_all = |role: &str| {

@@ -1,10 +1,10 @@
 //! Tests which copies fan-out makes for sinks and job queues, and what they contain.
 
 use anyhow::Result;
+use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 
 use super::receiver::Receiver;
 use super::{TIMEOUT, add_endpoint, assert_contain, drain, event};
-use crate::fixture::{Engine, Fixture, on_both_engines};
 
 const COPIES: &str =
     "SELECT queue || ' ' || event_type FROM outbox_tasks WHERE queue <> 'default' ORDER BY queue, seq";

@@ -4,15 +4,13 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
+use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
+use outbox_tests::job_queue::{COUNT_UNFINISHED, config, declare_policy, job_queue, start_worker, stop};
 use outbox_tests::postgres::{Options, Postgres, shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
 use outbox_tests::scripted_job::{RUN_STARTED, ScriptedJob};
 use sqlx::{Connection, PgConnection};
-
-use super::{
-    COUNT_UNFINISHED, TIMEOUT, config, declare_policy, job_queue, on_both_engines, start_worker, stop,
-};
-use crate::fixture::{Engine, Fixture};
 
 const LEASE_MILLIS: u64 = 2000;
 
@@ -24,7 +22,7 @@ async fn a_job_that_lasts_ten_leases_runs_once() -> Result<()> {
         let mut workers = [start_worker(&fixture, "a", 1, &[])?, start_worker(&fixture, "b", 1, &[])?];
         let job = ScriptedJob { millis: 10 * LEASE_MILLIS, ..ScriptedJob::default() };
         fixture.enqueue(vec![NewEvent::job(&job)?]).await?;
-        let finished = fixture.until(COUNT_UNFINISHED, 0, TIMEOUT).await;
+        let finished = fixture.until(COUNT_UNFINISHED, 0, HANG_TIMEOUT).await;
         let logs = workers.iter_mut().map(stop).collect::<Result<String>>()?;
         ensure!(logs.matches(RUN_STARTED).count() == 1, "{logs}");
         finished.context(logs)
@@ -37,28 +35,28 @@ async fn a_job_that_lasts_ten_leases_runs_once() -> Result<()> {
 async fn a_job_that_finishes_during_an_outage_is_acked_afterwards() -> Result<()> {
     on_both_engines(async |engine| {
         let mut fixture = job_queue(engine, "lease = \"10m\"").await?;
-        let link = Proxy::to(shared()[0].port()).await?;
-        fixture.relays_through(shared()[0].port(), link.port());
+        let link = Proxy::to(shared().port()).await?;
+        fixture.relays_through(shared().port(), link.port());
         let gate = fixture.path("gate");
         let job = ScriptedJob { gate: Some(gate.clone()), ..ScriptedJob::default() };
         for _ in 0..2 {
             fixture.enqueue(vec![NewEvent::job(&job)?.aggregate("Account", "1")]).await?;
         }
         let mut worker = start_worker(&fixture, "worker", 2, &[])?;
-        worker.wait_for_log(RUN_STARTED, TIMEOUT).await?;
+        worker.wait_for_log(RUN_STARTED, HANG_TIMEOUT).await?;
 
         match engine {
             Engine::Postgres => link.set_condition(Condition::Reset),
             Engine::Sqlite => fixture.execute("BEGIN IMMEDIATE").await?,
         }
         fs::write(gate, "")?;
-        worker.wait_for_log("record job outcomes", TIMEOUT).await?;
+        worker.wait_for_log("record job outcomes", HANG_TIMEOUT).await?;
         match engine {
             Engine::Postgres => link.set_condition(Condition::Healthy),
             Engine::Sqlite => fixture.execute("ROLLBACK").await?,
         }
 
-        fixture.until(COUNT_UNFINISHED, 0, TIMEOUT).await.with_context(|| worker.log())?;
+        fixture.until(COUNT_UNFINISHED, 0, HANG_TIMEOUT).await.with_context(|| worker.log())?;
         let log = stop(&mut worker)?;
         ensure!(log.matches(RUN_STARTED).count() == 2, "{log}");
         Ok(())
@@ -81,14 +79,14 @@ async fn a_worker_that_is_suspended_during_its_claim_does_not_start_the_job() ->
     until_true(&mut PgConnection::connect(&url).await?, Postgres::WAITS_FOR_STANDBY).await?;
     suspended.pause();
     server.require_absent_standby(false).await?;
-    fixture.until("SELECT count(*) FROM outbox_claims WHERE lease_until < now()", 1, TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_claims WHERE lease_until < now()", 1, HANG_TIMEOUT).await?;
     fixture.outbox(&["work", "jobs", "--once", "--", "true"])?;
     ensure!(fixture.number(COUNT_UNFINISHED).await? == 0, "the other worker has not run the job");
 
     // The worker has one slot, so it runs this job only after it has dealt with the first one.
     suspended.resume();
     fixture.enqueue(vec![NewEvent::job(&ScriptedJob::default())?]).await?;
-    fixture.until(COUNT_UNFINISHED, 0, TIMEOUT).await.with_context(|| suspended.log())?;
+    fixture.until(COUNT_UNFINISHED, 0, HANG_TIMEOUT).await.with_context(|| suspended.log())?;
     let log = stop(&mut suspended)?;
     ensure!(log.matches(RUN_STARTED).count() == 1, "{log}");
     Ok(())

@@ -4,11 +4,11 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
+use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::fixture::{Engine, on_both_engines};
+use outbox_tests::job_queue::{job_queue, start_worker};
 use outbox_tests::scripted_job::ScriptedJob;
 use tokio::task::spawn_blocking;
-
-use super::{TIMEOUT, job_queue, on_both_engines, start_worker};
-use crate::fixture::Engine;
 
 const BYSTANDERS: usize = 20;
 const MAX_RETRIES: u32 = 2;
@@ -34,7 +34,7 @@ async fn run(engine: Engine, millis: u64) -> Result<()> {
             fs::write(&gate, "")?;
         }
         let mut worker = start_worker(&fixture, "worker", BYSTANDERS + 1, &[])?;
-        let (status, log) = spawn_blocking(move || (worker.wait(TIMEOUT), worker.log())).await?;
+        let (status, log) = spawn_blocking(move || (worker.wait(HANG_TIMEOUT), worker.log())).await?;
         ensure!(status?.code().is_none(), "the worker was not killed: {log}");
         // Expire the leases instead of waiting.
         fixture.execute("UPDATE outbox_claims SET lease_until = claimed_at").await?;
@@ -43,7 +43,7 @@ async fn run(engine: Engine, millis: u64) -> Result<()> {
 
     let worker = start_worker(&fixture, "worker", BYSTANDERS + 1, &[])?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    fixture.until(unsettled, 0, TIMEOUT).await.with_context(|| worker.log())?;
+    fixture.until(unsettled, 0, HANG_TIMEOUT).await.with_context(|| worker.log())?;
     let failed = fixture.texts("SELECT aggregate_id FROM outbox_tasks WHERE status = 'FAILED'").await?;
     ensure!(failed == ["poison"], "dead letters with a crash after {millis} ms: {failed:?}");
     let at_risk = format!("SELECT count(*) FROM outbox_tasks WHERE lost_count = {MAX_RETRIES}");

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
+use outbox_tests::fixture::Engine;
 
 use super::receiver::{Receiver, Request, Response};
 use super::{ENGINES, PUBLISHED, TIMEOUT, events_for, fixture};
-use crate::fixture::Engine;
 
 const QUICK_RETRY: &str = "retry = { initial = \"50ms\", max = \"50ms\" }";
 const SNOOZED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND held_since IS NOT NULL";

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use outbox_schema::NewEvent;
+use outbox_tests::fixture::{Engine, Fixture};
 
 use self::receiver::Receiver;
-use crate::fixture::{Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use outbox_schema::NewEvent;
+use outbox_tests::fixture::Engine;
 
 use super::receiver::{Receiver, Request, Response};
 use super::{ENGINES, PUBLISHED, TIMEOUT, events_for, fixture};
-use crate::fixture::Engine;
 
 /// Queue and sink settings with which no held request times out during a test.
 const PATIENT_QUEUE: &str = "lease = \"20m\"\npublish_timeout = \"10m\"";

@@ -6,12 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use outbox_tests::fixture::{Database, Engine, Fixture};
 use outbox_tests::postgres::{Options, psql, shared};
 use rusqlite::config::DbConfig;
 use tempfile::TempDir;
 
 use super::{RELEASES, released};
-use crate::fixture::{Database, Engine, Fixture};
 
 /// At this age of a database, the leases of its events and jobs have not expired yet.
 pub(super) const LEASES_HELD: Duration = Duration::from_mins(1);
@@ -89,7 +89,7 @@ pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> 
         std::fs::copy(released(release, "sqlite.db"), &file)?;
         return Ok(format!("sqlite://{}", file.display()));
     }
-    let url = shared()[0].create_database().await?;
+    let url = shared().create_database().await?;
     let program = Options::installed()?.bin.join("psql");
     let load = [OsStr::new("-q"), "-v".as_ref(), "ON_ERROR_STOP=1".as_ref(), "-f".as_ref()];
     let loaded =

@@ -1,11 +1,11 @@
 //! Checks the events, actions and adopted table in the saved databases after an upgrade.
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::Fixture;
 use tempfile::TempDir;
 
 use super::databases::{JOB_QUEUES, LEASES_EXPIRED, SINK_FILE, upgraded};
 use super::{ENGINES, RELEASES, TIMEOUT};
-use crate::fixture::Fixture;
 
 /// Retries the dead letters, and checks that the stored events reach the sink. `left` is the number of events
 /// that should stay undelivered.

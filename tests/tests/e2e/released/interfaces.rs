@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::postgres::shared;
 use outbox_tests::process::{outbox_bin, released_app_bin};
 use serde_json::Value;
 
 use super::{lines, nothing_broken};
-use crate::fixture::{Engine, Fixture};
 
 /// Creates a command that does not inherit any `OUTBOX_*` environment variables.
 fn command(program: PathBuf) -> Command {
@@ -148,7 +148,7 @@ async fn check_schema(engine: Engine, file: &str, query: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_using_the_released_api_still_works() -> Result<()> {
-    let url = shared()[0].create_database().await?;
+    let url = shared().create_database().await?;
     let mut command = command(released_app_bin()?);
     command.env("OUTBOX_BIN", outbox_bin()?).env("OUTBOX_COMPAT_PG", url);
     let output = tokio::task::spawn_blocking(move || command.output()).await??;

@@ -1,13 +1,13 @@
 //! Checks the jobs, limits and schedules in the databases of release 722e7b8 after an upgrade.
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::Engine;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::databases::{JOB_QUEUES, LEASES_EXPIRED, LEASES_HELD, token_of, upgraded};
 use super::routes::Listeners;
 use super::{ENGINES, TIMEOUT};
-use crate::fixture::Engine;
 
 /// The jobs that must run exactly once. The jobs in each list must run in that order.
 const EXPECTED_RUNS: [&[&str]; 17] = [

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
+use outbox_tests::fixture::{Engine, Fixture};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::databases::{LEASES_HELD, id_of, upgraded};
 use super::{ENGINES, RELEASES, has_path, nothing_broken, released};
-use crate::fixture::{Engine, Fixture};
 
 /// Returns the arguments that make a command from `json.txt` print its keys. Some keys appear only in certain
 /// states, so a command may have to run more than once. `{NAME}` stands for the id of the event with that type.

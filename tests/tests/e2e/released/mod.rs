@@ -18,7 +18,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 pub(crate) use self::databases::restore;
-use crate::fixture::Engine;
+use outbox_tests::fixture::Engine;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];

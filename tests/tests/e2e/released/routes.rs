@@ -5,14 +5,14 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use anyhow::{Context, Result, bail, ensure};
+use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::http::free_address;
 use outbox_tests::process::{Relay, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::databases::{LEASES_HELD, id_of, token_of, upgraded};
 use super::{TIMEOUT, has_path, lines, nothing_broken};
-use crate::fixture::{Engine, Fixture};
-use crate::zombie::free_address;
 
 /// A relay with all its listeners, by their names in `routes.txt`.
 pub(super) struct Listeners {

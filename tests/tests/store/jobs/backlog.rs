@@ -110,7 +110,7 @@ async fn delayed_jobs_do_not_hide_the_next_job_of_their_key() {
 /// A claim holds SQLite's write lock, so it must not read a whole backlog.
 #[tokio::test]
 async fn one_claim_on_sqlite_skips_only_some_of_the_delayed_jobs_of_a_key() {
-    let h = SqliteHarness::in_memory_if_possible().await;
+    let h = SqliteHarness::new().await;
     let mut worker = Worker::new(&h).await;
     insert(&h, &[row("A", "A1")]).await;
     insert_delayed_jobs(&h).await;

@@ -7,11 +7,12 @@ use outbox_store::JobPolicy;
 use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobsClaimed, LeaseRequest, Report};
 use outbox_tests::harness::SqlHarness;
+use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use uuid::Uuid;
 
 use super::worker::{ACK, HOUR, REQUEUE, SNOOZE, Worker, nack};
-use crate::engines::{on_each_postgres, servers};
+use crate::engines::on_each_postgres;
 use crate::enqueue::database;
 
 pub(super) async fn run(db: &mut PgConnection, sql: &str) {
@@ -40,44 +41,40 @@ async fn connect_worker(url: &str, schema: &str) -> Worker {
 async fn enqueuing_needs_only_insert_and_acking_needs_only_execute() {
     const SCHEMA: &str = "Job's \"box\"";
     const QUOTED: &str = r#""Job's ""box""""#;
-    for server in servers() {
-        let mut db = database(server, SCHEMA).await;
-        let (owner, app) = (&mut db.owner, &mut db.producer);
-        let role = texts(app, "SELECT current_user::text").await.remove(0);
-        let enqueue = format!(
-            "SELECT id::text FROM {QUOTED}.outbox_enqueue_job('default', 'mail', '1', idempotency_key => 'k') id
-             WHERE id IS NOT NULL"
+    let mut db = database(shared(), SCHEMA).await;
+    let (owner, app) = (&mut db.owner, &mut db.producer);
+    let role = texts(app, "SELECT current_user::text").await.remove(0);
+    let enqueue = format!(
+        "SELECT id::text FROM {QUOTED}.outbox_enqueue_job('default', 'mail', '1', idempotency_key => 'k') id
+         WHERE id IS NOT NULL"
+    );
+    let ids = texts(app, &enqueue).await;
+    assert_eq!(texts(app, &enqueue).await, [""; 0]);
+    for arguments in ["'', 'mail'", "'default', NULL"] {
+        assert_eq!(
+            error_code(app, &format!("SELECT {QUOTED}.outbox_enqueue_job({arguments})")).await,
+            "22023"
         );
-        let ids = texts(app, &enqueue).await;
-        assert_eq!(texts(app, &enqueue).await, [""; 0]);
-        for arguments in ["'', 'mail'", "'default', NULL"] {
-            assert_eq!(
-                error_code(app, &format!("SELECT {QUOTED}.outbox_enqueue_job({arguments})")).await,
-                "22023"
-            );
-        }
-        run(
-            app,
-            &format!(
-                "SELECT {QUOTED}.outbox_enqueue('Order', 'A', '1', 'A' || n) FROM generate_series(1, 2) n"
-            ),
-        )
-        .await;
-
-        let mut worker = connect_worker(&db.url.replacen(&role, "postgres", 1), SCHEMA).await;
-        let [keyless, keyed] = worker.expect(["mail", "A1"]).await;
-        assert_eq!(ids, [keyless.id.to_string()]);
-        let ack = format!("SELECT {QUOTED}.outbox_ack('{keyless}'), {QUOTED}.outbox_ack('{keyed}', 'done')");
-        assert_eq!(error_code(app, &ack).await, "42501", "PUBLIC can call outbox_ack");
-        run(owner, &format!("REVOKE ALL ON {QUOTED}.outbox_tasks FROM {role}")).await;
-        run(owner, &format!("GRANT EXECUTE ON FUNCTION {QUOTED}.outbox_ack TO {role}")).await;
-        run(app, &ack).await;
-        assert_eq!(error_code(app, &ack).await, "OB001");
-        assert_eq!(error_code(app, &format!("SELECT {QUOTED}.outbox_ack(NULL)")).await, "22023");
-        let receipts = format!("SELECT receipt FROM {QUOTED}.outbox_tasks WHERE receipt IS NOT NULL");
-        assert_eq!(texts(owner, &receipts).await, ["done"]);
-        worker.expect(["A2"]).await;
     }
+    run(
+        app,
+        &format!("SELECT {QUOTED}.outbox_enqueue('Order', 'A', '1', 'A' || n) FROM generate_series(1, 2) n"),
+    )
+    .await;
+
+    let mut worker = connect_worker(&db.url.replacen(&role, "postgres", 1), SCHEMA).await;
+    let [keyless, keyed] = worker.expect(["mail", "A1"]).await;
+    assert_eq!(ids, [keyless.id.to_string()]);
+    let ack = format!("SELECT {QUOTED}.outbox_ack('{keyless}'), {QUOTED}.outbox_ack('{keyed}', 'done')");
+    assert_eq!(error_code(app, &ack).await, "42501", "PUBLIC can call outbox_ack");
+    run(owner, &format!("REVOKE ALL ON {QUOTED}.outbox_tasks FROM {role}")).await;
+    run(owner, &format!("GRANT EXECUTE ON FUNCTION {QUOTED}.outbox_ack TO {role}")).await;
+    run(app, &ack).await;
+    assert_eq!(error_code(app, &ack).await, "OB001");
+    assert_eq!(error_code(app, &format!("SELECT {QUOTED}.outbox_ack(NULL)")).await, "22023");
+    let receipts = format!("SELECT receipt FROM {QUOTED}.outbox_tasks WHERE receipt IS NOT NULL");
+    assert_eq!(texts(owner, &receipts).await, ["done"]);
+    worker.expect(["A2"]).await;
 }
 
 /// The store's own functions turn off `synchronous_commit`, which would put the application's writes at risk.
@@ -155,28 +152,24 @@ async fn the_documented_relay_role_can_run_jobs() {
 /// LATIN1 has `é`, but no `€`.
 #[tokio::test]
 async fn a_latin1_database_stores_other_characters_escaped() {
-    for server in servers() {
-        let name = format!("latin1_{}", Uuid::now_v7().simple());
-        let admin = &mut PgConnection::connect(&server.url("postgres")).await.unwrap();
-        run(admin, &format!("CREATE DATABASE {name} ENCODING 'LATIN1' TEMPLATE template0")).await;
-        let db = &mut PgConnection::connect(&server.url(&name)).await.unwrap();
-        run(db, &migrations_sql("public").unwrap()).await;
-        run(db, "SELECT outbox_enqueue('Café', 'é', '1', 'résumé') FROM generate_series(1, 3)").await;
-        let mut worker = connect_worker(&server.url(&name), "public").await;
-        for report in [
-            Report::Ack { result: Some("é".to_owned()) },
-            Report::Ack { result: Some("1 €".to_owned()) },
-            Report::Nack { error: "2 €".to_owned(), permanent: false, delay: None },
-        ] {
-            let claimed = worker.claimer.claim_jobs(&[LeaseRequest::new("€".into(), HOUR)], false).await;
-            let Ok(JobsClaimed::Jobs(jobs)) = claimed else { panic!("expected a job, got {claimed:?}") };
-            assert_eq!(jobs[0].event.aggregate_type, "Café");
-            let reply = worker.jobs().report(&[(jobs[0].token, report)]).await.unwrap().remove(0);
-            assert_eq!(reply.finished.unwrap().job_type.as_deref(), Some("résumé"));
-        }
-        let stored = texts(db, "SELECT coalesce(receipt, last_error) FROM outbox_tasks ORDER BY seq").await;
-        assert_eq!(stored, ["é", r"1 \u20ac", r"2 \u20ac"]);
+    let url = shared().create_database_with_encoding("LATIN1").await.unwrap();
+    let db = &mut PgConnection::connect(&url).await.unwrap();
+    run(db, &migrations_sql("public").unwrap()).await;
+    run(db, "SELECT outbox_enqueue('Café', 'é', '1', 'résumé') FROM generate_series(1, 3)").await;
+    let mut worker = connect_worker(&url, "public").await;
+    for report in [
+        Report::Ack { result: Some("é".to_owned()) },
+        Report::Ack { result: Some("1 €".to_owned()) },
+        Report::Nack { error: "2 €".to_owned(), permanent: false, delay: None },
+    ] {
+        let claimed = worker.claimer.claim_jobs(&[LeaseRequest::new("€".into(), HOUR)], false).await;
+        let Ok(JobsClaimed::Jobs(jobs)) = claimed else { panic!("expected a job, got {claimed:?}") };
+        assert_eq!(jobs[0].event.aggregate_type, "Café");
+        let reply = worker.jobs().report(&[(jobs[0].token, report)]).await.unwrap().remove(0);
+        assert_eq!(reply.finished.unwrap().job_type.as_deref(), Some("résumé"));
     }
+    let stored = texts(db, "SELECT coalesce(receipt, last_error) FROM outbox_tasks ORDER BY seq").await;
+    assert_eq!(stored, ["é", r"1 \u20ac", r"2 \u20ac"]);
 }
 
 /// Logical replication copies the blocked keys, but not the sequence that numbers them.

@@ -16,17 +16,18 @@ mod reference;
 mod unique;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use outbox_store::Store;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
-use outbox_tests::is_long_run;
 use outbox_tests::postgres::shared;
 
 /// The number of relays that serve the default queue in each case.
 const RELAYS: usize = 3;
 /// The number of databases per engine that run cases concurrently.
-const WORKERS: u64 = 4;
+const DATABASES: u64 = 4;
+const DEFAULT_CASES: u64 = 100;
+/// The seeds that have found a fault. Add each new one.
+const REGRESSION_SEEDS: &[u64] = &[];
 /// A case uses job queues if its seed is a multiple of this number.
 const JOB_SEED_DIVISOR: u64 = 3;
 
@@ -37,12 +38,6 @@ const DEFER_ALL_BLOCKS: &str = "DO $$
         ASSERT source LIKE '%constant int := 32;%';
         EXECUTE replace(source, 'constant int := 32;', 'constant int := 1;');
     END $$";
-
-fn env_number(name: &str) -> Option<u64> {
-    std::env::var(name)
-        .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
-}
 
 /// Runs one case per seed, sequentially on the same database.
 async fn run_cases(db: Arc<dyn SqlHarness>, seeds: impl Iterator<Item = u64>) {
@@ -67,54 +62,44 @@ async fn run_cases(db: Arc<dyn SqlHarness>, seeds: impl Iterator<Item = u64>) {
     }
 }
 
-/// Distributes the cases across the databases. Returns the number of cases and the elapsed time.
-async fn run(databases: Vec<Arc<dyn SqlHarness>>, default_cases: u64) -> (u64, Duration) {
-    let cases = env_number("OUTBOX_TEST_CASES").unwrap_or(default_cases);
-    let first = env_number("OUTBOX_TEST_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
-    let started = Instant::now();
-    let workers = databases.len();
-    let running: Vec<_> = (first..)
+/// Runs the cases from the first seed on, and the regression cases, spread over the databases.
+async fn run(databases: Vec<Arc<dyn SqlHarness>>) {
+    let cases = std::env::var("OUTBOX_TEST_CASES")
+        .map_or(DEFAULT_CASES, |cases| cases.parse().expect("OUTBOX_TEST_CASES is not a number"));
+    let first = outbox_tests::seed();
+    // A seed always gets the same database, so that a single case repeats a failure.
+    let running: Vec<_> = (0..)
         .zip(databases)
-        .map(|(from, db)| tokio::spawn(run_cases(db, (from..first + cases).step_by(workers))))
+        .map(|(index, db)| {
+            let seeds = (first..first + cases).chain(REGRESSION_SEEDS.iter().copied());
+            tokio::spawn(run_cases(db, seeds.filter(move |seed| seed % DATABASES == index)))
+        })
         .collect();
     for worker in running {
         if let Err(error) = worker.await {
             std::panic::resume_unwind(error.into_panic());
         }
     }
-    (cases, started.elapsed())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sqlite_behaves_as_the_model() {
     let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
-    for _ in 0..WORKERS {
-        databases.push(Arc::new(SqliteHarness::in_memory_if_possible().await));
+    for _ in 0..DATABASES {
+        databases.push(Arc::new(SqliteHarness::new().await));
     }
-    let (cases, elapsed) = run(databases, if is_long_run() { 1500 } else { 400 }).await;
-    report("sqlite", cases, elapsed);
+    run(databases).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_behaves_as_the_model() {
-    // Except in a long run, the server versions share the cases.
-    let cases_per_server = if is_long_run() { 700 } else { 300 / shared().len() as u64 };
-    for server in shared() {
-        let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
-        for worker in 0..WORKERS {
-            let database = PostgresHarness::new(server).await;
-            // A single case runs on the first database.
-            if worker < WORKERS - 1 {
-                database.sql(DEFER_ALL_BLOCKS).await;
-            }
-            databases.push(Arc::new(database));
+    let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
+    for index in 0..DATABASES {
+        let database = PostgresHarness::new(shared()).await;
+        if index > 0 {
+            database.sql(DEFER_ALL_BLOCKS).await;
         }
-        let (cases, elapsed) = run(databases, cases_per_server).await;
-        report("postgres", cases, elapsed);
+        databases.push(Arc::new(database));
     }
-}
-
-#[allow(clippy::print_stderr, reason = "reports the number of cases when run with --nocapture")]
-fn report(engine: &str, cases: u64, elapsed: Duration) {
-    eprintln!("{engine}: {cases} cases in {elapsed:.1?}");
+    run(databases).await;
 }

@@ -34,15 +34,14 @@ pub(super) enum Library {
 pub(super) const LIBRARIES: [Library; 2] = [Library::Sqlx, Library::Native];
 
 impl Database {
-    /// Creates a database on SQLite and on each PostgreSQL test server, with the tables `processed_events`
+    /// Creates a database on SQLite and on PostgreSQL, with the tables `processed_events`
     /// and `effects`.
     pub(super) async fn all() -> Vec<Self> {
-        // Prefer a RAM disk. These tests only kill processes, so the data need not survive a power failure.
-        let directory = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();
-        let mut all = vec![Self::Sqlite(directory)];
-        for server in shared() {
-            all.push(Self::postgres(server).await);
-        }
+        let (server, directory) = (shared(), TempDir::new().unwrap());
+        let all = vec![
+            Self::Sqlite(directory),
+            Self::Postgres { server, url: server.create_database().await.unwrap() },
+        ];
         for db in &all {
             let mut client = db.connect(Library::Sqlx).await;
             if !db.is_postgres() {
@@ -52,10 +51,6 @@ impl Database {
             client.execute(EFFECTS).await.unwrap();
         }
         all
-    }
-
-    async fn postgres(server: &'static Postgres) -> Self {
-        Self::Postgres { server, url: server.create_database().await.unwrap() }
     }
 
     pub(super) fn is_postgres(&self) -> bool {

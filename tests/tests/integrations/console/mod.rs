@@ -1,0 +1,7 @@
+//! Tests the web console in a browser.
+
+mod driver;
+mod endpoints;
+mod events;
+mod incident;
+mod jobs;
