@@ -22,6 +22,15 @@ class MockRelay:
         self.location = "/"
         # The seconds that a report takes.
         self.latency = 0
+        # The seconds that a probe of an engine takes. With None, probes fail.
+        self.probe_latency = 0
+        self.finished_probes = 0
+        # While this is clear, a claim that has taken jobs does not return them.
+        self.may_return_jobs = threading.Event()
+        self.may_return_jobs.set()
+        self.withdrawn_claims = 0
+        # Each report as (number of items, bytes).
+        self.report_sizes = []
         # The items of the reports that have been answered with statuses.
         self.answered = []
         # The actions of the requests that were sent on dropped connections.
@@ -36,6 +45,7 @@ class MockRelay:
         threading.Thread(target=self._server.serve_forever, args=[0.02], daemon=True).start()
 
     def close(self):
+        self.may_return_jobs.set()
         self._server.shutdown()
         self._server.server_close()
 
@@ -47,6 +57,13 @@ class MockRelay:
         with self._lock:
             self._jobs.append(job | fields)
         return job_id
+
+    def add_job_with_due_heartbeat(self, job_type, remaining_lease=40):
+        """Backdates the lease, as if the claim's response were old. Call this before the worker starts."""
+        return self.add_job(job_type, lease_seconds=60, lease_offset_seconds=remaining_lease - 60)
+
+    def has_unclaimed_jobs(self):
+        return bool(self._jobs)
 
     def sent(self, action):
         return [fields for name, fields in self.requests if name == action]
@@ -79,9 +96,23 @@ class _Handler(BaseHTTPRequestHandler):
         with suppress(OSError):  # The worker has closed the connection.
             super().handle()
 
+    def do_HEAD(self):
+        """Answers a probe."""
+        relay = self.server.relay
+        if relay.probe_latency is None:
+            self.close_connection = True
+            return
+        time.sleep(relay.probe_latency)
+        relay.finished_probes += 1
+        self._respond(200, "")
+
     def do_POST(self):
         relay, action = self.server.relay, self.path.rsplit("/", 1)[1]
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        size = int(self.headers["Content-Length"])
+        body = json.loads(self.rfile.read(size))
+        if self.path == "/":
+            self.do_HEAD()
+            return
         if self._connected_at < relay.dropped_at:
             relay.dropped.append(action)
             return
@@ -96,6 +127,7 @@ class _Handler(BaseHTTPRequestHandler):
         elif action == "claim":
             self._wait_for_jobs(body["max"])
         else:
+            relay.report_sizes.append((len(items), size))
             time.sleep(relay.latency)
             pairs = zip(items, responses, strict=True)
             results = [{"token": item["token"], "status": status} for item, status in pairs]
@@ -106,10 +138,13 @@ class _Handler(BaseHTTPRequestHandler):
         def is_withdrawn(timeout=0):
             return bool(select.select([self.connection], [], [], timeout)[0])
 
-        while not (jobs := self.server.relay.take_jobs(count, is_withdrawn)):
+        relay = self.server.relay
+        while not (jobs := relay.take_jobs(count, is_withdrawn)):
             if is_withdrawn(0.02):
+                relay.withdrawn_claims += 1
                 self.close_connection = True
                 return
+        relay.may_return_jobs.wait()
         self._respond(200, json.dumps({"jobs": jobs}))
 
     def _respond(self, status, body):

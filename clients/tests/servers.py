@@ -19,6 +19,10 @@ from processes import TIMEOUT, Process, free_port, wait_until
 
 ROOT = Path(os.environ["OUTBOX_TEST_ROOT"])
 TOKEN = "s3cret-bearer-token"
+# The seconds that the clients' READMEs recommend for SQLite.
+BUSY_TIMEOUT = 30
+# Longer than any SQLite driver or ORM waits by default.
+LONG_LOCK_SECONDS = 7
 # A variable such as OUTBOX_STORE__URL would override the test's configuration file.
 RELAY_ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("OUTBOX_")}
 
@@ -37,6 +41,8 @@ def postgres_server():
         initdb = [programs / "initdb", "-N", "-Atrust", "-Upostgres", "-EUTF8", "--locale=C", "data"]
         subprocess.run(initdb, check=True, **options)
         command = [programs / "postgres", "-F", "-Ddata", f"-p{port}", f"-k{directory}", "-h127.0.0.1"]
+        # The size of /dev/shm then does not matter.
+        command.append("-cdynamic_shared_memory_type=mmap")
         with closing(Process(command, **options)) as server:
             try:
                 server.wait_for("ready to accept connections")
@@ -140,7 +146,9 @@ class Outbox:
         return relay
 
     def connect(self):
-        return psycopg.connect(self.url) if self.is_postgres else sqlite3.connect(self.path, timeout=60)
+        if self.is_postgres:
+            return psycopg.connect(self.url)
+        return sqlite3.connect(self.path, timeout=BUSY_TIMEOUT)
 
     def query(self, sql, *parameters):
         """Commits at once. All queries share a connection, because tests poll with them."""

@@ -26,8 +26,7 @@ NODE_PROGRAM = """
 import { migrationSql } from "outbox-client";
 const url = process.argv[1], isPg = url.startsWith("postgres"), path = url.slice("sqlite://".length);
 const { default: library } = await import(isPg ? "pg" : "better-sqlite3");
-// On a loaded machine, a parallel migration can hold SQLite's lock for longer than the default of 5 seconds.
-const client = isPg ? new library.Client(url) : new library(path, { timeout: 60_000 });
+const client = isPg ? new library.Client(url) : new library(path, { timeout: 30_000 });
 if (isPg) await client.connect();
 %s
 await (isPg ? client.end() : client.close());

@@ -5,6 +5,8 @@ import itertools
 import signal
 import sqlite3
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from urllib.parse import urlsplit
 
@@ -21,14 +23,13 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from outbox_client import Worker, enqueue, enqueue_async, enqueue_job, enqueue_job_async, once, once_async
 from processes import TIMEOUT
-from servers import TOKEN
+from servers import BUSY_TIMEOUT, LONG_LOCK_SECONDS, TOKEN
 
 
 def sqlalchemy_url(outbox, sqlite="pysqlite", postgres="psycopg"):
     if outbox.is_postgres:
         return outbox.url.replace("postgresql:", f"postgresql+{postgres}:")
-    # On a loaded machine, a relay can hold the write lock for longer than the default of 5 seconds.
-    return f"sqlite+{sqlite}:///{outbox.path}?timeout={TIMEOUT}"
+    return f"sqlite+{sqlite}:///{outbox.path}?timeout={BUSY_TIMEOUT}"
 
 
 @contextmanager
@@ -75,7 +76,11 @@ def django_connection(outbox, autocommit):
         django.conf.settings.configure()
         django.setup()
     url = urlsplit(outbox.url)
-    database = {"ENGINE": "django.db.backends.sqlite3", "NAME": outbox.path}
+    database = {
+        "ENGINE": "django.db.backends.sqlite3",
+        "NAME": outbox.path,
+        "OPTIONS": {"timeout": BUSY_TIMEOUT},
+    }
     if outbox.is_postgres:
         database = {"ENGINE": "django.db.backends.postgresql", "NAME": url.path[1:], "USER": url.username}
         database |= {"HOST": url.hostname, "PORT": url.port}
@@ -111,6 +116,21 @@ def test_writes_belong_to_the_callers_transaction(create_outbox, engine, open_):
             once(conn, "b", schema=schema)
         assert enqueue_job(conn, "mail", "welcome", schema=schema)
     assert (outbox.count(), outbox.count("processed_events")) == (3, 1)
+
+
+def test_each_library_waits_for_a_long_write_lock_with_the_documented_setting(sqlite):
+    def write(open_):
+        with open_(sqlite, autocommit=False) as (conn, transaction):
+            enqueue_job(conn, "mail", open_.__name__)
+            transaction.commit()
+
+    sqlite.query("BEGIN IMMEDIATE")
+    with ThreadPoolExecutor(len(PORTABLE_DRIVERS)) as pool:
+        writes = pool.map(write, PORTABLE_DRIVERS)
+        time.sleep(LONG_LOCK_SECONDS)
+        sqlite.query("COMMIT")
+        list(writes)
+    assert sqlite.count() == len(PORTABLE_DRIVERS)
 
 
 def test_an_explicit_transaction_counts_in_autocommit_mode(outbox):

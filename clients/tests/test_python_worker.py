@@ -10,7 +10,7 @@ import signal
 import socket
 import sys
 import textwrap
-import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, closing, contextmanager
 from datetime import datetime, timedelta, timezone
@@ -19,28 +19,19 @@ from pathlib import Path
 import pytest
 import sqlalchemy
 
-from outbox_client import Job, Snooze, Worker, WorkerError, _connection, _engine, enqueue_job
+from mock_relay import MockRelay
+from outbox_client import Job, Snooze, Worker, WorkerError, _connection, enqueue_job
 from outbox_client._api import Api
 from outbox_client._database_url import engine_url
 from outbox_client._group import WorkerGroup
 from outbox_client._handler import Handler
 from processes import TIMEOUT, children_of, free_port, freeze, wait_until
 
-PRELUDE = f"""
+PRELUDE = """
 import asyncio, logging, os, sys, time
-from outbox_client import Worker, _watchdog
+from outbox_client import Worker
 logging.basicConfig(level=logging.INFO)
-_watchdog._START_TIMEOUT = {TIMEOUT}  # See tolerate_stalls.
 """
-
-
-@pytest.fixture(autouse=True)
-def tolerate_stalls(monkeypatch):
-    """Widens two timeouts that no test here waits for, but that a stalled thread can exceed."""
-    # This one requeues a job, which the mock relay never delivers again.
-    monkeypatch.setattr("outbox_client._watchdog._START_TIMEOUT", TIMEOUT)
-    # This one leaves the engine's last output out of an error message.
-    monkeypatch.setattr("outbox_client._engine_process._OUTPUT_TIMEOUT", TIMEOUT)
 
 
 @pytest.fixture
@@ -150,29 +141,21 @@ def test_an_error_message_includes_causes_and_groups(mock):
     ]
 
 
-def test_outcomes_are_batched_within_the_relays_size_limit(sqlite, monkeypatch, caplog):
-    sizes, report, all_failed = [], Api.report, threading.Event()
-
-    def slow_report(api, action, items, *timeout):
-        if action == "nack":
-            sizes.append(len(items))
-            all_failed.wait()
-        return report(api, action, items, *timeout)
-
+def test_outcomes_are_batched_within_the_relays_size_limit(mock):
     async def fail(job):
         raise RuntimeError("📦" * 10_000)
 
-    monkeypatch.setattr(Api, "report", slow_report)
-    with closing(sqlite.connect()) as conn, conn:
-        for _ in range(30):
-            enqueue_job(conn, "mail", "fail", max_retries=0)
-    worker = Worker(database=sqlite.path, queue="mail", engine=os.environ["OUTBOX_BIN"], concurrency=30)
+    # The worker repeats all busy outcomes together.
+    mock.responses["nack"] = ["busy"]
+    tokens = [f"{mock.add_job('fail')}.1" for _ in range(30)]
+    worker = Worker(mock.url, "mail", concurrency=30)
     worker.handler("fail")(fail)
     with running(worker) as wait:
-        wait(lambda: sum(line.startswith("job failed") for line in caplog.messages) == 30)
-        all_failed.set()
-        wait(lambda: sqlite.count("outbox_tasks WHERE status = 'FAILED'") == 30)
-    assert max(sizes) > 1
+        wait(lambda: all(sum(item["token"] == token for item in mock.answered) >= 2 for token in tokens))
+        mock.responses["nack"] = ["ok"]
+    counts, sizes = zip(*mock.report_sizes, strict=True)
+    assert max(counts) > 1
+    assert max(sizes) <= 1024 * 1024
 
 
 def test_a_job_for_a_test_needs_no_relay_or_database():
@@ -184,12 +167,12 @@ def test_a_job_for_a_test_needs_no_relay_or_database():
     assert (job.cancelled, Job.for_test(cancelled=True).cancelled) == (False, True)
 
 
-def test_an_idle_connection_is_replaced_and_uses_keepalive(mock, monkeypatch):
+def test_an_idle_connection_is_replaced_and_uses_keepalive(mock):
     with closing(Api(_connection.Relay(_connection.Address(mock.url), None))) as api:
         api.report("ack", [{"token": "a"}])
         assert api._http.sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         mock.drop_connections()
-        monkeypatch.setattr(_connection, "_IDLE_TIMEOUT", 0)
+        time.sleep(_connection._IDLE_TIMEOUT)
         assert api.report("ack", [{"token": "b"}]) == {"b": "ok"}
     assert mock.dropped == []
 
@@ -292,25 +275,12 @@ def test_the_binary_comes_from_the_option_then_the_package_then_path(tmp_path, m
     assert "is not an executable file" in error(engine=tmp_path / "missing")
 
 
-def test_a_frozen_engine_is_replaced_until_it_cannot_be_restarted(sqlite, tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(_engine, "_PROBE_INTERVAL", 0.3)
-    monkeypatch.setattr(_engine, "_MAX_RESTART_DELAY", 0)
+def test_a_frozen_engine_is_replaced_until_it_cannot_be_restarted(sqlite, tmp_path, caplog):
     binary, pid = tmp_path / "engine", tmp_path / "pid"
     binary.write_text(f'#!/bin/sh\necho $$ >"{pid}"\nexec "$OUTBOX_BIN" "$@"\n')
     binary.chmod(0o755)
     worker = Worker(database=sqlite.path, queue="mail", engine=binary)
-    frozen, responds = [], _engine._responds
-
-    @worker.handler("freeze")
-    def freeze_engine(job):
-        engine = int(pid.read_text())
-        freeze(engine)
-        frozen.append(engine)
-
-    # On a loaded machine, a healthy engine can also miss the shortened timeout of a probe.
-    monkeypatch.setattr(
-        _engine, "_responds", lambda connection: responds(connection) or int(pid.read_text()) not in frozen
-    )
+    worker.handler("freeze")(lambda job: freeze(int(pid.read_text())))
     caplog.set_level(logging.INFO)
     job_id = sqlite.add_job("freeze")
     with ThreadPoolExecutor(1) as pool:
@@ -415,32 +385,33 @@ def test_ctrl_c_ends_run_async_normally_and_restores_the_handlers(mock):
     assert (list(handlers()), len(mock.sent("ack"))) == (before, 1)
 
 
-@pytest.mark.parametrize(
-    ("body", "concurrency", "cause"),
-    [("time.sleep(600)", 2, "block the event loop"), ("await asyncio.sleep(600)", 1, "use all slots")],
-)
-def test_a_worker_exits_if_an_async_handler_never_ends(mock, run_program, body, concurrency, cause):
-    source = f"""
-        _watchdog.STOP_TIMEOUT = _watchdog._HUNG_TIMEOUT = 0.1
-        worker = Worker(sys.argv[1], "mail", concurrency={concurrency}, timeout=0.1)
+def test_a_worker_exits_if_an_async_handler_never_ends(run_program):
+    source = """
+        worker = Worker(sys.argv[1], "mail", concurrency=%d, timeout=0.1)
 
         @worker.handler("hang")
         async def hang(job):
             while True:
                 try:
-                    {body}
+                    %s
                 except (Exception, asyncio.CancelledError):
                     pass
 
         worker.run()
     """
-    mock.add_job("hang")
-    worker = run_program(source, mock.url)
-    assert worker.wait() == 1
-    assert f"WorkerError: cannot run more jobs, because handlers that ignore their cancellation {cause}" in (
-        worker.output
-    )
-    assert mock.sent("nack")[0]["error"] == "timed out after 0.1s"
+    error = "WorkerError: cannot run more jobs, because handlers that ignore their cancellation"
+    # Both workers wait for 20 seconds, so they run at the same time.
+    with closing(MockRelay()) as first, closing(MockRelay()) as second:
+        cases = [
+            (first, run_program(source % (2, "time.sleep(600)"), first.url), "block the event loop"),
+            (second, run_program(source % (1, "await asyncio.sleep(600)"), second.url), "use all slots"),
+        ]
+        first.add_job("hang")
+        second.add_job("hang")
+        for mock, worker, cause in cases:
+            assert worker.wait() == 1
+            assert f"{error} {cause}" in worker.output
+            assert mock.sent("nack")[0]["error"] == "timed out after 0.1s"
 
 
 def test_django_connections_recover_but_transactions_and_shared_cursors_stay_open(

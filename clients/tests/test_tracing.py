@@ -70,18 +70,22 @@ def start_traced_worker(sqlite, collector, node_app, start):
 def test_one_trace_has_the_producer_each_send_and_the_handler(sqlite, collector, start, start_traced_worker):
     with open(sqlite.directory / "outbox.toml", "a") as config:
         config.write(f"""
+            relay.shutdown_grace = "10m"
             tracing.endpoint = "{collector.url}"
             queues.default.fan_out = {{ hook = true, mail = true }}
-            queues.hook = {{ sink = "hook", retry.initial = "10ms" }}
+            queues.hook = {{ sink = "hook", retry.initial = "10ms", lease = "1h", publish_timeout = "10m" }}
             sinks.hook = {{ type = "http", url = "{collector.url}/hook", allow_private_addresses = true }}
         """)
     relay, worker = sqlite.start_relay(), start_traced_worker("typescript")
     assert start([sys.executable, "-c", PRODUCER, collector.url, sqlite.path], cwd=HERE).wait() == 0
-    unfinished = "SELECT 1 FROM outbox_tasks WHERE settled_at IS NULL"
-    worker.wait_until(lambda: not sqlite.query(unfinished))
-    # A stopping relay has only 2 seconds to export its spans, which a stall could exceed.
-    relay.wait_until(lambda: collector.named("send default") and len(collector.named("send hook")) >= 2)
-    assert (worker.stop(), relay.stop()) == (0, 0)
+    worker.wait_until(lambda: sqlite.count("outbox_tasks WHERE queue = 'mail' AND status = 'PUBLISHED'"))
+    assert worker.stop() == 0
+    # The last send ends during the shutdown, so its span depends on the export at exit.
+    relay.wait_until(lambda: len(collector.webhooks) == 2)
+    relay.popen.terminate()
+    relay.wait_for("shutting down")
+    collector.may_accept_webhook.set()
+    assert relay.wait() == 0
 
     names = ["checkout", "send default", "send hook", "process mail"]
     [producer], [fan_out], [failed, accepted], [handler] = map(collector.named, names)

@@ -1,11 +1,13 @@
 """Runs the tests in typescript/tests."""
 
 import os
+import subprocess
+import time
 
 import pytest
 
 from processes import TIMEOUT
-from servers import ROOT
+from servers import LONG_LOCK_SECONDS, ROOT
 
 # TIMEOUT is meant for one step. On a loaded machine, a whole file of passing tests uses half of it.
 PROGRAM_TIMEOUT = 3 * TIMEOUT
@@ -22,6 +24,18 @@ def test_the_typescript_library(name, outbox, node_app, start):
     }
     tests = start(["node", node_app / "tests" / name], env=os.environ | environment)
     assert tests.wait(PROGRAM_TIMEOUT) == 0, tests.output
+
+
+def test_each_library_waits_for_a_long_write_lock_with_the_documented_setting(sqlite, node_app, start):
+    writer = start(["node", node_app / "tests/locked-writer.js", sqlite.path], stdin=subprocess.PIPE)
+    writer.wait_for("connected")
+    sqlite.query("BEGIN IMMEDIATE")
+    writer.popen.stdin.close()
+    writer.wait_for("writing")
+    time.sleep(LONG_LOCK_SECONDS)
+    sqlite.query("COMMIT")
+    assert writer.wait() == 0
+    assert sqlite.count() == 6
 
 
 def test_the_types_match_the_libraries_and_reject_wrong_payloads(node_app, start):

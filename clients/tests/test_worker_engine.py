@@ -2,11 +2,48 @@
 
 import os
 import signal
+import time
 
 import pytest
 
 from processes import engine_of, is_running, wait_until
 from scenarios import SHORT_LEASE, wait_for_heartbeats, wait_until_done, wait_until_started
+
+
+@pytest.fixture
+def scripted_engine(mock, tmp_path):
+    """An engine whose worker API is the mock relay. Told to stop, it creates a file but keeps running."""
+    path = tmp_path / "engine"
+    greeting = f'{{"protocol": 1, "url": "{mock.url}"}}'
+    path.write_text(f"#!/bin/sh\nread _\necho '{greeting}'\nread _\n: >stopping\nexec sleep 120\n")
+    path.chmod(0o755)
+    return str(path)
+
+
+def test_a_slow_but_healthy_engine_is_not_restarted(mock, scripted_engine, sqlite, start_worker):
+    mock.probe_latency = 3.5
+    worker = start_worker(None, database=sqlite, engine=scripted_engine)
+    worker.wait_until(lambda: mock.sent("claim"))
+    engine = engine_of(worker)
+    worker.wait_until(lambda: mock.finished_probes >= 3)
+    assert is_running(engine)
+    assert "restarting" not in worker.output
+    worker.kill()
+    os.kill(engine, signal.SIGKILL)
+
+
+def test_a_stopping_engine_is_killed_only_at_the_shutdown_deadline(
+    mock, scripted_engine, sqlite, start_worker, tmp_path
+):
+    worker = start_worker(None, database=sqlite, engine=scripted_engine, grace=600)
+    worker.wait_until(lambda: mock.sent("claim"))
+    engine, signalled_at = engine_of(worker), time.monotonic()
+    worker.popen.terminate()
+    worker.wait_until((tmp_path / "stopping").exists)
+    mock.probe_latency = None
+    wait_until(lambda: not is_running(engine))
+    assert time.monotonic() - signalled_at >= 20
+    assert worker.wait() == 0
 
 
 def test_jobs_complete_once_although_the_engine_is_killed(outbox, start_worker, release):

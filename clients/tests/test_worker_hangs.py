@@ -2,7 +2,7 @@
 
 import time
 
-from scenarios import all_workers, is_requeued, wait_until_done, wait_until_started
+from scenarios import SHORT_LEASE, all_workers, is_requeued, wait_until_done, wait_until_started
 
 pytestmark = all_workers
 
@@ -12,7 +12,7 @@ QUIET_SECONDS = 2
 
 def test_a_hung_event_loop_releases_the_jobs_that_have_not_started(sqlite, serve, release):
     jobs = [sqlite.add_job("ignore_cancellation") for _ in range(4)]
-    worker = serve(sqlite, concurrency=8, real_start_timeout=True)
+    worker = serve(sqlite, concurrency=8, lease=SHORT_LEASE)
     worker.wait_until(lambda: any(f"started {job_id}" in worker.output for job_id in jobs))
     waiting = [job_id for job_id in jobs if f"started {job_id}" not in worker.output]
     last_held = time.monotonic()

@@ -7,17 +7,18 @@ pytestmark = all_workers
 
 def test_no_job_is_cancelled_while_a_handler_blocks_or_after_a_committed_ack(sqlite, serve, release):
     waiting, acked = sqlite.add_job("wait"), sqlite.add_job("copy_and_wait")
-    worker = serve(sqlite, concurrency=3, lease=SHORT_LEASE, real_start_timeout=True)
+    worker = serve(sqlite, concurrency=3, lease=SHORT_LEASE)
     wait_until_started(worker, waiting, acked)
     blocking = sqlite.add_job("ignore_cancellation")
 
-    def both_are_renewed_for_three_leases():
+    def both_are_renewed_after_their_first_lease():
         assert sqlite.query("SELECT max(lost_count) FROM outbox_tasks") == [(0,)]
-        return sqlite.count(f"outbox_claims WHERE lease_until - claimed_at > {3 * SHORT_LEASE * 1000}") == 2
+        return sqlite.count(f"outbox_claims WHERE lease_until - claimed_at > {2 * SHORT_LEASE * 1000}") == 2
 
-    worker.wait_until(both_are_renewed_for_three_leases)
+    worker.wait_until(both_are_renewed_after_their_first_lease)
     release(blocking)
-    wait_for_heartbeats(worker, sqlite, waiting, count=1)
+    # A cancellation that was waiting for the event loop arrives before this job.
+    wait_until_done(worker, sqlite, sqlite.add_job("succeed"))
     release(waiting)
     release(acked)
     wait_until_done(worker, sqlite, blocking, waiting, acked)

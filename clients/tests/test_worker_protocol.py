@@ -8,12 +8,13 @@ from contextlib import closing
 import pytest
 
 from mock_relay import PROXY_404, MockRelay
-from scenarios import SHORT_LEASE, wait_until_started
+from scenarios import wait_until_started
 from servers import TOKEN
 
 # The lease, in seconds, of tests that wait for a whole lease. Two thirds of it remain at a heartbeat, so a
 # stall of 5 seconds does not end it early.
 MIN_LEASE = 9
+MIN_REMAINING_LEASE = MIN_LEASE * 2 // 3
 
 
 def requeue(job_id):
@@ -31,17 +32,23 @@ def test_the_options_are_sent_with_a_claim(mock, start_worker):
     assert claim == {"worker": "mailer", "lease_seconds": 7, "max": 100, "wait_seconds": 30}
 
 
-@pytest.mark.parametrize("handler", ["block", "wait"])
 @pytest.mark.parametrize("response", ["cancelled", "lost", 503])
-def test_a_job_without_a_lease_is_stopped_and_reported(mock, start_worker, handler, response):
+def test_a_job_without_a_lease_is_stopped_and_reported(mock, start_worker, response):
     # Only the 503 needs the lease to end. In the other cases, an expiry would change the logged cause.
-    job_id = mock.add_job(handler, lease_seconds=MIN_LEASE if response == 503 else SHORT_LEASE)
-    worker = start_worker(mock.url)
-    mock.responses["snooze"] = [response if response != 503 else "lost"]
-    worker.wait_for(f"started {job_id}")
+    is_outage = response == 503
+    mock.responses = {
+        "heartbeat": [503 if is_outage else "busy"],
+        "snooze": ["lost" if is_outage else response],
+    }
+    remaining_lease = MIN_REMAINING_LEASE if is_outage else 40
+    jobs = [mock.add_job_with_due_heartbeat(handler, remaining_lease) for handler in ["wait", "block"]]
+    worker = start_worker(mock.url, concurrency=2)
+    wait_until_started(worker, *jobs)
     mock.responses["heartbeat"] = [response]
-    assert wait_for_requests(worker, mock, "snooze") == [requeue(job_id)]
-    assert f"cancelled {job_id}" in worker.output
+    snoozes = wait_for_requests(worker, mock, "snooze", 2)
+    for job_id in jobs:
+        assert snoozes.count(requeue(job_id)) == 1
+        assert f"cancelled {job_id}" in worker.output
     worker.wait_for({"cancelled": "an operator", "lost": "lease expired", 503: "no heartbeat"}[response])
     assert worker.stop() == 0
     assert not mock.sent("ack")
@@ -63,13 +70,42 @@ def test_a_job_is_not_started_if_its_lease_ended_before_the_response_arrived(moc
     wait_for_requests(worker, mock, "ack")
 
 
+@pytest.mark.parametrize(("lease", "limit"), [(12, 4), (3, 2)])
+def test_a_job_waits_for_a_third_of_its_lease_and_at_least_2_seconds(
+    mock, start_worker, release, lease, limit
+):
+    blocking = mock.add_job("ignore_cancellation")
+    worker = start_worker(mock.url, concurrency=3)
+    wait_until_started(worker, blocking)
+    patient = mock.add_job("wait", lease_seconds=3600)
+    added_at = time.monotonic()
+    impatient = mock.add_job("wait", lease_seconds=lease)
+    assert wait_for_requests(worker, mock, "snooze") == [requeue(impatient)]
+    assert time.monotonic() - added_at >= limit
+    release(blocking)
+    wait_until_started(worker, patient)
+    assert f"started {impatient}" not in worker.output
+
+
+def test_a_shutdown_requeues_the_job_of_a_slow_claim(mock, start_worker):
+    mock.may_return_jobs.clear()
+    job_id = mock.add_job("wait")
+    worker = start_worker(mock.url, grace=0)
+    worker.wait_until(lambda: not mock.has_unclaimed_jobs())
+    worker.popen.terminate()
+    time.sleep(3)
+    mock.may_return_jobs.set()
+    assert worker.wait() == 0
+    assert mock.sent("snooze") == [requeue(job_id)]
+
+
 def test_busy_and_briefly_failing_heartbeats_do_not_stop_a_job(mock, start_worker, release):
     # A busy heartbeat is repeated after a second, so the 503 comes after the end of the original lease.
-    heartbeats = ["busy"] * SHORT_LEASE + [503, "ok"]
-    mock.responses = {"heartbeat": heartbeats, "ack": ["busy", 503, "busy", "ok"]}
-    job_id = mock.add_job("block", lease_seconds=SHORT_LEASE)
+    heartbeats = ["busy"] * (MIN_REMAINING_LEASE + 1) + [503, "ok"]
+    mock.responses = {"heartbeat": list(heartbeats), "ack": ["busy", 503, "busy", "ok"]}
+    job_id = mock.add_job_with_due_heartbeat("block", MIN_REMAINING_LEASE)
     worker = start_worker(mock.url)
-    wait_for_requests(worker, mock, "heartbeat", SHORT_LEASE + 2)
+    wait_for_requests(worker, mock, "heartbeat", len(heartbeats))
     release(job_id)
     wait_for_requests(worker, mock, "ack", 4)
     assert worker.stop() == 0

@@ -55,11 +55,17 @@ def test_a_shutdown_fails_if_an_outcome_cannot_be_recorded(sqlite, serve, releas
 
 # The Rust worker leaves signals to its application.
 @pytest.mark.parametrize("stop_signal", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
-def test_a_second_signal_ends_the_process(sqlite, serve, stop_signal):
-    job_id = sqlite.add_job("work")
-    worker = serve(sqlite, lease=SHORT_LEASE, grace=600)
+def test_a_second_signal_ends_the_process(mock, start_worker, stop_signal):
+    mock.responses["heartbeat"] = ["busy"]
+    job_id = mock.add_job_with_due_heartbeat("work")
+    worker = start_worker(mock.url, concurrency=2, grace=600)
     wait_until_started(worker, job_id)
+    worker.wait_until(lambda: len(mock.sent("claim")) == 2)
     worker.popen.send_signal(stop_signal)
-    wait_for_heartbeats(worker, sqlite, job_id)
+    worker.wait_until(lambda: mock.withdrawn_claims)
+    # A busy heartbeat is repeated each second. After three, a signal no longer counts as a duplicate.
+    heartbeats = len(mock.sent("heartbeat")) + 3
+    worker.wait_until(lambda: len(mock.sent("heartbeat")) >= heartbeats)
+    assert worker.popen.poll() is None
     worker.popen.send_signal(stop_signal)
     assert worker.wait() != 0

@@ -20,18 +20,20 @@ from outbox_client.opentelemetry import instrument
 
 
 class Collector(ThreadingHTTPServer):
-    """Also serves as a webhook, at any other path, whose first request fails."""
+    """Also serves as a webhook, at any other path, whose first request fails and whose others wait."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Request)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.spans, self.webhooks = [], []
+        self.may_accept_webhook = threading.Event()
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
 
     def named(self, name):
         return sorted((span for span in self.spans if span.name == name), key=lambda s: s.end_time_unix_nano)
 
     def close(self):
+        self.may_accept_webhook.set()
         self.shutdown()
         self.server_close()
 
@@ -45,6 +47,8 @@ class Request(BaseHTTPRequestHandler):
         else:
             status = 200 if self.server.webhooks else 500
             self.server.webhooks.append(self.headers)
+            if status == 200:
+                self.server.may_accept_webhook.wait()
         self.send_response(status)
         self.send_header("content-length", "0")
         self.end_headers()
@@ -69,7 +73,8 @@ def start_tracing(collector_url):
             return SpanExportResult.SUCCESS
 
     provider = TracerProvider()
-    provider.add_span_processor(BatchSpanProcessor(Exporter()))
+    # Spans are exported only at exit.
+    provider.add_span_processor(BatchSpanProcessor(Exporter(), schedule_delay_millis=3_600_000))
     trace.set_tracer_provider(provider)
     instrument()
     return trace.get_tracer("test")
@@ -85,7 +90,7 @@ def run_worker(url, token, collector_url):
     @app.job(queue="mail")
     async def chain(headers, job):
         await asyncio.sleep(0.01)
-        with closing(sqlite3.connect("outbox.db", timeout=60)) as conn, conn:
+        with closing(sqlite3.connect("outbox.db", timeout=30)) as conn, conn:
             enqueue_job(conn, "next", "plain", job.id, headers=headers)
 
     @app.job(queue="mail")

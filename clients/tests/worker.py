@@ -12,11 +12,9 @@ import sys
 import time
 from contextlib import closing
 
-from outbox_client import Permanent, Snooze, Worker, _watchdog, enqueue_job
+from outbox_client import Permanent, Snooze, Worker, enqueue_job
 
 settings = json.loads(sys.argv[1])
-if settings["start_timeout"]:
-    _watchdog._START_TIMEOUT = settings["start_timeout"]
 if not settings["url"]:
     settings["options"] |= {"database": settings["database"]["url"], "schema": settings["database"]["schema"]}
 worker = Worker(settings["url"], settings["queue"], **settings["options"])
@@ -106,7 +104,7 @@ async def wait(job):
 
 def connect(url):
     if url.startswith("sqlite://"):
-        return sqlite3.connect(url.removeprefix("sqlite://"), timeout=60)
+        return sqlite3.connect(url.removeprefix("sqlite://"), timeout=30)
     import psycopg
 
     return psycopg.connect(url)

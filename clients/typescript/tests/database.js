@@ -2,7 +2,7 @@
 export async function connect(url) {
   if (url.startsWith("sqlite://")) {
     const { default: Database } = await import("better-sqlite3");
-    const conn = new Database(url.slice("sqlite://".length), { timeout: 60_000 });
+    const conn = new Database(url.slice("sqlite://".length), { timeout: 30_000 });
     const query = (sql) => (sql.startsWith("SELECT") ? conn.prepare(sql).all() : conn.exec(sql));
     return { conn, isPostgres: false, query, close: () => conn.close() };
   }

@@ -63,9 +63,8 @@ export const POSTGRES = {
   "postgres.js": (url) => withPostgres(postgresJs(url)),
 };
 
-// On a loaded machine, an engine can hold the write lock for longer than the drivers wait by default, which is 1 second
-// for sqlite3 and 5 seconds for better-sqlite3.
-const timeout = 60_000;
+// The settings are those under "SQLite busy timeout" in the README.
+const timeout = 30_000;
 const openSqlite = (path) => new Database(path, { timeout });
 // Sequelize has no option for the timeout, so it repeats the wait of 1 second.
 const retry = { match: [/SQLITE_BUSY/], max: timeout / 1000, backoffExponent: 1 };

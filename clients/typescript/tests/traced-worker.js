@@ -13,12 +13,14 @@ import { instrument } from "outbox-client/opentelemetry";
 
 const [url, token, collector] = argv.slice(2);
 const exporter = new OTLPTraceExporter({ url: `${collector}/v1/traces` });
-const provider = new BasicTracerProvider({ spanProcessors: [new BatchSpanProcessor(exporter)] });
+// Spans are exported only at exit.
+const processor = new BatchSpanProcessor(exporter, { scheduledDelayMillis: 3_600_000 });
+const provider = new BasicTracerProvider({ spanProcessors: [processor] });
 trace.setGlobalTracerProvider(provider);
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 instrument();
 
-const db = new Database("outbox.db", { timeout: 60_000 });
+const db = new Database("outbox.db", { timeout: 30_000 });
 const worker = new Worker({ url, token, queue: "mail", concurrency: 4 });
 worker.handler("plain", () => undefined);
 worker.handler("chain", async (job) => {

@@ -23,7 +23,7 @@ const job = defineJob({ queue: "mail", type: "welcome" });
 async function createSite(t) {
   const directory = mkdtempSync(join(tmpdir(), "outbox 100%? "));
   const [database, engine] = [join(directory, "app.db"), join(directory, "engine")];
-  const db = new Database(database, { timeout: 60_000 });
+  const db = new Database(database, { timeout: 30_000 });
   t.after(() => (db.close(), rmSync(directory, { recursive: true })));
   await migrate(db);
   const setScript = (text) => writeExecutable(engine, `#!/bin/sh\necho $$ >"$0.pid"\n${text}\n`);
@@ -133,7 +133,7 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
       import Database from "better-sqlite3";
       import { readFileSync } from "node:fs";
       const config = ${JSON.stringify({ ...site.config, queue: "mail", concurrency: 2 })};
-      const [worker, db] = [new Worker(config), new Database(config.database, { timeout: 60_000 })];
+      const [worker, db] = [new Worker(config), new Database(config.database, { timeout: 30_000 })];
       worker.handler("welcome", ({ payload }) => {
         if (payload === "first") return void process.kill(Number(readFileSync(config.engine + ".pid")), "SIGKILL");
         const pause = new Int32Array(new SharedArrayBuffer(4));
