@@ -1,19 +1,29 @@
 """Prints the public names of the installed Python client, in the format of tests/released/*/python.txt."""
 
 import dis
+import importlib
 import inspect
 import re
 
+import django
+from django.conf import settings
+
 import outbox_client
+
+SUBMODULES = ["django", "django.backend", "migrations", "opentelemetry", "testing"]
+
+# Only the client creates these objects, so their constructors are private.
+PRIVATE_CONSTRUCTORS = {"Job", "JobDefinition", "JobInfo"}
 
 
 def parameters(name, function):
     """Yields each parameter's name, and its position if callers can pass it by position."""
     signature = inspect.signature(function).parameters.values()
-    for position, parameter in enumerate(each for each in signature if each.name != "self"):
+    for position, parameter in enumerate(each for each in signature if each.name not in ("self", "cls")):
         if parameter.kind is parameter.VAR_KEYWORD:
-            options = function.__globals__[re.fullmatch(r"Unpack\[(\w+)]", parameter.annotation)[1]]
-            yield from (f"{name}({option}=)" for option in options.__annotations__)
+            if parameter.annotation is not object:
+                options = function.__globals__[re.fullmatch(r"Unpack\[(\w+)]", parameter.annotation)[1]]
+                yield from (f"{name}({option}=)" for option in options.__annotations__)
             continue
         if parameter.kind is not parameter.POSITIONAL_ONLY:
             yield f"{name}({parameter.name}=)"
@@ -29,23 +39,35 @@ def members(cls):
             if "__init__" in vars(base):
                 instructions = dis.get_instructions(base.__init__)
                 found |= {each.argval: None for each in instructions if each.opname == "STORE_ATTR"}
+            # The fields of a dataclass.
+            found |= dict.fromkeys(inspect.get_annotations(base))
             found |= vars(base)
     return found
 
 
 def names(name, value):
     yield name
+    if isinstance(value, (classmethod, staticmethod)):
+        value = value.__func__
     if inspect.isfunction(value):
         yield from parameters(name, value)
     elif inspect.isclass(value):
         for member, definition in members(value).items():
-            # Only a worker creates jobs, so their constructor is private.
-            if member == "__init__" and value is not outbox_client.Job:
+            if member == "__init__" and name not in PRIVATE_CONSTRUCTORS:
                 yield from parameters(name, definition)
             elif not member.startswith("_"):
                 yield from names(f"{name}.{member}", definition)
 
 
+def exports():
+    """Yields each exported name and its value. The names of a submodule start with its name."""
+    yield from ((name, getattr(outbox_client, name)) for name in outbox_client.__all__)
+    for submodule in SUBMODULES:
+        module = importlib.import_module(f"outbox_client.{submodule}")
+        yield from ((f"{submodule}.{name}", getattr(module, name)) for name in module.__all__)
+
+
 if __name__ == "__main__":
-    exports = {name: getattr(outbox_client, name) for name in outbox_client.__all__}
-    print("\n".join(sorted({line for name, value in exports.items() for line in names(name, value)})))
+    settings.configure()
+    django.setup()
+    print("\n".join(sorted({line for name, value in exports() for line in names(name, value)})))

@@ -4,6 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from processes import TIMEOUT
 from servers import ROOT
 
 
@@ -12,8 +13,9 @@ def test_released_names_still_exist(language, node_app):
         command = [sys.executable, Path(__file__).with_name("python_names.py")]
     else:
         command = ["node", node_app / "tests/names.js"]
-    current = set(subprocess.check_output(command, text=True).splitlines())
-    lists = (ROOT / "tests/released").glob(f"*/{language}.txt")
+    current = set(subprocess.check_output(command, text=True, timeout=TIMEOUT).splitlines())
+    # The releases with a worker API also have the clients.
+    lists = [path.with_name(f"{language}.txt") for path in (ROOT / "tests/released").glob("*/api.txt")]
     released = {name for path in lists for name in path.read_text().splitlines()}
     assert released
     assert sorted(released - current) == []

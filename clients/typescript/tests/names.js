@@ -1,13 +1,22 @@
 // Prints the public names of the installed package, in the format of tests/released/*/typescript.txt.
 
+import { readFileSync } from "node:fs";
 import { stdout } from "node:process";
 import { fileURLToPath } from "node:url";
 
-import * as client from "outbox-client";
 import ts from "typescript";
 
-const entry = fileURLToPath(import.meta.resolve("outbox-client")).replace(/\.js$/, ".d.ts");
-const program = ts.createProgram([entry], { module: ts.ModuleKind.NodeNext, lib: ["lib.es5.d.ts"], types: [] });
+const manifest = fileURLToPath(import.meta.resolve("outbox-client")).replace(/dist.index\.js$/, "package.json");
+// The names of an entry point such as "outbox-client/testing" start with "testing/".
+const entries = Object.keys(JSON.parse(readFileSync(manifest, "utf8")).exports).map((subpath) => {
+  const specifier = subpath.replace(".", "outbox-client");
+  const declarations = fileURLToPath(import.meta.resolve(specifier)).replace(/\.js$/, ".d.ts");
+  return { prefix: subpath === "." ? "" : `${subpath.slice(2)}/`, specifier, declarations };
+});
+const program = ts.createProgram(
+  entries.map((entry) => entry.declarations),
+  { module: ts.ModuleKind.NodeNext, lib: ["lib.es5.d.ts"], types: [] },
+);
 const checker = program.getTypeChecker();
 
 /** Whether the package declares the symbol, unlike the members of `Error` or `string`. */
@@ -45,13 +54,16 @@ function* names(name, type) {
   }
 }
 
-const lines = new Set(Object.keys(client).map((name) => `value ${name}`));
-for (const alias of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(entry)))) {
-  const symbol = alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias;
-  // A class is both a value, which has the constructor, and a type, which has the members.
-  const types = [];
-  if (symbol.flags & ts.SymbolFlags.Value) types.push(checker.getTypeOfSymbol(symbol));
-  if (symbol.flags & ts.SymbolFlags.Type) types.push(checker.getDeclaredTypeOfSymbol(symbol));
-  for (const line of types.flatMap((type) => [...names(alias.name, type)])) lines.add(line);
+const lines = new Set();
+for (const { prefix, specifier, declarations } of entries) {
+  for (const name of Object.keys(await import(specifier))) lines.add(`value ${prefix}${name}`);
+  for (const alias of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(declarations)))) {
+    const symbol = alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias;
+    // A class is both a value, which has the constructor, and a type, which has the members.
+    const types = [];
+    if (symbol.flags & ts.SymbolFlags.Value) types.push(checker.getTypeOfSymbol(symbol));
+    if (symbol.flags & ts.SymbolFlags.Type) types.push(checker.getDeclaredTypeOfSymbol(symbol));
+    for (const line of types.flatMap((type) => [...names(prefix + alias.name, type)])) lines.add(line);
+  }
 }
 stdout.write([...lines].sort().join("\n") + "\n");

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use outbox_relay::settings::{Backoff, Envelope, QueueSettings};
 use outbox_relay::{Relay, RelayBuilder};
@@ -13,9 +12,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::traits::RecordingSink;
-use crate::{tell, Result};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::{HANG_TIMEOUT, HOUR, Result, tell};
 
 pub async fn run(folder: &Path) -> Result {
     let (database, url) =
@@ -32,15 +29,15 @@ pub async fn run(folder: &Path) -> Result {
     let builder: RelayBuilder = Relay::builder("built", store.clone())
         .sink("app", sink.clone(), Envelope::Raw)
         .queue(QueueSettings {
-            policy: Arc::new(QueuePolicy::named("default")),
+            policy: Arc::new(QueuePolicy { lease: HOUR * 3, ..QueuePolicy::named("default") }),
             sink: "app".into(),
             destination: None,
-            publish_timeout: Duration::from_secs(20),
+            publish_timeout: HOUR,
             retry: Backoff::default(),
         })
         .sweeper(SweeperSettings::default())
-        .shutdown_grace(TIMEOUT);
-    timeout(TIMEOUT, builder.build()?.run_once(CancellationToken::new())).await??;
+        .shutdown_grace(HOUR);
+    timeout(HANG_TIMEOUT, builder.build()?.run_once(CancellationToken::new())).await??;
     eq!(sink.0.lock().unwrap().clone(), ["orders 1"]);
 
     let admin: &dyn AdminStore = store.operate().ok_or("the store does not implement AdminStore")?;
@@ -49,7 +46,7 @@ pub async fn run(folder: &Path) -> Result {
     is!(admin.relays().await?.pop(), Some(relay @ RelayHeartbeat { has_stopped: true, .. }) if !relay.is_alive());
     eq!(admin.row_locks().await?.len(), 0);
     eq!(admin.postponed(10).await?.len(), 0);
-    eq!(admin.open_claims(TIMEOUT).await?.len(), 0);
+    eq!(admin.open_claims(HOUR).await?.len(), 0);
     eq!(admin.held_queues().await?.len(), 0);
     eq!(admin.is_read_only().await?, false);
     store.close().await;

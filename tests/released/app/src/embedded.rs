@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_relay::config::{self, Engine, Settings};
@@ -12,18 +11,18 @@ use outbox_sinks::blame::{Blame, Fault, Finding, Judge};
 use outbox_sinks::{About, Complaint, Message, Place, Progress, Seen, Sink};
 use outbox_store::{Address, Database, Event, EventState, EventStory, RelaySign, Selection, Store};
 use outbox_sweeper::{Sweeper, SweeperSettings};
-use tokio::time::{timeout, Instant};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::traits::{Forward, RecordingSink};
-use crate::{tell, Result};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::{HANG_TIMEOUT, HOUR, Result, tell};
 
 const CONFIG: &str = r#"
 [queues.default]
 sink = "app"
 destination = "orders"
+lease = "3h"
+publish_timeout = "1h"
 
 [sinks.app]
 type = "null"
@@ -71,7 +70,7 @@ async fn deliver(settings: Settings) -> Result {
         sweeper: SweeperSettings { interval: settings.sweep_interval, checkpoint: None },
         shutdown_grace: settings.shutdown_grace,
     })?;
-    let drained = timeout(TIMEOUT, relay.run_once(CancellationToken::new())).await??;
+    let drained = timeout(HANG_TIMEOUT, relay.run_once(CancellationToken::new())).await??;
     eq!(drained.is_complete(), true);
     eq!(sink.0.lock().unwrap().clone(), ["orders 1", "orders 2"]);
 
@@ -101,7 +100,7 @@ async fn classify() {
     }];
     let sink = RecordingSink::default();
     is!(sink.place(&batch[0]), Place::Destination);
-    let reports = sink.deliver(&batch, &Progress::new(Instant::now() + TIMEOUT)).await;
+    let reports = sink.deliver(&batch, &Progress::new(Instant::now() + HOUR)).await;
     is!(&reports[0].seen, Seen::Refused(Complaint { about: About::Message, .. }));
     let findings = Judge::default().judge(&batch, reports);
     is!(&findings[0], Finding::Refused(Blame { fault: Fault::Message, .. }));

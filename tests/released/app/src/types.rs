@@ -179,9 +179,7 @@ mod sweeper {
 }
 
 mod sinks {
-    use outbox_sinks::kafka::{Compression, Partitioner, Properties, SaslMechanism};
     use outbox_sinks::scripted::{Delivery, Reply};
-    use outbox_sinks::secret::{Secret, SecretUrl};
     use outbox_sinks::*;
     use outbox_store::Event;
 
@@ -198,6 +196,37 @@ mod sinks {
         null::Config {}
         stdout::Config {}
         file::Config { path: PathBuf }
+        scripted::Recorded { delivery: Delivery, reply: Reply }
+        scripted::Config { address: String, relay: Option<String>, pipelined: bool }
+        scripted::Delivery {
+            number: u64, relay: String, queue: String, id: Uuid, seq: i64, aggregate_type: String,
+            aggregate_id: String, event_type: Option<String>, retry_count: u32, lost_count: u32,
+            destination: Option<String>, headers: Vec<(String, String)>, body_base64: Option<String>
+        }
+    }
+
+    enums! {
+        Cause { Message, Unclear, Destination, Sink }
+        Answer { Acked { receipt: Option<String> }, Refused(Refusal), Unsent }
+        scripted::Reply {
+            Ack, AckAfter(Duration), Hold, Lose, Ignore, Nack(String), Refuse(String), Reject(String),
+            Miss(String), Cut
+        }
+    }
+
+    const _: null::Null = null::Null;
+}
+
+/// The sinks that a build can leave out.
+#[cfg(feature = "default")]
+mod optional_sinks {
+    use outbox_sinks::kafka::{Compression, Partitioner, Properties, SaslMechanism};
+    use outbox_sinks::secret::{Secret, SecretUrl};
+    use outbox_sinks::*;
+
+    use super::*;
+
+    structs! {
         http::Config {
             url: SecretUrl, signing_secret: Option<Secret>, bearer_token: Option<Secret>,
             username: Option<String>, password: Option<Secret>, headers: BTreeMap<String, Secret>,
@@ -231,33 +260,18 @@ mod sinks {
             cert_file: Option<PathBuf>, key_file: Option<PathBuf>, create: bool, max_length: Option<u64>,
             max_length_exact: bool, wait_replicas: u32, wait_aof: bool, wait_timeout: Duration
         }
-        scripted::Recorded { delivery: Delivery, reply: Reply }
-        scripted::Config { address: String, relay: Option<String>, pipelined: bool }
-        scripted::Delivery {
-            number: u64, relay: String, queue: String, id: Uuid, seq: i64, aggregate_type: String,
-            aggregate_id: String, event_type: Option<String>, retry_count: u32, lost_count: u32,
-            destination: Option<String>, headers: Vec<(String, String)>, body_base64: Option<String>
-        }
     }
 
     enums! {
-        Cause { Message, Unclear, Destination, Sink }
-        Answer { Acked { receipt: Option<String> }, Refused(Refusal), Unsent }
         kafka::Compression { None, Gzip, Snappy, Lz4, Zstd }
         kafka::Partitioner { Murmur2, Consistent, Fnv1a }
         kafka::SaslMechanism { Plain, ScramSha256, ScramSha512 }
-        scripted::Reply {
-            Ack, AckAfter(Duration), Hold, Lose, Ignore, Nack(String), Refuse(String), Reject(String),
-            Miss(String), Cut
-        }
         SinkConfig {
             Null(null::Config), Stdout(stdout::Config), File(file::Config), Kafka(kafka::Config),
             RabbitMq(rabbitmq::Config), Redis(redis::Config), Nats(nats::Config), Http(http::Config),
             Scripted(scripted::Config)
         }
     }
-
-    const _: null::Null = null::Null;
 }
 
 mod relay {

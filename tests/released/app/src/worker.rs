@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use outbox_schema::{enqueue_all, NewEvent, Outbox, KEYLESS_JOB_TYPE};
+use outbox_schema::{KEYLESS_JOB_TYPE, NewEvent, Outbox, enqueue_all};
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{Address, Database, EventState};
 use outbox_worker::{
@@ -12,15 +12,13 @@ use outbox_worker::{
     RetryPolicy, Schedule, Store, Worker, WorkerError,
 };
 use serde::{Deserialize, Serialize};
+use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{PgPool, SqlitePool};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{sendable, tell, Result};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
-const HOUR: Duration = Duration::from_secs(3600);
+use crate::{HANG_TIMEOUT, HOUR, Result, sendable, tell};
 
 /// A job that names the outcome that its handler chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
@@ -68,7 +66,7 @@ fn policy() -> JobPolicy {
     (retry.initial, retry.factor, retry.max, retry.jitter) = (HOUR, 2.0, HOUR * 2, 0.1);
     let mut policy = JobPolicy::default();
     (policy.ordering, policy.on_failed, policy.published) = (Ordering::Key, OnFailed::Skip, Published::Keep);
-    (policy.lease, policy.max_retries, policy.retry) = (TIMEOUT, 2, retry);
+    (policy.lease, policy.max_retries, policy.retry) = (HOUR, 2, retry);
     (policy.keep_for, policy.failed_keep_for, policy.batch_bytes) = (HOUR, Some(HOUR), 1 << 20);
     (policy.max_in_flight, policy.rate_limit) = (Some(4), Some(RateLimit::per_second(1000)));
     policy
@@ -82,7 +80,10 @@ pub async fn on_sqlite(folder: &Path) -> Result {
         SqliteStore::open(SqliteOptions { create: true, ..SqliteOptions::new(&file, "app") }).await?,
     );
     store.migrate().await?;
-    let state = State { pool: SqlitePool::connect(&url).await?, runs: Arc::default() };
+    let state = State {
+        pool: SqlitePool::connect_with(url.parse::<SqliteConnectOptions>()?.busy_timeout(HOUR)).await?,
+        runs: Arc::default(),
+    };
 
     let expected = [
         (Task::Succeed, EventState::Delivered, 0),
@@ -94,15 +95,11 @@ pub async fn on_sqlite(folder: &Path) -> Result {
     ];
     let jobs = expected.iter().map(|(task, ..)| NewEvent::job(task)).collect::<Result<Vec<_>, _>>()?;
     let enqueued = enqueue_all(&mut state.pool.acquire().await?, jobs).await?;
-    let queue = Queue::new(Task::QUEUE)
-        .concurrency(1)
-        .lease(TIMEOUT)
-        .timeout(TIMEOUT)
-        .policy(policy())
-        .handle(handle);
+    let queue =
+        Queue::new(Task::QUEUE).concurrency(1).lease(HOUR).timeout(HOUR).policy(policy()).handle(handle);
     let worker =
-        Worker::connect(&url).await?.name("app").grace(TIMEOUT).sweep_interval(HOUR).without_checkpoints();
-    timeout(TIMEOUT, sendable(worker.state(state.clone()).queue(queue).run_once())).await??;
+        Worker::connect(&url).await?.name("app").grace(HOUR).sweep_interval(HOUR).without_checkpoints();
+    timeout(HANG_TIMEOUT, sendable(worker.state(state.clone()).queue(queue).run_once())).await??;
 
     eq!(state.runs.lock().unwrap().clone(), expected.map(|(task, ..)| (task, 1, 3)));
     let admin = store.operate().ok_or("the store does not implement AdminStore")?;
@@ -122,14 +119,15 @@ async fn fire_schedule(store: Arc<dyn Store>) -> Result {
         .timezone("Europe/Berlin")
         .missed(Missed::Latest)
         .overlap(Overlap::Skip);
-    let queue = Queue::new(Task::QUEUE).handle(|job: Job<Task>, stop: CancellationToken| async move {
-        eq!((&*job.aggregate_id, job.headers.contains_key("scheduled-at")), ("often", true));
-        stop.cancel();
-        Ok(())
-    });
+    let queue =
+        Queue::new(Task::QUEUE).lease(HOUR).handle(|job: Job<Task>, stop: CancellationToken| async move {
+            eq!((&*job.aggregate_id, job.headers.contains_key("scheduled-at")), ("often", true));
+            stop.cancel();
+            Ok(())
+        });
     let stop = CancellationToken::new();
     let worker = Worker::new(store).state(stop.clone()).queue(queue).schedule(schedule);
-    Ok(timeout(TIMEOUT, sendable(worker.run(stop.cancelled()))).await??)
+    Ok(timeout(HANG_TIMEOUT, sendable(worker.run(stop.cancelled()))).await??)
 }
 
 /// Checks the parts of the API that need no database.
@@ -164,13 +162,13 @@ pub async fn on_postgres(url: &str) -> Result {
     let job = NewEvent::job(&Task::AckInTransaction)?.aggregate("Account", "7");
     let id = Outbox::in_schema(&schema)?.enqueue(&mut pool.acquire().await?, job).await?.id();
 
-    let queue = Queue::new(Task::QUEUE).handle(move |job: Job<Task>, pool: PgPool| async move {
+    let queue = Queue::new(Task::QUEUE).lease(HOUR).handle(move |job: Job<Task>, pool: PgPool| async move {
         eq!((job.id, &*job.aggregate_type, &*job.aggregate_id), (id, "Account", "7"));
         let mut tx = pool.begin().await?;
         job.ack(&mut tx).await?;
         Ok(tx.commit().await?)
     });
-    timeout(TIMEOUT, Worker::new(store.clone()).state(pool.clone()).queue(queue).run_once()).await??;
+    timeout(HANG_TIMEOUT, Worker::new(store.clone()).state(pool.clone()).queue(queue).run_once()).await??;
     let admin = store.operate().ok_or("the store does not implement AdminStore")?;
     eq!(admin.story(id).await?.map(|history| history.event.state), Some(EventState::Delivered));
     store.close().await;

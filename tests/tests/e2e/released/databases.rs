@@ -5,18 +5,18 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use outbox_tests::fixture::{Database, Engine, Fixture};
 use outbox_tests::postgres::{Options, psql, shared};
 use rusqlite::config::DbConfig;
 use tempfile::TempDir;
 
-use super::{RELEASES, released};
+use super::{RELEASES, position, released};
 
 /// At this age of a database, the leases of its events and jobs have not expired yet.
 pub(super) const LEASES_HELD: Duration = Duration::from_mins(1);
 /// At this age, all leases have expired and all retries are due, but retention deletes nothing.
-pub(super) const LEASES_EXPIRED: Duration = Duration::from_hours(1);
+pub(super) const LEASES_EXPIRED: Duration = Duration::from_hours(2);
 
 /// The file in the test's directory to which all queues deliver.
 pub(super) const SINK_FILE: &str = "events";
@@ -50,12 +50,57 @@ ranked = { workers = true, ordering = "none" }
 listen = "off"
 "#;
 
-/// The job queues in the databases of 722e7b8, including those that only `outbox work` served.
+/// The queues of the relay that wrote the databases of 5e9f2d13, without [`ROUTED_QUEUES`].
+const QUEUES_WITH_UNIQUE_JOBS: &str = r#"
+[queues]
+archive = { sink = "s" }
+default = { sink = "s" }
+flight = { sink = "s" }
+hooks = { sink = "s" }
+replays = { sink = "s" }
+throttled = { sink = "s", max_in_flight = 5, rate_limit = "100/s", rate_burst = 10 }
+bulk = { workers = true, lease = "1h", published = "delete" }
+cron = { workers = true }
+exports = { workers = true, lease = "1h", ordering = "none", max_in_flight_per_key = 1 }
+limited = { workers = true, lease = "1h", max_in_flight = 1, rate_limit = "600/m", rate_burst = 5 }
+mail = { workers = true, lease = "1h", max_retries = 7, alert_after_waiting = "3h", alert_after_running = "4h" }
+ranked = { workers = true, ordering = "none" }
+receipts = { workers = true }
+reports = { workers = true }
+search = { workers = true, lease = "1h" }
+
+[workers]
+listen = "off"
+"#;
+
+/// The queues of 5e9f2d13 that lead to endpoints. Only a test that has replaced the endpoints' URLs may serve them.
+pub(super) const ROUTED_QUEUES: [&str; 2] = ["customers", "orders"];
+
+/// The job queues that 5e9f2d13 added to [`JOB_QUEUES`].
+pub(super) const LATER_JOB_QUEUES: [&str; 5] = ["bulk", "exports", "receipts", "reports", "search"];
+
+/// A release whose databases have [`JOB_QUEUES`] and an adopted table, and the numbers of its recorded actions.
+#[derive(Clone, Copy)]
+pub(super) struct JobRelease {
+    pub(super) name: &'static str,
+    pub(super) discard: &'static str,
+    /// The actions that cancelled running jobs.
+    pub(super) cancels: [&'static str; 2],
+    /// The interrupted replay, which is the last action.
+    pub(super) replay: &'static str,
+}
+
+pub(super) const JOB_RELEASES: [JobRelease; 2] = [
+    JobRelease { name: "722e7b8", discard: "8", cancels: ["9", "10"], replay: "12" },
+    JobRelease { name: "5e9f2d13", discard: "17", cancels: ["18", "19"], replay: "21" },
+];
+
+/// The job queues in the databases since 722e7b8, including those that only `outbox work` served.
 pub(super) const JOB_QUEUES: [&str; 7] =
     ["cron", "limited", "lost", "mail", "ranked", "scripts", "unstarted"];
 
 /// The data that an upgrade must preserve. Each entry is a query without its `SELECT` keyword.
-const PRESERVED: [&str; 18] = [
+const PRESERVED: [&str; 24] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
      priority, last_error, receipt, created_at, settled_at, failed_at FROM outbox_tasks",
@@ -76,10 +121,16 @@ const PRESERVED: [&str; 18] = [
     "queue, max_in_flight, rate_count, rate_seconds, bucket_full_at FROM outbox_limits",
     "name, created_at, last_tick, last_id FROM outbox_schedules",
     "source, options, pending, adopted_at FROM outbox_adoptions",
+    "id, queue, tenant, url, secret, event_types, created_at, disabled_at, failing_since, last_error FROM outbox_endpoints",
+    "id, endpoint_id, tenant, event_id, status, attempts, error, next_attempt_at FROM outbox_deliveries",
+    "seq, count, first_at, last_at, reason FROM outbox_snoozes",
+    "queue, rate_burst FROM outbox_limits",
+    "name, paused_at, checked_until FROM outbox_schedules",
+    "name, id, scheduled_at, is_manual, status FROM outbox_schedule_runs",
 ];
 
 /// How many of the first entries of `PRESERVED` apply to each release.
-const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18];
+const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24];
 
 /// Copies the database saved from `release` and returns the copy's URL. The copy is not upgraded. A SQLite
 /// file is placed in `directory`.
@@ -127,6 +178,37 @@ fn set_age(engine: Engine, url: &str, age: Duration) -> Result<()> {
     Ok(transaction.commit()?)
 }
 
+/// Returns the Unix time of the last change to an event.
+async fn last_change(database: &mut Database, engine: Engine) -> Result<i64> {
+    let seconds = match engine {
+        Engine::Postgres => "CAST(extract(epoch FROM max(updated_at)) AS BIGINT)",
+        Engine::Sqlite => "max(updated_at) / 1000",
+    };
+    database.number(&format!("SELECT {seconds} FROM outbox_tasks")).await
+}
+
+/// Shifts the times in the JSON column `outbox_schedules.state`, which [`set_age`] does not recognize.
+async fn shift_schedule_states(database: &mut Database, engine: Engine, seconds: i64) -> Result<()> {
+    for key in ["in_force_since", "last_enqueued", "last_skipped", "skipping_since"] {
+        let (time, shifted) = match engine {
+            Engine::Postgres => {
+                let time = format!("(state::jsonb ->> '{key}')::timestamptz");
+                let shifted = format!("to_jsonb({time} + make_interval(secs => {seconds}))");
+                (time, format!("jsonb_set(state::jsonb, '{{{key}}}', {shifted})::text"))
+            }
+            Engine::Sqlite => {
+                let time = format!("state ->> '{key}'");
+                let shifted = format!("strftime('%Y-%m-%dT%H:%M:%fZ', {time}, '{seconds} seconds')");
+                (time, format!("json_set(state, '$.{key}', {shifted})"))
+            }
+        };
+        database
+            .execute(&format!("UPDATE outbox_schedules SET state = {shifted} WHERE {time} IS NOT NULL"))
+            .await?;
+    }
+    Ok(())
+}
+
 /// Upgrades a copy of a release's database that was last written `age` ago, and checks that no stored row is
 /// lost or changed.
 pub(super) async fn upgraded(
@@ -135,21 +217,42 @@ pub(super) async fn upgraded(
     directory: &TempDir,
     age: Duration,
 ) -> Result<Fixture> {
+    upgraded_with(release, engine, directory, age, "").await
+}
+
+/// Works like [`upgraded`], and adds `tables` to the configuration.
+pub(super) async fn upgraded_with(
+    release: &str,
+    engine: Engine,
+    directory: &TempDir,
+    age: Duration,
+    tables: &str,
+) -> Result<Fixture> {
     let url = restore(release, engine, directory.path()).await?;
+    let mut database = Database::connect(engine, &url).await?;
+    let saved_at = last_change(&mut database, engine).await?;
     set_age(engine, &url, age)?;
-    let index = RELEASES.iter().take_while(|other| **other != release).count();
+    let index = position(release);
+    if index >= position("5e9f2d13") {
+        let shift = last_change(&mut database, engine).await? - saved_at;
+        shift_schedule_states(&mut database, engine, shift).await?;
+    }
     let preserved = &PRESERVED[..PRESERVED_COUNTS[index]];
     // SQLite has a single payload column, and the value's type distinguishes text from bytes.
     let binary = if engine == Engine::Sqlite { "typeof(payload)" } else { "payload_bytes" };
     let preserved: Vec<String> = preserved.iter().map(|rows| rows.replace("payload_bytes", binary)).collect();
-    let mut database = Database::connect(engine, &url).await?;
     for (n, rows) in preserved.iter().enumerate() {
         database.execute(&format!("CREATE TABLE before_{n} AS SELECT {rows}")).await?;
     }
-    let queues = if matches!(release, "b04bd5a" | "43ef3df") { QUEUES_BEFORE_JOBS } else { QUEUES_WITH_JOBS };
+    let queues = match release {
+        "b04bd5a" | "43ef3df" => QUEUES_BEFORE_JOBS,
+        "722e7b8" => QUEUES_WITH_JOBS,
+        _ => QUEUES_WITH_UNIQUE_JOBS,
+    };
+    let queues = queues.replace(r#"sink = "s""#, r#"sink = "s", lease = "3h", publish_timeout = "1h""#);
     let sink =
         format!("[sinks.s]\ntype = \"file\"\npath = \"{}\"\n", directory.path().join(SINK_FILE).display());
-    let mut fixture = Fixture::with_url(engine, url, [queues, &sink].concat()).await?;
+    let mut fixture = Fixture::with_url(engine, url, [&queues, &sink, tables].concat()).await?;
     for (n, rows) in preserved.iter().enumerate() {
         let lost = format!("SELECT count(*) FROM (SELECT * FROM before_{n} EXCEPT SELECT {rows}) AS lost");
         ensure!(fixture.number(&lost).await? == 0, "{release}, {engine:?}: the upgrade changed {rows}");
@@ -157,12 +260,15 @@ pub(super) async fn upgraded(
     Ok(fixture)
 }
 
-/// Returns the id of the event whose type is `name`. In the saved databases, the type names the event's state.
+/// Returns the id of the first event whose type is `name`. In the saved databases, the type names the event's state.
 pub(super) async fn id_of(fixture: &mut Fixture, name: &str) -> Result<String> {
-    Ok(fixture
-        .texts(&format!("SELECT CAST(id AS TEXT) FROM outbox_tasks WHERE event_type = '{name}'"))
-        .await?
-        .concat())
+    id_where(fixture, &format!("event_type = '{name}'")).await
+}
+
+/// Returns the id of the first event that meets an SQL condition.
+pub(super) async fn id_where(fixture: &mut Fixture, condition: &str) -> Result<String> {
+    let query = format!("SELECT CAST(id AS TEXT) FROM outbox_tasks WHERE {condition} ORDER BY seq LIMIT 1");
+    fixture.texts(&query).await?.pop().with_context(|| format!("no event has {condition}"))
 }
 
 /// Returns the token that the release gave to the worker of the running job whose type is `name`.

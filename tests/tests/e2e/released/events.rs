@@ -1,18 +1,21 @@
 //! Checks the events, actions and adopted table in the saved databases after an upgrade.
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::Fixture;
 use tempfile::TempDir;
 
-use super::databases::{JOB_QUEUES, LEASES_EXPIRED, SINK_FILE, upgraded};
-use super::{ENGINES, RELEASES, TIMEOUT};
+use super::databases::{
+    JOB_QUEUES, JOB_RELEASES, LATER_JOB_QUEUES, LEASES_EXPIRED, ROUTED_QUEUES, SINK_FILE, upgraded,
+};
+use super::{ENGINES, RELEASES};
 
 /// Retries the dead letters, and checks that the stored events reach the sink. `left` is the number of events
 /// that should stay undelivered.
 async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Result<()> {
     let undelivered = format!(
         "FROM outbox_tasks WHERE status <> 'PUBLISHED' AND queue NOT IN ('{}')",
-        JOB_QUEUES.join("', '")
+        [&JOB_QUEUES[..], &LATER_JOB_QUEUES, &ROUTED_QUEUES].concat().join("', '")
     );
     let mut ids = fixture.texts(&format!("SELECT CAST(id AS TEXT) {undelivered}")).await?;
     for queue in fixture.texts("SELECT queue FROM outbox_queues WHERE paused").await? {
@@ -21,7 +24,7 @@ async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Res
     fixture.outbox(&["failed", "retry", "--all"])?;
     let relay = fixture.relay("relay")?;
     let count = format!("SELECT count(*) {undelivered}");
-    fixture.until(&count, left.try_into()?, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(&count, left.try_into()?, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     let delivered = std::fs::read_to_string(directory.path().join(SINK_FILE))?;
     ids.retain(|id| !delivered.contains(id));
     ensure!(ids.len() == left, "the sink did not receive {ids:?}");
@@ -31,7 +34,7 @@ async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Res
 /// After an upgrade, every stored event is delivered unless it was discarded, cancelled or delayed for years.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_stored_by_earlier_releases_are_delivered() -> Result<()> {
-    let left: [usize; RELEASES.len()] = [2, 6, 2];
+    let left: [usize; RELEASES.len()] = [2, 6, 2, 2];
     for (release, left) in RELEASES.into_iter().zip(left) {
         for engine in ENGINES {
             let directory = TempDir::new()?;
@@ -69,18 +72,22 @@ async fn recorded_actions_can_be_undone() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_replay_resumes_and_a_discard_can_be_undone() -> Result<()> {
-    for engine in ENGINES {
-        let directory = TempDir::new()?;
-        let mut fixture = upgraded("722e7b8", engine, &directory, LEASES_EXPIRED).await?;
-        fixture.outbox(&["actions", "undo", "8"])?;
-        fixture.outbox(&["actions", "resume", "12"])?;
-        deliver(&mut fixture, &directory, 1).await.with_context(|| format!("{engine:?}"))?;
-        let delivered = std::fs::read_to_string(directory.path().join(SINK_FILE))?;
-        let replayed: Vec<_> = delivered
-            .lines()
-            .filter_map(|line| (1..=6).find(|n| line.contains(&format!("\"replay-{n}\""))))
-            .collect();
-        ensure!(replayed == [1, 2, 3, 4, 5, 6], "{engine:?}: {replayed:?}");
+    for release in JOB_RELEASES {
+        for engine in ENGINES {
+            let directory = TempDir::new()?;
+            let mut fixture = upgraded(release.name, engine, &directory, LEASES_EXPIRED).await?;
+            fixture.outbox(&["actions", "undo", release.discard])?;
+            fixture.outbox(&["actions", "resume", release.replay])?;
+            deliver(&mut fixture, &directory, 1)
+                .await
+                .with_context(|| format!("{}, {engine:?}", release.name))?;
+            let delivered = std::fs::read_to_string(directory.path().join(SINK_FILE))?;
+            let replayed: Vec<_> = delivered
+                .lines()
+                .filter_map(|line| (1..=6).find(|n| line.contains(&format!("\"replay-{n}\""))))
+                .collect();
+            ensure!(replayed == [1, 2, 3, 4, 5, 6], "{}, {engine:?}: {replayed:?}", release.name);
+        }
     }
     Ok(())
 }
@@ -89,18 +96,22 @@ async fn an_interrupted_replay_resumes_and_a_discard_can_be_undone() -> Result<(
 async fn an_adopted_table_forwards_rows_until_the_adoption_is_undone() -> Result<()> {
     let insert = "INSERT INTO app_outbox (aggregate_type, aggregate_id, event_type, payload, status)
                   VALUES ('Invoice', '1', 'new', '{}', 'PENDING')";
-    for engine in ENGINES {
-        let directory = TempDir::new()?;
-        let mut fixture = upgraded("722e7b8", engine, &directory, LEASES_EXPIRED).await?;
-        fixture.execute(insert).await?;
-        fixture.outbox(&["adopt", "app_outbox", "--undo"])?;
-        fixture.execute(insert).await?;
-        let forwarded = fixture.number("SELECT count(*) FROM outbox_tasks WHERE event_type = 'new'").await?;
-        let left = fixture.number("SELECT count(*) FROM app_outbox WHERE status = 'PENDING'").await?;
-        ensure!(
-            (forwarded, left) == (1, 1),
-            "{engine:?}: {forwarded} rows were forwarded, and {left} were not"
-        );
+    for release in JOB_RELEASES {
+        for engine in ENGINES {
+            let directory = TempDir::new()?;
+            let mut fixture = upgraded(release.name, engine, &directory, LEASES_EXPIRED).await?;
+            fixture.execute(insert).await?;
+            fixture.outbox(&["adopt", "app_outbox", "--undo"])?;
+            fixture.execute(insert).await?;
+            let forwarded =
+                fixture.number("SELECT count(*) FROM outbox_tasks WHERE event_type = 'new'").await?;
+            let left = fixture.number("SELECT count(*) FROM app_outbox WHERE status = 'PENDING'").await?;
+            ensure!(
+                (forwarded, left) == (1, 1),
+                "{}, {engine:?}: {forwarded} rows were forwarded, and {left} were not",
+                release.name
+            );
+        }
     }
     Ok(())
 }

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::postgres::shared;
 use outbox_tests::process::{outbox_bin, released_app_bin};
 use serde_json::Value;
 
-use super::{lines, nothing_broken};
+use super::{RELEASES, lines, nothing_broken, position, released};
 
 /// Creates a command that does not inherit any `OUTBOX_*` environment variables.
 fn command(program: PathBuf) -> Command {
@@ -49,10 +50,26 @@ fn commands_keep_their_flags() -> Result<()> {
     nothing_broken(&broken)
 }
 
+/// Returns whether a line of `settings.txt` is about a sink that the default test run does not build.
+fn is_about_a_broker(line: &str) -> bool {
+    let kind = line.strip_prefix("sink ").and_then(|rest| rest.split(' ').next());
+    kind.is_some_and(|kind| !["file", "http", "null", "stdout"].contains(&kind))
+}
+
 #[test]
 fn settings_keep_their_names_defaults_and_values() -> Result<()> {
+    check_settings(lines("settings.txt")?.into_iter().filter(|line| !is_about_a_broker(line)))
+}
+
+#[cfg(feature = "all-sinks")]
+#[test]
+fn broker_sinks_keep_their_options() -> Result<()> {
+    check_settings(lines("settings.txt")?.into_iter().filter(|line| is_about_a_broker(line)))
+}
+
+fn check_settings(lines: impl Iterator<Item = String>) -> Result<()> {
     let mut broken = Vec::new();
-    for line in lines("settings.txt")? {
+    for line in lines {
         let holds = match line.split(' ').collect::<Vec<_>>().as_slice() {
             ["default", key, value @ ..] => shown_value(key, None)?.as_deref() == Some(&value.join(" ")),
             ["takes", key, value] => shown_value(key, Some(value))?.as_deref() == Some(value),
@@ -116,6 +133,40 @@ fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
         })
 }
 
+/// The first release whose `postgres.txt` lists no helper functions.
+const FIRST_WITHOUT_HELPERS: &str = "5e9f2d13";
+
+/// The functions that the binaries before [`FIRST_WITHOUT_HELPERS`] call, and that its own file does not list.
+const EARLIER_ENTRY_POINTS: [&str; 10] = [
+    "outbox_actions_v1",
+    "outbox_discard_failed_v1",
+    "outbox_find_events_v1",
+    "outbox_fire_schedule_v1",
+    "outbox_lease_jobs_v1",
+    "outbox_recover_orphans_v1",
+    "outbox_retry_failed_v1",
+    "outbox_schedules_v1",
+    "outbox_set_limits_v1",
+    "outbox_settle_v1",
+];
+
+/// Returns the lines of all `postgres.txt` files, without the helper functions. Only other functions call a helper, so
+/// a migration can change or delete it.
+fn postgres_lines() -> Result<Vec<String>> {
+    let mut functions: HashSet<String> = EARLIER_ENTRY_POINTS.map(str::to_owned).into();
+    for release in &RELEASES[position(FIRST_WITHOUT_HELPERS)..] {
+        let text = std::fs::read_to_string(released(release, "postgres.txt"))?;
+        functions.extend(text.lines().filter_map(function_name).map(str::to_owned));
+    }
+    let mut lines = lines("postgres.txt")?;
+    lines.retain(|line| function_name(line).is_none_or(|name| functions.contains(name)));
+    Ok(lines)
+}
+
+fn function_name(line: &str) -> Option<&str> {
+    line.strip_prefix("function ")?.split('(').next()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_keeps_its_columns_functions_and_statuses() -> Result<()> {
     let current = "
@@ -124,7 +175,7 @@ async fn postgres_keeps_its_columns_functions_and_statuses() -> Result<()> {
         UNION ALL SELECT format('column %s.%s %s', table_name, column_name, data_type)
         FROM information_schema.columns WHERE table_schema = 'public'
         UNION ALL SELECT 'status ' || unnest(enum_range(NULL::outbox_status))";
-    check_schema(Engine::Postgres, "postgres.txt", current).await
+    check_schema(Engine::Postgres, postgres_lines()?, current).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -132,17 +183,17 @@ async fn sqlite_keeps_its_columns() -> Result<()> {
     let current = "
         SELECT trim('column ' || tables.name || '.' || columns.name || ' ' || iif(tables.type = 'view', '', columns.type))
         FROM sqlite_schema AS tables, pragma_table_info(tables.name) AS columns WHERE tables.type IN ('table', 'view')";
-    check_schema(Engine::Sqlite, "sqlite.txt", current).await
+    check_schema(Engine::Sqlite, lines("sqlite.txt")?, current).await
 }
 
-async fn check_schema(engine: Engine, file: &str, query: &str) -> Result<()> {
+async fn check_schema(engine: Engine, expected: Vec<String>, query: &str) -> Result<()> {
     let mut fixture = Fixture::new(engine, String::new()).await?;
     // The first adoption creates `outbox_adoptions`.
     let columns = "aggregate_type TEXT, aggregate_id TEXT, event_type TEXT, payload TEXT, status TEXT";
     fixture.execute(&format!("CREATE TABLE app (n INTEGER PRIMARY KEY, {columns})")).await?;
     fixture.outbox(&["adopt", "app", "--preset", "textbook"])?;
     let current: HashSet<String> = fixture.texts(query).await?.into_iter().collect();
-    let broken: Vec<String> = lines(file)?.into_iter().filter(|line| !current.contains(line)).collect();
+    let broken: Vec<String> = expected.into_iter().filter(|line| !current.contains(line)).collect();
     nothing_broken(&broken)
 }
 
@@ -151,7 +202,8 @@ async fn an_application_using_the_released_api_still_works() -> Result<()> {
     let url = shared().create_database().await?;
     let mut command = command(released_app_bin()?);
     command.env("OUTBOX_BIN", outbox_bin()?).env("OUTBOX_COMPAT_PG", url);
-    let output = tokio::task::spawn_blocking(move || command.output()).await??;
+    let output = tokio::process::Command::from(command).kill_on_drop(true).output();
+    let output = tokio::time::timeout(HANG_TIMEOUT, output).await.context("the application hangs")??;
     let stdout = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
     Ok(())

@@ -1,13 +1,16 @@
-//! Checks the jobs, limits and schedules in the databases of release 722e7b8 after an upgrade.
+//! Checks the jobs and limits in the saved databases after an upgrade.
 
 use anyhow::{Context, Result, ensure};
-use outbox_tests::fixture::Engine;
+use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::fixture::{Engine, Fixture};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::databases::{JOB_QUEUES, LEASES_EXPIRED, LEASES_HELD, token_of, upgraded};
+use super::databases::{
+    JOB_QUEUES, JOB_RELEASES, JobRelease, LEASES_EXPIRED, LEASES_HELD, id_of, token_of, upgraded,
+};
 use super::routes::Listeners;
-use super::{ENGINES, TIMEOUT};
+use super::{ENGINES, json_of};
 
 /// The jobs that must run exactly once. The jobs in each list must run in that order.
 const EXPECTED_RUNS: [&[&str]; 17] = [
@@ -32,20 +35,23 @@ const EXPECTED_RUNS: [&[&str]; 17] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stored_jobs_run_once_and_in_order() -> Result<()> {
-    for engine in ENGINES {
-        run_stored_jobs(engine).await.with_context(|| format!("{engine:?}"))?;
+    for release in JOB_RELEASES {
+        for engine in ENGINES {
+            run_stored_jobs(release, engine)
+                .await
+                .with_context(|| format!("{}, {engine:?}", release.name))?;
+        }
     }
     Ok(())
 }
 
-async fn run_stored_jobs(engine: Engine) -> Result<()> {
+async fn run_stored_jobs(release: JobRelease, engine: Engine) -> Result<()> {
     let directory = TempDir::new()?;
-    let mut fixture = upgraded("722e7b8", engine, &directory, LEASES_EXPIRED).await?;
-    // Actions 9 and 10 cancelled running jobs.
+    let mut fixture = upgraded(release.name, engine, &directory, LEASES_EXPIRED).await?;
     for command in [
         &["sweep"][..],
-        &["actions", "undo", "9"],
-        &["actions", "undo", "10"],
+        &["actions", "undo", release.cancels[0]],
+        &["actions", "undo", release.cancels[1]],
         &["failed", "retry", "--queue", "mail"],
     ] {
         fixture.outbox(command)?;
@@ -53,7 +59,7 @@ async fn run_stored_jobs(engine: Engine) -> Result<()> {
     let file = directory.path().join("runs");
     let record = format!("echo $JOB_TYPE >>'{}'", file.display());
     for queue in JOB_QUEUES {
-        fixture.outbox(&["work", queue, "--once", "--", "sh", "-c", &record])?;
+        fixture.outbox(&["work", queue, "--once", "--lease", "1h", "--", "sh", "-c", &record])?;
     }
     let runs = std::fs::read_to_string(file)?;
     for expected in EXPECTED_RUNS {
@@ -72,39 +78,37 @@ async fn run_stored_jobs(engine: Engine) -> Result<()> {
 /// HTTP workers keep running while their relay is upgraded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_jobs_keep_their_tokens_keys_and_slots() -> Result<()> {
-    for engine in ENGINES {
-        continue_running_jobs(engine).await.with_context(|| format!("{engine:?}"))?;
+    for release in JOB_RELEASES {
+        for engine in ENGINES {
+            continue_running_jobs(release, engine)
+                .await
+                .with_context(|| format!("{}, {engine:?}", release.name))?;
+        }
     }
     Ok(())
 }
 
-async fn continue_running_jobs(engine: Engine) -> Result<()> {
+async fn continue_running_jobs(release: JobRelease, engine: Engine) -> Result<()> {
     let directory = TempDir::new()?;
-    let mut fixture = upgraded("722e7b8", engine, &directory, LEASES_HELD).await?;
+    let mut fixture = upgraded(release.name, engine, &directory, LEASES_HELD).await?;
     let relay = Listeners::start(&mut fixture)?;
-    let claim = |queue: &str, wait_seconds: u64| -> Result<Vec<Value>> {
-        let request = json!({ "max": 10, "wait_seconds": wait_seconds });
-        let response = relay.post(&format!("/v1/queues/{queue}/claim"), &request)?;
-        let jobs = response["jobs"].as_array().with_context(|| response.to_string())?;
-        Ok(jobs.iter().map(|job| job["event_type"].clone()).collect())
-    };
-    ensure!(claim("mail", 30)? == ["job-waiting"]);
-    ensure!(claim("limited", 0)?.is_empty(), "the only slot is taken");
+    ensure!(relay.wait_for_types("mail")? == ["job-waiting"]);
+    ensure!(relay.claim("limited", 0)?.is_empty(), "the only slot is taken");
     for (route, name, status) in [
         ("heartbeat", "job-running-http", "ok"),
         ("heartbeat", "keyed-cancelled-running", "cancelled"),
         ("ack", "keyed-running", "ok"),
         ("ack", "limited-running", "ok"),
     ] {
-        let request = json!({ "jobs": [{ "token": token_of(&mut fixture, name).await? }] });
-        let response = relay.post(&format!("/v1/jobs/{route}"), &request)?;
-        ensure!(response["results"][0]["status"] == status, "{route} of {name}: {response}");
+        let found = relay.report(route, &json!({ "token": token_of(&mut fixture, name).await? }))?;
+        ensure!(found == status, "{route} of {name}: {found}");
     }
-    ensure!(claim("mail", 30)? == ["parked-1"]);
-    ensure!(claim("limited", 30)? == ["limited-waiting"]);
+    ensure!(relay.wait_for_types("mail")? == ["parked-1"]);
+    ensure!(relay.wait_for_types("limited")? == ["limited-waiting"]);
     // The relay counts the job that was acked in SQL.
-    fixture.until("SELECT count(*) FROM outbox_acked", 0, TIMEOUT).await?;
-    let changes = fixture.texts("SELECT filter FROM outbox_actions WHERE no > 12").await?;
+    fixture.until("SELECT count(*) FROM outbox_acked", 0, HANG_TIMEOUT).await?;
+    let changes =
+        fixture.texts(&format!("SELECT filter FROM outbox_actions WHERE no > {}", release.replay)).await?;
     ensure!(
         changes.is_empty(),
         "the stored policies or limits differ from the same configuration: {changes:?}"
@@ -112,25 +116,26 @@ async fn continue_running_jobs(engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// A schedule without a stored last tick would start now, and miss nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schedule_catches_up_from_its_stored_tick() -> Result<()> {
+async fn a_snoozed_job_keeps_counting_its_snoozes() -> Result<()> {
     for engine in ENGINES {
         let directory = TempDir::new()?;
-        let mut fixture = upgraded("722e7b8", engine, &directory, LEASES_EXPIRED).await?;
-        fixture.environment.extend([
-            ("OUTBOX_SCHEDULES__TICKER__CRON", "*/10 * * * *".to_owned()),
-            ("OUTBOX_SCHEDULES__TICKER__QUEUE", "cron".to_owned()),
-            ("OUTBOX_SCHEDULES__TICKER__MISSED", "all".to_owned()),
-        ]);
-        let relay = fixture.relay("relay")?;
-        // The last hour has six ticks. They follow the stored one, and a seventh can become due.
-        let caught_up = "SELECT CASE WHEN count(*) IN (7, 8) THEN -1 ELSE count(*) END
-                         FROM outbox_tasks WHERE queue = 'cron'";
-        fixture
-            .until(caught_up, -1, TIMEOUT)
-            .await
-            .with_context(|| format!("{engine:?}: {}", relay.log()))?;
+        let mut fixture = upgraded("5e9f2d13", engine, &directory, LEASES_HELD).await?;
+        let id = id_of(&mut fixture, "job-snoozed").await?;
+        let snoozes = |fixture: &Fixture| -> Result<Value> {
+            let shown = json_of(&fixture.outbox(&["show", &id, "--format", "json"])?)?;
+            Ok(json!([shown["job"]["snooze_count"], shown["job"]["snooze_reason"]]))
+        };
+        assert_eq!(snoozes(&fixture)?, json!([2, "quota still used up"]), "{engine:?}");
+        fixture.outbox(&["cancel", "--type", "job-waiting"])?;
+        fixture.outbox(&["retry-now", "--id", &id])?;
+        let relay = Listeners::start(&mut fixture)?;
+        assert_eq!(relay.wait_for_types("mail")?, ["job-snoozed"], "{engine:?}");
+        let token = token_of(&mut fixture, "job-snoozed").await?;
+        let item =
+            json!({ "token": token, "delay_seconds": 3600, "reason": "again", "reset_lost_count": true });
+        assert_eq!(relay.report("snooze", &item)?, "ok", "{engine:?}");
+        assert_eq!(snoozes(&fixture)?, json!([3, "again"]), "{engine:?}");
     }
     Ok(())
 }

@@ -7,8 +7,8 @@ use outbox_tests::fixture::{Engine, Fixture};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::databases::{LEASES_HELD, id_of, upgraded};
-use super::{ENGINES, RELEASES, has_path, nothing_broken, released};
+use super::databases::{LEASES_HELD, id_of, id_where, upgraded};
+use super::{ENGINES, RELEASES, has_path, json_of, nothing_broken, released};
 
 /// Returns the arguments that make a command from `json.txt` print its keys. Some keys appear only in certain
 /// states, so a command may have to run more than once. `{NAME}` stands for the id of the event with that type.
@@ -18,6 +18,10 @@ fn invocations(release: &str, command: &str) -> Vec<String> {
         (_, ["error"]) => return vec!["why no-such-queue".to_owned()],
         (_, ["why", "KEY"]) => return vec!["why Account/running".to_owned()],
         ("43ef3df", [_, "ID", ..]) => return vec![command.replace("ID", "{failed-after-retries}")],
+        ("5e9f2d13", [_, "ID", ..]) => {
+            let ids = ["{job-snoozed}", "{copied-retrying}", "{delivery}", "{merged}"];
+            return ids.map(|id| command.replace("ID", id)).into();
+        }
         (_, [_, "ID", ..]) => {
             return ["{limited-running}", "{replay-1}"].map(|id| command.replace("ID", id)).into();
         }
@@ -33,6 +37,8 @@ fn invocations(release: &str, command: &str) -> Vec<String> {
         (_, ["advance-seq"]) => "--by 1",
         (_, ["forget"]) => "unused",
         (_, ["pause" | "resume"]) => "default",
+        ("5e9f2d13", ["schedules"]) => "--all",
+        (_, ["schedules", _]) => "paused",
         (_, ["schedules"]) => "--set schedules.ticker.cron=@daily --set schedules.ticker.queue=cron",
         _ => "",
     };
@@ -46,6 +52,8 @@ async fn json_output(fixture: &mut Fixture, invocation: &str) -> Result<Value> {
     let mut arguments = Vec::new();
     for word in invocation.split_whitespace().chain(["--format", "json"]) {
         arguments.push(match word.strip_prefix('{') {
+            Some("delivery}") => id_where(fixture, "queue = 'customers'").await?,
+            Some("merged}") => id_where(fixture, "receipt LIKE 'merged into %'").await?,
             Some(name) => id_of(fixture, name.trim_end_matches('}')).await?,
             None => word.to_owned(),
         });
@@ -56,14 +64,15 @@ async fn json_output(fixture: &mut Fixture, invocation: &str) -> Result<Value> {
     } else {
         fixture.outbox(&arguments)?
     };
-    output.lines().find_map(|line| serde_json::from_str(line).ok()).with_context(|| output.clone())
+    json_of(&output)
 }
 
 /// Creates the state that `command` needs and that the saved database lacks.
 async fn prepare(fixture: &mut Fixture, engine: Engine, command: &str) -> Result<()> {
-    let now = if engine == Engine::Sqlite { "unixepoch() * 1000" } else { "now()" };
+    let in_an_hour =
+        if engine == Engine::Sqlite { "(unixepoch() + 3600) * 1000" } else { "now() + interval '1 hour'" };
     // Only relays with a recent heartbeat are listed.
-    fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {now}")).await?;
+    fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {in_an_hour}")).await?;
     let statement = match command {
         "actions resume" => "UPDATE outbox_actions SET interval_us = NULL",
         "forget" => "INSERT INTO outbox_queues (queue) VALUES ('unused')",
@@ -71,8 +80,11 @@ async fn prepare(fixture: &mut Fixture, engine: Engine, command: &str) -> Result
             r#"UPDATE outbox_relays
                SET report = replace(report, '"error":null', '"error":"late","error_kind":"timeout"')"#
         }
-        // The remedy for a misspelt queue is a move.
         "why" => {
+            // The problem of a stalled relay has the key `relay`.
+            let stall = r#"UPDATE outbox_relays SET report = replace(report, '"stalled":[]', '"stalled":["sweeper"]')"#;
+            fixture.execute(stall).await?;
+            // The remedy for a misspelt queue is a move.
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('defualt', 'Order', '1')"
         }
         _ => return Ok(()),

@@ -5,26 +5,32 @@
 
 mod databases;
 mod events;
+mod fan_out;
 mod interfaces;
 mod jobs;
 mod json;
+mod keys;
 mod routes;
+mod schedules;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::fixture::Engine;
 use serde_json::Value;
 
 pub(crate) use self::databases::restore;
-use outbox_tests::fixture::Engine;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];
 
 /// The folders of `tests/released/`, oldest first.
-pub(crate) const RELEASES: [&str; 3] = ["b04bd5a", "43ef3df", "722e7b8"];
+pub(crate) const RELEASES: [&str; 4] = ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13"];
+
+/// Returns the index of `release` in [`RELEASES`].
+fn position(release: &str) -> usize {
+    RELEASES.iter().take_while(|other| **other != release).count()
+}
 
 fn released(release: &str, file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(file)
@@ -46,6 +52,11 @@ pub(crate) fn lines(file: &str) -> Result<Vec<String>> {
 fn nothing_broken(broken: &[String]) -> Result<()> {
     ensure!(broken.is_empty(), "these released interfaces have changed:\n{}", broken.join("\n"));
     Ok(())
+}
+
+/// Returns the JSON in a command's output, which can also have log lines.
+fn json_of(output: &str) -> Result<Value> {
+    output.lines().find_map(|line| serde_json::from_str(line).ok()).with_context(|| output.to_owned())
 }
 
 /// Returns whether `value` has a field at `path`, which is a key path from `json.txt` or `api.txt`.

@@ -3,16 +3,20 @@
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::http::free_address;
 use outbox_tests::process::{Relay, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::databases::{LEASES_HELD, id_of, token_of, upgraded};
-use super::{TIMEOUT, has_path, lines, nothing_broken};
+use super::databases::{JOB_RELEASES, JobRelease, LEASES_HELD, id_of, token_of, upgraded};
+use super::{has_path, lines, nothing_broken};
+
+const LATEST: JobRelease = JOB_RELEASES[JOB_RELEASES.len() - 1];
 
 /// A relay with all its listeners, by their names in `routes.txt`.
 pub(super) struct Listeners {
@@ -27,7 +31,7 @@ impl Listeners {
         fixture.environment.push(("OUTBOX_WORKERS__LISTEN", workers.clone()));
         let relay = fixture.relay_listening("relay", &http)?;
         let is_ready = || request(&http, "GET", "/readyz", "", "").is_ok_and(|(status, _)| status == 200);
-        wait_until("readiness", TIMEOUT, is_ready).with_context(|| relay.log())?;
+        wait_until("readiness", HANG_TIMEOUT, is_ready).with_context(|| relay.log())?;
         Ok(Self {
             addresses: [("http", http), ("console", console), ("workers", workers)].into(),
             _relay: relay,
@@ -46,12 +50,43 @@ impl Listeners {
         let (_, response) = request(&self.addresses["workers"], "POST", path, "", &body.to_string())?;
         serde_json::from_str(&response).context(response)
     }
+
+    /// Claims up to 10 jobs with one request.
+    pub(super) fn claim(&self, queue: &str, wait_seconds: u64) -> Result<Vec<Value>> {
+        let request =
+            json!({ "max": 10, "wait_seconds": wait_seconds, "lease_seconds": 3600, "worker": "test" });
+        let response = self.post(&format!("/v1/queues/{queue}/claim"), &request)?;
+        response["jobs"].as_array().cloned().with_context(|| response.to_string())
+    }
+
+    /// Polls until a claim returns jobs.
+    pub(super) fn wait_for_jobs(&self, queue: &str) -> Result<Vec<Value>> {
+        let deadline = Instant::now() + HANG_TIMEOUT;
+        loop {
+            let jobs = self.claim(queue, 60)?;
+            if !jobs.is_empty() {
+                return Ok(jobs);
+            }
+            ensure!(Instant::now() < deadline, "no job of the queue {queue} can be claimed");
+        }
+    }
+
+    /// Works like [`Self::wait_for_jobs`], but returns only the jobs' types.
+    pub(super) fn wait_for_types(&self, queue: &str) -> Result<Vec<Value>> {
+        Ok(self.wait_for_jobs(queue)?.iter().map(|job| job["event_type"].clone()).collect())
+    }
+
+    /// Sends one item to a route such as `ack`, and returns the item's status.
+    pub(super) fn report(&self, route: &str, item: &Value) -> Result<String> {
+        let response = self.post(&format!("/v1/jobs/{route}"), &json!({ "jobs": [item] }))?;
+        response["results"][0]["status"].as_str().map(str::to_owned).with_context(|| response.to_string())
+    }
 }
 
 /// Returns the status and body of the response. Each of the `headers` must end with a line break.
 fn request(address: &str, method: &str, path: &str, headers: &str, body: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(HANG_TIMEOUT))?;
     let length = body.len();
     let text = format!(
         "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
@@ -66,8 +101,13 @@ fn request(address: &str, method: &str, path: &str, headers: &str, body: &str) -
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_are_still_served() -> Result<()> {
     let directory = TempDir::new()?;
-    let mut fixture = upgraded("722e7b8", Engine::Sqlite, &directory, LEASES_HELD).await?;
+    let mut fixture = upgraded(LATEST.name, Engine::Sqlite, &directory, LEASES_HELD).await?;
     let id = id_of(&mut fixture, "dead-letter").await?;
+    // The console shows only the schedules of running processes.
+    fixture.environment.extend([
+        ("OUTBOX_SCHEDULES__PAUSED__CRON", "0 * * * *".to_owned()),
+        ("OUTBOX_SCHEDULES__PAUSED__QUEUE", "reports".to_owned()),
+    ]);
     let relay = Listeners::start(&mut fixture)?;
     for listener in ["console", "workers"] {
         ensure!(
@@ -79,7 +119,8 @@ async fn routes_are_still_served() -> Result<()> {
     for line in lines("routes.txt")? {
         let route = line
             .replace("{id}", &id)
-            .replace("{action}", "8")
+            .replace("{action}", LATEST.discard)
+            .replace("/schedule", "/schedule?name=paused")
             .replace("{queue}", "mail")
             .replace("/ask", "/ask?what=retry&queue=hooks");
         let [listener, method, path] = route.split(' ').collect::<Vec<_>>()[..] else {
@@ -96,13 +137,13 @@ async fn routes_are_still_served() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_api_responses_keep_their_keys() -> Result<()> {
     let directory = TempDir::new()?;
-    let mut fixture = upgraded("722e7b8", Engine::Sqlite, &directory, LEASES_HELD).await?;
+    let mut fixture = upgraded(LATEST.name, Engine::Sqlite, &directory, LEASES_HELD).await?;
     let relay = Listeners::start(&mut fixture)?;
     let mut responses = vec![("error".to_owned(), relay.post("/v1/queues/no-such-queue/claim", &json!({}))?)];
     for (route, name, mut item) in [
         ("heartbeat", "job-running-http", json!({})),
         ("ack", "job-running-http", json!({ "result": "sent" })),
-        ("nack", "keyed-running", json!({ "error": "busy", "permanent": false, "delay_seconds": 600 })),
+        ("nack", "keyed-running", json!({ "error": "busy", "permanent": false, "delay_seconds": 3600 })),
         // This requeues the only job with a binary payload.
         ("snooze", "limited-running", json!({ "delay_seconds": 0 })),
     ] {
@@ -111,8 +152,7 @@ async fn worker_api_responses_keep_their_keys() -> Result<()> {
         responses.push((format!("POST {path}"), relay.post(&path, &json!({ "jobs": [item] }))?));
     }
     for queue in ["mail", "limited"] {
-        let claim = json!({ "max": 1, "wait_seconds": 30, "lease_seconds": 60, "worker": "test" });
-        let response = relay.post(&format!("/v1/queues/{queue}/claim"), &claim)?;
+        let response = json!({ "jobs": relay.wait_for_jobs(queue)? });
         responses.push(("POST /v1/queues/{queue}/claim".to_owned(), response));
     }
     let mut broken = lines("api.txt")?;
