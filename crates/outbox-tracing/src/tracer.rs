@@ -24,9 +24,6 @@ const MAX_QUEUED_SPANS: usize = 8192;
 const MAX_SPANS_PER_REQUEST: usize = 512;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time for which a collector can delay the relay's exit.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
 pub struct Tracer {
     processor: Arc<BatchSpanProcessor>,
     scope: InstrumentationScope,
@@ -100,8 +97,8 @@ impl Tracer {
 
     /// Exports the queued spans, for at most `time_left`.
     pub async fn shut_down(&self, time_left: Duration) {
-        let (processor, timeout) = (Arc::clone(&self.processor), time_left.min(SHUTDOWN_TIMEOUT));
-        let result = tokio::task::spawn_blocking(move || processor.shutdown_with_timeout(timeout)).await;
+        let processor = Arc::clone(&self.processor);
+        let result = tokio::task::spawn_blocking(move || processor.shutdown_with_timeout(time_left)).await;
         if let Ok(Err(OTelSdkError::Timeout(_))) = result {
             warn!("dropped spans, because the collector did not respond before the shutdown");
         }

@@ -10,16 +10,14 @@ use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_sinks::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;
-use tracing::info;
+use tokio::time::{Instant, timeout_at};
+use tracing::{debug, info};
 
 use crate::pipeline::state::{Queue, Shared};
 
 /// The delay before the early heartbeat that reports a new worker, a job's result, a database error or a
 /// change in a sink's availability. Waiting lets one heartbeat report several changes.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
-
-/// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
-const FINAL_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The name of the heartbeat loop. It is a public JSON key in `/livez`, so it must not change.
 pub(super) const NAME: &str = "signs";
@@ -80,10 +78,16 @@ impl Heartbeats {
         }
     }
 
-    /// Sends a final heartbeat that marks the relay as stopped. Returns the total number of delivered events.
-    pub(super) async fn send_final(mut self) -> u64 {
+    /// Sends a final heartbeat that marks the relay as stopped, unless the database takes until `deadline`. Returns the
+    /// total number of delivered events.
+    pub(super) async fn send_final(mut self, deadline: Instant) -> u64 {
+        if let Some(dispatcher) = self.shared.dispatcher.get() {
+            let _ = timeout_at(deadline, dispatcher.count_sql_acks()).await;
+        }
         let report = self.report();
-        self.writer.send_final(self.shared.store.as_ref(), &report, FINAL_HEARTBEAT_TIMEOUT).await;
+        if timeout_at(deadline, self.writer.send_final(self.shared.store.as_ref(), &report)).await.is_err() {
+            debug!("final heartbeat timed out");
+        }
         self.reports.values().map(|report| report.delivered).sum()
     }
 

@@ -77,3 +77,50 @@ pub(super) async fn sweep_once(relay: &Relay) -> anyhow::Result<()> {
 fn sweeper_settings(relay: &Relay) -> SweeperSettings {
     SweeperSettings { checkpoint: None, ..relay.sweeper }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use outbox_runtime::jobs::dispatch::ClaimRequest;
+    use outbox_sqlite::{SqliteOptions, SqliteStore};
+    use outbox_store::Store;
+    use tokio::time::{advance, pause, resume, timeout};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stopping_relay_waits_for_a_job_only_until_the_last_quarter_of_the_grace_period() {
+        const GRACE: Duration = Duration::from_hours(1);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("outbox.db");
+        let store = SqliteStore::open(SqliteOptions { create: true, ..SqliteOptions::new(&path, "r1") })
+            .await
+            .unwrap();
+        store.migrate().await.unwrap();
+        let insert =
+            "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('mail', 'User', '1')";
+        rusqlite::Connection::open(&path).unwrap().execute(insert, []).unwrap();
+        let builder = Relay::builder("r1", Arc::new(store)).job_queues([("mail".to_owned(), None)].into());
+        let mut relay = builder.shutdown_grace(GRACE).build().unwrap();
+        relay.waits_for_jobs = true;
+        let (shared, shutdown) = (Arc::clone(&relay.shared), CancellationToken::new());
+        let run = tokio::spawn(relay.run(shutdown.clone()));
+        let mut request = ClaimRequest::new("worker".into(), 1);
+        (request.lease, request.wait) = (Some(GRACE * 2), GRACE);
+        assert_eq!(shared.dispatcher.wait().await.claim("mail", request).await.unwrap().len(), 1);
+
+        shutdown.cancel();
+        shared.stop.cancelled().await;
+        pause();
+        advance(GRACE / 2).await;
+        assert!(!run.is_finished() && !shared.abort.is_cancelled());
+        advance(GRACE / 4).await;
+        resume();
+        timeout(Duration::from_secs(120), run)
+            .await
+            .expect("the relay still waits for the job")
+            .unwrap()
+            .unwrap();
+    }
+}

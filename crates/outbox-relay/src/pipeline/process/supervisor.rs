@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
+use futures_util::future::join_all;
 use outbox_runtime::jobs::dispatch::DispatchTasks;
 use outbox_runtime::process::database_replaced;
 use outbox_runtime::schedule::Scheduler;
 use outbox_store::StoreError;
 use outbox_sweeper::Sweeper;
 use tokio::task::{Id, JoinError, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
@@ -24,11 +25,8 @@ use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name
 use crate::pipeline::state::Shared;
 use crate::pipeline::store_backoff::StoreBackoff;
 
-/// The maximum time reserved at the end of a graceful shutdown for writing delivery results to the database.
-const MAX_SETTLE_RESERVE: Duration = Duration::from_secs(2);
-
-/// The timeout for closing a sink's connections.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The grace period divided by this number is reserved for recording results, after unfinished sends are abandoned.
+const SETTLE_RESERVE_DIVISOR: u32 = 4;
 
 const SWEEPER: &str = "sweeper";
 const SCHEDULER: &str = "scheduler";
@@ -111,21 +109,33 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         lost = database_replaced(relay.shared.store.as_ref()) => Err(lost.into()),
         () = heartbeats.run() => Ok(()),
     };
-    let stopped_at = tokio::time::Instant::now();
-    let ended = tasks.shut_down(&relay.shared, relay.shutdown_grace).await;
-    for sink in relay.shared.sinks.values() {
-        if timeout(CLOSE_TIMEOUT, sink.sink.close()).await.is_err() {
-            warn!(sink = sink.name, "timed out closing the sink");
-        }
-    }
-    let delivered = heartbeats.send_final().await;
-    if let Some(tracer) = &relay.shared.tracer {
-        tracer.shut_down(relay.shutdown_grace.saturating_sub(stopped_at.elapsed())).await;
-    }
+    let deadline = Instant::now() + relay.shutdown_grace;
+    let ended = tasks.shut_down(&relay.shared, relay.shutdown_grace, deadline).await;
+    // These run side by side, so that a server that does not respond cannot use up the time of the others.
+    let (delivered, (), ()) = tokio::join!(
+        heartbeats.send_final(deadline),
+        close_sinks(&relay.shared, deadline),
+        export_spans(&relay.shared, deadline)
+    );
     result.and(ended)?;
     fired?;
     info!(relay = relay.shared.name, delivered, "relay stopped");
     Ok(tasks.report)
+}
+
+async fn close_sinks(shared: &Shared, deadline: Instant) {
+    let closing = shared.sinks.values().map(|sink| async move {
+        if timeout_at(deadline, sink.sink.close()).await.is_err() {
+            warn!(sink = sink.name, "timed out closing the sink");
+        }
+    });
+    join_all(closing).await;
+}
+
+async fn export_spans(shared: &Shared, deadline: Instant) {
+    if let Some(tracer) = &shared.tracer {
+        tracer.shut_down(deadline.saturating_duration_since(Instant::now())).await;
+    }
 }
 
 /// Registers the queues and declares their policies. A conflict with another process is a [`ConfigError`].
@@ -229,12 +239,11 @@ impl Tasks {
         Ok(end)
     }
 
-    /// Stops claiming and waits for all tasks. Unfinished sends are abandoned shortly before the grace period
-    /// ends, which leaves time to settle their batches.
-    async fn shut_down(&mut self, shared: &Shared, grace: Duration) -> anyhow::Result<()> {
+    /// Stops claiming and waits for all tasks. Unfinished sends are abandoned before the grace period
+    /// ends at `deadline`, which leaves time to settle their batches.
+    async fn shut_down(&mut self, shared: &Shared, grace: Duration, deadline: Instant) -> anyhow::Result<()> {
         shared.stop.cancel();
-        let deadline = Instant::now() + grace;
-        let abort_at = deadline - (grace / 4).min(MAX_SETTLE_RESERVE);
+        let abort_at = deadline - grace / SETTLE_RESERVE_DIVISOR;
         let mut result = Ok(());
         while !self.set.is_empty() {
             tokio::select! {

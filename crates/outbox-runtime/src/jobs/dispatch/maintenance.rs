@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outbox_store::StoreError;
 use outbox_sweeper::{Sweeper, SweeperSettings};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::state::{Queue, State};
@@ -14,9 +14,6 @@ use super::state::{Queue, State};
 pub const SWEEP_DELAY: Duration = Duration::from_secs(5);
 
 const SQL_ACKS_BATCH_SIZE: u32 = 2000;
-
-/// The timeout for the final statistics, so that a database outage does not delay shutdown.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns a sweeper for the queues' current policies.
 pub(super) fn sweeper(state: &State, settings: &SweeperSettings) -> Sweeper {
@@ -27,12 +24,6 @@ pub(super) fn sweeper(state: &State, settings: &SweeperSettings) -> Sweeper {
 /// Runs until the future is dropped.
 pub(super) async fn run(state: &State, settings: &SweeperSettings, sweep_delay: Duration) {
     tokio::join!(sweep(state, settings, sweep_delay), poll(state, settings.interval));
-}
-
-/// Counts the acks since the last poll, which `--once` would otherwise never report.
-pub(super) async fn finish(state: &State) {
-    let counts = state.queues.values().map(|queue| count_sql_acks(state, queue));
-    let _ = timeout(FINISH_TIMEOUT, futures_util::future::join_all(counts)).await;
 }
 
 /// Runs a sweeper, and replaces it after a policy change or a database outage.
@@ -74,7 +65,7 @@ async fn poll(state: &State, interval: Duration) {
     }
 }
 
-async fn count_sql_acks(state: &State, queue: &Queue) -> Result<(), StoreError> {
+pub(super) async fn count_sql_acks(state: &State, queue: &Queue) -> Result<(), StoreError> {
     loop {
         let acked = state.jobs()?.take_sql_acks(&queue.name, SQL_ACKS_BATCH_SIZE).await?;
         acked.iter().for_each(|job| state.activity.finished(job, None));

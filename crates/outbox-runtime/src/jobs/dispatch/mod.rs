@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use outbox_store::jobs::{JobStatus, JobToken, Report};
 use outbox_store::{JobPolicy, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
@@ -190,6 +191,13 @@ impl Dispatcher {
         &self.state.activity
     }
 
+    /// Adds the jobs that were acked with SQL since the last poll to the statistics. Call this before the final heartbeat.
+    /// After an error, another process counts them.
+    pub async fn count_sql_acks(&self) {
+        join_all(self.state.queues.values().map(|queue| maintenance::count_sql_acks(&self.state, queue)))
+            .await;
+    }
+
     /// Recovers expired leases and applies retention once.
     ///
     /// # Errors
@@ -220,6 +228,5 @@ impl DispatchTasks {
         self.claim_loops.join_all().await;
         self.stop_reports.cancel();
         self.report_loops.join_all().await;
-        maintenance::finish(&self.state).await;
     }
 }

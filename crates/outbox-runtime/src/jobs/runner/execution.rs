@@ -15,8 +15,10 @@ use tracing::{info, warn};
 use super::context::{Context, JobControl, QueueRunner, STOP_TIMEOUT};
 use crate::jobs::dispatch::ClaimedJob;
 
-/// How long a claimed job may wait for a thread before it is requeued for other workers.
-const START_TIMEOUT: Duration = Duration::from_secs(5);
+/// A claimed job may wait for a thread for its lease divided by this number, and at least for [`MIN_START_TIMEOUT`].
+/// It is then requeued for other workers.
+const START_TIMEOUT_DIVISOR: u32 = 3;
+const MIN_START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for an aborted executor. One that blocks its thread cannot be aborted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,13 +35,14 @@ pub(super) async fn execute(
     start_guard: StartGuard,
 ) -> Report {
     let (name, id) = (queue.name.as_str(), job.token.id);
+    let start_timeout = MIN_START_TIMEOUT.max(job.lease / START_TIMEOUT_DIVISOR);
     let (mut execution, mut started) = Execution::spawn(context, queue, job, control, start_guard);
     let has_started = tokio::select! {
         biased;
         result = &mut started => result.is_ok(),
         () = control.cancel.cancelled() => started_in_time(&mut started),
         () = context.grace_ended.cancelled() => started_in_time(&mut started),
-        () = sleep(START_TIMEOUT) => {
+        () = sleep(start_timeout) => {
             warn!(queue = name, %id, "requeuing a job that cannot start, because the runtime's threads are blocked");
             started_in_time(&mut started)
         }

@@ -126,7 +126,7 @@ impl Runner {
             suspect_permit: Arc::new(Semaphore::new(1)),
             blocked_threads: BlockedThreads::default(),
         });
-        let (jobs_ended, tasks_ended) = (CancellationToken::new(), CancellationToken::new());
+        let (jobs_ended, work_ended) = (CancellationToken::new(), CancellationToken::new());
         let jobs = async {
             let _ended = jobs_ended.drop_guard_ref();
             let schedules = async {
@@ -140,9 +140,13 @@ impl Runner {
             };
             tokio::join!(queues, schedules).0
         };
-        let tasks = async {
-            tasks.run(self.sweeper, sweep_delay, jobs_ended.clone()).await;
-            tasks_ended.cancel();
+        let mut result = Err(RunError::OutcomesNotRecorded);
+        let work = async {
+            (result, ()) = tokio::join!(jobs, tasks.run(self.sweeper, sweep_delay, jobs_ended.clone()));
+            // With `once`, this starts the time limit for the final statistics. Missing that limit is not an error.
+            context.shutdown.cancel();
+            dispatcher.count_sql_acks().await;
+            work_ended.cancel();
         };
         let on_heartbeat = |error: Option<&str>| {
             if error.is_none() {
@@ -160,12 +164,12 @@ impl Runner {
             schedules,
             errors,
             on_heartbeat,
-            &tasks_ended,
+            &work_ended,
         );
-        let result = tokio::select! {
-            (result, (), ()) = async { tokio::join!(jobs, tasks, status) } => result,
-            () = enforce_shutdown(&context, store.as_ref(), self.grace) => Err(RunError::OutcomesNotRecorded),
-        };
+        tokio::select! {
+            ((), ()) = async { tokio::join!(work, status) } => {}
+            () = enforce_shutdown(&context, store.as_ref(), self.grace) => {}
+        }
         store.in_place()?;
         result.inspect(|()| info!(worker = self.name, "worker stopped"))
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outbox_store::{RelayHeartbeat, Store, StoreError};
 use time::OffsetDateTime;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::report::RelayReport;
@@ -72,12 +72,10 @@ impl HeartbeatWriter {
         }
     }
 
-    /// Sends a heartbeat that marks the process as stopped, waiting at most for `limit`.
-    pub async fn send_final(mut self, store: &dyn Store, report: &RelayReport, limit: Duration) {
+    /// Sends a heartbeat that marks the process as stopped.
+    pub async fn send_final(mut self, store: &dyn Store, report: &RelayReport) {
         self.heartbeat.has_stopped = true;
-        if timeout(limit, self.send(store, report)).await.is_err() {
-            debug!("final heartbeat timed out");
-        }
+        self.send(store, report).await;
     }
 
     /// Deletes expired audit log entries, attempt history and heartbeats, unless it has done so recently.

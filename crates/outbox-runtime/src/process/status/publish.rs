@@ -14,9 +14,6 @@ use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use super::report::{DatabaseErrorReport, RelayReport};
 use crate::schedule::{ScheduleSummary, ValidSchedule};
 
-/// How long a heartbeat may delay shutdown. The final one holds all the statistics of a short run.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// The delay of the first poll, which lets it see the first heartbeat and spares very short runs the queries.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
 
@@ -63,17 +60,10 @@ pub(crate) async fn publish(
             }
         }
     };
-    let gauges = async {
-        stop.run_until_cancelled(poll(store, &polled)).await;
-        // Let a heartbeat in progress finish, because it could otherwise overwrite the final one.
-        sleep(SHUTDOWN_TIMEOUT).await;
-    };
-    tokio::select! {
-        () = heartbeats => {}
-        () = gauges => {}
-    }
+    // A heartbeat in progress is not cancelled, because it could still overwrite the final one.
+    tokio::join!(heartbeats, stop.run_until_cancelled(poll(store, &polled)));
     update(&mut report);
-    writer.send_final(store, &report, SHUTDOWN_TIMEOUT).await;
+    writer.send_final(store, &report).await;
 }
 
 /// Updates the gauges and `latest` until the future is dropped.
