@@ -1,7 +1,7 @@
 //! Checkpoints the write-ahead log (WAL), and truncates a WAL file that has grown large.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use outbox_store::WalCheckpoint;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
@@ -19,9 +19,10 @@ const TRUNCATE_STEP_BYTES: u64 = 32 << 20;
 /// The pause between steps, which lets other connections write.
 const STEP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Truncation is left to the next checkpoint after this time, or after this many consecutive steps found another
-/// connection using the WAL.
-const TRUNCATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Truncation is left to the next checkpoint after this many steps.
+const MAX_STEPS: u32 = 200;
+
+/// It is also left after this many consecutive steps found another connection using the WAL.
 const MAX_FAILED_STEPS: u32 = 20;
 
 /// Copies the WAL at `wal` into the database, without waiting for other connections.
@@ -30,8 +31,9 @@ pub(crate) fn run(conn: &Connection, wal: &Path) -> Result<WalCheckpoint, Error>
     conn.busy_timeout(Duration::ZERO)?;
     let size = || std::fs::metadata(wal).map_or(0, |meta| meta.len());
     let mut progress = checkpoint(conn, "PASSIVE")?;
-    let (started, mut failed_steps) = (Instant::now(), 0);
-    while size() > MAX_KEPT_BYTES && failed_steps < MAX_FAILED_STEPS && started.elapsed() < TRUNCATE_TIMEOUT {
+    let (mut steps, mut failed_steps) = (0, 0);
+    while size() > MAX_KEPT_BYTES && failed_steps < MAX_FAILED_STEPS && steps < MAX_STEPS {
+        steps += 1;
         std::thread::sleep(STEP_INTERVAL);
         // Catch up with recent commits first, so that little is left to copy under the write lock.
         progress = checkpoint(conn, "PASSIVE")?;

@@ -156,19 +156,21 @@ pub(crate) fn data_version(conn: &Connection) -> Result<i64, Error> {
 /// Retries `attempt` while the database is locked, for up to `busy_timeout`.
 ///
 /// This replaces SQLite's busy handler, which does not count retries and has no jitter. Without jitter, two
-/// waiting connections keep colliding.
+/// waiting connections keep colliding. Like that handler, it adds up its pauses instead of reading the clock, so a
+/// suspension of the process does not use up the timeout.
 pub(crate) fn retry_while_busy<T>(
     busy_timeout: Duration,
     mut attempt: impl FnMut() -> Result<T, rusqlite::Error>,
 ) -> Result<T, Error> {
-    let started = Instant::now();
-    let mut retries = 0;
+    let (mut retries, mut waited) = (0, Duration::ZERO);
     loop {
         match attempt() {
-            Err(error) if is_busy(&error) && started.elapsed() < busy_timeout => {
+            Err(error) if is_busy(&error) && waited < busy_timeout => {
                 metrics::counter!("outbox_lock_retries_total").increment(1);
                 retries += 1;
-                std::thread::sleep(LOCK_BACKOFF.pause(retries, rand::random()));
+                let pause = LOCK_BACKOFF.pause(retries, rand::random());
+                std::thread::sleep(pause);
+                waited += pause;
             }
             result => return Ok(result?),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outbox_runtime::process::status::stalls::{Caller, Subjects, Survey, Symptom};
+use outbox_runtime::process::timeout_while_running;
 use outbox_runtime::schedule::ScheduleSummary;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
@@ -12,7 +13,6 @@ use outbox_store::{
     PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
 };
 use time::OffsetDateTime;
-use tokio::time::timeout;
 
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use crate::action_kind::ActionKind;
@@ -91,7 +91,7 @@ pub struct View {
 
 /// Awaits diagnostic queries for at most [`QUERY_TIMEOUT`].
 pub async fn with_timeout<T>(queries: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-    timeout(QUERY_TIMEOUT, queries).await.unwrap_or_else(|_| {
+    timeout_while_running(QUERY_TIMEOUT, queries).await.unwrap_or_else(|| {
         Err(StoreError::Unavailable(format!("a query timed out after {} s", QUERY_TIMEOUT.as_secs()).into()))
     })
 }
@@ -137,9 +137,9 @@ impl View {
         if view.is_locked {
             return Ok(view);
         }
-        match timeout(QUERY_TIMEOUT, view.load(store, admin)).await {
-            Ok(loaded) => loaded?,
-            Err(_) => {
+        match timeout_while_running(QUERY_TIMEOUT, view.load(store, admin)).await {
+            Some(loaded) => loaded?,
+            None => {
                 view = Self::empty(view.configured);
                 (view.is_locked, view.sessions) = (true, with_timeout(admin.sessions()).await?);
             }

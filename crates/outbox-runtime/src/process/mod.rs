@@ -5,6 +5,8 @@ pub mod database_errors;
 mod database_file;
 pub(crate) mod log_limit;
 pub mod rejected_tokens;
+mod running_time;
 pub mod status;
 
 pub use database_file::database_replaced;
+pub use running_time::timeout_while_running;
