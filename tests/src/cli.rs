@@ -9,11 +9,10 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
 
+use crate::HANG_TIMEOUT;
 use crate::http::{free_address, get};
 use crate::postgres::until_true;
 use crate::process::Relay;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Cli {
     pub directory: TempDir,
@@ -37,7 +36,7 @@ impl Cli {
     pub fn command(&self, arguments: &[&str]) -> Result<(Option<i32>, String)> {
         let log = self.directory.path().join(format!("{}.log", Uuid::now_v7()));
         let mut command = Relay::start(&self.config, arguments, &log)?;
-        let status = command.wait(TIMEOUT)?;
+        let status = command.wait(HANG_TIMEOUT)?;
         Ok((status.code(), command.log()))
     }
 
@@ -70,7 +69,7 @@ impl Cli {
 
     /// Waits until the `/readyz` response contains all of `fragments`.
     pub async fn wait_for_readyz(&self, fragments: &[&str]) -> Result<()> {
-        let end = tokio::time::Instant::now() + TIMEOUT;
+        let end = tokio::time::Instant::now() + HANG_TIMEOUT;
         loop {
             let output = self.readyz().unwrap_or_default();
             if fragments.iter().all(|word| output.contains(word)) {
@@ -87,7 +86,7 @@ pub async fn delivers(db: &mut PgConnection, relay: &Relay) -> Result<()> {
     let insert =
         "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1') returning seq";
     let seq: i64 = sqlx::query_scalar(insert).fetch_one(&mut *db).await?;
-    let end = tokio::time::Instant::now() + TIMEOUT;
+    let end = tokio::time::Instant::now() + HANG_TIMEOUT;
     let left = "select count(*) from outbox_tasks where seq = $1 and status <> 'PUBLISHED'";
     while sqlx::query_scalar::<_, i64>(left).bind(seq).fetch_one(&mut *db).await? > 0 {
         ensure!(tokio::time::Instant::now() < end, "not delivered: {}", relay.log());

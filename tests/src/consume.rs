@@ -61,7 +61,8 @@ pub async fn consume(script: &str, arguments: &[&str]) -> Result<Vec<Received>> 
     text.lines().map(received).collect()
 }
 
-fn received(line: &str) -> Result<Received> {
+/// Parses one line of a consumer script's output.
+pub fn received(line: &str) -> Result<Received> {
     let line: Line = serde_json::from_str(line).with_context(|| line.to_owned())?;
     let body = line.body.map(|body| base64::engine::general_purpose::STANDARD.decode(body)).transpose()?;
     let headers = line.headers.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();

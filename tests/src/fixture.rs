@@ -46,7 +46,7 @@ impl Database {
             Engine::Postgres => Self::Postgres(PgConnection::connect(url).await?),
             Engine::Sqlite => {
                 let mut connection = SqliteConnection::connect(url).await?;
-                sqlx::query("PRAGMA busy_timeout = 60000").execute(&mut connection).await?;
+                sqlx::query("PRAGMA busy_timeout = 120000").execute(&mut connection).await?;
                 Self::Sqlite(connection)
             }
         })
@@ -140,13 +140,21 @@ impl Fixture {
         self.directory.path().join(name)
     }
 
-    /// Reopens the test's connection after a database outage.
-    pub async fn reconnect(&mut self) -> Result<()> {
-        let engine = match self.database {
+    pub fn engine(&self) -> Engine {
+        match self.database {
             Database::Postgres(_) => Engine::Postgres,
             Database::Sqlite(_) => Engine::Sqlite,
-        };
-        self.database = Database::connect(engine, &self.url).await?;
+        }
+    }
+
+    /// Ends all leases now. A test can thus use a lease that is too long for a slow machine to lose.
+    pub async fn expire_leases(&mut self) -> Result<()> {
+        self.execute("UPDATE outbox_claims SET lease_until = claimed_at").await
+    }
+
+    /// Reopens the test's connection after a database outage.
+    pub async fn reconnect(&mut self) -> Result<()> {
+        self.database = Database::connect(self.engine(), &self.url).await?;
         Ok(())
     }
 

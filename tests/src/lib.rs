@@ -31,6 +31,7 @@ pub mod run_log;
 pub mod schedules;
 pub mod scripted_job;
 pub mod sqlite_shell;
+pub mod stall;
 mod test_databases;
 pub mod writers;
 

@@ -46,7 +46,7 @@ pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Returns the Python interpreter that has the broker client libraries installed. `scripts/test` puts the
+/// Returns the Python interpreter that has the broker client libraries installed. `scripts/test --full` puts the
 /// interpreter's path in `OUTBOX_TEST_PYTHON`.
 #[must_use]
 pub fn python() -> PathBuf {

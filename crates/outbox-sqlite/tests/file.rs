@@ -302,20 +302,16 @@ async fn exclusive_locking_mode_is_reported() {
 }
 
 /// Returns whether this process holds a lock on the file. Other processes rely on that lock to detect that
-/// the database is open.
+/// the database is open. `F_GETLK` reports only the locks of other processes, so a child process has to ask.
 #[cfg(target_os = "linux")]
 fn is_locked(path: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt;
-    let inode = std::fs::metadata(path).expect("read the file metadata").ino().to_string();
-    let process = std::process::id().to_string();
-    // The file is not a snapshot: a read can skip a line if another lock is released meanwhile.
-    let read = |_| std::fs::read_to_string("/proc/locks").expect("read /proc/locks");
-    let locks: String = (0..10).map(read).collect();
-    // Example line: `7: POSIX  ADVISORY  READ 4711 fe:00:305419 1073741826 1073742335`
-    locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
-        words.iter().any(|word| *word == process)
-            && words.iter().any(|word| word.rsplit(':').next() == Some(&inode))
-    })
+    const PRINT_LOCK_HOLDER: &str = "import fcntl, struct, sys
+whole_file = struct.pack('hhqqi4x', fcntl.F_WRLCK, 0, 0, 0, 0)
+print(struct.unpack('hhqqi4x', fcntl.fcntl(open(sys.argv[1]), fcntl.F_GETLK, whole_file))[4], end='')";
+    let output = std::process::Command::new("python3").args(["-c", PRINT_LOCK_HOLDER]).arg(path).output();
+    let output = output.expect("run python3");
+    assert!(output.status.success(), "{output:?}");
+    output.stdout == std::process::id().to_string().as_bytes()
 }
 
 /// The store must keep its lock on the database file. Otherwise an application that closes the database would
@@ -546,8 +542,7 @@ async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
     assert!(wal_bytes().await > LARGE, "the application holds the write lock");
 
     writer.execute_batch("COMMIT").expect("commit");
-    // A checkpoint limits the time that it spends truncating, so a slow machine may need a second one.
-    assert!(wal_bytes().await == 0 || wal_bytes().await == 0);
+    assert_eq!(wal_bytes().await, 0);
     assert_eq!(writer.pragma_query_value(None, "user_version", |row| row.get(0)), Ok(-7));
     insert(&writer, "k", "{}");
     assert!(wal_bytes().await > 0, "a small WAL is kept");

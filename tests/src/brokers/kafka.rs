@@ -48,7 +48,7 @@ struct Listener {
     properties: String,
 }
 
-/// Returns the directory of Kafka's JAR files from `OUTBOX_TEST_KAFKA_LIBS`, which `scripts/test` sets.
+/// Returns the directory of Kafka's JAR files from `OUTBOX_TEST_KAFKA_LIBS`, which `scripts/test --full` sets.
 fn libs() -> Result<PathBuf> {
     let libs = std::env::var_os("OUTBOX_TEST_KAFKA_LIBS").map(PathBuf::from).context(
         "set OUTBOX_TEST_KAFKA_LIBS to the directory of Kafka's JAR files. To download them, run: \

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::{connect, sql};
 use outbox_tests::fixture::{Database, Engine, Fixture};
 use outbox_tests::grants::{documented_grants, unprivileged_role};
@@ -82,10 +83,7 @@ async fn concurrently(engine: Engine) -> Result<()> {
     let seqs = producer.await??;
     ensure!(seqs.is_sorted_by(|earlier, later| earlier < later), "{seqs:?}");
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    fixture
-        .until(published, seqs.len().try_into()?, Duration::from_secs(60))
-        .await
-        .with_context(|| relay.log())?;
+    fixture.until(published, seqs.len().try_into()?, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     fixture.check_invariants().await
 }
 

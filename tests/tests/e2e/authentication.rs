@@ -5,12 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::{Cli, connect, delivers, runs_a_job, sql};
 use outbox_tests::postgres::{Options, Postgres, shared, until_true};
 use outbox_tests::process::Relay;
 use sqlx::PgConnection;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 const DISCONNECT_RELAY: &str =
     "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'relay'";
@@ -58,7 +57,7 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     // Change the password in the database, but not yet in the relay's secret file. The log and /readyz must
     // report the authentication failure until the file is updated.
     sql(&mut db, &format!("alter role relay password 'third'; {DISCONNECT_RELAY}")).await?;
-    let output = relay.wait_for_log("database rejected the connection; retrying", TIMEOUT).await?;
+    let output = relay.wait_for_log("database rejected the connection; retrying", HANG_TIMEOUT).await?;
     ensure!(output.contains("ERROR") && output.contains("password authentication failed"), "{output}");
     cli.wait_for_readyz(&["503", "password authentication failed"]).await?;
     fs::write(&file, with_password(&url, "third"))?;
@@ -140,7 +139,7 @@ async fn a_running_relay_renews_its_password_with_the_command() -> Result<()> {
     fs::remove_file(token.0.path().join("token"))?;
     sql(&mut db, &format!("alter role relay password 'unknown'; {DISCONNECT_RELAY}")).await?;
     cli.wait_for_readyz(&["503", "store.password_command failed", "cat: token"]).await?;
-    relay.wait_for_log("cat: token", TIMEOUT).await?;
+    relay.wait_for_log("cat: token", HANG_TIMEOUT).await?;
     token.rotate(&mut db, "b").await?;
     delivers(&mut db, &relay).await?;
     cli.wait_for_readyz(&["200 OK"]).await?;
@@ -203,7 +202,7 @@ async fn an_interrupted_migration_is_cancelled_after_its_password_expired() -> R
     until_true(&mut db, is_stalled).await.with_context(|| migration.log())?;
     token.rotate(&mut db, "b").await?;
     migration.terminate();
-    migration.wait(TIMEOUT)?;
+    migration.wait(HANG_TIMEOUT)?;
     ensure!(token.runs()? == 2 && !migration.log().contains("cannot cancel"), "{}", migration.log());
     until_true(&mut db, &format!("not {is_stalled}")).await
 }

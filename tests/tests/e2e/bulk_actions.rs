@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::Relay;
-use outbox_tests::seed;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use outbox_tests::stall::Stall;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-const TIMEOUT: Duration = Duration::from_secs(240);
+const BATCH_SIZE: i64 = 500;
 const CONFIG: &str = "[queues.default]\nsink = \"null\"\n[queues.aside]\nsink = \"null\"\nkeep_for = \"1s\"\n\
                       [sinks.null]\ntype = \"null\"\n";
 
@@ -68,24 +67,29 @@ fn latest_action(fixture: &Fixture) -> Result<Value> {
     Ok(document(&fixture.outbox(&words("actions --format json"))?)?[0].take())
 }
 
-/// Starts a command, and waits until it has processed more than `events` events.
-async fn start_until(fixture: &mut Fixture, command: &str, events: i64) -> Result<Relay> {
+/// Starts a command, and waits until it has processed some events.
+async fn start_action(fixture: &mut Fixture, command: &str) -> Result<Relay> {
     let last =
         fixture.number("SELECT coalesce(max(no), 0) FROM outbox_actions WHERE command IS NULL").await?;
     let process = fixture.start(&words(command))?;
-    let sql = format!("SELECT count(*) FROM outbox_actions WHERE no > {last} AND processed > {events}");
-    fixture.until(&sql, 1, TIMEOUT).await.with_context(|| process.log())?;
+    let sql = format!("SELECT count(*) FROM outbox_actions WHERE no > {last} AND processed > 0");
+    fixture.until(&sql, 1, HANG_TIMEOUT).await.with_context(|| process.log())?;
     Ok(process)
 }
 
+/// Runs a command, and kills it before its second batch commits.
+async fn kill_in_second_batch(fixture: &mut Fixture, command: &str) -> Result<()> {
+    let is_second_batch = "OLD.processed > 0 AND NEW.processed > OLD.processed";
+    let stall = Stall::on_update(fixture, "outbox_actions", is_second_batch).await?;
+    let mut process = fixture.start(&words(command))?;
+    stall.kill(fixture, &mut process).await
+}
+
 async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, engine: Engine) -> Result<()> {
-    let events = if outbox_tests::is_long_run() { 50_000 } else { 3_000 };
-    let seed = seed();
-    let mut rng = StdRng::seed_from_u64(seed);
+    let events = if outbox_tests::is_long_run() { 50_000 } else { 1_200 };
     insert(&mut fixture, "default", events).await?;
     let later = if engine == Engine::Postgres { "now() + interval '1 day'" } else { "created_at + 86400000" };
     let backoff = format!("last_error = 'timeout', available_at = {later}");
-    let mut resumed = 0;
     // Each step has an optional SET clause that prepares the events, a command, and the condition that it establishes.
     for (prepare, command, result) in [
         ("", "cancel --since 1h", "receipt = 'cancelled'"),
@@ -103,16 +107,10 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
             fixture.execute(&format!("UPDATE outbox_tasks SET {prepare}")).await?;
         }
         let actions = fixture.number("SELECT count(*) FROM outbox_actions").await?;
-        let mut process = start_until(&mut fixture, command, rng.random_range(0..events / 2)).await?;
-        sleep(Duration::from_millis(rng.random_range(0..20))).await;
-        process.kill();
-        // On a busy machine, the action may have finished before the test could kill it.
-        if latest_action(&fixture)?["can_resume"] == true {
-            let mut process = fixture.start(&words(command))?;
-            ensure!(process.wait(TIMEOUT)?.success(), "{command}: {}", process.log());
-            resumed += 1;
-        }
-        let command = format!("{command}, OUTBOX_TEST_SEED={seed}");
+        kill_in_second_batch(&mut fixture, command).await?;
+        let killed = latest_action(&fixture)?;
+        assert_eq!(json!([killed["can_resume"], killed["events"]]), json!([true, BATCH_SIZE]), "{command}");
+        fixture.outbox(&words(command))?;
         let action = latest_action(&fixture)?;
         let expected = json!([actions + 1, "done", events, events]);
         assert_eq!(
@@ -123,7 +121,6 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
         let changed = fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {result}")).await?;
         assert_eq!(changed, events, "{command}");
     }
-    assert!(resumed > 0, "every action finished before it was killed");
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_tasks").await?, 2 * events);
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_actions WHERE undone_at IS NOT NULL").await?, 2);
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_action_selection").await?, 0);
@@ -141,50 +138,51 @@ async fn start_slow_cancel(fixture: &mut Fixture) -> Result<Relay> {
     ] {
         fixture.execute(sql).await?;
     }
-    start_until(fixture, "actions resume 1", 0).await
+    start_action(fixture, "actions resume 1").await
 }
 
-/// Inserts events, and kills the command that cancels them. Returns the number of events that it had selected.
-async fn kill_an_unfinished_cancel(fixture: &mut Fixture) -> Result<i64> {
-    // The command can be faster than the test, so repeat it with more events if necessary.
-    for events in [3_000, 20_000, 100_000] {
-        insert(fixture, "default", events).await?;
-        start_until(fixture, "cancel --queue default", 0).await?.kill();
-        // One more batch of 500 events may still commit.
-        if fixture.count("PENDING").await? > 500 {
-            return Ok(events);
-        }
-        fixture.outbox(&words("cancel --queue default"))?;
+/// A cancel that is suspended for a few seconds loses its hold on the queue, so make each hold an hour longer. Returns
+/// the statement that undoes this.
+async fn extend_holds(fixture: &mut Fixture, engine: Engine) -> Result<&'static str> {
+    if engine == Engine::Sqlite {
+        let trigger = "CREATE TRIGGER extend AFTER UPDATE OF held_until ON outbox_queues
+                       BEGIN UPDATE outbox_queues SET held_until = held_until + 3600000 WHERE queue = NEW.queue; END";
+        return fixture.execute(trigger).await.map(|()| "DROP TRIGGER extend");
     }
-    bail!("every cancel finished before it was killed")
+    let function = "CREATE FUNCTION extend() RETURNS trigger LANGUAGE plpgsql
+                    AS $$ BEGIN NEW.held_until = NEW.held_until + interval '1 hour'; RETURN NEW; END $$";
+    fixture.execute(function).await?;
+    let trigger = "CREATE TRIGGER extend BEFORE UPDATE OF held_until ON outbox_queues FOR EACH ROW EXECUTE FUNCTION extend()";
+    fixture.execute(trigger).await.map(|()| "DROP TRIGGER extend ON outbox_queues")
 }
 
-async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, _: Engine) -> Result<()> {
+async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, engine: Engine) -> Result<()> {
     const EVENTS: i64 = 20_000;
     insert(&mut fixture, "default", EVENTS).await?;
     insert(&mut fixture, "aside", 1).await?;
     fixture.outbox(&words("pause default"))?;
     let relay = fixture.relay("relay")?;
-    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 1, TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 1, HANG_TIMEOUT).await?;
 
-    let mut cancel = start_until(&mut fixture, "cancel --queue default", 0).await?;
+    let remove_trigger = extend_holds(&mut fixture, engine).await?;
+    let mut cancel = start_action(&mut fixture, "cancel --queue default").await?;
     fixture.execute("UPDATE outbox_queues SET paused = false").await?;
-    ensure!(cancel.wait(TIMEOUT)?.success(), "{}", cancel.log());
+    ensure!(cancel.wait(HANG_TIMEOUT)?.success(), "{}", cancel.log());
     assert_eq!(fixture.count("FAILED").await?, EVENTS);
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_queues WHERE held_until IS NOT NULL").await?, 0);
+    fixture.execute(remove_trigger).await?;
 
     fixture.outbox(&words("pause default"))?;
-    let selected = kill_an_unfinished_cancel(&mut fixture).await?;
+    let selected = 3 * BATCH_SIZE;
+    insert(&mut fixture, "default", selected).await?;
+    kill_in_second_batch(&mut fixture, "cancel --queue default").await?;
     fixture.outbox(&words("resume default"))?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    fixture.until(unsettled, 0, TIMEOUT).await.with_context(|| relay.log())?;
-    let delivered = fixture
-        .number("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED' AND queue = 'default'")
-        .await?;
+    fixture.until(unsettled, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     let result = document(&fixture.outbox_fails(&words("cancel --queue default --format json"))?)?;
     assert_eq!(
         json!([result["events"], result["skipped"], result["state"]]),
-        json!([selected - delivered, delivered, "done"])
+        json!([BATCH_SIZE, selected - BATCH_SIZE, "done"])
     );
     assert!(result["error"].as_str().is_some_and(|error| error.contains("already delivered")), "{result}");
     Ok(())
@@ -203,9 +201,9 @@ async fn retention_spares_the_events_of_an_unfinished_action(mut fixture: Fixtur
     insert(&mut fixture, "aside", 100).await?;
     fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('aside')").await?;
     fixture.execute("UPDATE outbox_tasks SET status = 'PUBLISHED'").await?;
-    let mut replay = start_until(&mut fixture, "replay --all --rate 0.01", 0).await?;
+    let mut replay = start_action(&mut fixture, "replay --all --rate 0.01").await?;
     replay.terminate();
-    assert_eq!(replay.wait(TIMEOUT)?.code(), Some(1));
+    assert_eq!(replay.wait(HANG_TIMEOUT)?.code(), Some(1));
     assert!(replay.log().contains("interrupted after 1 of 100 events"), "{}", replay.log());
     assert_eq!(latest_action(&fixture)?["state"], "interrupted");
 
@@ -239,7 +237,7 @@ async fn an_abandoned_action_expires(mut fixture: Fixture, engine: Engine) -> Re
     fixture.execute(select).await?;
 
     let _relay = fixture.relay("relay")?;
-    fixture.until("SELECT count(*) FROM outbox_actions WHERE command IS NULL", 2, TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_actions WHERE command IS NULL", 2, HANG_TIMEOUT).await?;
     let selections = "SELECT CAST(action AS TEXT) FROM outbox_action_selection ORDER BY action";
     assert_eq!(fixture.texts(selections).await?, ["1", "3"]);
     assert!(fixture.outbox_fails(&words("actions resume 2"))?.contains("cannot be resumed"));
@@ -250,7 +248,7 @@ async fn an_undo_stops_a_running_action(mut fixture: Fixture, _: Engine) -> Resu
     let mut cancel = start_slow_cancel(&mut fixture).await?;
     assert_eq!(latest_action(&fixture)?["state"], "running");
     fixture.outbox(&words("actions undo 1"))?;
-    assert_eq!(cancel.wait(TIMEOUT)?.code(), Some(1));
+    assert_eq!(cancel.wait(HANG_TIMEOUT)?.code(), Some(1));
     assert!(cancel.log().contains("action 1 was aborted after"), "{}", cancel.log());
     assert_eq!(fixture.count("PENDING").await?, 3000);
     fixture.check_invariants().await

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use tokio::time::{Instant, sleep};
 
@@ -18,17 +19,17 @@ async fn a_busy_worker_with_the_lowest_limit_runs_its_jobs_on_two_connections() 
     fixture
         .execute(&format!("SELECT outbox_enqueue_job('mail', 'a') FROM generate_series(1, {JOBS})"))
         .await?;
-    fixture.until("SELECT count(*) FROM outbox_relays", 1, Duration::from_secs(60)).await?;
-    let deadline = Instant::now() + Duration::from_secs(60);
+    fixture.until("SELECT count(*) FROM outbox_relays", 1, HANG_TIMEOUT).await?;
+    let deadline = Instant::now() + HANG_TIMEOUT;
     // The server lists a closed connection until its process has exited, so leave out the worker's start.
-    fixture.until(&format!("SELECT (({CONNECTIONS}) <= 2)::int::bigint"), 1, Duration::from_secs(60)).await?;
+    fixture.until(&format!("SELECT (({CONNECTIONS}) <= 2)::int::bigint"), 1, HANG_TIMEOUT).await?;
     while fixture.count("PUBLISHED").await? < JOBS {
         let connections = fixture.number(CONNECTIONS).await?;
         ensure!(connections <= 2 && Instant::now() < deadline, "{connections} connections: {}", worker.log());
         sleep(Duration::from_millis(20)).await;
     }
-    fixture.until(CONNECTIONS, 2, Duration::from_secs(60)).await?;
+    fixture.until(CONNECTIONS, 2, HANG_TIMEOUT).await?;
     worker.terminate();
-    ensure!(worker.wait(Duration::from_secs(60))?.success(), "{}", worker.log());
+    ensure!(worker.wait(HANG_TIMEOUT)?.success(), "{}", worker.log());
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! Tests the commands for customers' endpoints and for the copies that fan-out makes.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::sql;
 use outbox_tests::endpoints::{CONFIG, KEY, SOURCE, URL_SECRET, assert_contains, delivered, without_secrets};
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
@@ -12,8 +11,6 @@ use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
 use crate::bulk_actions::{document, words};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn text(fixture: &Fixture, command: &str) -> Result<String> {
     without_secrets(fixture.outbox(&words(command))?)
@@ -84,7 +81,7 @@ async fn the_endpoint_filter_selects_only_that_endpoints_deliveries() -> Result<
             ("list --endpoint good --key Order/1", 2, "cannot be used with"),
         ] {
             let mut process = fixture.start(&words(command))?;
-            assert_eq!(process.wait(TIMEOUT)?.code(), Some(code), "{command}");
+            assert_eq!(process.wait(HANG_TIMEOUT)?.code(), Some(code), "{command}");
             assert_contains(&process.log(), &[error]);
         }
         fixture.check_invariants().await

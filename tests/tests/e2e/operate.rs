@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::http::{free_address, scrape};
 use outbox_tests::postgres::{Options, Postgres};
@@ -12,7 +13,6 @@ use outbox_tests::process::wait_until;
 
 use crate::released;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
 fn config(sink: &Controller, queue: &str) -> String {
@@ -53,8 +53,8 @@ async fn retry_and_discard_unblock_keys() -> Result<()> {
     }
     let relay = fixture.relay("relay")?;
     let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED'";
-    fixture.until(failed, 2, TIMEOUT).await.with_context(|| relay.log())?;
-    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, TIMEOUT).await?;
+    fixture.until(failed, 2, HANG_TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, HANG_TIMEOUT).await?;
     ensure!(delivered(&sink, "good") == [0, 1, 2], "the unaffected key must be delivered");
     ensure!(
         delivered(&sink, "retried").is_empty() && delivered(&sink, "discarded").is_empty(),
@@ -78,7 +78,7 @@ async fn retry_and_discard_unblock_keys() -> Result<()> {
     sink.set_script(|_| Reply::Ack);
     fixture.outbox(&["failed", "retry", "--id", &id_of("retried")])?;
     fixture.outbox(&["failed", "discard", "--id", &id_of("discarded")])?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(
         delivered(&sink, "retried") == [0, 1, 2],
         "a retried event must keep its position: {:?}",
@@ -91,7 +91,7 @@ async fn retry_and_discard_unblock_keys() -> Result<()> {
         fixture.number(discarded).await? == 1,
         "a discarded event must remain until retention deletes it"
     );
-    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 0, TIMEOUT).await
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 0, HANG_TIMEOUT).await
 }
 
 fn log_has(log: &str, message: &str, id: &str) -> bool {
@@ -132,7 +132,7 @@ async fn delivery_resumes_after_a_database_crash() -> Result<()> {
     let mut fixture = Fixture::with_url(Engine::Postgres, url.clone(), config(&sink, queue)).await?;
     let relay = fixture.relay("relay")?;
     fixture.insert("a", 3).await?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
 
     server.kill()?;
     ensure!(
@@ -143,7 +143,7 @@ async fn delivery_resumes_after_a_database_crash() -> Result<()> {
     server.launch()?;
     fixture.reconnect().await?;
     fixture.insert("a", 3).await?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     // If the crash undid an event's status update, the relay sends the event again. `delivered` ignores such
     // duplicates.
     let order = delivered(&sink, "a");
@@ -158,7 +158,7 @@ async fn eventually(condition: impl Fn() -> bool) -> bool {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, wait).await.is_ok()
+    tokio::time::timeout(HANG_TIMEOUT, wait).await.is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -198,10 +198,10 @@ async fn missing_destination(engine: Engine) -> Result<()> {
     let held = "held_since IS NOT NULL AND (aggregate_id <> 'nacked-before' OR retry_count = 1)";
     for (rows, expected) in [("status = 'FAILED'", 1), (held, 3)] {
         let count = format!("SELECT count(*) FROM outbox_tasks WHERE {rows}");
-        fixture.until(&count, expected, TIMEOUT).await.with_context(|| relay.log())?;
+        fixture.until(&count, expected, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     }
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "{}", relay.log());
+    ensure!(relay.wait(HANG_TIMEOUT)?.success(), "{}", relay.log());
     fixture.outbox(&["failed", "retry", "--all"])?;
     let found = fixture.outbox_fails(&["check"])?;
     for (queue, events) in [("default", "2 events are"), ("loose", "1 event is")] {
@@ -211,7 +211,7 @@ async fn missing_destination(engine: Engine) -> Result<()> {
 
     sink.set_script(|_| Reply::Ack);
     let relay = fixture.relay("relay")?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     fixture.outbox(&["check"]).map(|_| ())
 }
 
@@ -254,7 +254,7 @@ async fn every_metric(engine: Engine) -> Result<()> {
     let mut metrics = released::lines("metrics.txt")?;
     metrics.retain(|line| !line.contains(other_engine));
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let jobs = "[workers]\nlisten = \"off\"\n[queues.jobs]\nworkers = true\n\
+    let jobs = "[workers]\nlisten = \"127.0.0.1:0\"\n[queues.jobs]\nworkers = true\n\
                 [schedules.s]\ncron = \"@yearly\"\nqueue = \"jobs\"\n";
     let mut fixture = Fixture::new(engine, config(&sink, "") + jobs).await?;
     fixture
@@ -266,7 +266,7 @@ async fn every_metric(engine: Engine) -> Result<()> {
     let address = free_address()?;
     let relay = fixture.relay_listening("relay", &address)?;
     let mut missing = Vec::new();
-    wait_until("every metric", TIMEOUT, || {
+    wait_until("every metric", HANG_TIMEOUT, || {
         let scraped = scrape(&address).unwrap_or_default();
         let exported: HashSet<&str> = scraped
             .lines()

@@ -9,12 +9,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::process::{Relay, wait_until};
 use outbox_tests::sqlite_shell::shell;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: usize = 30;
 
 pub(crate) fn start(directory: &Path, arguments: &[&str]) -> Result<Relay> {
@@ -46,7 +46,7 @@ fn thirty_shells(orders: bool) -> Result<()> {
     let directory = TempDir::new()?;
     let (database, events) = (directory.path().join("app.db"), directory.path().join("events.jsonl"));
     let mut migrate = start(directory.path(), &["migrate", "up"])?;
-    ensure!(migrate.wait(TIMEOUT)?.success(), "migrate up: {}", migrate.log());
+    ensure!(migrate.wait(HANG_TIMEOUT)?.success(), "migrate up: {}", migrate.log());
     let mut order = "";
     if orders {
         shell(&database, "CREATE TABLE orders (note TEXT)")?;
@@ -64,15 +64,15 @@ fn thirty_shells(orders: bool) -> Result<()> {
         // Vary the pause so that inserts occur while the relay is idle, busy or just past a checkpoint.
         std::thread::sleep(Duration::from_millis(7 * n as u64 % 50));
     }
-    wait_until("all events are delivered", TIMEOUT, || delivered() >= ROWS)
+    wait_until("all events are delivered", HANG_TIMEOUT, || delivered() >= ROWS)
         .with_context(|| format!("{} events were delivered: {}", delivered(), relay.log()))?;
     let settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    wait_until("all events are settled", TIMEOUT, || {
+    wait_until("all events are settled", HANG_TIMEOUT, || {
         shell(&database, settled).is_ok_and(|count| count == "0")
     })?;
     check(&database, orders)?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
+    ensure!(relay.wait(HANG_TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     check(&database, orders).context("after the relay exited")
 }
 

@@ -1,10 +1,9 @@
 //! Tests an application trigger on `outbox_tasks` that rejects the relay's update of one event. The other
 //! events in the batch must not be sent twice.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 
 const ROWS: i64 = 20;
@@ -43,7 +42,7 @@ async fn forbidden(engine: Engine, rules: &[&str]) -> Result<()> {
     }
     let relay = fixture.relay("relay")?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    fixture.until(published, ROWS - 1, Duration::from_secs(60)).await.with_context(|| relay.log())?;
+    fixture.until(published, ROWS - 1, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     let postponed = "SELECT last_error FROM outbox_tasks WHERE status = 'PENDING'";
     let errors = fixture.texts(postponed).await?;
     ensure!(errors.len() == 1 && errors[0].contains("no such order"), "{errors:?}");

@@ -1,14 +1,12 @@
 //! Tests that unconvertible text, extreme timestamps and extreme counts do not stop a queue or break a
 //! command.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::postgres::shared;
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 const QUEUES: [&str; 3] = ["skip", "block", "unordered"];
 const CONFIG: &str = r#"
@@ -42,10 +40,10 @@ async fn insert(fixture: &mut Fixture, queue: &str, key: &str, column: &str, val
 
 async fn run_until_left(fixture: &mut Fixture, left: i64) -> Result<()> {
     let mut relay = fixture.relay("relay")?;
-    fixture.until(UNSETTLED, left, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, left, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     relay.terminate();
     ensure!(
-        relay.wait(TIMEOUT)?.success() && !relay.log().contains("database rejected the operation"),
+        relay.wait(HANG_TIMEOUT)?.success() && !relay.log().contains("database rejected the operation"),
         "{}",
         relay.log()
     );

@@ -1,9 +1,8 @@
 //! Tests `migrate up` and `migrate sql` on a database that an application is using.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outbox_postgres::{migrations_sql, migrations_sql_after};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::{Cli, connect, delivers, sql};
 use outbox_tests::fixture::{Database, Engine};
 use outbox_tests::postgres::{Postgres, psql, shared, until_true};
@@ -11,7 +10,6 @@ use outbox_tests::process::Relay;
 use rustix::process::{Pid, Signal, kill_process};
 use sqlx::PgConnection;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')";
 const IS_MIGRATING: &str = "exists (select from pg_stat_activity where datname = current_database() \
                             and wait_event in ('PgSleep', 'relation'))";
@@ -68,9 +66,9 @@ async fn migrate_up_waits_without_blocking_or_aborting_the_application() -> Resu
         let mut database = BusyDatabase::new(shared(), statement).await?;
         let mut migration = database.start_migration()?;
         let blocker = format!("pid {} (role postgres, application 'shop'", database.application_pid);
-        migration.wait_for_log(&blocker, TIMEOUT).await?;
+        migration.wait_for_log(&blocker, HANG_TIMEOUT).await?;
         database.keep_writing().await?;
-        ensure!(migration.wait(TIMEOUT)?.success(), "{}", migration.log());
+        ensure!(migration.wait(HANG_TIMEOUT)?.success(), "{}", migration.log());
         delivers(&mut database.admin, &database.cli.relay()?).await?;
     }
     Ok(())
@@ -101,7 +99,7 @@ async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
                              and wait_event = 'relation' and query_start < now() - interval '1 s')";
         until_true(&mut database.admin, keeps_waiting).await?;
         kill_process(Pid::from_raw(migration.pid().try_into()?).context("pid")?, signal)?;
-        ensure!(migration.wait(TIMEOUT)?.code() == Some(1), "{}", migration.log());
+        ensure!(migration.wait(HANG_TIMEOUT)?.code() == Some(1), "{}", migration.log());
         ensure!(
             migration.log().contains("interrupted") && !migration.log().contains("WARN"),
             "{}",

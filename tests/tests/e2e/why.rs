@@ -5,20 +5,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::diagnosis::{apply_fix, arguments, command, run, why};
-use outbox_tests::fixture::{Database, Engine, Fixture};
+use outbox_tests::fixture::{Database, Engine, Fixture, on_both_engines};
 use outbox_tests::http::{free_address, get};
 use outbox_tests::process::{Relay, wait_until};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
 /// Waits until `outbox why` reports `code` as its most severe reason, and `outbox check` reports the same
 /// problem. Returns that reason.
 async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
-    let end = tokio::time::Instant::now() + TIMEOUT;
+    let end = tokio::time::Instant::now() + HANG_TIMEOUT;
     loop {
         let output = fixture.outbox(&["why", "--format", "json"])?;
         let reasons: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
@@ -41,8 +41,8 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
 
 /// Waits until every event is settled and `outbox why` reports nothing.
 async fn wait_until_clear(fixture: &mut Fixture) -> Result<()> {
-    fixture.until(UNSETTLED, 0, TIMEOUT).await?;
-    wait_until("`outbox why` to report nothing", TIMEOUT, || {
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await?;
+    wait_until("`outbox why` to report nothing", HANG_TIMEOUT, || {
         why(fixture, &[]).is_ok_and(|found| found == json!([]))
     })
     .with_context(|| format!("{:?}", why(fixture, &[])))
@@ -100,24 +100,24 @@ async fn faults(engine: Engine) -> Result<()> {
     // The error text suggests an authentication failure, but only the error kind counts.
     ensure!(down["title"].as_str().is_some_and(|title| title.contains("is unavailable")), "{down}");
     sink.set_script(|_| Reply::Ack);
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
 
     sink.set_script(|_| Reply::Miss("no such topic".to_owned()));
     fixture.insert("b", 2).await?;
     let destination = wait_for_reason(&fixture, "destination").await?;
     let list = command(&destination)?;
-    wait_until("the error to be listed", TIMEOUT, || {
+    wait_until("the error to be listed", HANG_TIMEOUT, || {
         run(&fixture, list).is_ok_and(|rows| rows.contains("no such topic"))
     })?;
     sink.set_script(|_| Reply::Ack);
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
 
     sink.set_script(|_| Reply::Reject("too large".to_owned()));
     fixture.insert("c", 3).await?;
     let blocked = wait_for_reason(&fixture, "blocked-key").await?;
     sink.set_script(|_| Reply::Ack);
     apply_fix(&fixture, &blocked)?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
 
     fixture
         .execute(
@@ -126,13 +126,13 @@ async fn faults(engine: Engine) -> Result<()> {
         .await?;
     let misspelt = wait_for_reason(&fixture, "unknown-queue").await?;
     apply_fix(&fixture, &misspelt)?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
 
     fixture.outbox(&["pause", "default"])?;
     fixture.insert("e", 1).await?;
     let paused = wait_for_reason(&fixture, "paused").await?;
     apply_fix(&fixture, &paused)?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     rejected_claims(engine, &mut fixture).await.with_context(|| relay.log())?;
     fixture.outbox(&["check"])?;
     match engine {
@@ -255,7 +255,7 @@ async fn bulk_faults(engine: Engine) -> Result<()> {
     let _relay = fixture.relay("relay")?;
     let parked = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL AND available_at IS NOT NULL";
     fixture.execute(&bulk_insert("default", 900, 300)).await?;
-    fixture.until(parked, 600, TIMEOUT).await?;
+    fixture.until(parked, 600, HANG_TIMEOUT).await?;
     let blocked = wait_for_reason(&fixture, "blocked-key").await?;
     ensure!(blocked["waiting"] == 600 && blocked["title"].to_string().contains("300 keys"), "{blocked}");
     ensure!(why(&fixture, &["loose"])? == json!([]), "another queue's failures were reported");
@@ -269,7 +269,7 @@ async fn bulk_faults(engine: Engine) -> Result<()> {
 
     sink.set_script(|_| Reply::Reject("too large".to_owned()));
     fixture.execute(&bulk_insert("loose", 3, 3)).await?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await?;
+    fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await?;
     let groups = run(&fixture, command(&wait_for_reason(&fixture, "failed").await?)?)?;
     sink.set_script(|_| Reply::Ack);
     run(&fixture, groups[groups.find("outbox failed retry").context("no command")?..].trim_end())?;
@@ -282,11 +282,11 @@ async fn bulk_faults(engine: Engine) -> Result<()> {
     let arguments = ["replay", "--queue", "loose", "--rate", "0.5"];
     let replay = Relay::start(&fixture.path("command.toml"), &arguments, &fixture.path("replay.log"))?;
     fixture
-        .until("SELECT count(*) FROM outbox_actions WHERE what = 'replay' AND events > 0", 1, TIMEOUT)
+        .until("SELECT count(*) FROM outbox_actions WHERE what = 'replay' AND events > 0", 1, HANG_TIMEOUT)
         .await?;
     replay.terminate();
     apply_fix(&fixture, &wait_for_reason(&fixture, "unfinished-action").await?)?;
-    fixture.until("SELECT events FROM outbox_actions WHERE what = 'replay'", 3, TIMEOUT).await?;
+    fixture.until("SELECT events FROM outbox_actions WHERE what = 'replay'", 3, HANG_TIMEOUT).await?;
     wait_until_clear(&mut fixture).await
 }
 
@@ -312,8 +312,8 @@ async fn retries(engine: Engine) -> Result<()> {
         fixture.execute(&bulk_insert(queue, 10, 5)).await?;
         fixture.execute(&backdate(engine, "outbox_tasks", "created_at")).await?;
         let _relay = fixture.relay("relay")?;
-        fixture.until(retried, failing, TIMEOUT).await?;
-        fixture.until(UNSETTLED, waiting, TIMEOUT).await?;
+        fixture.until(retried, failing, HANG_TIMEOUT).await?;
+        fixture.until(UNSETTLED, waiting, HANG_TIMEOUT).await?;
         let reason = why(&fixture, &[])?[0].take();
         ensure!(reason["code"] == "retried-key" && reason["waiting"] == waiting, "{reason}");
         ensure!(reason["text"].to_string().contains("out of stock"), "{reason}");
@@ -335,7 +335,7 @@ async fn retries(engine: Engine) -> Result<()> {
 
         receiver.set_script(|_| Reply::Ack);
         apply_fix(&fixture, &own)?;
-        fixture.until(retried, failing - 1, TIMEOUT).await?;
+        fixture.until(retried, failing - 1, HANG_TIMEOUT).await?;
         apply_fix(&fixture, &reason)?;
         wait_until_clear(&mut fixture).await?;
     }
@@ -355,8 +355,8 @@ async fn crashed_relay(engine: Engine) -> Result<()> {
     let mut fixture = with_two_queues(engine, &sink).await?;
     let mut crashed = fixture.relay("crashed")?;
     fixture.insert("a", 1).await?;
-    wait_until("the event to be sent", TIMEOUT, || sink.held() == 1)?;
-    fixture.until("SELECT count(*) FROM outbox_relays", 1, TIMEOUT).await?;
+    wait_until("the event to be sent", HANG_TIMEOUT, || sink.held() == 1)?;
+    fixture.until("SELECT count(*) FROM outbox_relays", 1, HANG_TIMEOUT).await?;
     crashed.kill();
     sink.set_script(|_| Reply::Ack);
     for (table, column) in [("outbox_relays", "seen_at"), ("outbox_claims", "claimed_at")] {
@@ -366,7 +366,7 @@ async fn crashed_relay(engine: Engine) -> Result<()> {
     let reason = wait_for_reason(&fixture, "unresponsive-relay").await?;
     ensure!(reason["text"].to_string().contains("Relay crashed"), "{reason}");
     other.terminate();
-    other.wait(TIMEOUT)?;
+    other.wait(HANG_TIMEOUT)?;
 
     fixture.execute(&backdate(engine, "outbox_claims", "lease_until")).await?;
     apply_fix(&fixture, &wait_for_reason(&fixture, "expired-claims").await?)?;
@@ -386,8 +386,7 @@ async fn crashed_relay(engine: Engine) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_healthy_busy_system_raises_no_alarm() -> Result<()> {
-    tokio::try_join!(tokio::spawn(busy(Engine::Sqlite)), tokio::spawn(busy(Engine::Postgres)))
-        .map(|(sqlite, postgres)| sqlite.context("SQLite").and(postgres.context("PostgreSQL")))?
+    on_both_engines(busy).await
 }
 
 /// Keeps two relays busy with a backlog for longer than a heartbeat interval. On PostgreSQL, an application
@@ -396,7 +395,7 @@ async fn busy(engine: Engine) -> Result<()> {
     let sink = Controller::bind(|_| Reply::AckAfter(Duration::from_millis(100))).await?;
     let mut fixture = with_two_queues(engine, &sink).await?;
     let _relays = [fixture.relay("one")?, fixture.relay("two")?];
-    fixture.until("SELECT count(*) FROM outbox_relays", 2, TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_relays", 2, HANG_TIMEOUT).await?;
     let mut application = Database::connect(engine, &fixture.url).await?;
     if engine == Engine::Postgres {
         application.execute("BEGIN").await?;
@@ -406,14 +405,11 @@ async fn busy(engine: Engine) -> Result<()> {
     while Instant::now() < end {
         fixture.execute(&bulk_insert("default", 100, 5)).await?;
         fixture.execute(&bulk_insert("loose", 50, 5)).await?;
-        tokio::task::block_in_place(|| {
-            let found = why(&fixture, &[])?;
-            // The snapshot may fall between two batches, which is noted but is no alarm.
-            let is_calm =
-                found.as_array().is_some_and(|all| all.iter().all(|one| one["code"] == "no-progress"));
-            ensure!(is_calm, "{found}");
-            fixture.outbox(&["check"])
-        })?;
+        let found = why(&fixture, &[])?;
+        // The snapshot may fall between two batches, which is noted but is no alarm.
+        let is_calm = found.as_array().is_some_and(|all| all.iter().all(|one| one["code"] == "no-progress"));
+        ensure!(is_calm, "{found}");
+        fixture.outbox(&["check"])?;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     ensure!(fixture.count("PUBLISHED").await? > 100, "the relays were not busy");
@@ -426,7 +422,7 @@ async fn status_keeps_watching_through_a_database_outage() -> Result<()> {
     let mut fixture = with_two_queues(Engine::Postgres, &sink).await?;
     let watch =
         Relay::start(&fixture.path("migrate.toml"), &["status", "--watch"], &fixture.path("watch.log"))?;
-    watch.wait_for_log("default", TIMEOUT).await?;
+    watch.wait_for_log("default", HANG_TIMEOUT).await?;
     let (server, name) = fixture.url.rsplit_once('/').context("the URL has no database")?;
     let mut admin = Database::connect(Engine::Postgres, &format!("{server}/postgres")).await?;
     let allow = |is_allowed| format!("ALTER DATABASE {name} ALLOW_CONNECTIONS {is_allowed}");
@@ -435,8 +431,8 @@ async fn status_keeps_watching_through_a_database_outage() -> Result<()> {
     let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
                       WHERE datname = current_database() AND pid <> pg_backend_pid()";
     fixture.execute(disconnect).await?;
-    watch.wait_for_log("retrying", TIMEOUT).await?;
+    watch.wait_for_log("retrying", HANG_TIMEOUT).await?;
     admin.execute(&accept).await?;
     fixture.execute(&bulk_insert("after-the-outage", 1, 1)).await?;
-    watch.wait_for_log("after-the-outage", TIMEOUT).await.map(drop)
+    watch.wait_for_log("after-the-outage", HANG_TIMEOUT).await.map(drop)
 }

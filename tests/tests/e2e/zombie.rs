@@ -1,9 +1,8 @@
 //! Suspends a relay, expires its lease, and checks that the resumed relay cannot settle its batch.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::http::{free_address, scrape};
 use outbox_tests::process::wait_until;
@@ -36,17 +35,16 @@ async fn sleeper(engine: Engine) -> Result<()> {
     }
     let metrics = free_address()?;
     let sleeper = fixture.relay_listening("sleeper", &metrics)?;
-    wait_until("the first relay holds all rows", Duration::from_secs(20), || sink.held() == ROWS as usize)
+    wait_until("the first relay holds all rows", HANG_TIMEOUT, || sink.held() == ROWS as usize)
         .with_context(|| sleeper.log())?;
     fixture.pause(&sleeper).await?;
     // The responses stay in the socket buffer until the relay resumes.
     sink.answer_held(|_| Some(Reply::Ack));
-    // With a short lease instead, the second relay could lose its claim too.
-    fixture.execute("UPDATE outbox_claims SET lease_until = claimed_at").await?;
+    fixture.expire_leases().await?;
 
     let second = fixture.relay("second")?;
     let all_published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    fixture.until(all_published, ROWS, Duration::from_secs(30)).await.with_context(|| second.log())?;
+    fixture.until(all_published, ROWS, HANG_TIMEOUT).await.with_context(|| second.log())?;
     ensure!(
         fixture.number("SELECT sum(lost_count) FROM outbox_tasks").await? == ROWS,
         "every event must have exactly one expired claim"
@@ -58,7 +56,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
     let before = fixture.number(changes).await?;
 
     sleeper.resume();
-    wait_until("the first relay counts its lost lease", Duration::from_secs(20), || {
+    wait_until("the first relay counts its lost lease", HANG_TIMEOUT, || {
         scrape(&metrics).is_ok_and(|text| text.lines().any(lost_one))
     })
     .with_context(|| sleeper.log())?;
@@ -73,7 +71,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
     ] {
         let fragments = [message, r#""queue":"default""#, r#""event_types":"Changed""#, r#""attempts":1"#];
         let log = || relay.log().lines().any(|line| fragments.iter().all(|part| line.contains(part)));
-        wait_until(message, Duration::from_secs(20), log).with_context(|| relay.log())?;
+        wait_until(message, HANG_TIMEOUT, log).with_context(|| relay.log())?;
     }
     Ok(())
 }

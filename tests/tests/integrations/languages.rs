@@ -32,14 +32,14 @@ struct Writer {
     privileges: &'static str,
 }
 
-/// Returns the directory in which `scripts/test` built a language's programs. If the directory is missing,
+/// Returns the directory in which `scripts/test --full` built a language's programs. If the directory is missing,
 /// records the test as skipped.
 fn build_dir(language: &str) -> Option<PathBuf> {
     let build_dir = std::env::var_os("OUTBOX_TEST_WRITERS").map(|writers| Path::new(&writers).join(language));
     let build_dir = build_dir.filter(|build_dir| build_dir.exists());
     if build_dir.is_none() {
         outbox_tests::skip(&format!(
-            "the {language} programs are not ready: scripts/test prepares them in OUTBOX_TEST_WRITERS"
+            "the {language} programs are not ready: scripts/test --full prepares them in OUTBOX_TEST_WRITERS"
         ));
     }
     build_dir

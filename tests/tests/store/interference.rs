@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use outbox_store::contract::{Harness, Relay, insert, row};
 use outbox_store::{Claimed, Claimer, QueuePolicy, Selection, Store, StoreError, Verdict};
 use outbox_sweeper::{Sweeper, SweeperSettings};
-use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::{Postgres, shared, until_true};
+use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::harness::{PostgresHarness, SqlHarness};
+use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio_util::sync::CancellationToken;
 
@@ -194,55 +196,39 @@ async fn a_search_path_error_names_the_trigger_function() {
 /// A bulk retry runs in batches, so new events in the same queue are delivered before it finishes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_events_are_delivered_during_a_bulk_retry() {
-    let server = shared();
-    // If the claimer stalls, a short retry can finish first. Only then is the long one needed.
-    assert!(
-        delivers_during_retry(server, 6_000).await || delivers_during_retry(server, 30_000).await,
-        "new events were delayed until the bulk retry finished"
-    );
-}
-
-/// Retries dead letters, and returns whether three new events were delivered in turn before that finished.
-async fn delivers_during_retry(server: &'static Postgres, dead_letters: u64) -> bool {
-    let h = PostgresHarness::new(server).await;
+    const DEAD_LETTERS: u64 = 6_000;
+    let h = PostgresHarness::new(shared()).await;
     h.edit(&format!(
         "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, failed_at, settled_at, event_type)
-         SELECT 'Order', i::text, 'FAILED', now(), now(), 'old' FROM generate_series(1, {dead_letters}) i"
+         SELECT 'Order', i::text, 'FAILED', now(), now(), 'old' FROM generate_series(1, {DEAD_LETTERS}) i"
     ))
     .await;
-    let store = h.store().await;
-    let policy = Arc::new(QueuePolicy::named("default"));
-    let mut claimer = store.claimer(Arc::clone(&policy));
-    let retry = tokio::spawn({
-        let store = h.store().await;
-        async move { store.retry_failed(&Selection::All).await }
-    });
-    // Deliveries before the first batch would prove nothing.
-    let mut observer = PgConnection::connect(h.url()).await.expect("connect");
-    let has_started = "EXISTS (SELECT FROM outbox_tasks WHERE status = 'PENDING')";
-    until_true(&mut observer, has_started).await.expect("the first batch");
-    let mut new = 0;
-    while new < 3 && !retry.is_finished() {
-        insert(&h, &[row("new", "new")]).await;
-        new += deliver_until_new(store.as_ref(), &policy, claimer.as_mut()).await;
+    let (operator, store) = (h.store().await, h.store().await);
+    let statuses = async || h.texts("SELECT DISTINCT status::text FROM outbox_tasks ORDER BY 1").await;
+    // The retry sends its next batch only when it is polled, so the test holds it after the first.
+    let mut retry = operator.retry_failed(&Selection::All);
+    while statuses().await == ["FAILED"] {
+        assert!((&mut retry).now_or_never().is_none(), "the retry has ended");
     }
-    let was_running = !retry.is_finished();
-    assert_eq!(retry.await.expect("join").expect("retry"), dead_letters);
-    was_running
+
+    let policy = Arc::new(QueuePolicy::named("default"));
+    insert(&h, &[row("new", "new")]).await;
+    let mut claimer = store.claimer(Arc::clone(&policy));
+    let delivery = deliver_until_new(store.as_ref(), &policy, claimer.as_mut());
+    tokio::time::timeout(HANG_TIMEOUT, delivery).await.expect("the retry holds up new events");
+    assert!(statuses().await.contains(&"FAILED".to_owned()), "the retry was a single batch");
+    assert_eq!(retry.await.expect("retry"), DEAD_LETTERS);
 }
 
-/// Claims and settles batches until one contains events labelled `new`, and returns the number of those
-/// events.
-async fn deliver_until_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut dyn Claimer) -> usize {
+/// Claims and settles batches until one contains an event labelled `new`.
+async fn deliver_until_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut dyn Claimer) {
     loop {
         match claimer.claim().await {
             Ok(Claimed::Rows(claim)) => {
-                let new =
-                    claim.events.iter().filter(|event| event.event_type.as_deref() == Some("new")).count();
                 let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
                 while store.settle(policy, &claim, &verdicts).await.is_err() {}
-                if new > 0 {
-                    return new;
+                if claim.events.iter().any(|event| event.event_type.as_deref() == Some("new")) {
+                    return;
                 }
             }
             _ => tokio::time::sleep(Duration::from_millis(2)).await,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use outbox_store::contract::{Harness, Relay, insert, labels, published, retry, row};
-use outbox_store::jobs::JobsClaimed;
+use outbox_store::jobs::{JobsClaimed, Report};
 use outbox_store::limits::{MAX_RATE_BURST, QueueLimits};
 use outbox_store::{Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
@@ -41,6 +41,29 @@ async fn concurrent_claims_never_exceed_max_in_flight() {
                 let acks: Vec<_> = jobs.iter().map(|job| (job.token, ACK)).collect();
                 workers[0].jobs().report(&acks).await.unwrap();
             }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_job_keeps_its_slot_after_its_lease_was_renewed() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        on_each_engine(async |h| {
+            insert_keys(h, 5).await;
+            let mut worker =
+                worker(h, |policy| (policy.ordering, policy.max_in_flight) = (ordering, Some(2))).await;
+            let jobs = worker.claim(5).await;
+            assert_eq!(jobs.len(), 2);
+            // Only the renewal keeps these leases from being swept.
+            h.sql("UPDATE outbox_claims SET lease_until = claimed_at").await;
+            for job in &jobs {
+                worker.report(job.token, Report::Heartbeat).await;
+            }
+            assert!(!worker.sweep().await, "{ordering:?}");
+            assert_eq!(worker.claim(5).await.len(), 0, "{ordering:?}");
+            worker.report(jobs[0].token, ACK).await;
+            assert_eq!(worker.claim(5).await.len(), 1, "{ordering:?}");
         })
         .await;
     }

@@ -310,8 +310,8 @@ async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
         .expect("the settle and the claim should both finish");
 }
 
-/// If an idle connection becomes half-open, the next operation must detect the problem within seconds, even
-/// if that operation has a much longer timeout.
+/// If an idle connection becomes half-open, the next operation replaces the connection and succeeds, instead of
+/// waiting for its own timeout and failing.
 #[tokio::test]
 async fn slow_operations_detect_half_open_connections() {
     let server = shared();

@@ -11,9 +11,9 @@ fn a_merged_job_links_to_the_job_that_ran() {
     let sandbox = unconfigured();
     let [first, merged, _] =
         ["1", "1", "2"].map(|key| sandbox.enqueue_job("mail", "digest", &["--unique", key]));
-    // A worker that exits waits only 2 seconds for the heartbeat that stores its counts, so keep it running.
-    let _worker = sandbox.start(&["work", "mail", "--", "sh", "-c", "echo ran >> runs"]);
-    wait_until("exactly two acks", || sandbox.json(&["jobs"])[0]["types"][0]["acks"] == 2);
+    sandbox.run(&["work", "mail", "--once", "--", "sh", "-c", "echo ran >> runs"]).success();
+    // The worker's final heartbeat stores its counts.
+    assert_eq!(sandbox.json(&["jobs"])[0]["types"][0]["acks"], 2);
     assert_eq!(sandbox.read("runs"), "ran\nran\n");
     assert_eq!(sandbox.json(&["show", &merged])["job"]["merged_into"], first);
     assert_contains(

@@ -24,19 +24,11 @@ fn only_show_displays_the_output_of_a_failure_and_it_escapes_it() {
 
 #[test]
 fn a_timeout_keeps_the_output() {
-    // The longer timeout is used only if a busy machine lets the command time out before it has any output.
-    for timeout in ["2s", "20s"] {
-        let sandbox = Sandbox::migrated();
-        let id = sandbox.enqueue_job("mail", "welcome", &[]);
-        let script = "echo connecting >&2; : > written; exec sleep 60";
-        sandbox.run(&once(&["--timeout", timeout], script)).success();
-        if sandbox.path("written").exists() {
-            let expected = format!("timed out after {timeout}\nkilled by signal 15\nconnecting");
-            assert_eq!(sandbox.json(&["show", &id])["tries"][0]["error"], expected);
-            return;
-        }
-    }
-    panic!("the command never wrote its output");
+    let sandbox = Sandbox::migrated();
+    let id = sandbox.enqueue_job("mail", "welcome", &[]);
+    sandbox.run(&once(&["--timeout", "8s"], "echo connecting >&2; exec sleep 3600")).success();
+    let expected = "timed out after 8s\nkilled by signal 15\nconnecting";
+    assert_eq!(sandbox.json(&["show", &id])["tries"][0]["error"], expected);
 }
 
 #[test]

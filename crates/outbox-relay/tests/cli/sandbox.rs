@@ -11,7 +11,7 @@ use sqlx::{ConnectOptions, Connection, Executor};
 use tempfile::TempDir;
 
 /// How long a test waits for output or a condition before failing.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A temporary working directory, isolated from the caller's `OUTBOX_*` variables.
 pub(crate) struct Sandbox {

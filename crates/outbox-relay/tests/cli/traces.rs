@@ -52,18 +52,19 @@ fn a_command_gets_the_context_of_its_job_and_never_that_of_its_worker() {
 
 #[test]
 fn only_sampled_events_get_a_span_and_it_has_none_of_their_data() {
-    // An exiting relay waits only 2 seconds for the export. Repeat the run if it reports that this was too short.
-    let exported = (0..3).find_map(|_| {
-        let (sandbox, (listener, endpoint)) = (Sandbox::migrated(), collector());
-        let [_, _, id] =
-            ["-00", "-invalid", "-01"].map(|flags| enqueue(&sandbox, "default", &format!("{TRACE}{flags}")));
-        let request = std::thread::spawn(move || receive(&listener));
-        let run = ["run", "--once", &endpoint, "--set=tracing.headers.api-key=swordfish"];
-        let outcome = sandbox.run_with(&run, &[("OTEL_EXPORTER_OTLP_HEADERS", "other=hunter2")]);
-        assert_eq!(outcome.code, 0, "{outcome:?}");
-        (!outcome.stderr.contains("did not respond before the shutdown")).then_some((id, request))
-    });
-    let (id, request) = exported.expect("every run dropped its spans");
+    let (sandbox, (listener, endpoint)) = (Sandbox::migrated(), collector());
+    let [_, _, id] =
+        ["-00", "-invalid", "-01"].map(|flags| enqueue(&sandbox, "default", &format!("{TRACE}{flags}")));
+    let run = [
+        "run",
+        "--once",
+        &endpoint,
+        "--set=tracing.headers.api-key=swordfish",
+        "--set=relay.shutdown_grace=1h",
+    ];
+    let request = std::thread::spawn(move || receive(&listener));
+    let outcome = sandbox.run_with(&run, &[("OTEL_EXPORTER_OTLP_HEADERS", "other=hunter2")]);
+    assert!(outcome.code == 0 && !outcome.stderr.contains("dropped spans"), "{outcome:?}");
 
     wait_until("the export", || request.is_finished());
     let (head, body) = request.join().unwrap();
@@ -77,10 +78,10 @@ fn only_sampled_events_get_a_span_and_it_has_none_of_their_data() {
 }
 
 #[test]
-fn a_collector_that_hangs_holds_up_neither_deliveries_nor_the_exit() {
+fn a_collector_that_hangs_holds_up_no_delivery_and_delays_the_exit_only_for_the_grace_period() {
     let (sandbox, (_listener, endpoint)) = (Sandbox::migrated(), collector());
     enqueue(&sandbox, "default", &format!("{TRACE}-01"));
-    let outcome = sandbox.run(&["run", "--once", &endpoint]);
+    let outcome = sandbox.run(&["run", "--once", &endpoint, "--set=relay.shutdown_grace=8s"]);
     assert!(outcome.code == 0 && outcome.stderr.contains("dropped spans"), "{outcome:?}");
     assert_eq!(sandbox.delivered().len(), 1);
 }

@@ -180,11 +180,8 @@ async fn steady_traffic_to_an_unresponsive_destination_does_not_block_others() {
     const MAX_SLOW_BATCHES: usize = 8;
     const ROUNDS: usize = 50;
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");
-    let mut fixture =
+    let fixture =
         Fixture::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
-    // Make sure that no send times out during the test.
-    fixture.settings("default").lease = TIMEOUT * 4;
-    fixture.publish_timeout(TIMEOUT * 3);
     let (shutdown, run) = fixture.start();
     for round in 1..=ROUNDS {
         // Waiting for the event to be sent or snoozed gives each send a batch of its own.

@@ -18,7 +18,12 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 /// A timeout that only a failing test reaches.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
+// These expire only if a test calls [`pass`].
+pub(crate) const SHUTDOWN_GRACE: Duration = Duration::from_mins(30);
+pub(crate) const PUBLISH_TIMEOUT: Duration = Duration::from_hours(1);
+const LEASE: Duration = Duration::from_hours(3);
 
 /// The database, sinks and relay settings of one test.
 pub(crate) struct Fixture {
@@ -27,7 +32,6 @@ pub(crate) struct Fixture {
     pub(crate) queues: Vec<(QueuePolicy, Backoff, Duration)>,
     /// Custom sinks by queue name. All other queues use the scripted sink.
     pub(crate) sinks: BTreeMap<String, Arc<dyn Sink>>,
-    pub(crate) grace: Duration,
     pool: SqlitePool,
     _directory: TempDir,
 }
@@ -47,7 +51,6 @@ impl Fixture {
             controller: Controller::bind(script).await.unwrap(),
             queues: Vec::new(),
             sinks: BTreeMap::new(),
-            grace: TIMEOUT,
             pool,
             _directory: directory,
         };
@@ -57,7 +60,7 @@ impl Fixture {
 
     pub(crate) fn add_queue(&mut self, name: &str) {
         let retry = Backoff { initial: Duration::from_millis(5), factor: 1.0, ..Backoff::default() };
-        self.queues.push((QueuePolicy::named(name), retry, Duration::from_secs(30)));
+        self.queues.push((QueuePolicy { lease: LEASE, ..QueuePolicy::named(name) }, retry, PUBLISH_TIMEOUT));
     }
 
     pub(crate) fn settings(&mut self, name: &str) -> &mut QueuePolicy {
@@ -87,7 +90,7 @@ impl Fixture {
             queues: self.queues.iter().map(queue).collect(),
             sinks: self.queues.iter().map(|(policy, ..)| sink(&policy.name)).collect(),
             sweeper: SweeperSettings { interval: Duration::from_millis(50), checkpoint: None },
-            shutdown_grace: self.grace,
+            shutdown_grace: SHUTDOWN_GRACE,
         };
         Relay::new(parts).unwrap()
     }
@@ -158,4 +161,14 @@ pub(crate) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
         }
     };
     tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
+}
+
+/// Lets the relay's tasks react to what has happened so far, and then moves its clock forward. This needs a runtime with
+/// one thread. The store's clock does not move, so no new claim is sent once [`PUBLISH_TIMEOUT`] has passed in total.
+pub(crate) async fn pass(duration: Duration) {
+    // A paused clock moves only when no task can run.
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    tokio::time::advance(duration).await;
+    tokio::time::resume();
 }

@@ -4,13 +4,14 @@ mod embedding;
 mod faults;
 mod fixture;
 mod limits;
+mod slow_sends;
 mod sweeps;
 
 use std::collections::HashMap;
-use std::time::Duration;
 
-use fixture::{Fixture, TIMEOUT};
+use fixture::{Fixture, SHUTDOWN_GRACE, TIMEOUT, pass};
 use outbox_sinks::scripted::Reply;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,40 +61,36 @@ async fn a_batch_in_flight_is_settled_at_shutdown() {
     assert_eq!(fixture.claims().await, 0);
 }
 
-/// Enqueues an event for each of `keys`, and stops the relay after `sends` sends. The key `slow` gets no response.
-///
-/// The relay reserves a quarter of the grace period for the settle, and at most 2 seconds. A stall can use that up,
-/// so a late shutdown is repeated with the largest reserve. A relay that keeps waiting for the sink is always late.
-async fn shut_down_during_a_send(keys: &[&str], sends: usize) -> Fixture {
-    for grace in [2, 8, 8] {
-        let mut fixture =
-            Fixture::new(|delivery| if delivery.aggregate_id == "slow" { Reply::Hold } else { Reply::Ack })
-                .await;
-        fixture.grace = Duration::from_secs(grace);
-        for key in keys {
-            fixture.insert("default", key, "1").await;
-        }
-        let (shutdown, run) = fixture.start();
-        assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == sends).await);
-        shutdown.cancel();
-        let Err(error) = run.await.unwrap() else { return fixture };
-        assert!(error.to_string().contains("did not stop within the grace period"), "{error:#}");
+/// Stops the relay while it sends an event that gets no response. The sink has acknowledged `acknowledged` earlier
+/// events of the same key, and one more event waits behind it.
+async fn shut_down_during_a_send(acknowledged: i64) -> Fixture {
+    let fixture =
+        Fixture::new(move |delivery| if delivery.seq > acknowledged { Reply::Hold } else { Reply::Ack })
+            .await;
+    for _ in 0..acknowledged + 2 {
+        fixture.insert("default", "a", "1").await;
     }
-    panic!("every shutdown exceeded the grace period");
+    let (shutdown, run) = fixture.start();
+    fixture::until("the send", async || fixture.controller.held() == 1).await;
+    shutdown.cancel();
+    // The last quarter of the grace period is reserved for the settle.
+    pass(SHUTDOWN_GRACE * 3 / 4).await;
+    timeout(TIMEOUT, run).await.expect("the relay still waits for the sink").unwrap().unwrap();
+    fixture
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unacknowledged_events_are_requeued_at_shutdown() {
-    let fixture = shut_down_during_a_send(&["slow", "slow"], 1).await;
+    let fixture = shut_down_during_a_send(0).await;
     assert_eq!(fixture.count("status = 'PENDING' AND retry_count = 0 AND lost_count = 0").await, 2);
     assert_eq!(fixture.claims().await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn acknowledged_events_are_not_requeued_at_shutdown() {
-    let fixture = shut_down_during_a_send(&["a", "slow", "b", "a", "slow"], 4).await;
-    assert_eq!(fixture.count("status = 'PUBLISHED' AND aggregate_id <> 'slow'").await, 3);
-    assert_eq!(fixture.count("status = 'PENDING' AND aggregate_id = 'slow'").await, 2);
+    let fixture = shut_down_during_a_send(3).await;
+    assert_eq!(fixture.count("status = 'PUBLISHED' AND seq <= 3").await, 3);
+    assert_eq!(fixture.count("status = 'PENDING'").await, 2);
     assert_eq!(fixture.claims().await, 0);
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn messages<'a>(events: &'a [Event]) -> Vec<Message<'a>> {
 }
 
 /// Moves Tokio's clock forward. A test can thus set a timeout that no stall reaches, and choose when it expires.
-#[cfg(any(feature = "http", feature = "scripted"))]
+#[cfg(any(feature = "file", feature = "http", feature = "scripted"))]
 pub(crate) async fn advance_clock_to(time: Instant) {
     tokio::time::pause();
     tokio::time::advance(time - Instant::now()).await;

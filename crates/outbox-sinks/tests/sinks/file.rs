@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::common::{event, messages, soon};
+use crate::common::{advance_clock_to, event, messages, soon};
 use bytes::Bytes;
 use outbox_sinks::file::AppendFile;
 use outbox_sinks::{Answer, Cause, Refusal, Sink};
@@ -118,12 +118,16 @@ async fn nothing_is_written_once_the_deadline_has_passed() {
 
     let other = fs::OpenOptions::new().append(true).create(true).open(&path).unwrap();
     flock(&other, FlockOperation::LockExclusive).unwrap();
-    let publish_within = async |timeout| sink.publish(&messages(&events), Instant::now() + timeout).await;
-    let mut answers = publish_within(Duration::from_millis(50)).await;
-    if answers == [Answer::Unsent] {
-        // On a busy machine, the deadline can pass before the sink tries to lock the file.
-        answers = publish_within(Duration::from_secs(20)).await;
-    }
+    // The sink opens the file just before it waits for the lock.
+    let open_files =
+        || fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fs::read_link(fd.ok()?.path()).ok());
+    let (batch, deadline, target) = (messages(&events), soon(), path.canonicalize().unwrap());
+    let (answers, ()) = tokio::join!(sink.publish(&batch, deadline), async {
+        while open_files().filter(|file| *file == target).count() < 2 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        advance_clock_to(deadline).await;
+    });
     let Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) = &answers[0] else {
         panic!("expected an error about the lock: {answers:?}")
     };

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::common::{advance_clock_to, event, messages, soon};
-use outbox_sinks::{Answer, Cause, Refusal, Sink};
+use outbox_sinks::{Answer, Cause, Progress, Refusal, SendResult, Sink};
 use outbox_store::Event;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -287,12 +287,24 @@ async fn an_unreachable_receiver_is_a_sink_failure() {
 /// Delivery must not depend on the receiver supporting HEAD requests.
 #[tokio::test]
 async fn the_connectivity_check_ignores_the_response() {
-    for reply in [|| Reply::Status(503, ""), || Reply::Close, || Reply::Silence] {
-        let (url, _) = receiver(move |_| reply()).await;
-        if sink(&url, r#", "connect_timeout": "50ms""#).reach(soon()).await.is_err() {
-            // A busy machine can take longer to connect.
-            assert_eq!(sink(&url, r#", "connect_timeout": "20s""#).reach(soon()).await, Ok(()));
-        }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sink = sink(&format!("http://{}/", listener.local_addr().unwrap()), r#", "connect_timeout": "1h""#);
+    // The receiver responds with an error, closes the connection, or stays silent.
+    for response in [Some("HTTP/1.1 503 X\r\n\r\n"), Some(""), None] {
+        let deadline = soon();
+        let receiver = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+            match response {
+                Some(response) => {
+                    stream.write_all(response.as_bytes()).await.unwrap();
+                    stream.shutdown().await.unwrap();
+                }
+                None => advance_clock_to(deadline).await,
+            }
+            stream
+        };
+        assert_eq!(tokio::join!(sink.reach(deadline), receiver).0, Ok(()), "{response:?}");
     }
 }
 
@@ -332,6 +344,23 @@ async fn delivery_succeeds_after_the_receiver_closes_idle_connections() {
     let answers = sink.publish(&messages(&events(&["a", "b", "c", "d"])), soon()).await;
     assert_eq!(answers, [acked(), acked(), acked(), acked()]);
     assert_eq!(sink.publish(&messages(&events(&["e"])), soon()).await, [acked()]);
+}
+
+/// The relay stops a batch when too little of its time is left for another request.
+#[tokio::test]
+async fn a_stopped_batch_finishes_its_request_and_starts_no_other() {
+    let progress = Progress::new(soon());
+    let stopping = progress.clone();
+    let (url, log) = receiver(move |_| {
+        stopping.stop();
+        Reply::Status(200, "")
+    })
+    .await;
+    let reports =
+        sink(&url, r#", "concurrency": 1"#).deliver(&messages(&events(&["a", "b", "a"])), &progress).await;
+    assert!(reports[0].seen.is_accepted(), "{reports:?}");
+    assert!(reports[1..].iter().all(|report| report.seen == SendResult::Unsent), "{reports:?}");
+    assert_eq!(log.count(), 1);
 }
 
 #[tokio::test]

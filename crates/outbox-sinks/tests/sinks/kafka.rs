@@ -50,15 +50,9 @@ impl Mock {
         self.sink.publish(&to(TOPIC, events), deadline).await
     }
 
-    /// Publishes to a failing broker. Doubles the timeout if it expires before the sink has sent every message.
-    async fn time_out(&self, events: &[Event], mut millis: u64) -> Vec<Answer> {
-        loop {
-            let answers = self.publish(events, after(millis)).await;
-            if !answers.contains(&Answer::Unsent) || millis > 30_000 {
-                return answers;
-            }
-            millis *= 2;
-        }
+    /// Publishes to a failing broker, with enough time for the sink to send every message.
+    async fn time_out(&self, events: &[Event]) -> Vec<Answer> {
+        self.publish(events, after(3000)).await
     }
 
     fn fail(&self, api: RDKafkaApiKey, errors: &[RDKafkaRespErr]) {
@@ -367,11 +361,11 @@ async fn a_broker_outage_is_a_sink_error_until_the_broker_recovers() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.cluster.broker_down(-1).unwrap();
-    let answers = mock.time_out(&run_of("a", 1..4), 700).await;
+    let answers = mock.time_out(&run_of("a", 1..4)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     assert!(refusal(&answers[0]).silent && refusal(&answers[0]).error.contains("last error"), "{answers:?}");
     // After a timeout, the next publish looks up the topic again. That lookup also times out.
-    let answers = mock.time_out(&run_of("a", 1..4), 700).await;
+    let answers = mock.time_out(&run_of("a", 1..4)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     mock.cluster.broker_up(-1).unwrap();
     assert!(mock.publish(&run_of("a", 1..4), soon()).await.iter().all(Answer::is_acked));

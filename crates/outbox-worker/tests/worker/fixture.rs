@@ -1,11 +1,12 @@
 //! A temporary database on either engine, and the job type that most tests use.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_schema::{NewEvent, enqueue};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
-use outbox_tests::postgres::{Options, Postgres};
+use outbox_tests::postgres::shared;
 use outbox_worker::{JobArgs, JobPolicy, Queue, Worker};
 use serde::{Deserialize, Serialize};
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
@@ -78,20 +79,28 @@ pub(crate) struct Db {
 impl Db {
     pub(crate) async fn sqlite() -> Self {
         let harness = SqliteHarness::new().await;
-        let options =
-            SqliteConnectOptions::new().filename(harness.path()).busy_timeout(Duration::from_secs(60));
-        // With one connection, a test fails if an ack leaves the connection unusable.
-        let pool = Pool::Sqlite(SqlitePoolOptions::new().max_connections(1).connect_lazy_with(options));
-        Self { url: format!("sqlite://{}", harness.path().display()), pool, harness: Arc::new(harness) }
+        Self::new(format!("sqlite://{}", harness.path().display()), Arc::new(harness))
     }
 
     pub(crate) async fn postgres() -> Self {
-        static SERVER: LazyLock<Postgres> = LazyLock::new(|| {
-            Postgres::start(Options { fsync: false, ..Options::installed().unwrap() }).unwrap()
-        });
-        let harness = PostgresHarness::new(&SERVER).await;
-        let pool = Pool::Postgres(PgPool::connect_lazy(harness.url()).unwrap());
-        Self { url: harness.url().to_owned(), pool, harness: Arc::new(harness) }
+        let harness = PostgresHarness::new(shared()).await;
+        Self::new(harness.url().to_owned(), Arc::new(harness))
+    }
+
+    /// Returns the same database, for use on another runtime.
+    pub(crate) fn with_new_pool(&self) -> Self {
+        Self::new(self.url.clone(), Arc::clone(&self.harness))
+    }
+
+    fn new(url: String, harness: Arc<dyn SqlHarness>) -> Self {
+        let pool = if let Some(path) = url.strip_prefix("sqlite://") {
+            let options = SqliteConnectOptions::new().filename(path).busy_timeout(HANG_TIMEOUT);
+            // With one connection, a test fails if an ack leaves the connection unusable.
+            Pool::Sqlite(SqlitePoolOptions::new().max_connections(1).connect_lazy_with(options))
+        } else {
+            Pool::Postgres(PgPool::connect_lazy(&url).unwrap())
+        };
+        Self { url, pool, harness }
     }
 
     pub(crate) async fn worker(&self) -> Worker<Self> {

@@ -16,25 +16,29 @@ on_each_engine!(
 
 /// `#[tokio::test]` has a single thread, so the handler blocks everything except the worker's own thread.
 async fn a_handler_that_blocks_the_runtime_keeps_its_lease(db: Db) {
-    db.harness.sql("CREATE TABLE runs (run TEXT)").await;
-    // On a busy machine, a heartbeat can outlast the short lease. A blocked heartbeat would miss both.
-    for lease in [3, 30].map(Duration::from_secs) {
-        db.harness.clear().await;
-        db.harness.sql("DELETE FROM runs").await;
-        db.enqueue([step("")]).await;
-        let queue = queue().lease(lease).handle(async |job: Job<Step>, (db, lease): (Db, Duration)| {
-            std::thread::sleep(lease * 3);
-            db.harness.sql(&format!("INSERT INTO runs VALUES ('cancelled: {}')", job.is_cancelled())).await;
-            Ok(())
-        });
-        let worker = db.worker().await.state((db.clone(), lease)).sweep_interval(lease / 6).queue(queue);
-        tokio::time::timeout(lease * 3 + Duration::from_secs(110), worker.run_once()).await.unwrap().unwrap();
-        if db.texts("SELECT run FROM runs").await == ["cancelled: false"] {
-            assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
-            return;
+    db.enqueue([step("")]).await;
+    let queue = queue().lease(Duration::from_secs(12)).handle(async |job: Job<Step>, db: Db| {
+        let lease_ends = std::thread::spawn(move || watch_lease(&db)).join().unwrap();
+        assert_eq!((lease_ends.len(), job.is_cancelled()), (3, false), "{lease_ends:?}");
+        Ok(())
+    });
+    db.worker().await.sweep_interval(Duration::from_millis(200)).queue(queue).run_once().await.unwrap();
+    assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
+}
+
+/// Returns the ends of the running job's lease, once it has been renewed twice or lost.
+#[tokio::main(flavor = "current_thread")]
+async fn watch_lease(db: &Db) -> Vec<String> {
+    let (db, mut ends) = (db.with_new_pool(), Vec::new());
+    while let [end] = &db.texts("SELECT CAST(lease_until AS TEXT) FROM outbox_claims").await[..] {
+        ends.push(end.clone());
+        ends.dedup();
+        if ends.len() == 3 {
+            break;
         }
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("the job lost its lease: {:?}", db.jobs().await);
+    ends
 }
 
 async fn shutdown_requeues_jobs_after_the_grace_period(db: Db) {

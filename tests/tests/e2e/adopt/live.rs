@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Database, Engine};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -59,7 +60,7 @@ async fn no_event_is_lost_and_no_producer_fails(engine: Engine) -> Result<()> {
     let poller = tokio::spawn(poll(app.connect().await?, stop.clone()));
     let has_work = "SELECT count(*) WHERE (SELECT count(*) FROM events WHERE status = 'PENDING') > 50 \
                     AND EXISTS (SELECT 1 FROM events WHERE status = 'FAILED')";
-    app.fixture.until(has_work, 1, Duration::from_secs(60)).await?;
+    app.fixture.until(has_work, 1, HANG_TIMEOUT).await?;
     for _ in 0..2 {
         tokio::task::block_in_place(|| app.fixture.outbox(&ADOPT_EVENTS))?;
         sleep(Duration::from_millis(500)).await;

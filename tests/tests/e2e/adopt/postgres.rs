@@ -1,15 +1,12 @@
 //! Tests locks, privileges and table kinds that only PostgreSQL has.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::Cli;
 use outbox_tests::fixture::Engine;
 use outbox_tests::grants::documented_grants;
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert, run};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_transaction_delays_the_adoption_but_not_other_writers() -> Result<()> {
@@ -24,14 +21,14 @@ async fn an_open_transaction_delays_the_adoption_but_not_other_writers() -> Resu
     )
     .await?;
     let mut adopt = app.fixture.start(&ADOPT_EVENTS)?;
-    adopt.wait_for_log("'poller'", TIMEOUT).await?;
-    tokio::time::timeout(TIMEOUT / 2, app.run(&insert(3, "PENDING"))).await??;
+    adopt.wait_for_log("'poller'", HANG_TIMEOUT).await?;
+    tokio::time::timeout(HANG_TIMEOUT / 2, app.run(&insert(3, "PENDING"))).await??;
     // Commit during an attempt, so that the row becomes a dead letter after the adoption's transaction has begun.
     let waiting = "SELECT count(*) FROM pg_locks WHERE relation = 'events'::regclass AND NOT granted \
                    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
-    app.fixture.until(waiting, 1, TIMEOUT).await?;
+    app.fixture.until(waiting, 1, HANG_TIMEOUT).await?;
     run(&mut open, "COMMIT").await?;
-    ensure!(adopt.wait(TIMEOUT)?.success(), "{}", adopt.log());
+    ensure!(adopt.wait(HANG_TIMEOUT)?.success(), "{}", adopt.log());
     assert_eq!((app.deliver()?, app.fixture.count("FAILED").await?), (vec![2, 3], 1));
     Ok(())
 }
@@ -45,10 +42,10 @@ async fn an_interrupted_adoption_releases_the_table_and_changes_nothing() -> Res
     let mut adopt = app.fixture.start(&[&ADOPT_EVENTS[..], &["--map", slow]].concat())?;
     let sleeping =
         "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()";
-    app.fixture.until(sleeping, 1, TIMEOUT).await?;
+    app.fixture.until(sleeping, 1, HANG_TIMEOUT).await?;
     adopt.terminate();
-    assert_eq!(adopt.wait(TIMEOUT)?.code(), Some(1));
-    tokio::time::timeout(TIMEOUT, app.assert_untouched(2)).await?
+    assert_eq!(adopt.wait(HANG_TIMEOUT)?.code(), Some(1));
+    tokio::time::timeout(HANG_TIMEOUT, app.assert_untouched(2)).await?
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

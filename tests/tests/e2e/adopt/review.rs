@@ -80,12 +80,15 @@ async fn a_mapping_that_makes_only_dead_letters_is_rejected(engine: Engine) -> R
         &map(r#"headers='{"outbox-id": "1"}'"#),
         "every row in a sample of 2 would become a dead letter",
     )?;
-    let kafka = ["sinks.k.type=kafka", "sinks.k.brokers=127.0.0.1:1", "queues.default.sink=k"]
-        .map(|set| ["--set", set]);
-    app.fails(
-        &[&ADOPT_EVENTS[..], &["--map", "destination='a b'"], &kafka.concat()].concat(),
-        "invalid topic name",
-    )?;
+    // Only a broker sink has rules for destinations.
+    if cfg!(feature = "integrations") {
+        let kafka = ["sinks.k.type=kafka", "sinks.k.brokers=127.0.0.1:1", "queues.default.sink=k"]
+            .map(|set| ["--set", set]);
+        app.fails(
+            &[&ADOPT_EVENTS[..], &["--map", "destination='a b'"], &kafka.concat()].concat(),
+            "invalid topic name",
+        )?;
+    }
     let output = app.fixture.outbox(&map("headers=case n when 1 then '[]' end"))?;
     ensure!(output.contains("1 row in a sample of 2 would become a dead letter: headers"), "{output}");
     Ok(())

@@ -3,11 +3,12 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::process::Relay;
 use tempfile::TempDir;
 
+use super::ENDPOINTS_CONFIG;
 use super::receiver::TOKEN;
-use super::{ENDPOINTS_CONFIG, TIMEOUT};
 
 /// Runs a relay whose database does not exist, so that even a valid configuration sends nothing.
 fn check_rejected(config: &str, words: &[&str]) -> Result<()> {
@@ -15,7 +16,7 @@ fn check_rejected(config: &str, words: &[&str]) -> Result<()> {
     let [file, log, database] = ["outbox.toml", "log", "outbox.db"].map(|name| directory.path().join(name));
     fs::write(&file, format!("store.url = \"sqlite://{}\"\n{config}", database.display()))?;
     let mut relay = Relay::start(&file, &["run", "--once"], &log)?;
-    let (code, output) = (relay.wait(TIMEOUT)?.code(), relay.log());
+    let (code, output) = (relay.wait(HANG_TIMEOUT)?.code(), relay.log());
     let is_explained = words.iter().all(|word| output.contains(word)) && !output.contains(TOKEN);
     ensure!(code == Some(78) && is_explained, "{config}\nexpected {words:?}, but got {code:?}: {output}");
     Ok(())

@@ -4,12 +4,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use outbox_schema::NewEvent;
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 use outbox_tests::process::wait_until;
 use tokio::net::TcpSocket;
 
 use super::receiver::{Receiver, Request, TOKEN};
-use super::{ENDPOINTS_CONFIG, SECRET, TIMEOUT, add_endpoint, assert_contain, drain, event};
+use super::{ENDPOINTS_CONFIG, SECRET, add_endpoint, assert_contain, drain, event};
 
 const NEW_SECRET: &str = "whsec_YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4";
 
@@ -106,7 +107,7 @@ async fn changes_to_an_endpoint_apply_without_a_restart() -> Result<()> {
         ] {
             fixture.execute(&change).await?;
             fixture.enqueue(vec![event("1", "Paid")]).await?;
-            fixture.until(UNSETTLED, 0, TIMEOUT).await?;
+            fixture.until(UNSETTLED, 0, HANG_TIMEOUT).await?;
             let requests = receiver.take();
             let found = requests.iter().map(|request| {
                 (&*request.name, request.is_signed_with(SECRET), request.is_signed_with(NEW_SECRET))
@@ -271,7 +272,7 @@ async fn a_timeout_counts_against_an_endpoint_unless_the_relay_was_suspended() -
     let settings =
         ["--set", "sinks.customers.request_timeout=6s", "--set", SLOW_RETRIES[0], "--set", SLOW_RETRIES[1]];
     let relay = fixture.start(&[&settings[..], &["run"]].concat())?;
-    let wait_for_request = || wait_until("a request", TIMEOUT, || !receiver.take().is_empty());
+    let wait_for_request = || wait_until("a request", HANG_TIMEOUT, || !receiver.take().is_empty());
     wait_for_request()?;
     relay.pause();
     tokio::time::sleep(Duration::from_secs(8)).await;
@@ -279,8 +280,8 @@ async fn a_timeout_counts_against_an_endpoint_unless_the_relay_was_suspended() -
     relay.resume();
     wait_for_request()?;
 
-    fixture.until("SELECT attempts FROM outbox_deliveries", 1, TIMEOUT).await?;
-    fixture.until("SELECT count(failing_since) FROM outbox_endpoints", 1, TIMEOUT).await?;
+    fixture.until("SELECT attempts FROM outbox_deliveries", 1, HANG_TIMEOUT).await?;
+    fixture.until("SELECT count(failing_since) FROM outbox_endpoints", 1, HANG_TIMEOUT).await?;
     // The first request ends as soon as the relay resumes, and the second one a whole timeout later.
     let healthy_seconds = format!("SELECT failing_since / 1000 - {resumed_at} FROM outbox_endpoints");
     assert!(fixture.number(&healthy_seconds).await? >= 6, "the suspension counted against the endpoint");

@@ -6,14 +6,10 @@ mod receiver;
 mod roles;
 mod targets;
 
-use std::time::Duration;
-
 use anyhow::Result;
 use outbox_schema::NewEvent;
 use outbox_tests::endpoints::{SECRET, add_endpoint};
 use outbox_tests::fixture::Fixture;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Copies every event to the endpoints. It ends inside the sink's table.
 const ENDPOINTS_CONFIG: &str = "[queues.default]\nfan_out.customers = true\n\

@@ -1,10 +1,11 @@
 //! Tests which copies fan-out makes for sinks and job queues, and what they contain.
 
 use anyhow::Result;
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 
 use super::receiver::Receiver;
-use super::{TIMEOUT, add_endpoint, assert_contain, drain, event};
+use super::{add_endpoint, assert_contain, drain, event};
 
 const COPIES: &str =
     "SELECT queue || ' ' || event_type FROM outbox_tasks WHERE queue <> 'default' ORDER BY queue, seq";
@@ -134,14 +135,18 @@ async fn a_copy_that_the_database_rejects_holds_up_only_its_key_until_it_is_a_de
         fixture.enqueue(events.map(|(key, name)| event(key, name)).into()).await?;
         let _relay = fixture.relay("relay")?;
         let attempts = "SELECT count(*) FROM outbox_tasks WHERE event_type = 'Rejected' AND retry_count = 1";
-        fixture.until(attempts, 1, TIMEOUT).await?;
-        fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, TIMEOUT).await?;
+        fixture.until(attempts, 1, HANG_TIMEOUT).await?;
+        fixture
+            .until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, HANG_TIMEOUT)
+            .await?;
         assert_eq!(fixture.texts(COPIES).await?, ["jobs Before", "jobs Other", "jobs Last"]);
         assert!(fixture.texts(SOURCES).await?[1].starts_with("Rejected PENDING cannot copy the event"));
 
         fixture.execute("UPDATE outbox_tasks SET max_retries = 1 WHERE event_type = 'Rejected'").await?;
         fixture.outbox(&["retry-now", "--queue", "default", "--yes"])?;
-        fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 4, TIMEOUT).await?;
+        fixture
+            .until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 4, HANG_TIMEOUT)
+            .await?;
         assert!(fixture.texts(SOURCES).await?[1].starts_with("Rejected FAILED"));
         Ok(())
     })

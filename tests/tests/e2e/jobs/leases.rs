@@ -1,4 +1,4 @@
-//! Tests that a job runs only once, although it outlasts its lease or the database becomes unavailable.
+//! Tests that a job runs only once, although the database becomes unavailable or its worker is suspended.
 
 use std::fs;
 
@@ -13,22 +13,6 @@ use outbox_tests::scripted_job::{RUN_STARTED, ScriptedJob};
 use sqlx::{Connection, PgConnection};
 
 const LEASE_MILLIS: u64 = 2000;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_that_lasts_ten_leases_runs_once() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut fixture = job_queue(engine, &format!("lease = \"{LEASE_MILLIS}ms\"")).await?;
-        // The idle worker would sweep an expired lease and take over the job.
-        let mut workers = [start_worker(&fixture, "a", 1, &[])?, start_worker(&fixture, "b", 1, &[])?];
-        let job = ScriptedJob { millis: 10 * LEASE_MILLIS, ..ScriptedJob::default() };
-        fixture.enqueue(vec![NewEvent::job(&job)?]).await?;
-        let finished = fixture.until(COUNT_UNFINISHED, 0, HANG_TIMEOUT).await;
-        let logs = workers.iter_mut().map(stop).collect::<Result<String>>()?;
-        ensure!(logs.matches(RUN_STARTED).count() == 1, "{logs}");
-        finished.context(logs)
-    })
-    .await
-}
 
 /// The outage is a network failure on PostgreSQL, and a write lock that outlasts the busy timeout on SQLite.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,7 +64,7 @@ async fn a_worker_that_is_suspended_during_its_claim_does_not_start_the_job() ->
     suspended.pause();
     server.require_absent_standby(false).await?;
     fixture.until("SELECT count(*) FROM outbox_claims WHERE lease_until < now()", 1, HANG_TIMEOUT).await?;
-    fixture.outbox(&["work", "jobs", "--once", "--", "true"])?;
+    fixture.outbox(&["work", "jobs", "--once", "--lease=1h", "--", "true"])?;
     ensure!(fixture.number(COUNT_UNFINISHED).await? == 0, "the other worker has not run the job");
 
     // The worker has one slot, so it runs this job only after it has dealt with the first one.

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::Engine;
 
 use super::receiver::{Receiver, Request, Response};
-use super::{ENGINES, PUBLISHED, TIMEOUT, events_for, fixture};
+use super::{ENGINES, PUBLISHED, events_for, fixture};
 
 const QUICK_RETRY: &str = "retry = { initial = \"50ms\", max = \"50ms\" }";
 const SNOOZED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND held_since IS NOT NULL";
@@ -36,13 +37,13 @@ async fn one_destinations_errors_pause_only_that_destination() -> Result<()> {
         let mut fixture = fixture(engine, &receiver, "", "").await?;
         fixture.enqueue(events_for("broken", 100)).await?;
         let relay = fixture.relay("relay")?;
-        fixture.until(SNOOZED, 100, TIMEOUT).await.with_context(|| relay.log())?;
+        fixture.until(SNOOZED, 100, HANG_TIMEOUT).await.with_context(|| relay.log())?;
         let requests = receiver.count(is_broken);
         fixture
             .enqueue([events_for("broken", 110).split_off(100), events_for("healthy", 1)].concat())
             .await?;
-        fixture.until(PUBLISHED, 1, TIMEOUT).await.with_context(|| relay.log())?;
-        fixture.until(&format!("{SNOOZED} AND retry_count = 0"), 110, TIMEOUT).await?;
+        fixture.until(PUBLISHED, 1, HANG_TIMEOUT).await.with_context(|| relay.log())?;
+        fixture.until(&format!("{SNOOZED} AND retry_count = 0"), 110, HANG_TIMEOUT).await?;
         ensure!(receiver.count(is_broken) == requests, "{status}: Retry-After was ignored");
         ensure!(!relay.log().contains("sink unavailable"), "{status}: {}", relay.log());
     }
@@ -63,9 +64,9 @@ async fn one_events_404_does_not_pause_other_keys() -> Result<()> {
     let mut fixture = fixture(Engine::Sqlite, &receiver, "retry.initial = \"1h\"", "").await?;
     fixture.insert("bad", 3).await?;
     let _relay = fixture.relay("relay")?;
-    fixture.until(SNOOZED, 1, TIMEOUT).await?;
+    fixture.until(SNOOZED, 1, HANG_TIMEOUT).await?;
     fixture.insert("good", 1).await?;
-    fixture.until(&format!("{PUBLISHED} AND last_error IS NULL"), 1, TIMEOUT).await
+    fixture.until(&format!("{PUBLISHED} AND last_error IS NULL"), 1, HANG_TIMEOUT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -75,7 +76,7 @@ async fn a_poison_event_on_a_quiet_system_needs_only_one_later_success() -> Resu
         let mut fixture = fixture(engine, &receiver, QUICK_RETRY, "").await?;
         fixture.insert("good", 1).await?;
         let relay = fixture.relay("relay")?;
-        fixture.until(PUBLISHED, 1, TIMEOUT).await?;
+        fixture.until(PUBLISHED, 1, HANG_TIMEOUT).await?;
         tokio::time::sleep(QUIET_PERIOD).await;
         fixture.insert("bad", 1).await?;
         receiver.wait_for(20, |request| request.key == "bad")?;
@@ -84,7 +85,7 @@ async fn a_poison_event_on_a_quiet_system_needs_only_one_later_success() -> Resu
             "this could be an outage"
         );
         fixture.insert("good", 1).await?;
-        fixture.until(FAILED, 1, TIMEOUT).await.with_context(|| relay.log())?;
+        fixture.until(FAILED, 1, HANG_TIMEOUT).await.with_context(|| relay.log())?;
         ensure!(!relay.log().contains("sink unavailable"), "{status}: {}", relay.log());
     }
     Ok(())

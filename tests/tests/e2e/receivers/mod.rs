@@ -4,15 +4,12 @@ mod failing;
 mod receiver;
 mod slow;
 
-use std::time::Duration;
-
 use anyhow::Result;
 use outbox_schema::NewEvent;
 use outbox_tests::fixture::{Engine, Fixture};
 
 use self::receiver::Receiver;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
 

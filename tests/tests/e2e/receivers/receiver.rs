@@ -2,15 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::process::wait_until;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
-
-use super::TIMEOUT;
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -23,7 +21,6 @@ pub(super) enum Response {
     Status(u16),
     /// Responds with this status and `Retry-After: 600`.
     RetryLater(u16),
-    OkAfter(Duration),
     /// Responds with 200 once the test calls [`Receiver::release`].
     Held,
 }
@@ -61,7 +58,7 @@ impl Receiver {
     }
 
     pub(super) fn wait_for(&self, count: usize, matches: impl Fn(&Request) -> bool) -> Result<()> {
-        wait_until("the requests arrive", TIMEOUT, || self.count(&matches) >= count)
+        wait_until("the requests arrive", HANG_TIMEOUT, || self.count(&matches) >= count)
     }
 
     /// Checks that every event arrived only once, and in the order of its key.
@@ -106,10 +103,6 @@ async fn serve(
         let (status, extra) = match response {
             Response::Status(status) => (status, ""),
             Response::RetryLater(status) => (status, "retry-after: 600\r\n"),
-            Response::OkAfter(delay) => {
-                tokio::time::sleep(delay).await;
-                (200, "")
-            }
             Response::Held => {
                 released.cancelled().await;
                 (200, "")

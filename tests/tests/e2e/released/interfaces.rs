@@ -61,7 +61,7 @@ fn settings_keep_their_names_defaults_and_values() -> Result<()> {
     check_settings(lines("settings.txt")?.into_iter().filter(|line| !is_about_a_broker(line)))
 }
 
-#[cfg(feature = "all-sinks")]
+#[cfg(feature = "integrations")]
 #[test]
 fn broker_sinks_keep_their_options() -> Result<()> {
     check_settings(lines("settings.txt")?.into_iter().filter(|line| is_about_a_broker(line)))

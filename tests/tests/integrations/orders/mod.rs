@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outbox_tests::brokers::{free_port, nats::Nats, rabbitmq, redis::Redis, wait_for_port};
+use outbox_tests::brokers::{free_port, wait_for_port};
 use outbox_tests::fixture::{Database, Engine, Fixture};
 use outbox_tests::postgres;
 use outbox_tests::process::{Relay, orders_bin, outbox_bin, wait_until};

@@ -1,9 +1,9 @@
 //! Edits, removes and pauses schedules over weeks, and corrects their clock.
 
 use anyhow::Result;
-use serde_json::{Value, json};
-use outbox_tests::schedules::{Site, schedule, short, tick_of};
 use outbox_tests::fixture::on_both_engines;
+use outbox_tests::schedules::{Site, schedule, short, tick_of};
+use serde_json::{Value, json};
 
 /// Runs a process with `settings` once. Returns and deletes the events that were enqueued, with their types.
 async fn fire(site: &mut Site, time: &str, settings: &[String]) -> Result<Vec<String>> {
@@ -16,7 +16,7 @@ async fn fire(site: &mut Site, time: &str, settings: &[String]) -> Result<Vec<St
 }
 
 fn json_at(site: &Site, time: &str, settings: &[String], command: &str) -> Result<Value> {
-    Ok(serde_json::from_str(site: &Site.outbox_at(time, settings, &[command, "--format", "json"])?)?)
+    Ok(serde_json::from_str(&site.outbox_at(time, settings, &[command, "--format", "json"])?)?)
 }
 
 const NONE: [&str; 0] = [];

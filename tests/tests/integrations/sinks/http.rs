@@ -12,15 +12,16 @@ use async_trait::async_trait;
 use outbox_schema::NewEvent;
 use outbox_tests::brokers::{free_port, kill, wait_for_port};
 use outbox_tests::certificates::make_certificates;
+use outbox_tests::consume::received;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::process::{child_command, fake_clock, spawn};
+use outbox_tests::process::{child_command, fake_clock, python, spawn};
 use serde::Serialize;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
-use super::{Broker, Received, fidelity, missing, outage, python, received, relay_config, tls};
+use super::{Broker, Received, fidelity, missing, outage, relay_config, tls};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";

@@ -11,6 +11,7 @@ use outbox_schema::NewEvent;
 use outbox_tests::brokers::nats::Nats;
 use outbox_tests::brokers::redis::Redis;
 use outbox_tests::brokers::{free_port, kill, rabbitmq, wait_for_port};
+use outbox_tests::consume::{Received, consume, received};
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::{child_command, python, spawn};
 use processed_events::{EventMeta, MetaError};
@@ -18,7 +19,6 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::kafka::Cluster;
-use super::{Received, consume, received};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ENVELOPES: [&str; 3] = ["raw", "cloudevents-binary", "cloudevents-structured"];

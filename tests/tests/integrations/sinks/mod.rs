@@ -20,16 +20,9 @@ mod redis;
 mod shards;
 mod tls;
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::process::Stdio;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use async_trait::async_trait;
-use base64::Engine as _;
 use outbox_tests::consume::{Received, consume};
-use serde::Deserialize;
-use uuid::Uuid;
 
 /// A server that a sink delivers to.
 #[async_trait]

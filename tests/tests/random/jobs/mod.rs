@@ -4,6 +4,7 @@ mod contention;
 mod ledger;
 mod operator;
 mod overlaps;
+mod renewal;
 mod scenario;
 mod soak;
 mod system;

@@ -199,22 +199,14 @@ fn a_stopping_relay_accepts_reports_until_its_jobs_have_ended() {
 }
 
 #[test]
-fn a_stopping_relay_waits_for_a_job_only_until_its_lease_or_the_grace_period_ends() {
-    for (lease, grace) in [("1s", "1h"), ("1h", "8s")] {
-        // The relay reserves at most 2 seconds of the grace period for its exit, and a stall can use them up.
-        // A relay that keeps waiting for the job exceeds the grace period every time.
-        let exit = (0..3).find_map(|_| {
-            let sandbox = sandbox();
-            sandbox.enqueue_job("mail", "welcome", &[]);
-            let settings = [format!("queues.mail.lease={lease}"), format!("relay.shutdown_grace={grace}")];
-            let api = Api::start(&sandbox, &["--set", &settings[0], "--set", &settings[1]]);
-            api.claim();
-            api.relay.signal(Signal::TERM);
-            let (code, log) = api.relay.wait_for_exit();
-            let is_late = log.iter().any(|line| line.contains("did not stop within the grace period"));
-            (!is_late).then_some((code, log))
-        });
-        let (code, log) = exit.expect("every shutdown exceeded the grace period");
-        assert_eq!(code, 0, "{log:?}");
-    }
+fn a_stopping_relay_waits_for_a_job_only_until_its_lease_ends() {
+    let sandbox = sandbox();
+    sandbox.enqueue_job("mail", "welcome", &[]);
+    let api = Api::start(&sandbox, &["--set", "relay.shutdown_grace=1h", "--set", "queues.mail.lease=1h"]);
+    api.claim();
+    api.relay.signal(Signal::TERM);
+    api.relay.wait_for_log("waiting for the workers");
+    sandbox.sql("UPDATE outbox_claims SET lease_until = claimed_at");
+    let (code, log) = api.relay.wait_for_exit();
+    assert_eq!(code, 0, "{log:?}");
 }

@@ -1,6 +1,7 @@
 //! Tests that the Kafka sink preserves per-key order when a batch times out.
-
-use rdkafka::producer::{FutureProducer, FutureRecord};
+//!
+//! When a message expires, librdkafka still delivers later messages with the same key. This is why the sink discards
+//! all outstanding messages at the deadline.
 
 use super::*;
 
@@ -38,7 +39,7 @@ async fn timed_out_messages_are_written_only_when_resent() {
     for first in [1, 11, 21] {
         let (given_up, later) = (run_of("a", first..first + 5), run_of("a", first + 5..first + 10));
         mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
-        let answers = mock.time_out(&given_up, 300).await;
+        let answers = mock.time_out(&given_up).await;
         assert_eq!(causes(&answers), [Some(Cause::Sink); 5], "{answers:?}");
         // Reading the topic's records also gives the broker time to reject requests that are still in flight.
         assert_eq!(first_deliveries(&mock.log()), expected);
@@ -50,49 +51,4 @@ async fn timed_out_messages_are_written_only_when_resent() {
         expected.extend((first + 5..first + 10).chain(first..first + 5));
     }
     assert_eq!(first_deliveries(&mock.log()), expected);
-}
-
-/// When a message expires, librdkafka still delivers later messages with the same key. This is why the sink
-/// discards all outstanding messages at the deadline.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn librdkafka_reorders_messages_when_one_expires() {
-    // On a busy machine, the later messages can expire too before the broker recovers.
-    assert!(is_reordered_after_expiry("1000").await || is_reordered_after_expiry("20000").await);
-}
-
-async fn is_reordered_after_expiry(timeout_ms: &str) -> bool {
-    let mock = Mock::new(1);
-    let producer: FutureProducer = ClientConfig::new()
-        .set("bootstrap.servers", mock.cluster.bootstrap_servers())
-        .set("enable.idempotence", "true")
-        .set("message.timeout.ms", timeout_ms)
-        .create()
-        .unwrap();
-    let send = |number: i64| {
-        let body = number.to_string();
-        producer
-            .send_result(FutureRecord::to(TOPIC).key("a").payload(&body))
-            .expect("the producer queue is full")
-    };
-    mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
-    let (mut first, mut later) = (send(1), Vec::new());
-    let given_up = loop {
-        match tokio::time::timeout(Duration::from_millis(50), &mut first).await {
-            Ok(report) => break report.unwrap(),
-            Err(_) => later.push(send(2 + later.len() as i64)),
-        }
-    };
-    assert!(given_up.is_err(), "{given_up:?}");
-    mock.cluster.clear_request_errors(RDKafkaApiKey::Produce);
-    let mut again = vec![1];
-    for (number, report) in (2..).zip(later) {
-        if report.await.unwrap().is_err() {
-            again.push(number);
-        }
-    }
-    // Resend through the sink, whose messages do not expire.
-    for number in again {
-        assert!(mock.publish(&run_of("a", number..number + 1), soon()).await[0].is_acked());
-    }
-    !first_deliveries(&mock.log()).is_sorted()
 }

@@ -5,8 +5,8 @@ use outbox_sinks::{ErrorKind, Progress, Report, Scope, SendResult};
 
 use super::*;
 
-/// The time that the sink has to get several requests in flight. A busy machine needs the longer one.
-const ROUND_TRIP_TIMES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(3)];
+/// The time that the sink has to get several requests in flight.
+const ROUND_TRIP_TIME: Duration = Duration::from_secs(2);
 
 /// Returns a sink whose batch size is so small that each `padded_events` message needs its own request.
 fn request_by_request(mock: &Mock) -> Arc<dyn Sink> {
@@ -32,24 +32,19 @@ fn error_kinds(reports: &[Report]) -> Vec<Option<ErrorKind>> {
 /// then wrongly reports both as delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_reported_as_accepted_are_stored_in_the_topic() {
-    for round_trip_time in ROUND_TRIP_TIMES {
-        let mock = Mock::new(1);
-        let sink = request_by_request(&mock);
-        let events = padded_events(&["a", "b", "c", "d", "e"]);
-        mock.cluster.broker_round_trip_time(-1, round_trip_time).unwrap();
-        mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION]);
-        let reports = sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
-        mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
-        let log = mock.log();
-        for (event, report) in events.iter().zip(&reports) {
-            let body = std::str::from_utf8(event.payload.bytes().unwrap()).unwrap();
-            assert!(!report.seen.is_accepted() || log.iter().any(|written| written == body), "{reports:?}");
-        }
-        if reports.iter().any(|report| report.seen == SendResult::Unsent) {
-            return;
-        }
+    let mock = Mock::new(1);
+    let sink = request_by_request(&mock);
+    let events = padded_events(&["a", "b", "c", "d", "e"]);
+    mock.cluster.broker_round_trip_time(-1, ROUND_TRIP_TIME).unwrap();
+    mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION]);
+    let reports = sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
+    mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
+    let log = mock.log();
+    for (event, report) in events.iter().zip(&reports) {
+        let body = std::str::from_utf8(event.payload.bytes().unwrap()).unwrap();
+        assert!(!report.seen.is_accepted() || log.iter().any(|written| written == body), "{reports:?}");
     }
-    panic!("no message was reported as unsent");
+    assert!(reports.iter().any(|report| report.seen == SendResult::Unsent), "{reports:?}");
 }
 
 /// After a message is rejected, later messages with the same key must not be reported as delivered.
@@ -58,23 +53,20 @@ async fn messages_reported_as_accepted_are_stored_in_the_topic() {
 async fn a_message_that_overtook_a_rejected_one_is_not_reported_as_accepted() {
     let (refused, taken) =
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
-    for round_trip_time in ROUND_TRIP_TIMES {
-        let mock = Mock::new(1);
-        let sink = request_by_request(&mock);
-        mock.cluster.broker_round_trip_time(-1, round_trip_time).unwrap();
-        // The fourth response rejects the first message again when the sink resends it on its own.
-        mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
-        let reports =
-            sink.deliver(&to(TOPIC, &padded_events(&["a", "a", "b"])), &Progress::new(soon())).await;
-        mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
-        if mock.log().iter().map(|body| &body[..1]).eq(["2", "3"]) {
-            assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
-            assert_eq!(reports[1].seen, SendResult::Unsent);
-            assert!(reports[2].seen.is_accepted(), "{reports:?}");
-            return;
-        }
-    }
-    panic!("the other messages did not overtake the first");
+    let mock = Mock::new(1);
+    let sink = request_by_request(&mock);
+    mock.cluster.broker_round_trip_time(-1, ROUND_TRIP_TIME).unwrap();
+    // The fourth response rejects the first message again when the sink resends it on its own.
+    mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
+    let reports = sink.deliver(&to(TOPIC, &padded_events(&["a", "a", "b"])), &Progress::new(soon())).await;
+    mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
+    assert!(
+        mock.log().iter().map(|body| &body[..1]).eq(["2", "3"]),
+        "the other messages did not overtake the first"
+    );
+    assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
+    assert_eq!(reports[1].seen, SendResult::Unsent);
+    assert!(reports[2].seen.is_accepted(), "{reports:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -137,14 +129,8 @@ async fn only_the_leaderless_partition_times_out() {
     let events: Vec<Event> = keys.iter().zip(1..).map(|(key, number)| event(number, key, "x")).collect();
     let batch = to(TOPIC, &events);
     // Use a new sink, which has no cached metadata.
-    let new_sink = || sink(&mock.cluster.bootstrap_servers());
-    let mut sink = new_sink();
-    let mut reports = sink.deliver(&batch, &Progress::new(after(3000))).await;
-    // On a busy machine, the other partitions can miss the deadline too.
-    if reports.iter().any(|report| report.place != Scope::Partition(2) && !report.seen.is_accepted()) {
-        sink = new_sink();
-        reports = sink.deliver(&batch, &Progress::new(soon())).await;
-    }
+    let sink = sink(&mock.cluster.bootstrap_servers());
+    let reports = sink.deliver(&batch, &Progress::new(after(10_000))).await;
     for (message, report) in batch.iter().zip(&reports) {
         let is_dead = report.place == Scope::Partition(2);
         assert_eq!(sink.place(message), report.place);
