@@ -12,22 +12,23 @@ client_tools=$tools/client-tools
 
 has_postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || [ -n "${OUTBOX_TEST_POSTGRES_BIN:-}" ]; }
 
-install_quick_packages() {
+install_gate_packages() {
   local missing=()
   hash cc c++ make perl 2>/dev/null || missing+=(build-essential)
   has_postgres || missing+=(postgresql)
-  command -v pgbouncer >/dev/null || missing+=(pgbouncer)
   command -v sqlite3 >/dev/null || missing+=(sqlite3)
+  command -v openssl >/dev/null || missing+=(openssl)
+  command -v python3 >/dev/null || missing+=(python3)
+  apt_install "${missing[@]}"
+}
+
+install_integration_packages() {
+  local missing=()
+  command -v pgbouncer >/dev/null || missing+=(pgbouncer)
   command -v zsh >/dev/null || missing+=(zsh)
   command -v fish >/dev/null || missing+=(fish)
   command -v pkg-config >/dev/null || missing+=(pkg-config)
   pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
-  command -v openssl >/dev/null || missing+=(openssl)
-  apt_install "${missing[@]}"
-}
-
-install_other_packages() {
-  local missing=()
   command -v shellcheck >/dev/null || missing+=(shellcheck)
   python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
   # The feature sqlite-unbundled makes its bindings from the system's header, which takes minutes.

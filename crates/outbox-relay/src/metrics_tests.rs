@@ -12,7 +12,7 @@ use super::*;
 const PAGE_HEADER: &str = "\
 # Metrics reference
 
-<!-- Generated from metrics.rs. To update, run: UPDATE_EXPECT=1 scripts/test --quick reference -->
+<!-- Generated from metrics.rs. To update, run: UPDATE_EXPECT=1 scripts/test reference -->
 
 This page lists the Prometheus metrics that `outbox run` exports. To see their current values, run:
 

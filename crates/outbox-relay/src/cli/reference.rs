@@ -2,6 +2,7 @@
 //!
 //! The test fails if the page is stale. Run it with `UPDATE_EXPECT=1` to rewrite the page.
 
+use clap::builder::PossibleValue;
 use clap::{Arg, Command, CommandFactory};
 use expect_test::expect_file;
 
@@ -91,10 +92,14 @@ fn row(arg: &Arg) -> String {
         sentences.push("Required".to_owned());
     }
     if arg.get_action().takes_values() {
-        let values: Vec<String> =
-            arg.get_possible_values().iter().map(|value| format!("`{}`", value.get_name())).collect();
+        let possible = arg.get_possible_values();
+        let mut values: Vec<&str> = possible.iter().map(PossibleValue::get_name).collect();
+        // The page must not depend on the features of the build that writes it.
+        if arg.get_id() == "sink" && !values.is_empty() {
+            values = super::init::all_sink_types();
+        }
         if !values.is_empty() {
-            sentences.push(format!("Values: {}", values.join(", ")));
+            sentences.push(format!("Values: `{}`", values.join("`, `")));
         }
         sentences
             .extend(arg.get_default_values().iter().map(|value| format!("Default: `{}`", value.display())));

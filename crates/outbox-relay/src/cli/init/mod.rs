@@ -159,3 +159,9 @@ fn print_next_steps(sink: SinkTemplate) -> Result<(), Failure> {
     }
     Ok(())
 }
+
+/// Returns the sink types of a build with the default features.
+#[cfg(test)]
+pub(super) fn all_sink_types() -> Vec<&'static str> {
+    template::TEMPLATES.iter().map(|template| template.kind).collect()
+}
