@@ -79,16 +79,20 @@ impl Migrator {
 
     /// Begins a transaction and takes the migration lock, so that only one process migrates at a time.
     async fn begin(&self, connection: &mut PgConnection) -> Result<(), StoreError> {
-        self.bounded(self.execute(connection, "begin")).await?;
         let mut reported = Instant::now();
-        while !self.value::<bool>(connection, include_str!("../sql/migrations_lock.sql")).await? {
+        loop {
+            self.bounded(self.execute(connection, "begin")).await?;
+            if self.value(connection, include_str!("../sql/migrations_lock.sql")).await? {
+                return Ok(());
+            }
+            // If the other process's index build has seen this attempt's snapshot, it waits for this transaction to end.
+            self.bounded(self.execute(connection, "rollback")).await?;
             if reported.elapsed() > REPORT_INTERVAL {
                 tracing::warn!("waiting for another process to finish migrating");
                 reported = Instant::now();
             }
             sleep(LOCK_POLL_INTERVAL).await;
         }
-        Ok(())
     }
 
     /// Returns the migrations missing from `outbox_migrations`, in two groups: those that a copied schema
@@ -133,10 +137,11 @@ impl Migrator {
         Ok(is_pending)
     }
 
-    /// Builds the index on a second connection that has no timeout. During the build, the `monitor`
-    /// connection holds the migration lock and is used to report progress.
-    async fn build_index(&self, monitor: &mut PgConnection, index: &Index) -> Result<(), StoreError> {
-        self.bounded(self.execute(monitor, "set local idle_in_transaction_session_timeout = 0")).await?;
+    /// Builds the index on a second connection that has no timeout. During the build, `lock_holder` keeps the migration
+    /// lock. It must run no query, because a build that sees its snapshot would wait for its transaction for ever.
+    async fn build_index(&self, lock_holder: &mut PgConnection, index: &Index) -> Result<(), StoreError> {
+        const KEEP_OPEN: &str = "set local idle_in_transaction_session_timeout = 0";
+        self.bounded(self.execute(lock_holder, KEEP_OPEN)).await?;
         let mut builder = self.server.connect(Duration::ZERO).await?;
         let guard = self.cancellations.guard(&self.server);
         let find_blockers = include_str!("../sql/index_blockers.sql").replace("{tag}", &guard.tag);
@@ -148,12 +153,22 @@ impl Migrator {
                     outcome.map_err(store_error)?;
                     break;
                 }
-                let waiting_for: Option<String> = self.value(monitor, &find_blockers).await?;
+                // This takes no snapshot, and keeps the connection from looking idle to a firewall.
+                self.bounded(self.execute(lock_holder, KEEP_OPEN)).await?;
+                let waiting_for = self.blockers(&find_blockers).await.ok().flatten();
                 tracing::warn!(index = index.name, waiting_for, "the migration is still building an index");
             }
         }
         guard.disarm();
         Ok(())
+    }
+
+    /// Runs the query for a build's blockers on a connection of its own.
+    async fn blockers(&self, sql: &str) -> Result<Option<String>, StoreError> {
+        let mut connection = self.server.connect(self.statement_timeout).await?;
+        let blockers = self.value(&mut connection, sql).await;
+        let _ = self.bounded(connection.close()).await;
+        blockers
     }
 
     async fn execute(&self, connection: &mut PgConnection, sql: &str) -> Result<(), sqlx::Error> {

@@ -44,6 +44,8 @@ const WITH_INDEX: &[Migration] = &[
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) select 'Order', '1'";
 const INDEX_IS_DONE: &str = "select indisvalid and exists (select from outbox_migrations where version = 2) \
                              from pg_index where indexrelid = 'outbox_by_type'::regclass";
+const LOCK_HOLDER: &str =
+    "pg_stat_activity join pg_locks using (pid) where datname = current_database() and locktype = 'advisory'";
 const IS_WAITING: &str =
     "exists (select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock')";
 
@@ -202,9 +204,30 @@ async fn a_slow_index_build_outlasts_the_statement_timeout() {
     let (applied, ()) = tokio::join!(migrator.apply(WITH_INDEX), async {
         database.until(IS_WAITING).await;
         tokio::time::sleep(Duration::from_secs(6)).await;
+        // The build has reported its blockers. It could deadlock with a query in the transaction that holds the lock.
+        database.until(&format!("select query like 'set local %' from {LOCK_HOLDER}")).await;
         drop(producer);
     });
     assert_eq!(applied.unwrap(), [2]);
+}
+
+/// An index build would wait for such a transaction, while the transaction waits for the migration lock.
+#[tokio::test]
+async fn a_process_keeps_no_transaction_open_while_it_waits_for_the_migration_lock() {
+    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
+    let producer = database.open_producer_transaction().await;
+    let (building, waiting) = (database.migrator(60), database.migrator(60));
+    let (built, waited) = tokio::join!(building.apply(WITH_INDEX), async {
+        database.until(IS_WAITING).await;
+        let is_between_attempts = "exists (select from pg_stat_activity \
+            where datname = current_database() and state = 'idle' and query = 'rollback')";
+        let release = async {
+            database.until(is_between_attempts).await;
+            drop(producer);
+        };
+        tokio::join!(waiting.apply(WITH_INDEX), release).0
+    });
+    assert_eq!((built.unwrap(), waited.unwrap()), (vec![2], vec![]));
 }
 
 #[tokio::test]
