@@ -5,7 +5,6 @@ use outbox_store::Store;
 use outbox_store::contract::{insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
-use sqlx::Connection;
 
 pub(super) async fn store(url: &str) -> PostgresStore {
     PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect")

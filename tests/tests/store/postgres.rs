@@ -12,7 +12,7 @@ use outbox_store::{
     Claim, Claimed, Published, QueuePolicy, SchemaState, Settled, Store, StoreError, Verdict,
 };
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::shared;
+use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use uuid::Uuid;
@@ -515,11 +515,12 @@ async fn terminated_sessions_cause_only_one_error() {
     let store = open(&h, Duration::from_secs(10)).await;
     let (one, other) = tokio::join!(store.ping(), store.ping());
     one.and(other).expect("open two connections");
-    h.edit(
-        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
-         WHERE datname = current_database() AND application_name = 'outbox' AND pid <> pg_backend_pid()",
-    )
-    .await;
+    let sessions = "pg_stat_activity WHERE datname = current_database() AND application_name = 'outbox'";
+    h.edit(&format!("SELECT pg_terminate_backend(pid) FROM {sessions}")).await;
+    let mut observer = PgConnection::connect(h.url()).await.expect("connect");
+    until_true(&mut observer, &format!("NOT EXISTS (SELECT FROM {sessions})"))
+        .await
+        .expect("the sessions end");
     assert!(matches!(store.ping().await, Err(StoreError::Unavailable(_))));
     let (one, other) = tokio::join!(store.ping(), store.ping());
     one.and(other).expect("the pool should reconnect after one error");

@@ -2,13 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
-use outbox_tests::grants::documented_grants;
-use outbox_tests::job_queue::stop;
-use outbox_tests::postgres::shared;
 use outbox_tests::process::Relay;
-use outbox_tests::proxy::{Condition, Proxy};
 use outbox_tests::schedules::{EVERY_SECOND, expect_every_tick};
 use outbox_tests::seed;
 use rand::rngs::StdRng;
