@@ -1,5 +1,4 @@
-//! Tests the rows that `outbox-schema` writes through sqlx and the privileges it needs, on each PostgreSQL
-//! test server.
+//! Tests the rows that `outbox-schema` writes through sqlx and the privileges it needs, on PostgreSQL.
 
 use std::time::Duration;
 

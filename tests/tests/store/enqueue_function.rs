@@ -1,5 +1,4 @@
-//! Tests that the SQL function `outbox_enqueue` behaves like the `outbox-schema` crate, on each PostgreSQL
-//! test server.
+//! Tests that the SQL function `outbox_enqueue` behaves like the `outbox-schema` crate, on PostgreSQL.
 
 use outbox_schema::{NewEvent, idempotent_id};
 use outbox_store::SchemaState;

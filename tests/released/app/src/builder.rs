@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::traits::RecordingSink;
-use crate::{HANG_TIMEOUT, HOUR, Result, tell};
+use crate::{tell, Result, HANG_TIMEOUT, HOUR};
 
 pub async fn run(folder: &Path) -> Result {
     let (database, url) =

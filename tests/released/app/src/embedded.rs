@@ -11,11 +11,11 @@ use outbox_sinks::blame::{Blame, Fault, Finding, Judge};
 use outbox_sinks::{About, Complaint, Message, Place, Progress, Seen, Sink};
 use outbox_store::{Address, Database, Event, EventState, EventStory, RelaySign, Selection, Store};
 use outbox_sweeper::{Sweeper, SweeperSettings};
-use tokio::time::{Instant, timeout};
+use tokio::time::{timeout, Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::traits::{Forward, RecordingSink};
-use crate::{HANG_TIMEOUT, HOUR, Result, tell};
+use crate::{tell, Result, HANG_TIMEOUT, HOUR};
 
 const CONFIG: &str = r#"
 [queues.default]

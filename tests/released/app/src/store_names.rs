@@ -2,7 +2,7 @@
 
 use processed_events::EventMeta;
 
-use crate::{Result, tell};
+use crate::{tell, Result};
 
 const ID: &str = "01980000-0000-7000-8000-000000000001";
 

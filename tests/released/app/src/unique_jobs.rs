@@ -10,7 +10,7 @@ use outbox_worker::{Job, JobArgs, JobError, JobPolicy, Ordering, Queue, RateLimi
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::{HANG_TIMEOUT, HOUR, Result, tell};
+use crate::{tell, Result, HANG_TIMEOUT, HOUR};
 
 #[derive(Deserialize, Serialize)]
 struct Reindex;

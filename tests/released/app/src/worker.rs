@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use outbox_schema::{KEYLESS_JOB_TYPE, NewEvent, Outbox, enqueue_all};
+use outbox_schema::{enqueue_all, NewEvent, Outbox, KEYLESS_JOB_TYPE};
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{Address, Database, EventState};
 use outbox_worker::{
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{HANG_TIMEOUT, HOUR, Result, sendable, tell};
+use crate::{sendable, tell, Result, HANG_TIMEOUT, HOUR};
 
 /// A job that names the outcome that its handler chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]

@@ -1,4 +1,4 @@
-//! Tests the job protocol on SQLite and on every PostgreSQL version. These tests are not part of the store
+//! Tests the job protocol on SQLite and on PostgreSQL. These tests are not part of the store
 //! contract, because a store does not have to support jobs.
 
 mod backlog;

@@ -1,4 +1,4 @@
-//! Tests the `processed-events` crate with all four drivers, on SQLite and each PostgreSQL test server.
+//! Tests the `processed-events` crate with all four drivers, on SQLite and PostgreSQL.
 
 mod batches;
 mod client;
