@@ -31,6 +31,8 @@ async fn a_role_with_the_documented_grants_catches_up_after_an_outage() -> Resul
     link.set_condition(Condition::Reset);
     relay.wait_for_log("cannot fire a schedule", HANG_TIMEOUT).await?;
     sleep(Duration::from_secs(2)).await;
+    // The outage may have swallowed the response to a claim.
+    fixture.expire_leases().await?;
     link.set_condition(Condition::Healthy);
     expect_every_tick(&mut fixture).await.with_context(|| relay.log())?;
     fixture
