@@ -2,7 +2,7 @@
 dev:
     cargo dev
 
-# Run all checks and tests. `just test --long` adds the long runs.
+# Run the gate. `just test --full` adds the integrations, as CI does.
 test *args:
     scripts/test {{ args }}
 
