@@ -118,15 +118,8 @@ fn check_path(path: &Path, create: bool) -> Result<(), Error> {
     }
 }
 
-#[cfg(unix)]
 fn check_readable(path: &Path) -> std::io::Result<()> {
     Ok(rustix::fs::access(path, rustix::fs::Access::READ_OK)?)
-}
-
-/// Does nothing on this platform. SQLite reports the error later if the file is unreadable.
-#[cfg(not(unix))]
-fn check_readable(_path: &Path) -> std::io::Result<()> {
-    Ok(())
 }
 
 fn check_missing(path: &Path, create: bool) -> Result<(), Error> {

@@ -3,6 +3,7 @@
 //! SQLite keeps using the old file in that case. The relay would never see events written to the new file,
 //! and a checkpoint of the old WAL would corrupt a backup that was copied over the database.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -80,19 +81,10 @@ fn file_changed(file: &Path, change: &str) -> Error {
 }
 
 /// Returns the file's identity, or `None` if the file does not exist.
-#[cfg(unix)]
 fn file_id(path: &Path) -> std::io::Result<Option<FileId>> {
-    use std::os::unix::fs::MetadataExt;
     match std::fs::metadata(path) {
         Ok(found) => Ok(Some((found.dev(), found.ino()))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Always fails, which disables the check for replaced files. On these platforms an open file cannot be
-/// renamed or deleted.
-#[cfg(not(unix))]
-fn file_id(_path: &Path) -> std::io::Result<Option<FileId>> {
-    Err(std::io::ErrorKind::Unsupported.into())
 }

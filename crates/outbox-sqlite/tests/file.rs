@@ -237,7 +237,6 @@ async fn older_tables_are_migrated_with_their_rows() {
 
 /// If the store kept running after its file was replaced, it would corrupt the replacement file and never see
 /// the events in it.
-#[cfg(unix)]
 #[tokio::test]
 async fn the_store_stops_when_its_file_is_replaced_or_deleted() {
     type Change = fn(&Database);
