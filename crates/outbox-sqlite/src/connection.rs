@@ -72,6 +72,9 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     conn.busy_timeout(options.busy_timeout.min(MAX_BUSY_TIMEOUT))?;
     conn.pragma_update(None, "foreign_keys", true)?;
     conn.pragma_update(None, "temp_store", "memory")?;
+    // On macOS, a plain `fsync` leaves the data in the drive's cache. A power failure after a checkpoint
+    // could then lose transactions that the WAL no longer holds. Other systems ignore this setting.
+    conn.pragma_update(None, "checkpoint_fullfsync", true)?;
     if !options.auto_checkpoint {
         conn.pragma_update(None, "wal_autocheckpoint", 0)?;
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
