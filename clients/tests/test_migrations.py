@@ -116,6 +116,21 @@ def test_packaged_migrations_give_the_same_schema_as_migrate_up(create, dialect,
         assert dialect == "postgres" or database.query("PRAGMA journal_mode") == [("wal",)]
 
 
+@pytest.mark.parametrize("dialect", ["postgres"])
+def test_the_schema_is_recreated_after_a_tool_has_dropped_its_tables(create, clients):
+    database = create()
+    database.query("CREATE FUNCTION outbox_report() RETURNS int LANGUAGE sql AS 'SELECT 1'")
+    database.outbox("migrate", "up")
+    expected = database.describe()
+    for migrate_again in [*clients, lambda database: database.outbox("migrate", "up")]:
+        [(tables,)] = database.query(
+            "SELECT string_agg(tablename, ',') FROM pg_tables WHERE schemaname = 'public'"
+        )
+        database.query(f"DROP TABLE {tables} CASCADE")
+        migrate_again(database)
+        assert database.describe() == expected
+
+
 def test_parallel_processes_migrate_once_and_leave_a_newer_release_alone(create, dialect, clients):
     database = create()
     with ThreadPoolExecutor(6) as pool:

@@ -44,18 +44,19 @@ const MULTIPLE_HOSTS_ERROR: &str =
 /// Returns an error if the URL is invalid or unsupported. Errors and warnings omit values that could be
 /// passwords.
 pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused> {
-    let (base, query) = url.split_once('?').unwrap_or((url, ""));
+    let url = canonical(url);
+    let (base, query) = url.split_once('?').unwrap_or((&url, ""));
     let pairs: Vec<&str> = query.split('&').filter(|pair| !pair.is_empty()).collect();
-    let value = |wanted: &str| {
-        pairs
-            .iter()
-            .filter_map(|pair| pair.split_once('='))
-            .find(|(key, _)| *key == wanted)
-            .map(|(_, value)| value)
+    let values = |wanted: &'static str| {
+        pairs.iter().filter_map(move |pair| pair.strip_prefix(wanted)?.strip_prefix('='))
     };
+    let value = |wanted| values(wanted).next();
     let authority = base.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or_default());
     let host = authority.rsplit('@').next().unwrap_or_default();
-    if [Some(host), value("host"), value("hostaddr"), value("port")].into_iter().flatten().any(is_list) {
+    // SQLAlchemy repeats the parameter instead of listing the hosts.
+    if [Some(host), value("host"), value("hostaddr"), value("port")].into_iter().flatten().any(is_list)
+        || values("host").any(|other| Some(other) != value("host"))
+    {
         return Err(Refused(MULTIPLE_HOSTS_ERROR.to_owned()));
     }
     if value("service").is_some() && host.is_empty() && value("host").or(value("hostaddr")).is_none() {
@@ -100,6 +101,39 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
     }
     let url = if kept.is_empty() { base.to_owned() } else { format!("{base}?{}", kept.join("&")) };
     Ok((PgConnectOptions::from_str(&url).map_err(|error| Refused(error.to_string()))?, warnings))
+}
+
+/// Rewrites the forms that libpq, SQLAlchemy, asyncpg and node-postgres accept, but sqlx does not.
+fn canonical(url: &str) -> String {
+    let (base, query) = url.split_once('?').unwrap_or((url, ""));
+    let (scheme, rest) = base.split_once("//").unwrap_or((base, ""));
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (login, server) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let (mut base, mut pairs) = (base.to_owned(), Vec::new());
+    if !authority.is_empty() && (server.is_empty() || server.starts_with(':')) {
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let parts = [("user", user), ("password", password), ("port", server.trim_start_matches(':'))];
+        pairs.extend(
+            parts.map(|(key, value)| format!("{key}={}", value.replace('&', "%26").replace('+', "%2B"))),
+        );
+        base = format!("{scheme}//{path}");
+    }
+    let has_mode = query.split('&').any(|pair| pair.starts_with("sslmode=") || pair.starts_with("ssl-mode="));
+    pairs.extend(query.split('&').map(|pair| match pair.split_once('=') {
+        Some(("sslmode", "no-verify")) => "sslmode=require".to_owned(),
+        Some(("ssl", "true" | "1" | "no-verify")) if !has_mode => "sslmode=require".to_owned(),
+        Some(("ssl", mode @ ("require" | "verify-ca" | "verify-full"))) if !has_mode => {
+            format!("sslmode={mode}")
+        }
+        Some(("host", host)) => match host.replace("%3A", ":").split_once(':') {
+            Some((name, port)) if port.parse::<u16>().is_ok() => format!("host={name}&port={port}"),
+            _ => pair.to_owned(),
+        },
+        _ => pair.to_owned(),
+    }));
+    // libpq treats an empty value as unset.
+    pairs.retain(|pair| pair.split_once('=').is_none_or(|(key, value)| !value.is_empty() || !is_known(key)));
+    format!("{base}?{}", pairs.join("&"))
 }
 
 /// Percent-encodes any `#` in the credentials, so that sqlx parses the URL as intended.
@@ -159,14 +193,39 @@ mod tests {
 
     #[test]
     fn urls_that_would_reach_the_wrong_server_are_rejected() {
-        for url in
-            ["postgres://u:hunter2@a,b/db", "postgres://a:5432,b:5432/db", "postgres:///db?host=a,b&user=u"]
-        {
+        for url in [
+            "postgres://u:hunter2@a,b/db",
+            "postgres://a:5432,b:5432/db",
+            "postgres:///db?host=a,b&user=u",
+            "postgres://u@/db?host=a:5432&host=b:5432",
+        ] {
             assert_eq!(refusal(url), MULTIPLE_HOSTS_ERROR, "{url}");
         }
         assert!(refusal("postgres:///?service=shop").contains("service files"));
         assert!(read("postgres://db/shop?service=shop").is_ok(), "the URL also gives a host");
         assert!(refusal("postgres://u:12?hunter2@db/shop").contains("%3F"));
+    }
+
+    #[test]
+    fn the_urls_of_other_drivers_are_accepted() {
+        for (url, equivalent) in [
+            ("postgres://u:a&b+c%40=@/db?host=/run/pg", "postgres://u:a%26b%2Bc%40%3D@%2Frun%2Fpg/db"),
+            ("postgres://u@:6432/db?host=h", "postgres://u@h:6432/db"),
+            ("postgres://u:p@?host=h&dbname=db&user=other", "postgres://other:p@h/db"),
+            ("postgres://u@/db?host=h%3A6432", "postgres://u@h:6432/db"),
+            ("postgres://u@h/db?host=&port=&sslmode=", "postgres://u@h/db"),
+            ("postgres://u@h/db?sslmode=no-verify", "postgres://u@h/db?sslmode=require"),
+            ("postgres://u@h/db?ssl=true", "postgres://u@h/db?sslmode=require"),
+            ("postgres://u@h/db?ssl=verify-full", "postgres://u@h/db?sslmode=verify-full"),
+            ("postgres://u@h/db?sslmode=verify-full&ssl=true", "postgres://u@h/db?sslmode=verify-full"),
+        ] {
+            let (options, _) = read(&normalize(url).expect(url)).expect(url);
+            assert_eq!(
+                format!("{options:?}"),
+                format!("{:?}", PgConnectOptions::from_str(equivalent).unwrap())
+            );
+        }
+        assert_eq!(read("postgres://u@/db?host=::1").unwrap().0.get_host(), "::1");
     }
 
     #[test]

@@ -1,6 +1,21 @@
 do $outbox$
-declare v_names name[] := string_to_array('{functions}', ' '); v_repair text;
+declare v_names name[] := string_to_array('{functions}', ' '); v_drop text; v_repair text;
 begin
+  -- A tool that drops only the tables, such as TypeORM's dropSchema, leaves objects that the first migrations create.
+  if not exists (select from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+      where n.nspname = {schema_literal} and c.relname in ('outbox_tasks', 'outbox_queues')) then
+    select 'drop function ' || string_agg(p.oid::regprocedure::text, ', ') into v_drop
+    from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
+    where n.nspname = {schema_literal}
+      and p.proname = any(v_names || '{outbox_past_is_ready,outbox_wake_up,outbox_guard}'::name[])
+    -- Without this function, any others belong to the application.
+    having bool_or(p.proname = 'outbox_xid_first');
+    if v_drop is not null then
+      execute v_drop;
+      drop type if exists {schema}.outbox_status;
+    end if;
+  end if;
+
   -- After an upgrade by an administrator, some trigger functions may belong to that administrator. The role
   -- that owns the other outbox functions cannot replace those trigger functions.
   select string_agg(format('ALTER FUNCTION %I.%I() OWNER TO %s;', n.nspname, p.proname, claim.proowner::regrole), ' ')
