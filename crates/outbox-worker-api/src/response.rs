@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use outbox_runtime::jobs::dispatch::ClaimedJob;
+use outbox_runtime::jobs::dispatch::{Claim, ClaimedJob};
 use outbox_store::jobs::JobStatus;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ const METADATA_BYTES: usize = 512;
 
 /// Encodes claimed jobs. Payloads are copied without being parsed, so large numbers keep their precision.
 /// `received_at` is when the request arrived.
-pub(crate) fn jobs(jobs: &[ClaimedJob], received_at: Instant) -> Vec<u8> {
+pub(crate) fn jobs(Claim { jobs, is_held_back }: &Claim, received_at: Instant) -> Vec<u8> {
     let mut out = Vec::with_capacity(jobs.iter().map(|job| METADATA_BYTES + job.event.payload.len()).sum());
     out.extend_from_slice(br#"{"jobs":["#);
     for (index, ClaimedJob { token, queue, event, attempt, max_attempts, lease, leased_at, .. }) in
@@ -30,7 +30,7 @@ pub(crate) fn jobs(jobs: &[ClaimedJob], received_at: Instant) -> Vec<u8> {
         outbox_sinks::push_event_fields(&mut out, event, queue, event.destination.as_deref());
         out.push(b'}');
     }
-    out.extend_from_slice(b"]}\n");
+    out.extend_from_slice(if *is_held_back { b"],\"held_back\":true}\n" } else { b"]}\n" });
     out
 }
 

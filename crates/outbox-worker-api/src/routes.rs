@@ -79,17 +79,18 @@ async fn handle(
         Route::Claim { queue } => {
             let claim = request::claim(&body::read(body).await?, peer.ip())?;
             let dispatcher = api.dispatcher()?;
-            let jobs = match dispatcher.claim(&queue, claim).await {
+            let claim = match dispatcher.claim(&queue, claim).await {
                 Err(DispatchError::UnknownQueue) => return Err(unknown_queue(&queue, dispatcher)),
-                jobs => jobs?,
+                claim => claim?,
             };
             // The token may have been removed while the claim was waiting. If the requeue fails, the leases expire.
             if let Err(error) = api.authorize(&head.headers, peer.ip()) {
-                let _ =
-                    dispatcher.report(jobs.iter().map(|job| (job.token, Report::REQUEUE)).collect()).await;
+                let _ = dispatcher
+                    .report(claim.jobs.iter().map(|job| (job.token, Report::REQUEUE)).collect())
+                    .await;
                 return Err(error);
             }
-            response::jobs(&jobs, received_at)
+            response::jobs(&claim, received_at)
         }
         Route::Report(parser) => {
             let (tokens, reports) = request::reports(&body::read(body).await?, parser)?;

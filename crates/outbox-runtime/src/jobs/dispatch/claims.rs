@@ -60,6 +60,13 @@ impl ClaimRequest {
     }
 }
 
+/// The result of a [`ClaimRequest`].
+pub struct Claim {
+    pub jobs: Vec<ClaimedJob>,
+    /// Whether there are no jobs although some may be ready, because the queue has reached a limit or is busy.
+    pub is_held_back: bool,
+}
+
 /// A request that has not been answered yet.
 pub(super) struct Waiter {
     request: ClaimRequest,
@@ -181,7 +188,8 @@ impl ClaimLoop {
             } else if let Some(error) = &error {
                 let _ = waiter.reply.send(Err(self.state.failed("claim jobs", error)));
             } else {
-                self.hand_out(waiter, Vec::new());
+                let is_held_back = matches!(pause, Pause::None | Pause::Busy | Pause::Limited(_));
+                self.hand_out(waiter, Vec::new(), is_held_back);
             }
         }
         pause
@@ -236,7 +244,7 @@ impl ClaimLoop {
             if readable.is_empty() {
                 self.waiters.push_back(waiter);
             } else {
-                self.hand_out(waiter, readable);
+                self.hand_out(waiter, readable, false);
             }
         }
     }
@@ -286,8 +294,8 @@ impl ClaimLoop {
         })
     }
 
-    fn hand_out(&self, waiter: Waiter, jobs: Vec<ClaimedJob>) {
-        let _ = waiter.reply.send(Ok(Handout { jobs, reporter: self.reporter.clone() }));
+    fn hand_out(&self, waiter: Waiter, jobs: Vec<ClaimedJob>, is_held_back: bool) {
+        let _ = waiter.reply.send(Ok(Handout { jobs, is_held_back, reporter: self.reporter.clone() }));
     }
 }
 

@@ -10,6 +10,8 @@ use super::state::DispatchError;
 /// Jobs that are being passed to a waiter. They are requeued if the waiter never takes them.
 pub(super) struct Handout {
     pub(super) jobs: Vec<ClaimedJob>,
+    /// See [`Claim::is_held_back`](super::Claim::is_held_back).
+    pub(super) is_held_back: bool,
     pub(super) reporter: Reporter,
 }
 

@@ -29,7 +29,7 @@ use self::reports::Reporter;
 use self::state::State;
 use super::policy::Policies;
 use crate::process::status::{Activity, DatabaseErrorReport};
-pub use claims::ClaimRequest;
+pub use claims::{Claim, ClaimRequest};
 pub(super) use job::HEARTBEATS_PER_LEASE;
 pub use job::{ClaimedJob, unset_empty};
 pub use maintenance::SWEEP_DELAY;
@@ -107,15 +107,15 @@ impl Dispatcher {
     /// # Errors
     ///
     /// Fails if the queue is not served here, the database call fails, or claiming has stopped.
-    pub async fn claim(&self, queue: &str, request: ClaimRequest) -> Result<Vec<ClaimedJob>, DispatchError> {
+    pub async fn claim(&self, queue: &str, request: ClaimRequest) -> Result<Claim, DispatchError> {
         let waiters = self.waiters.get(queue).ok_or(DispatchError::UnknownQueue)?;
         self.state.activity.worker_seen(queue, &request.worker);
         loop {
             let handout = Waiter::enqueue(waiters, request.clone()).await?;
-            let found_nothing = handout.jobs.is_empty();
+            let (found_nothing, is_held_back) = (handout.jobs.is_empty(), handout.is_held_back);
             let jobs = handout.take(&self.heartbeats).await?;
             if found_nothing || !jobs.is_empty() {
-                return Ok(jobs);
+                return Ok(Claim { jobs, is_held_back });
             }
         }
     }

@@ -62,7 +62,7 @@ async fn fill_slots(
             let claim = context.dispatcher.claim(&queue.name, request);
             let jobs = match context.shutdown.run_until_cancelled(claim).await {
                 None => break,
-                Some(Ok(jobs)) => jobs,
+                Some(Ok(claim)) => claim.jobs,
                 Some(Err(error)) => {
                     failures += 1;
                     if context.once && failures >= MAX_ONCE_FAILURES {
