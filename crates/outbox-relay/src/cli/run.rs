@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
 use super::sinks::PreparedSink;
-use super::{database, endpoints, signals};
+use super::{database, endpoints, engine, signals};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::DrainReport;
 use crate::settings::EnvelopeFormat;
@@ -75,6 +75,7 @@ pub(super) async fn run(
             WorkerApi::start(bound, relay.worker_backend(), queues, on_token_check, shutdown.clone())
         })
         .transpose()?;
+    let is_replaceable = owner.is_some() && settings.store.database.may_come_up();
     if let (Some(Owner { on_ready, .. }), Some(WorkerApi { address, .. })) = (owner, &worker_api) {
         let (dispatcher, address) = (relay.worker_backend().dispatcher, *address);
         tokio::spawn(async move {
@@ -85,7 +86,12 @@ pub(super) async fn run(
     let ended = match database::wait_until_ready(&settings, &store, once, &shutdown).await {
         Ok(true) => {
             announce(&settings, listening);
-            deliver(relay, &shutdown, once).await
+            let health = relay.health();
+            tokio::select! {
+                ended = deliver(relay, &shutdown, once) => ended,
+                // A graceful shutdown could record nothing.
+                error = engine::lost_database(&*store, &health), if is_replaceable => return Err(error.into()),
+            }
         }
         Ok(false) => Ok(DrainReport::default()),
         Err(error) => Err(error),

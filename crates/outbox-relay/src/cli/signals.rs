@@ -28,11 +28,12 @@ pub(super) fn shutdown_with(
     Ok(token)
 }
 
-/// Makes the process ignore the shutdown signals. Its children still get the default handlers.
+/// Makes the process ignore the shutdown signals, and SIGUSR2, which nodemon sends to a whole process tree. Its
+/// children still get the default handlers.
 pub(super) fn ignore() -> anyhow::Result<()> {
     // A handler stays installed after its stream is dropped.
-    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
-    Ok(kinds.into_iter().try_for_each(|kind| signal(kind).map(drop))?)
+    let numbers = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGUSR2];
+    Ok(numbers.into_iter().try_for_each(|number| signal(SignalKind::from_raw(number)).map(drop))?)
 }
 
 struct Signals {
@@ -41,12 +42,14 @@ struct Signals {
     hangup: Option<Signal>,
 }
 
-/// Returns whether the process ignores SIGHUP. This reads `/proc`, so it is always false outside Linux.
+#[allow(unsafe_code)]
 fn is_hangup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
-    mask & 1 == 1
+    // SAFETY: All zeros are a valid `sigaction`. Without a new action, the call only writes to `current`.
+    unsafe {
+        let mut current: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut current) == 0
+            && current.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 async fn listen(mut signals: Signals, token: CancellationToken, cleanup: impl Future<Output = ()>) {

@@ -35,7 +35,7 @@ fn an_engine_ignores_signals_and_local_settings_and_stops_when_its_input_closes(
     let (api, input) = start(command, &request);
 
     api.send(CLAIM, &[], "{}").assert_error(401, "unauthorized", "token");
-    for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
+    for signal in [Signal::INT, Signal::TERM, Signal::HUP, Signal::USR2] {
         api.relay.signal(signal);
     }
     let job = &api.send(CLAIM, &[AUTHORIZATION], r#"{"max": 2, "lease_seconds": 3600}"#).json["jobs"][0];
