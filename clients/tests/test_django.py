@@ -6,6 +6,7 @@ import pytest
 
 from databases import Database
 from django_project import Project
+from outbox_client import enqueue_job, get_job
 
 PASSWORD = "p@ss/w:o?r#d%20 &,'ü+="
 
@@ -106,6 +107,18 @@ result.refresh()
 assert result.return_value == "drained"
 """
 
+DRAIN_TEST = """
+from django.db import connection
+from django.test import TestCase
+from outbox_client import enqueue_job, testing
+from outbox_client.django import outbox
+
+class Tests(TestCase):
+    def test_drain(self):
+        enqueue_job(connection, "other", "ping")
+        self.assertEqual([job.state for job in testing.drain(outbox, connection)], ["completed"])
+"""
+
 
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
 def test_django_tasks_run_and_have_results(request, dialect, tmp_path, start):
@@ -147,6 +160,7 @@ def test_the_worker_connects_as_django_does_to_a_routed_database(postgres, tmp_p
     project.shell("""from django.db import connections
 from shop.orders import *
 send_receipt.enqueue(connections["jobs"], Receipt(Order.objects.create(email="a@example.org").pk))""")
+    assert "send_receipt" in project.manage("outbox", "--database", "jobs", "list", "--queue", "mail")
     worker = project.start_worker("--database", "jobs", "--queue", "mail", "--reload")
     worker.wait_until(lambda: database.query("SELECT 1 FROM shop.outbox_tasks WHERE status = 'PUBLISHED'"))
 
@@ -181,3 +195,55 @@ def test_a_new_package_has_an_unapplied_migration_and_mistakes_are_reported(tmp_
     output = project.manage("check", code=1)
     assert '"transaction_mode": "IMMEDIATE"' in output
     assert "unknown key 'config'" in output
+
+
+def test_the_worker_waits_for_its_database_and_follows_a_new_password(postgres, tmp_path, start):
+    project = Project(tmp_path, start, postgres)
+    database, passwords = project.database, project.directory / "passwords"
+    project.manage("migrate")
+    database.query("CREATE ROLE rotating SUPERUSER PASSWORD 'old'")
+    rules = Path(database.query("SHOW hba_file")[0][0])
+    rules.write_text(f"host all rotating all scram-sha-256\n{rules.read_text()}")
+    database.query("SELECT pg_reload_conf()")
+    passwords.touch(0o600)
+    passwords.write_text("*:*:*:*:old")
+    project.environment |= {"PGUSER": "rotating", "PGPASSFILE": str(passwords)}
+    project.append("shop/jobs.py", "@outbox.job(queue='mail')\ndef ping(): pass\n")
+
+    def runs_a_job():
+        with database.connect() as conn:
+            job_id = enqueue_job(conn, "mail", "ping")
+            worker.wait_until(lambda: get_job(conn, job_id).state == "completed")
+
+    worker = project.start_worker("--queue", "mail")
+    worker.wait_for("cannot connect to the database; retrying")
+    database.query("ALTER ROLE rotating LOGIN")
+    runs_a_job()
+    passwords.write_text("*:*:*:*:new")
+    database.query("ALTER ROLE rotating PASSWORD 'new'")
+    database.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'rotating'")
+    runs_a_job()
+    assert worker.stop() == 0
+
+
+def test_tests_need_neither_migrations_nor_the_task_backend_nor_an_import_of_the_jobs(tmp_path, start):
+    project = Project(tmp_path, start)
+    project.append("mysite/settings.py", 'DATABASES["default"]["TEST"] = {"MIGRATE": False}\n')
+    project.append("shop/jobs.py", "@outbox.job(queue='other')\ndef ping(): pass\n")
+    project.append("shop/jobs.py", "outbox.queue('tasks-default', max_retries=0)\n")
+    project.append("shop/test_drain.py", DRAIN_TEST)
+    project.manage("test", "shop.test_drain")
+
+
+def test_manage_py_runs_the_command_line_on_the_projects_database(tmp_path, start):
+    project = Project(tmp_path, start)
+    project.manage("migrate")
+    project.shell(
+        "import outbox_client, django.db; outbox_client.enqueue_job(django.db.connection, 'mail', 'a')"
+    )
+    assert '"event_type":"a"' in project.manage("outbox", "list", "--format", "json")
+    assert "Usage: outbox" in project.manage("outbox", "nonsense", code=2)
+    output = project.shell(
+        "from django.core.management import *; call_command('outbox', 'status'); print('back')"
+    )
+    assert output.index("mail") < output.index("back")

@@ -5,7 +5,9 @@ import os
 import signal
 import subprocess
 import sys
+import warnings
 from contextlib import closing
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 
 import pytest
@@ -176,3 +178,100 @@ def test_options_are_stored_and_mistakes_write_nothing(outbox):
         (job,) = testing.enqueued(conn, schema=outbox.schema)
     assert (job.run_at, job.key, job.headers) == (tomorrow, ("Order", "7"), {"a": "b"})
     assert (job.queue, job.event_type, job.priority, job.max_retries) == ("mail", "receipt", 1, 3)
+
+
+def test_an_optional_parameter_gets_the_job_only_by_its_name_or_annotation():
+    def by_name(_, job=None):
+        return job
+
+    def by_annotation(_, context: Job | None = None):
+        return context
+
+    def by_postponed_annotation(_, context: "Optional[Job]" = None):  # noqa: F821
+        return context
+
+    def close_account(_, erase_data: bool = False):
+        return erase_data
+
+    app = Outbox()
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        for function in [by_name, by_annotation, by_postponed_annotation, lambda _, required: required]:
+            assert isinstance(app.job(queue="mail")(function)(7), Job)
+    with pytest.warns(
+        RuntimeWarning, match="close_account: the optional parameter erase_data keeps"
+    ) as caught:
+        assert app.job(queue="mail")(close_account)(7) is False
+    assert caught[0].filename == __file__
+    with pytest.warns(RuntimeWarning, match="dry_run"):
+        app.cron("@daily", queue="mail", name="purge")(lambda dry_run=False: dry_run)
+    assert app._handlers["mail"]["purge"].function(Job.for_test()) is False
+
+
+def test_a_job_needs_no_payload(sqlite):
+    app = Outbox()
+
+    @app.job(queue="mail")
+    def bare():
+        return "bare"
+
+    @app.job(queue="mail")
+    def with_job(job: Job):
+        return job.attempt
+
+    assert (bare(), with_job(), with_job(Job.for_test(attempt=3))) == ("bare", 1, 3)
+    with closing(sqlite.connect()) as conn:
+        with pytest.raises(TypeError, match="payload: expected None"):
+            bare.enqueue(conn, 7)
+        bare.enqueue(conn)
+        with_job.enqueue(conn)
+        assert [job.result for job in testing.drain(app, conn)] == ["bare", 1]
+
+
+def test_many_jobs_are_stored_like_single_ones_or_not_at_all(outbox):
+    send = Outbox(schema=outbox.schema).job(queue="mail", type="send", max_retries=3)(lambda _: None)
+    payloads = [None, "%s ? $1 \0 \ud800 é \\u0000", {"a": [2**70, 0.1]}, *range(3000)]
+    run_at = datetime.now(timezone.utc) + timedelta(days=1)
+    options = {"key": ("Order", 7), "headers": {"a": "b"}, "run_at": run_at, "priority": -2}
+    with closing(outbox.connect()) as conn:
+        for arguments, extra, message in [
+            ([1, object()], {}, r"payloads\[1\]: "),
+            ("text", {}, "payloads: must be a list"),
+            ([1], {"idempotency_key": "a"}, "idempotency_key: is not an option"),
+            ([1], {"unique_key": "a"}, "unique_key: is not an option"),
+        ]:
+            with pytest.raises(TypeError, match=message):
+                send.enqueue_many(conn, arguments, **extra)
+        assert send.enqueue_many(conn, []) == []
+        send.enqueue(conn, None, **options)
+        job_ids = send.enqueue_many(conn, iter(payloads), **options)
+        single, *jobs = testing.enqueued(conn, schema=outbox.schema)
+    assert [(job.id, job.payload) for job in jobs] == list(zip(job_ids, payloads, strict=True))
+    assert replace(jobs[0], id=single.id, created_at=single.created_at) == single
+
+
+def test_once_runs_the_jobs_that_other_queues_enqueue_and_waits_for_a_rate_limit(outbox, start):
+    connect = f"psycopg.connect({outbox.url!r})" if outbox.is_postgres else "sqlite3.connect('outbox.db', 30)"
+    chain = f"""
+import psycopg, sqlite3
+app.queue("steps", rate_limit="2/s", rate_burst=1)
+
+def connect():
+    return {connect}
+
+@app.job(queue="mail")
+def begin():
+    with connect() as conn:
+        step.enqueue_many(conn, range(3))
+
+@app.job(queue="steps")
+def step(number: int):
+    with connect() as conn:
+        identify.enqueue(conn, None)
+"""
+    write_jobs(outbox, chain)
+    outbox.add_job("begin")
+    outbox.add_job("fail", '"snooze"')
+    assert start([*WORKER, "jobs:app", "--once"], cwd=outbox.directory).wait() == 0
+    assert outbox.query("SELECT event_type FROM outbox_tasks WHERE status <> 'PUBLISHED'") == [("fail",)]
+    assert outbox.count() == 8

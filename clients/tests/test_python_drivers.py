@@ -21,7 +21,16 @@ import sqlalchemy
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from outbox_client import Worker, enqueue, enqueue_async, enqueue_job, enqueue_job_async, once, once_async
+from outbox_client import (
+    Outbox,
+    Worker,
+    enqueue,
+    enqueue_async,
+    enqueue_job,
+    enqueue_job_async,
+    once,
+    once_async,
+)
 from processes import TIMEOUT
 from servers import BUSY_TIMEOUT, LONG_LOCK_SECONDS, TOKEN
 
@@ -116,6 +125,47 @@ def test_writes_belong_to_the_callers_transaction(create_outbox, engine, open_):
             once(conn, "b", schema=schema)
         assert enqueue_job(conn, "mail", "welcome", schema=schema)
     assert (outbox.count(), outbox.count("processed_events")) == (3, 1)
+
+
+@each_driver
+def test_a_write_after_the_transactions_end_is_not_committed(create_outbox, engine, open_):
+    outbox = create_outbox(engine)
+    send = Outbox(schema=outbox.schema).job(queue="mail", type="send")(lambda _: None)
+    with open_(outbox, autocommit=False) as (conn, transaction):
+        for finish in [transaction.rollback, transaction.commit]:
+            finish()
+            send.enqueue(conn, 1)
+            send.enqueue_many(conn, ["%s :p0 ?", 3])
+            assert outbox.count() == 0
+            transaction.rollback()
+    assert outbox.count() == 0
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "aiosqlite", "sqlalchemy-asyncpg", "asyncpg"])
+def test_an_async_write_after_the_transactions_end_is_not_committed(create_outbox, driver):
+    outbox = create_outbox("sqlite" if driver == "aiosqlite" else "postgres")
+    send = Outbox(schema=outbox.schema).job(queue="mail", type="send")(lambda _: None)
+
+    async def main():
+        if driver == "asyncpg":
+            async with asyncpg.create_pool(outbox.url, min_size=1) as pool:
+                async with pool.acquire() as conn, conn.transaction():
+                    await send.enqueue_many_async(conn, ["committed"])
+                with pytest.raises(asyncpg.InterfaceError, match="released"):
+                    await send.enqueue_async(conn, "late")
+            return
+        if driver == "psycopg":
+            conn = await psycopg.AsyncConnection.connect(outbox.url)
+        else:
+            url = sqlalchemy_url(outbox, "aiosqlite", "asyncpg")
+            conn = AsyncSession(create_async_engine(url, poolclass=sqlalchemy.NullPool))
+        await send.enqueue_many_async(conn, ["committed"])
+        await conn.commit()
+        await send.enqueue_async(conn, "late")
+        await conn.close()
+
+    asyncio.run(main())
+    assert outbox.payloads("mail") == ['"committed"']
 
 
 def test_each_library_waits_for_a_long_write_lock_with_the_documented_setting(sqlite):

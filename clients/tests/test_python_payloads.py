@@ -64,12 +64,96 @@ class Refund:
             Line(Decimal("0.10"), [Line(Decimal(2))]),
             {"price": "0.10", "parts": [{"price": "2", "parts": []}]},
         ),
-        (list[Customer], [Customer(joinedOn=NOW.date())], [{"joinedOn": "2027-01-05", "password": None}]),
+        (list[Customer], [Customer(joinedOn=NOW.date())], [{"joinedOn": "2027-01-05"}]),
     ],
 )
 def test_a_payload_arrives_as_it_was_enqueued(annotation, value, stored):
     assert encode(value, annotation) == stored
     assert decode(json.loads(json.dumps(stored)), annotation) == value
+
+
+class Address(pydantic.BaseModel):
+    street: str | None = None
+    city: str | None = None
+
+
+class Cat(pydantic.BaseModel):
+    name: str
+    lives: int = 9
+
+
+class Dog(pydantic.BaseModel):
+    name: str
+    tricks: int = 0
+
+
+class Update(pydantic.BaseModel):
+    name: str | None = None
+    email: str = None
+    tags: list[str] = pydantic.Field(default_factory=list)
+    addresses: dict[str, list[Address]] = {}
+
+
+def arrival(value):
+    return decode(json.loads(json.dumps(encode(value, type(value)))), type(value))
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_model_arrives_with_the_same_set_fields():
+    nested = {"addresses": {"home": [{"city": None}, {"street": "a"}]}}
+    for kind, fields in [
+        (Update, {"name": None}),
+        (Update, nested),
+        (pydantic.RootModel[list[Update]], [{}]),
+    ]:
+        assert arrival(kind.model_validate(fields)).model_dump(exclude_unset=True) == fields
+    # Without an annotation, nothing restores the defaults.
+    assert encode(Address(city="a")) == {"street": None, "city": "a"}
+
+
+@pytest.mark.filterwarnings("error")
+def test_an_unset_field_is_stored_if_its_default_would_not_restore_the_value():
+    class Created(pydantic.BaseModel):
+        kind: Literal["created"] = "created"
+        day: date = pydantic.Field(default_factory=date.today)
+        tags: list[str] = []
+
+    class Owner(pydantic.BaseModel):
+        pet: Cat | Dog
+
+    created = Created()
+    created.tags.append("new")
+    assert encode(created, Created) == created.model_dump(mode="json")
+    assert arrival(Owner(pet=Dog(name="Rex"))).pet == Dog(name="Rex")
+
+
+def test_the_caller_is_warned_about_a_field_that_would_change():
+    class Office(Address):
+        floor: int = 0
+
+    class Order(pydantic.BaseModel):
+        cents: Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)] = 0
+        note: str = pydantic.Field("", exclude=True)
+        address: Address | None = None
+
+    @dataclass
+    class Price:
+        cents: int
+
+        def __post_init__(self):
+            self.cents *= 100
+
+    for value, name in [
+        (Order(cents=1), "cents"),
+        (Order(note="s3cret"), "note"),
+        (Order(address=Office(floor=3)), "address"),
+        (Price(1), "cents"),
+    ]:
+        with pytest.warns(
+            RuntimeWarning, match=f"^payload.{name}: the handler will receive another"
+        ) as caught:
+            encode(value, type(value))
+        assert [(each.filename, "s3cret" in str(each.message)) for each in caught] == [(__file__, False)]
 
 
 def test_a_payload_of_another_deployment_or_language_is_accepted():
@@ -89,6 +173,7 @@ def test_an_error_names_the_field_without_its_value():
         (encode, [object()], object, "payload[0]: expected value that can be stored"),
         (encode, 1j, complex, "payload: the type complex cannot be stored"),
         (encode, loop, object, "payload: contains itself"),
+        (encode, {1: secret, "1": 2}, object, "payload: has two keys that are the same"),
         (encode, (1, 2), tuple[int], "payload: must have 1 items, not 2"),
         (encode, {"gift": True, secret: 1}, Options, "payload: has a key that Options does not declare"),
         (
@@ -124,7 +209,16 @@ def plain(args: Receipt, job: Job) -> str: return ""
 async def later(args: Receipt) -> int: return 1
 @app.cron("@daily", queue="mail")
 def nightly(job: Job) -> None: ...
+@app.job(queue="mail")
+def bare() -> int: return 1
+@app.job(queue="mail")
+def with_job(job: Job) -> int: return 1
 async def main(conn: object) -> None:
+    bare.enqueue(conn, delay=bare() + with_job())
+    await with_job.enqueue_async(conn)
+    plain.enqueue_many(conn, [Receipt(1)], key=("Order", 1))
+    plain.enqueue_many(conn, [1])  # type: ignore[list-item]
+    plain.enqueue(conn)  # type: ignore[call-arg]
     plain.enqueue(conn, Receipt(1), key=("Order", 1), delay=1)
     await later.enqueue_async(conn, Receipt(await later(Receipt(1))))
     plain.enqueue(conn, {"order_id": 1})  # type: ignore[arg-type]

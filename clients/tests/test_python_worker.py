@@ -6,6 +6,7 @@ import functools
 import json
 import logging
 import os
+import platform
 import signal
 import socket
 import sys
@@ -20,7 +21,7 @@ import pytest
 import sqlalchemy
 
 from mock_relay import MockRelay
-from outbox_client import Job, Snooze, Worker, WorkerError, _connection, enqueue_job
+from outbox_client import Job, Permanent, Snooze, Worker, WorkerError, _connection, enqueue_job
 from outbox_client._api import Api
 from outbox_client._database_url import engine_url
 from outbox_client._group import WorkerGroup
@@ -104,6 +105,31 @@ def test_middleware_wraps_every_kind_of_handler_and_each_job_is_logged(mock, cap
     for wrong in [None, asynccontextmanager(async_middleware), inner.__wrapped__, record]:
         with pytest.raises(TypeError, match=r"middleware: .*contextlib\.contextmanager"):
             worker.use(wrong)
+
+
+def test_only_a_failure_that_makes_a_dead_letter_is_logged_as_an_error(mock, caplog):
+    worker = Worker(mock.url, "mail", timeout=3600)
+    worker.handler("divide")(lambda job: 1 / 0)
+
+    @worker.handler("permanent")
+    def permanent(job):
+        raise Permanent("no such user")
+
+    async def hang(job):
+        await asyncio.Event().wait()
+
+    worker._handlers["hang"] = Handler(hang, timeout=0.01)
+    for job_type, attempt in [("divide", 5), ("divide", 6), ("permanent", 1), ("hang", 5), ("hang", 6)]:
+        mock.add_job(job_type, attempt=attempt)
+    with running(worker) as wait:
+        wait(lambda: len(mock.sent("nack")) == 5)
+    assert [(record.levelname, record.exc_info and record.exc_info[0]) for record in caplog.records] == [
+        ("WARNING", ZeroDivisionError),
+        ("ERROR", ZeroDivisionError),
+        ("ERROR", Permanent),
+        ("WARNING", None),
+        ("ERROR", None),
+    ]
 
 
 def test_a_result_is_stored_whole_or_not_at_all(mock, caplog):
@@ -266,11 +292,17 @@ def test_the_binary_comes_from_the_option_then_the_package_then_path(tmp_path, m
     record.write_text("")
     monkeypatch.syspath_prepend(tmp_path / "venv/site")
     monkeypatch.setenv("PATH", str(tmp_path / "path"))
-    assert "cannot find the outbox binary; install" in error()
-    assert f"{install('path/outbox', 'exit 2')} is too old" in error()
+    no_binary = f"has none that runs on this platform (Linux {platform.machine()} glibc"
+    assert no_binary in error()
+    assert "pip install" not in error()
+    # The environment's scripts are on PATH too.
+    monkeypatch.setenv("PATH", f"{tmp_path}/venv/bin:{tmp_path}/path")
     install("venv/bin/outbox", "echo 'GLIBC_2.34 not found' >&2; exit 1")
     record.write_text("../bin/outbox,,\n")
-    assert "exited with code 1 after logging: GLIBC_2.34 not found" in error()
+    assert no_binary in error()
+    assert f"{install('path/outbox', 'exit 2')} is too old" in error()
+    install("venv/bin/outbox", "[ $1 = --version ] && exit; echo 'out of memory' >&2; exit 1")
+    assert "exited with code 1 after logging: out of memory" in error()
     assert "is another program" in error(engine=install("other", "echo hello; read a; read b"))
     assert "is not an executable file" in error(engine=tmp_path / "missing")
 
@@ -412,77 +444,3 @@ def test_a_worker_exits_if_an_async_handler_never_ends(run_program):
             assert worker.wait() == 1
             assert f"{error} {cause}" in worker.output
             assert mock.sent("nack")[0]["error"] == "timed out after 0.1s"
-
-
-def test_django_connections_recover_but_transactions_and_shared_cursors_stay_open(
-    mock, postgres, run_program
-):
-    source = """
-        import django
-        from asgiref.sync import sync_to_async
-        from django.conf import settings
-        from django.db import connection, transaction
-        from django.utils import translation
-
-        database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "USER": "postgres"}
-        settings.configure(DATABASES={"default": database | {"HOST": "127.0.0.1", "PORT": sys.argv[2]}})
-        django.setup()
-        worker = Worker(sys.argv[1], "mail", concurrency=2)
-
-        def query(sql):
-            with connection.cursor() as cursor:
-                cursor.execute(sql)
-
-        @worker.handler("plain")
-        def plain(job):
-            if job.payload == "begin":
-                transaction.atomic().__enter__()
-            else:
-                query(job.payload)
-
-        @worker.handler("async")
-        async def asynchronous(job):
-            await sync_to_async(plain)(job)
-
-        @worker.handler("language")
-        def language(job):
-            assert translation.get_language() == "en-us"
-            translation.activate("de")
-
-        @worker.handler("hold")
-        async def hold(job):
-            await asyncio.Event().wait()
-
-        worker.run()
-    """
-    worker = run_program(source, mock.url, postgres.rsplit(":", 1)[1])
-
-    def succeeds(job_type, sql):
-        job_id = mock.add_job(job_type, payload=sql)
-        worker.wait_until(lambda: job_id in reports(mock, "ack") | reports(mock, "nack"))
-        return job_id in reports(mock, "ack")
-
-    def recovers(job_type):
-        return not succeeds(job_type, "SELECT pg_terminate_backend(pg_backend_pid())") and all(
-            succeeds(job_type, "SELECT 1") for _ in range(2)
-        )
-
-    def keeps_session(job_type, table):
-        return succeeds(job_type, f"CREATE TEMP TABLE {table} ()") and succeeds(job_type, f"TABLE {table}")
-
-    assert recovers("plain")
-    assert recovers("async")
-    assert not keeps_session("async", "expired")
-    mock.add_job("hold")
-    assert keeps_session("async", "shared")
-    # A connection that dies between two jobs fails neither of them.
-    idle_sessions = "FROM pg_stat_activity WHERE query = 'TABLE shared'"
-    assert succeeds("plain", f"SELECT pg_terminate_backend(pid, 60000) {idle_sessions}")
-    assert succeeds("async", "SELECT 1")
-    assert all(succeeds("language", None) for _ in range(3))
-    assert recovers("async")
-    worker.kill()
-
-    worker = run_program(source, mock.url, postgres.rsplit(":", 1)[1])
-    assert succeeds("async", "begin")
-    assert keeps_session("async", "in_transaction")

@@ -3,10 +3,12 @@
 import os
 import signal
 import time
+from urllib.parse import urlsplit
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from processes import engine_of, is_running, wait_until
+from processes import engine_of, free_port, is_running, wait_until
 from scenarios import SHORT_LEASE, wait_for_heartbeats, wait_until_done, wait_until_started
 
 
@@ -105,3 +107,23 @@ def test_missing_tables_stop_the_worker_with_the_fix(outbox, start_worker, tmp_p
     worker = start_worker(None, database=outbox)
     assert worker.wait() == 1
     assert all(text in worker.output for text in ["WorkerError", "tables", "migrate"])
+
+
+def test_the_option_metrics_serves_metrics_and_health_checks(sqlite, start_worker):
+    address, job_id = f"127.0.0.1:{free_port()}", sqlite.add_job("succeed")
+    worker = start_worker(None, database=sqlite, metrics=address)
+    wait_until_done(worker, sqlite, job_id)
+
+    def get(path):
+        with build_opener(ProxyHandler({})).open(f"http://{address}{path}") as response:
+            return response.read().decode()
+
+    assert get("/livez")
+    worker.wait_until(lambda: 'queue="mail"' in get("/metrics"))
+
+
+def test_a_url_with_credentials_but_no_host_reaches_the_socket(create_outbox, start_worker):
+    outbox = create_outbox("postgres")
+    [(directory,)], url = outbox.query("SHOW unix_socket_directories"), urlsplit(outbox.url)
+    outbox.url = f"postgresql://postgres:a+b@:{url.port}{url.path}?host={directory}"
+    wait_until_done(start_worker(None, database=outbox), outbox, outbox.add_job("succeed"))

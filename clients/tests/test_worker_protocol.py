@@ -55,19 +55,31 @@ def test_a_job_without_a_lease_is_stopped_and_reported(mock, start_worker, respo
 
 
 def test_a_job_is_not_started_if_its_lease_ended_before_the_response_arrived(mock, start_worker):
+    mock.responses["heartbeat"] = ["lost"]
     worker = start_worker(mock.url)
     wait_for_requests(worker, mock, "claim")
     time.sleep(1)
     before_second_claim = time.monotonic()
-    expired = mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=1, lease_offset_seconds=0)
-    assert wait_for_requests(worker, mock, "snooze") == [requeue(expired)]
+    mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=1, lease_offset_seconds=0)
+    wait_for_requests(worker, mock, "claim", 2)
     assert "mail show" not in worker.output
     # A long wait for a job does not count against its lease.
-    wait_for_requests(worker, mock, "claim", 2)
     time.sleep(MIN_LEASE)
     waited = time.monotonic() - before_second_claim
     mock.add_job("show", headers={"tenant": "acme"}, lease_seconds=MIN_LEASE, lease_offset_seconds=waited)
     wait_for_requests(worker, mock, "ack")
+
+
+def test_a_job_whose_response_outlasts_its_lease_starts_if_the_lease_can_be_renewed(mock, start_worker):
+    """Its next response could be as slow, so a requeue would repeat for ever."""
+    mock.responses["heartbeat"] = ["busy"]
+    job_id = mock.add_job_with_due_heartbeat("wait", remaining_lease=-1)
+    worker = start_worker(mock.url)
+    wait_for_requests(worker, mock, "heartbeat", 2)
+    assert "started" not in worker.output
+    mock.responses["heartbeat"] = ["ok"]
+    wait_until_started(worker, job_id)
+    assert not mock.sent("snooze")
 
 
 @pytest.mark.parametrize(("lease", "limit"), [(12, 4), (3, 2)])

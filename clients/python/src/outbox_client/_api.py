@@ -12,7 +12,7 @@ from ._decode import decode_response
 MAX_JOBS_PER_CLAIM = 100
 MAX_ITEMS_PER_REPORT = 1000
 
-_CLAIM_WAIT = 30
+CLAIM_WAIT = 30
 
 _FIXES = {
     401: "pass a token from the relay's workers.token_file",
@@ -31,27 +31,29 @@ class Unavailable(Exception):
 
 
 class Api(Connection):
-    def claim(self, queue: str, fields: dict[str, object]) -> list[dict[str, Any]]:
-        path, body = f"/v1/queues/{quote(queue, safe='')}/claim", {**fields, "wait_seconds": _CLAIM_WAIT}
-        return self._post(path, body, _CLAIM_WAIT + REQUEST_TIMEOUT, "jobs")
+    def claim(self, queue: str, fields: dict[str, object], wait: int) -> tuple[list[dict[str, Any]], bool]:
+        """Returns the jobs, and whether the queue is holding back ready jobs, for example under a limit."""
+        path, body = f"/v1/queues/{quote(queue, safe='')}/claim", {**fields, "wait_seconds": wait}
+        response = self._post(path, body, CLAIM_WAIT + REQUEST_TIMEOUT, "jobs")
+        return response["jobs"], "held_back" in response
 
     def report(
         self, action: str, items: Sequence[Mapping[str, object]], timeout: float = REQUEST_TIMEOUT
     ) -> dict[str, str]:
         """Returns the status of each token."""
-        results = self._post(f"/v1/jobs/{action}", {"jobs": items}, timeout, "results")
+        results = self._post(f"/v1/jobs/{action}", {"jobs": items}, timeout, "results")["results"]
         return {result["token"]: result["status"] for result in results}
 
-    def _post(self, path: str, body: object, timeout: float, key: str) -> list[dict[str, Any]]:
+    def _post(self, path: str, body: object, timeout: float, key: str) -> dict[str, Any]:
+        """Returns the response, which has a list under `key`."""
         try:
             status, text = self.request("POST", path, json.dumps(body).encode(), timeout)
         except NETWORK_ERRORS as error:
             raise Unavailable(self._describe(path, f"failed: {type(error).__name__}: {error}")) from None
         with suppress(LookupError, RecursionError, TypeError, ValueError):
-            if status == 200:
-                items = list(decode_response(text)[key])
+            if status == 200 and isinstance((response := decode_response(text))[key], list):
                 self._relay.has_accepted_a_request = True
-                return items
+                return dict(response)
         message = _relay_error(text)
         cause = f"returned HTTP {status}" + (f" ({message})" if message else "")
         # Once the URL has proved to be right, a foreign response comes from a proxy that has lost its relay.

@@ -9,16 +9,18 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
 
 from . import _codec as codec
 from . import _validate as validate
-from ._definition import JobDefinition, Payload, Result, preserve_async, takes_job
+from ._definition import JobDefinition, Payload, Result, preserve_async
+from ._engine_options import Database
 from ._enqueue import CommonOptions
 from ._group import WorkerGroup
 from ._handler import Handler, Middleware, check_middleware
 from ._job import Job
 from ._policy import QueuePolicy, queue_table
+from ._signature import takes_job
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -28,14 +30,17 @@ CronHandler = TypeVar("CronHandler", bound=Callable[[], object] | Callable[[Job]
 
 
 class JobDecorator(Protocol):
+    @overload
     def __call__(
         self, function: Callable[[Payload], Result] | Callable[[Payload, Job], Result], /
     ) -> JobDefinition[Payload, Result]: ...
+    @overload
+    def __call__(self, function: Callable[[], Result], /) -> JobDefinition[None, Result]: ...
 
 
 @dataclass(frozen=True)
 class Connection:
-    database: str | os.PathLike[str] | None = field(repr=False)
+    database: Database | None = field(repr=False)
     url: str | None
     token: str | None = field(repr=False)
     schema: str | None
@@ -93,7 +98,7 @@ class Outbox:
         priority: int = 0,
         timeout: float | timedelta | None = None,
     ) -> JobDecorator:
-        """Returns a decorator for a plain or async function that takes the payload, and optionally the `Job`.
+        """Returns a decorator for a plain or async function that may take the payload, the `Job`, or both.
 
         The payload is converted according to its annotation, and the return value is stored as the result.
         `type` defaults to the function's name. Stored jobs refer to it, so keep it after a rename.
@@ -164,13 +169,17 @@ class Outbox:
         queues: Iterable[str] | None = None,
         concurrency: int | Mapping[str, int] = 1,
         grace: float | timedelta = 10,
+        once: bool = False,
+        metrics: str | None = None,
     ) -> None:
         """Runs the jobs and schedules of `queues`, or of all queues, until SIGINT or SIGTERM.
 
         `concurrency` is the number of jobs that run at once in each queue. `grace` is how long jobs may
-        continue after a shutdown begins. Raises `WorkerError` if the worker cannot continue.
+        continue after a shutdown begins. With `once`, the worker stops when no job is running or ready.
+        `metrics` is an address, such as "127.0.0.1:9467", at which the engine serves /metrics, /livez and
+        /readyz. Raises `WorkerError` if the worker cannot continue.
         """
-        self._worker(queues, concurrency, grace).run()
+        self._worker(queues, concurrency=concurrency, grace=grace, once=once, metrics=metrics).run()
 
     async def run_async(
         self,
@@ -178,14 +187,20 @@ class Outbox:
         queues: Iterable[str] | None = None,
         concurrency: int | Mapping[str, int] = 1,
         grace: float | timedelta = 10,
+        once: bool = False,
+        metrics: str | None = None,
         handle_signals: bool = True,
     ) -> None:
         """Like `run`, but async handlers use the current event loop. Cancel it for a graceful shutdown."""
-        await self._worker(queues, concurrency, grace).run_async(handle_signals=handle_signals)
+        worker = self._worker(queues, concurrency=concurrency, grace=grace, once=once, metrics=metrics)
+        await worker.run_async(handle_signals=handle_signals)
 
     def _connection(self) -> Connection:
         """A framework overrides this to read its own settings as late as possible."""
         return self._settings
+
+    def _import_jobs(self) -> None:
+        """A framework overrides this to import the modules that define jobs."""
 
     def _fallback(self, queue: str, job_type: str) -> Handler | None:
         """A framework overrides this to find handlers that were not registered."""
@@ -218,9 +233,7 @@ class Outbox:
             raise ValueError("queues: must not be empty; omit it to run all queues")
         return selected
 
-    def _worker(
-        self, queues: Iterable[str] | None, concurrency: int | Mapping[str, int], grace: float | timedelta
-    ) -> WorkerGroup:
+    def _worker(self, queues: Iterable[str] | None, **options: Any) -> WorkerGroup:
         selected, connection = self._select_queues(queues), self._connection()
         for definition in self._definitions:
             # An invalid annotation stops the worker now, instead of failing every job.
@@ -248,10 +261,9 @@ class Outbox:
             config=connection.config if connection.url else _merge(connection.config or {}, tables),
             engine=connection.engine,
             application=self._name,
-            concurrency=concurrency,
-            grace=grace,
             snoozes_unknown_types=True,
             fallback=self._fallback,
+            **options,
         )
 
 

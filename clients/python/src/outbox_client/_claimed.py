@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from ._job import JobControl
+from ._job import JobControl, Permanent
 from ._outcome import REQUEUE, Outcome
 
 log = logging.getLogger("outbox_client")
@@ -37,6 +37,8 @@ class ClaimedJob:
         offset: float = fields.get("lease_offset_seconds", math.inf)
         leased_at = min(requested_at + offset, time.monotonic())
         self.expires_at, self.heartbeat_at = leased_at + self.lease, leased_at + self.lease / 3
+        # If the lease has ended, another worker may have taken the job. Only a heartbeat can tell.
+        self.may_start = time.monotonic() < self.expires_at
         self.timeout = math.inf
         self.queued_on_loop_at = self.started_at = self.cancelled_at = self.ended_at = math.inf
         self.task: asyncio.Task[Any] | None = None
@@ -90,7 +92,8 @@ class ClaimedJob:
             self._replacement = outcome if has_started else REQUEUE
             self.control.is_outcome_replaced = self._replacement is not None
             self.control.cancelled, self.cancelled_at = True, time.monotonic()
-        self.warn("stopping a job", cause)
+        is_failure = has_started and outcome is not None and outcome.action == "nack"
+        self._log(self._failure_level() if is_failure else logging.WARNING, "stopping a job", cause)
         if not has_started:
             self.end(REQUEUE)
         self._with_task(self._cancel_task)
@@ -108,9 +111,20 @@ class ClaimedJob:
         """Ends an async handler that suppresses cancellations, for which `asyncio.run` would wait forever."""
         self._with_task(_close)
 
-    def warn(self, message: str, cause: object, error: BaseException | None = None) -> None:
+    def warn(self, message: str, cause: object) -> None:
+        self._log(logging.WARNING, message, cause)
+
+    def log_failure(self, cause: object, error: BaseException | None = None) -> None:
+        self._log(self._failure_level(error), "job failed", cause, error)
+
+    def _failure_level(self, error: BaseException | None = None) -> int:
+        """A failure that makes a dead letter is an error, so that error trackers receive it."""
+        is_final = isinstance(error, Permanent) or self.fields["attempt"] >= self.fields["max_attempts"]
+        return logging.ERROR if is_final else logging.WARNING
+
+    def _log(self, level: int, message: str, cause: object, error: BaseException | None = None) -> None:
         job_id, job_type = self.fields["id"], self.fields["event_type"]
-        log.warning(message + ": id=%s type=%r cause=%r", job_id, job_type, str(cause), exc_info=error)
+        log.log(level, message + ": id=%s type=%r cause=%r", job_id, job_type, str(cause), exc_info=error)
 
     def _with_task(self, action: "Callable[[asyncio.Task[Any]], None]") -> None:
         if task := self.task:

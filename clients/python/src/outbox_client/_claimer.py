@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 
-from ._api import MAX_JOBS_PER_CLAIM, Api, Unavailable
+from ._api import CLAIM_WAIT, MAX_JOBS_PER_CLAIM, Api, Unavailable
 from ._claimed import ClaimedJob, log
 from ._connection import Relay
 from ._execution import Executor
@@ -16,6 +16,9 @@ from ._slots import Slots, suspect_permit
 
 # A job that has been lost this often may be what crashes its workers.
 _SUSPECT_LOST_COUNT = 2
+
+# With `once`, how often a queue that has yielded no job is checked again.
+_ONCE_POLL_INTERVAL = 1
 
 
 class Claimer:
@@ -27,21 +30,23 @@ class Claimer:
         slots: Slots,
         executor: Executor,
         on_outcome: Callable[[ClaimedJob], None],
+        on_drained: Callable[[], None],
     ) -> None:
         self._queue, self._settings, self._relay, self._slots = queue, settings, relay, slots
         self._api, self._executor, self._on_outcome = Api(relay), executor, on_outcome
+        self._on_drained = on_drained
         self._is_stopping = self.is_paused = False
 
     def run(self) -> None:
-        queue, is_failing = self._queue, False
+        queue, is_failing, wait = self._queue, False, 0 if self._settings.once else CLAIM_WAIT
         request: dict[str, object] = {"worker": self._settings.name}
         if self._settings.lease is not None:
             request["lease_seconds"] = self._settings.lease
         with closing(self._api):
             while free_slots := self._wait_for_slots():
-                requested_at, address = time.monotonic(), self._relay.address
+                requested_at, address, outcomes = time.monotonic(), self._relay.address, self._slots.outcomes
                 try:
-                    jobs = self._api.claim(queue, {**request, "max": free_slots})
+                    jobs, is_held_back = self._api.claim(queue, {**request, "max": free_slots}, wait)
                 except Unavailable as error:
                     if not is_failing and not self._is_stopping:
                         log.warning("cannot claim jobs; retrying: queue=%r cause=%r", queue, str(error))
@@ -53,6 +58,9 @@ class Claimer:
                 is_failing = False
                 callbacks = self._on_outcome, self._slots.release
                 self._start([ClaimedJob(queue, fields, requested_at, *callbacks) for fields in jobs])
+                if self._settings.once:
+                    wait = _ONCE_POLL_INTERVAL if is_held_back else 0
+                    self._stop_if_drained(None if jobs or is_held_back else outcomes)
 
     def stop(self) -> None:
         self._is_stopping = True
@@ -82,6 +90,14 @@ class Claimer:
         )
         return 0 if self._is_stopping else min(free(), MAX_JOBS_PER_CLAIM)
 
+    def _stop_if_drained(self, empty_since: int | None) -> None:
+        if self._slots.note_claim(self._queue, empty_since):
+            self._on_drained()
+        if empty_since is not None:
+            self._slots.wait_for(
+                lambda: self._is_stopping or self._slots.outcomes != empty_since, _ONCE_POLL_INTERVAL
+            )
+
     def _back_off(self, address: object) -> None:
         # A new address means that the engine has been restarted.
         self._slots.wait_for(
@@ -90,11 +106,13 @@ class Claimer:
 
     def _start(self, jobs: list[ClaimedJob]) -> None:
         self._slots.take(jobs)
+        self._slots.wait_for(lambda: self._is_stopping or all(job.may_start or job.outcome for job in jobs))
         admitted, declined = [], []
         for job in jobs:
             is_suspect = job.fields["lost_count"] >= _SUSPECT_LOST_COUNT
-            # If the lease has ended, another worker may already be running the job.
-            if self._is_stopping or self.is_paused or time.monotonic() >= job.expires_at:
+            if job.outcome:  # Its heartbeat has failed.
+                continue
+            if self._is_stopping or self.is_paused:
                 job.end(REQUEUE)
             elif is_suspect and not suspect_permit.acquire(blocking=False):
                 job.end(snooze(random.uniform(1, 2)))

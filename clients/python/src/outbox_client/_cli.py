@@ -4,9 +4,12 @@ import argparse
 import importlib
 import logging
 import sys
+from collections.abc import Mapping
+from typing import Any
 
 from ._api import WorkerError
 from ._app import Outbox
+from ._group import WorkerGroup
 from ._reload import run_with_reload
 
 # The worker itself is invalid, so restarting it does not help.
@@ -29,7 +32,7 @@ def main() -> int:
     # This comes after the import, because the application may configure logging itself.
     configure_logging()
     try:
-        group = app._worker(arguments.queues, arguments.concurrency, arguments.grace)
+        group = create_worker(app, vars(arguments))
     except (TypeError, ValueError) as error:
         worker.exit(_USAGE_ERROR, f"{worker.prog}: error: {error}\n")
     try:
@@ -56,6 +59,19 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         default=10,
         metavar="SECONDS",
         help="how long jobs may continue after a shutdown begins (default: 10)",
+    )
+    parser.add_argument("--once", action="store_true", help="exit when no job is running or ready to run")
+    parser.add_argument(
+        "--metrics",
+        metavar="ADDRESS",
+        help="serve /metrics, /livez and /readyz on this address, such as 127.0.0.1:9467",
+    )
+
+
+def create_worker(app: Outbox, arguments: Mapping[str, Any]) -> WorkerGroup:
+    """Takes the values of the options that `add_worker_arguments` has added."""
+    return app._worker(
+        **{name: arguments[name] for name in ("queues", "concurrency", "grace", "once", "metrics")}
     )
 
 

@@ -15,6 +15,7 @@ from typing import Any, get_args, get_origin
 
 from . import _codec_pydantic as pydantic
 from ._codec_scalars import SCALARS, decode_scalar, encode_scalar, wrong_type
+from ._warn import warn_changed
 
 _LISTS = {list: list, abc.Sequence: list, tuple: tuple, set: set, frozenset: frozenset, abc.Set: frozenset}
 _MAPPINGS = (dict, abc.Mapping)
@@ -140,13 +141,17 @@ class _Converter(ABC):
 
 
 class _Encoder(_Converter):
+    def __init__(self, *, is_typed: bool = True) -> None:
+        # Without an annotation, the receiver gets the JSON values instead of an equal object.
+        self._is_typed = is_typed
+
     def untyped(self, value: Any, path: str) -> Any:
         kind = type(value)
         if not isinstance(value, enum.Enum):
             kind = next((base for base in (*SCALARS, *_MAPPINGS, *_LISTS) if isinstance(value, base)), kind)
         if kind is object:
             raise wrong_type(path, "value that can be stored as JSON", value)
-        return self.convert(value, kind, path)
+        return _Encoder(is_typed=False).convert(value, kind, path)
 
     def union(self, value: Any, members: tuple[Any, ...], path: str) -> Any:
         member, data = self.first_match(value, members, path)
@@ -185,11 +190,24 @@ class _Encoder(_Converter):
 
     def model(self, value: Any, kind: type, path: str) -> Any:
         _require_class(value, kind, path)
-        return pydantic.encode(value, path)
+        return pydantic.encode(value, path, arrives_as_model=self._is_typed)
 
     def dataclass(self, value: Any, kind: Any, path: str) -> Any:
         _require_class(value, kind, path)
-        return self.fields({name: getattr(value, name) for name in _field_types(kind)}, kind, (), path)
+        data = self.fields({name: getattr(value, name) for name in _field_types(kind)}, kind, (), path)
+        fields = dataclasses.fields(kind)
+        if self._is_typed and (hasattr(kind, "__post_init__") or not all(field.init for field in fields)):
+            decoded = decode(data, kind, path)
+            for name in (field.name for field in fields if field.compare):
+                if getattr(decoded, name, None) != getattr(value, name, None):
+                    warn_changed(f"{path}.{name}", "__post_init__ runs again, or it has init=False")
+        return data
+
+    def mapping(self, value: Any, key_type: Any, item_type: Any, *, path: str) -> dict[Any, Any]:
+        data = super().mapping(value, key_type, item_type, path=path)
+        if len(data) < len(value):
+            raise ValueError(f"{path}: has two keys that are the same in JSON; use keys of one type")
+        return data
 
     def typed_dict(self, value: Any, kind: Any, path: str) -> dict[str, Any]:
         data = super().typed_dict(value, kind, path)

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, update_wrapper
-from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, overload
 from uuid import UUID
 
 from . import _codec as codec
+from . import _signature as signature
 from . import _validate as validate
 from ._drivers import execute, execute_async
-from ._enqueue import CommonOptions
-from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_event, insert_job
+from ._enqueue import CommonOptions, SharedOptions
+from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_all, insert_event, insert_job
 from ._job import Job
 from ._statement import Statement
 
@@ -26,8 +26,15 @@ Payload = TypeVar("Payload")
 Result = TypeVar("Result")
 
 
-class DefinitionOptions(CommonOptions, total=False):
+# A type checker takes a handler's only parameter for the payload, even if it is the Job.
+_WithoutPayload: TypeAlias = "JobDefinition[None, Result] | JobDefinition[Job, Result]"
+
+
+class BatchOptions(SharedOptions, total=False):
     key: tuple[str, str | int | UUID] | None
+
+
+class DefinitionOptions(BatchOptions, CommonOptions, total=False):
     unique_key: str | int | UUID | None
 
 
@@ -48,7 +55,8 @@ class JobDefinition(Generic[Payload, Result]):
         update_wrapper(self, function, updated=())
         self.queue, self.type = queue, job_type
         self._function, self._defaults, self._schema = function, defaults, schema
-        self._takes_job = takes_job(function, ["payload"])
+        self._payload = signature.payload_parameter(function)
+        self._takes_job = signature.takes_job(function, ["payload"] if self._payload else [])
         # A class that is defined further down in the module can only be resolved later.
         with suppress(TypeError):
             _ = self._payload_type
@@ -56,16 +64,29 @@ class JobDefinition(Generic[Payload, Result]):
     def __repr__(self) -> str:
         return f"JobDefinition(queue={self.queue!r}, type={self.type!r})"
 
-    def __call__(self, payload: Payload, job: Job | None = None, /) -> Result:
+    @overload
+    def __call__(self, payload: Payload, job: Job | None = None, /) -> Result: ...
+    @overload
+    def __call__(self: _WithoutPayload[Result], /) -> Result: ...
+    def __call__(self, payload: Any = None, job: Job | None = None, /) -> Result:
         """Calls the handler directly. In a unit test, you can omit `job`."""
+        leading = [payload] if self._payload else []
         if not self._takes_job:
-            return self._function(payload)
+            return self._function(*leading)
+        if job is None and not self._payload:
+            job = payload
         if job is None:
             data = codec.encode(payload, self._payload_type)
             job = Job.for_test(data, queue=self.queue, event_type=self.type)
-        return self._function(payload, job)
+        return self._function(*leading, job)
 
-    def enqueue(self, conn: object, payload: Payload, **options: Unpack[DefinitionOptions]) -> str | None:
+    @overload
+    def enqueue(self, conn: object, payload: Payload, **options: Unpack[DefinitionOptions]) -> str | None: ...
+    @overload
+    def enqueue(
+        self: _WithoutPayload[Result], conn: object, **options: Unpack[DefinitionOptions]
+    ) -> str | None: ...
+    def enqueue(self, conn: object, payload: Any = None, **options: Unpack[DefinitionOptions]) -> str | None:
         """Inserts the job in the transaction of `conn`, without committing.
 
         The options are `run_at`, `delay`, `key`, `unique_key`, `idempotency_key`, `priority`, `max_retries`
@@ -77,22 +98,61 @@ class JobDefinition(Generic[Payload, Result]):
         job_id, statement = self._insert(payload, options)
         return job_id if execute(conn, statement) else None
 
+    @overload
     async def enqueue_async(
         self, conn: object, payload: Payload, **options: Unpack[DefinitionOptions]
+    ) -> str | None: ...
+    @overload
+    async def enqueue_async(
+        self: _WithoutPayload[Result], conn: object, **options: Unpack[DefinitionOptions]
+    ) -> str | None: ...
+    async def enqueue_async(
+        self, conn: object, payload: Any = None, **options: Unpack[DefinitionOptions]
     ) -> str | None:
         """Like `enqueue`, for an async connection or session."""
         job_id, statement = self._insert(payload, options)
         return job_id if await execute_async(conn, statement) else None
 
+    def enqueue_many(
+        self, conn: object, payloads: Iterable[Payload], **options: Unpack[BatchOptions]
+    ) -> list[str]:
+        """Inserts a job for each payload with one statement, and returns their ids.
+
+        The options of `enqueue` apply to every job, except for `idempotency_key` and `unique_key`.
+        """
+        job_ids, statement = self._insert_many(payloads, options)
+        if job_ids:
+            execute(conn, statement)
+        return job_ids
+
+    async def enqueue_many_async(
+        self, conn: object, payloads: Iterable[Payload], **options: Unpack[BatchOptions]
+    ) -> list[str]:
+        """Like `enqueue_many`, for an async connection or session."""
+        job_ids, statement = self._insert_many(payloads, options)
+        if job_ids:
+            await execute_async(conn, statement)
+        return job_ids
+
     def _handle(self, job: Job) -> Result:
         # Another deployment may be able to decode the payload, so a failure is not permanent.
-        return self(codec.decode(job.payload, self._payload_type), job)
+        payload: Any = codec.decode(job.payload, self._payload_type) if self._payload else None
+        return self(payload, job)
 
-    def _insert(self, payload: Payload, options: DefinitionOptions) -> tuple[str, Statement]:
+    def _insert_many(self, payloads: Iterable[Payload], options: BatchOptions) -> tuple[list[str], Statement]:
+        validate.known_options(options, BatchOptions.__annotations__)
+        if isinstance(payloads, str | bytes | Mapping):
+            raise TypeError(f"payloads: must be a list of payloads, not {type(payloads).__name__}")
+        inserts = [self._insert(each, options, f"payloads[{index}]") for index, each in enumerate(payloads)]
+        return [job_id for job_id, _ in inserts], insert_all([each for _, each in inserts], self._schema())
+
+    def _insert(
+        self, payload: Payload, options: Mapping[str, Any], field: str = "payload"
+    ) -> tuple[str, Statement]:
         validate.known_options(options, DefinitionOptions.__annotations__)
-        key, unique_key = options.pop("key", None), options.pop("unique_key", None)
         merged: dict[str, Any] = {**self._defaults, **options, "schema": self._schema()}
-        data = codec.encode(payload, self._payload_type)
+        key, unique_key = merged.pop("key", None), merged.pop("unique_key", None)
+        data = codec.encode(payload, self._payload_type, field)
         if key is None:
             return insert_job(self.queue, self.type, data, unique_key=unique_key, **merged)
         if unique_key is not None:
@@ -101,35 +161,13 @@ class JobDefinition(Generic[Payload, Result]):
 
     @cached_property
     def _payload_type(self) -> Any:
-        parameter = next(iter(inspect.signature(self._function).parameters.values()))
-        if parameter.annotation is parameter.empty:
-            return Any
-        # The other annotations may use names that only a type checker imports.
-        holder = SimpleNamespace(__annotations__={"payload": parameter.annotation})
-        namespace = getattr(inspect.unwrap(self._function), "__globals__", {})
         try:
-            annotation = typing.get_type_hints(holder, namespace)["payload"]
+            return signature.resolve(self._function, self._payload) if self._payload else None
         except NameError as error:
             raise TypeError(
                 f"{self.type}: cannot resolve the payload's annotation: {error}; "
                 "define or import it at module level"
             ) from None
-        if annotation is Job:
-            raise TypeError(f"{self.type}: the first parameter receives the payload; put the Job after it")
-        return annotation
-
-
-def takes_job(function: Callable[..., object], leading: list[str]) -> bool:
-    """Checks that a handler accepts the `leading` arguments, and returns whether it also accepts the job."""
-    signature = inspect.signature(function)
-    for arguments in ([*leading, "job"], leading):
-        with suppress(TypeError):
-            signature.bind(*arguments)
-            return arguments is not leading
-    raise TypeError(
-        f"{getattr(function, '__name__', 'handler')}: must have the parameters ({', '.join(leading)}) or "
-        f"({', '.join([*leading, 'job'])}); pass several values as the fields of a dataclass"
-    )
 
 
 def preserve_async(function: object, handle: Callable[[Job], object]) -> Callable[[Job], object]:

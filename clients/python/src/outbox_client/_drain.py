@@ -31,6 +31,7 @@ class Drain:
         if not isinstance(app, Outbox):
             raise TypeError(f"app: must be an Outbox, not {type(app).__name__}")
         self._app, self._db, self._run_job, self._raise_errors = app, db, run_job, raise_errors
+        app._import_jobs()
         self._schema = app._connection().schema
 
     async def run(self, queue: str | None, delayed: bool) -> list[JobInfo]:

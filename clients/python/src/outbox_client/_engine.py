@@ -8,6 +8,7 @@ from contextlib import closing
 from ._api import WorkerError
 from ._claimed import log
 from ._connection import NETWORK_ERRORS, REQUEST_TIMEOUT, Address, Connection, Relay
+from ._engine_binary import find_binary
 from ._engine_options import EngineOptions
 from ._engine_process import EngineProcess
 
@@ -47,8 +48,8 @@ class Engine:
 
     def run(self, queues: list[str]) -> None:
         try:
-            binary, request = self._options.find_binary(), self._options.request(queues, self._relay.token)
-            while (cause := self._run_process(binary, request)) and not self._stopping.is_set():
+            binary = find_binary(self._options.binary)
+            while (cause := self._run_process(binary, queues)) and not self._stopping.is_set():
                 if self._failures == _MAX_FAILURES:
                     # The restarts continue during the shutdown, in case outcomes can still be recorded.
                     self._on_error(WorkerError(f"cannot restart the engine, which keeps failing: {cause}"))
@@ -68,11 +69,11 @@ class Engine:
         # A probe that is in progress can delay the kill.
         self._stopped.wait(timeout + REQUEST_TIMEOUT)
 
-    def _run_process(self, binary: str, request: bytes) -> str | None:
+    def _run_process(self, binary: str, queues: list[str]) -> str | None:
         """Returns why the process has ended, or `None` if the worker has stopped it."""
         process, stop_timeout = None, 0.0
         try:
-            process = EngineProcess(binary, request)
+            process = EngineProcess(binary, self._options.request(queues, self._relay.token))
             address = self._wait_until_ready(process)
             cause = self._serve(process, address) if address else "it is still waiting for the database"
             if self._stopping.is_set():

@@ -1,24 +1,19 @@
-"""Finds the engine's binary, and builds its configuration."""
+"""Builds the engine's configuration."""
 
 import json
 import os
-import shutil
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
 from . import _validate as validate
-from ._api import WorkerError
 from ._database_url import engine_url
 
 PROTOCOL = 1
 
-INSTALL_FIX = (
-    'install the release files with pip install --no-index --find-links dist "outbox-client[engine]", '
-    "put outbox on PATH, or pass its path as engine"
-)
+# A framework passes a function, which returns its current settings.
+Database = str | os.PathLike[str] | Callable[[], str | os.PathLike[str]]
 
 
 class EngineOptions:
@@ -26,16 +21,17 @@ class EngineOptions:
 
     def __init__(
         self,
-        database: object,
+        database: Database,
         schema: str | None,
         config: Mapping[str, object] | None,
         binary: str | os.PathLike[str] | None,
-        application: str | None,
+        application: str | None = None,
+        metrics: str | None = None,
     ) -> None:
-        is_sqlite = engine_url(database).startswith("sqlite:")
+        self._database, self.binary = database, binary
+        is_sqlite = self._url().startswith("sqlite:")
         if binary is not None and not isinstance(binary, str | os.PathLike):
             raise TypeError(f"engine: must be the path of the outbox binary, not {type(binary).__name__}")
-        self._database, self._binary = database, binary
         self._application = application or _program_name()
         self._config = _copy(config)
         store = _table(self._config, "store")
@@ -45,11 +41,17 @@ class EngineOptions:
             if is_sqlite:
                 raise ValueError("schema: applies only to PostgreSQL; omit it for SQLite")
             _table(store, "postgres")["schema"] = validate.text("schema", schema, 63)
+        if metrics is not None:
+            _table(self._config, "http")["listen"] = validate.text("metrics", metrics, 255)
+
+    def config(self) -> dict[str, Any]:
+        config = _copy(self._config)
+        config["store"]["url"] = self._url()
+        return config
 
     def request(self, queues: list[str], token: str | None) -> bytes:
         """Returns the line that starts the engine."""
-        config = _copy(self._config)
-        config["store"]["url"] = engine_url(self._database)
+        config = self.config()
         _table(config, "workers")["queues"] = queues
         for queue in queues:
             if "queues" in config and queue in _table(config, "queues"):
@@ -57,32 +59,8 @@ class EngineOptions:
         request = {"protocol": PROTOCOL, "token": token, "application": self._application, "config": config}
         return json.dumps(request).encode() + b"\n"
 
-    def find_binary(self) -> str:
-        if self._binary is None:
-            if not (path := _packaged_binary() or shutil.which("outbox")):
-                raise WorkerError(f"cannot find the outbox binary; {INSTALL_FIX}")
-        elif not (path := shutil.which(os.path.abspath(self._binary)) or shutil.which(self._binary)):
-            raise WorkerError(
-                f"engine: {os.fspath(self._binary)!r} is not an executable file; "
-                "pass the path of the outbox binary"
-            )
-        return os.path.abspath(path)
-
-
-def _packaged_binary() -> str | None:
-    """The environment's scripts may not be on PATH. On some platforms, the package has no binary."""
-    # Importing this module is slow, and producers do not need it.
-    from importlib import metadata
-
-    with suppress(metadata.PackageNotFoundError):
-        package = metadata.distribution("outbox-engine")
-        for file in package.files or []:
-            if file.name in ("outbox", "outbox.exe"):
-                # After `pip install --target`, the recorded path is wrong.
-                for path in (package.locate_file(file), package.locate_file(f"bin/{file.name}")):
-                    if found := shutil.which(str(path)):
-                        return found
-    return None
+    def _url(self) -> str:
+        return engine_url(self._database() if callable(self._database) else self._database)
 
 
 def _program_name() -> str:

@@ -10,7 +10,8 @@ from typing import IO, cast
 
 from ._api import WorkerError
 from ._connection import Address
-from ._engine_options import INSTALL_FIX, PROTOCOL
+from ._engine_binary import INSTALL_FIX
+from ._engine_options import PROTOCOL
 
 log = logging.getLogger("outbox_client.engine")
 

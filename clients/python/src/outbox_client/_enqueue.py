@@ -14,12 +14,15 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class CommonOptions(TypedDict, total=False):
+class SharedOptions(TypedDict, total=False):
     headers: Mapping[str, str] | None
     delay: float | timedelta | None
     run_at: datetime | None
     priority: int
     max_retries: int | None
+
+
+class CommonOptions(SharedOptions, total=False):
     idempotency_key: str | None
 
 

@@ -1,9 +1,11 @@
 """Builds the statement that inserts an event. The row and its limits match the outbox-schema crate."""
 
 import hashlib
+import itertools
 import json
 import math
 import os
+import re
 import sys
 import time
 from collections.abc import Mapping
@@ -27,19 +29,34 @@ UNIQUE_JOB_TYPE = "outbox-unique"
 _INSERT = """INSERT INTO {target} (id, queue, aggregate_type, aggregate_id, event_type, content_type, headers,
     destination, max_retries, priority, available_at, payload"""
 
-# The casts let every driver send the values as text. A conflict target would need the SELECT privilege.
-_POSTGRESQL = f"""{_INSERT}, payload_bytes)
-VALUES (CAST(? AS text)::uuid, ?, ?, ?, ?, ?, CAST(? AS text)::json, ?, CAST(? AS text)::int,
+# The casts let every driver send the values as text.
+_POSTGRESQL_VALUES = """CAST(? AS text)::uuid, ?, ?, ?, ?, ?, CAST(? AS text)::json, ?, CAST(? AS text)::int,
     CAST(? AS text)::smallint,
     coalesce(to_timestamp(CAST(? AS text)::bigint / 1000.0),
         clock_timestamp() + CAST(? AS text)::bigint * interval '1 millisecond'),
-    CAST(? AS text)::json, ?)
-ON CONFLICT DO NOTHING"""
+    CAST(? AS text)::json"""
 
-_SQLITE = f"""{_INSERT})
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER),
-    coalesce(CAST(? AS INTEGER), {SQLITE_NOW} + CAST(? AS INTEGER)), ?)
-ON CONFLICT (id) DO NOTHING"""
+_SQLITE_VALUES = f"""?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER),
+    coalesce(CAST(? AS INTEGER), {SQLITE_NOW} + CAST(? AS INTEGER)), ?"""
+
+# A conflict target would need the SELECT privilege.
+_POSTGRESQL = f"{_INSERT}, payload_bytes) VALUES ({_POSTGRESQL_VALUES}, ?) ON CONFLICT DO NOTHING"
+_SQLITE = f"{_INSERT}) VALUES ({_SQLITE_VALUES}) ON CONFLICT (id) DO NOTHING"
+
+
+def insert_all(inserts: list[Statement], schema: str | None) -> Statement:
+    """Combines the inserts of JSON payloads. The rows are one parameter, so their number has no limit."""
+
+    def from_row(values: str, item: str) -> str:
+        indexes = itertools.count()
+        return re.sub(r"\?", lambda _: item % next(indexes), values)
+
+    postgresql = f"""{_INSERT}) SELECT {from_row(_POSTGRESQL_VALUES, "value ->> %d")}
+        FROM json_array_elements(CAST(? AS text)::json) WITH ORDINALITY ORDER BY ordinality"""
+    sqlite = f"""{_INSERT}) SELECT {from_row(_SQLITE_VALUES, "json_extract(value, '$[%d]')")}
+        FROM json_each(?) ORDER BY key"""
+    rows: Parameters = [json.dumps([insert.sqlite[1] for insert in inserts], ensure_ascii=False)]
+    return Statement(qualified(schema, "outbox_tasks"), (postgresql, rows), (sqlite, rows))
 
 
 def insert_job(

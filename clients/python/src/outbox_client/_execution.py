@@ -14,7 +14,7 @@ from queue import SimpleQueue
 from . import _django_connections as django
 from ._claimed import ClaimedJob
 from ._handler import Handler, call, call_async
-from ._job import Job, Permanent, Snooze
+from ._job import Job, Snooze
 from ._outcome import ACK, ACKED_IN_SQL, MAX_TEXT_BYTES, REQUEUE, ack, describe, failure, snooze
 from ._settings import Settings
 
@@ -72,15 +72,16 @@ class Executor:
             timeout = handler.timeout or self._settings.timeout
             if not claimed.start(timeout):
                 return
-            django.close_old_connections()
+            django.clean_up()
             # Threads are reused, but context variables, such as Django's language, must not reach later jobs.
             wait = partial(self._wait, claimed, timeout)
             result = contextvars.copy_context().run(call, handler, job, self._settings.middleware, wait)
+            django.require_no_transaction()
         except BaseException as error:
             self._fail(claimed, error)
         else:
             _succeed(claimed, handler, result)
-        django.close_old_connections()
+        django.clean_up()
 
     def _decode(self, job: ClaimedJob) -> Job:
         if "payload_error" in job.fields:
@@ -111,7 +112,7 @@ class Executor:
             try:
                 if not claimed.start(timeout):
                     raise asyncio.CancelledError
-                async with django.AsyncCleanup():
+                async with django.own_thread():
                     value = await awaitable
             except BaseException as error:
                 if inspect.iscoroutine(awaitable):
@@ -130,9 +131,9 @@ class Executor:
 
     async def _run_on_loop(self, claimed: ClaimedJob, handler: Handler) -> None:
         try:
-            async with django.AsyncCleanup():
-                if not claimed.start(handler.timeout or self._settings.timeout):
-                    return
+            if not claimed.start(handler.timeout or self._settings.timeout):
+                return
+            async with django.own_thread():
                 result = await call_async(handler, self._decode(claimed), self._settings.middleware)
         except BaseException as error:
             self._fail(claimed, error)
@@ -146,8 +147,7 @@ class Executor:
             # An application that exits cancels all tasks. That is not the job's fault.
             job.end(REQUEUE)
         else:
-            trace = None if isinstance(error, Permanent) else error
-            job.end(failure(error), lambda: job.warn("job failed", describe(error)[:MAX_TEXT_BYTES], trace))
+            job.end(failure(error), lambda: job.log_failure(describe(error)[:MAX_TEXT_BYTES], error))
 
 
 def _succeed(job: ClaimedJob, handler: Handler, result: object) -> None:

@@ -12,7 +12,7 @@ from datetime import timedelta
 
 from . import _validate as validate
 from ._connection import Address, Relay
-from ._engine_options import EngineOptions
+from ._engine_options import Database, EngineOptions
 from ._handler import Handler, Middleware
 from ._runner import Runner
 from ._settings import Settings
@@ -32,7 +32,7 @@ class WorkerGroup:
         *,
         url: str | None = None,
         token: str | None = None,
-        database: str | os.PathLike[str] | None = None,
+        database: Database | None = None,
         schema: str | None = None,
         config: Mapping[str, object] | None = None,
         engine: str | os.PathLike[str] | None = None,
@@ -42,6 +42,8 @@ class WorkerGroup:
         lease: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
         grace: float | timedelta = 10,
+        once: bool = False,
+        metrics: str | None = None,
         snoozes_unknown_types: bool = False,
         fallback: Callable[[str, str], Handler | None] | None = None,
     ) -> None:
@@ -51,12 +53,13 @@ class WorkerGroup:
                 database=database,
                 config=config,
                 engine=engine,
+                metrics=metrics,
             )
             relay, options = Relay(Address(url), token), None
         elif database is not None:
             _reject("with database, because the worker generates a token for its engine", token=token)
             relay = Relay(None, secrets.token_urlsafe(32))
-            options = EngineOptions(database, schema, config, engine, application)
+            options = EngineOptions(database, schema, config, engine, application, metrics)
         else:
             raise ValueError("database: is missing; pass your database's URL, or a shared relay's as url")
         self._settings = Settings(
@@ -74,6 +77,7 @@ class WorkerGroup:
             lease=None if lease is None else validate.seconds("lease", lease, 1, 43200),
             timeout=None if timeout is None else validate.seconds("timeout", timeout, 0.001, _MAX_WAIT),
             grace=validate.seconds("grace", grace, 0, _MAX_WAIT),
+            once=once,
         )
         self._runner = Runner(self._settings, relay, options)
         self._has_started = self._owns_loop = False

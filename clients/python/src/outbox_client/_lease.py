@@ -20,6 +20,8 @@ def renew_leases(relay: Relay, slots: Slots, on_error: Callable[[WorkerError], N
             due = [job for job in jobs if job.heartbeat_at <= now and not job.is_recorded]
             for start in range(0, len(due), MAX_ITEMS_PER_REPORT):
                 _renew(api, due[start : start + MAX_ITEMS_PER_REPORT], on_error)
+                # A claimer may be waiting for these heartbeats.
+                slots.notify()
 
 
 def _renew(api: Api, jobs: list[ClaimedJob], on_error: Callable[[WorkerError], None]) -> None:
@@ -36,6 +38,7 @@ def _renew(api: Api, jobs: list[ClaimedJob], on_error: Callable[[WorkerError], N
     for job in jobs:
         status, interval = statuses.get(job.token), job.lease / 3
         job.heartbeat_at = sent_at + (interval if status == "ok" else min(interval, _RETRY_INTERVAL))
+        job.may_start |= status == "ok"
         if status in ("ok", "busy"):
             job.expires_at = sent_at + job.lease
         elif job.control.acked:

@@ -31,6 +31,8 @@ def run_with_reload(command: Sequence[str]) -> int:
         if not signals or time.monotonic() - signals[0] > DUPLICATE_INTERVAL:
             signals.append(time.monotonic())
 
+    if sys.platform == "win32":
+        sys.exit("cannot reload the worker on Windows; use WSL, or remove --reload")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, record_signal)
     while True:

@@ -77,10 +77,8 @@ class Reporter:
             settled = [job for job in batch if statuses.get(job.token, "busy") != "busy"]
             for job in settled:
                 _log(job, statuses[job.token])
-        for job in settled:
-            job.is_recorded = True
         self._warned.difference_update(settled)
-        self._slots.release(*settled)
+        self._slots.record(settled)
 
     def _send(self, action: str, items: list[dict[str, object]]) -> dict[str, str]:
         try:
@@ -121,7 +119,7 @@ def _log(job: ClaimedJob, status: str) -> None:
         if outcome is not REQUEUE and (outcome.action == "ack" or not job.control.cancelled):
             job.warn("job finished after losing its lease; its outcome was not recorded", status)
     elif outcome is ACKED_IN_SQL and status == "ok":
-        job.warn("job failed", outcome.fields["error"])
+        job.log_failure(outcome.fields["error"])
     elif log.isEnabledFor(logging.INFO):
         values = fields["id"], fields["event_type"], fields["queue"], fields["attempt"]
         if outcome.action == "ack" or outcome is ACKED_IN_SQL:

@@ -61,7 +61,7 @@ class Runner:
             queue: Executor(queue, settings, loop, lambda: self._is_stopping) for queue in settings.handlers
         }
         claimers = {
-            queue: Claimer(queue, settings, relay, slots, executor, reporter.add)
+            queue: Claimer(queue, settings, relay, slots, executor, reporter.add, self.stop)
             for queue, executor in executors.items()
         }
         self._spawn("reporter", reporter.run)
@@ -91,17 +91,14 @@ class Runner:
         slots.notify()
 
     def _finish_jobs(self, slots: Slots, claimer_threads: list[threading.Thread]) -> None:
-        def are_recorded() -> bool:
-            return all(job.is_recorded for job in slots.jobs())
-
-        slots.wait_for(are_recorded, self._settings.grace)
+        slots.wait_for(slots.are_recorded, self._settings.grace)
         self._shutdown_deadline = time.monotonic() + _SHUTDOWN_TIMEOUT
         for job in slots.jobs():
             job.cancel("the grace period of the shutdown has ended")
         # A withdrawn claim can still return jobs, which are then requeued.
         for thread in claimer_threads:
             thread.join(self._remaining_time())
-        if not slots.wait_for(are_recorded, self._remaining_time()):
+        if not slots.wait_for(slots.are_recorded, self._remaining_time()):
             self._fail(
                 WorkerError(
                     "cannot record all job outcomes before stopping, because the relay is unavailable or the "

@@ -21,6 +21,8 @@ class Settings:
     lease: float | None
     timeout: float | None
     grace: float
+    # Whether to stop when no job is running or ready.
+    once: bool
 
     def slots(self, queue: str) -> int:
         return self.concurrency if isinstance(self.concurrency, int) else self.concurrency.get(queue, 1)

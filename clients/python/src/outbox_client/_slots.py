@@ -17,6 +17,10 @@ class Slots:
         self._changed = threading.Condition()
         self._jobs: dict[str, set[ClaimedJob]] = {queue: set() for queue in queues}
         self._closed = threading.Event()
+        # The number of outcomes that have been recorded. Each can make further jobs ready.
+        self.outcomes = 0
+        # That number at the start of each queue's latest claim, if the claim found nothing.
+        self._empty_since: dict[str, int | None] = dict.fromkeys(self._jobs)
 
     def used(self, queue: str) -> int:
         return len(self._jobs[queue])
@@ -30,6 +34,22 @@ class Slots:
             for job in jobs:
                 self._jobs[job.queue].add(job)
             self._changed.notify_all()
+
+    def record(self, jobs: list[ClaimedJob]) -> None:
+        with self._changed:
+            for job in jobs:
+                job.is_recorded = True
+            self.outcomes += len(jobs)
+            self.release(*jobs)
+
+    def are_recorded(self) -> bool:
+        return all(job.is_recorded for job in self.jobs())
+
+    def note_claim(self, queue: str, empty_since: int | None) -> bool:
+        """Returns whether all queues are empty, and no job is left that could change that."""
+        with self._changed:
+            self._empty_since[queue] = empty_since
+            return set(self._empty_since.values()) == {self.outcomes} and self.are_recorded()
 
     def release(self, *jobs: ClaimedJob) -> None:
         """Frees the slots that these jobs no longer need."""
@@ -62,7 +82,4 @@ class Slots:
     def close(self) -> None:
         """Gives up on the remaining outcomes, so that other workers in this process can get the permit."""
         self._closed.set()
-        jobs = self.jobs()
-        for job in jobs:
-            job.is_recorded = True
-        self.release(*jobs)
+        self.record(self.jobs())

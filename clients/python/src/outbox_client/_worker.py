@@ -25,7 +25,7 @@ class Worker(WorkerGroup):
 
     `name` is the name that operators see. `lease` overrides the queue's lease. `timeout` limits each run of a
     job. `grace` is how long jobs may continue after a shutdown begins. Durations are seconds or timedeltas.
-    `store_results` stores the handlers' return values as JSON.
+    `store_results` stores the handlers' return values as JSON. `once` and `metrics` are as in `Outbox.run`.
     """
 
     def __init__(
@@ -44,6 +44,8 @@ class Worker(WorkerGroup):
         timeout: float | timedelta | None = None,
         grace: float | timedelta = 10,
         store_results: bool = False,
+        once: bool = False,
+        metrics: str | None = None,
     ) -> None:
         if queue is None:
             raise TypeError("queue: is missing; pass the name of the queue whose jobs the worker runs")
@@ -64,6 +66,8 @@ class Worker(WorkerGroup):
             lease=lease,
             timeout=timeout,
             grace=grace,
+            once=once,
+            metrics=metrics,
         )
 
     def handler(self, job_type: str) -> Callable[[H], H]:

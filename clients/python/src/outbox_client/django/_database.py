@@ -2,12 +2,13 @@
 
 import os
 import re
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import router
+from django.db import connections, router
 
 from ..migrations import migrate
 
@@ -28,7 +29,10 @@ def has_outbox(conn: Any) -> bool:
 
 
 def apply_migrations(apps: object, schema_editor: Any) -> None:
-    conn = schema_editor.connection
+    create_tables(schema_editor.connection)
+
+
+def create_tables(conn: Any) -> None:
     if has_outbox(conn):
         migrate(conn, schema=find_schema(conn))
 
@@ -47,8 +51,10 @@ def find_schema(conn: Any) -> str | None:
     return schema
 
 
-def engine_database(conn: Any) -> str | Path:
-    return _sqlite_path(conn) if conn.vendor == "sqlite" else _postgres_url(conn)
+def engine_database(alias: str) -> tuple[str | Path, str | None]:
+    """Returns the database's path or URL and its schema, as a new connection finds them."""
+    with closing(connections.create_connection(alias)) as conn:
+        return _sqlite_path(conn) if conn.vendor == "sqlite" else _postgres_url(conn), find_schema(conn)
 
 
 def _sqlite_path(conn: Any) -> Path:

@@ -3,6 +3,9 @@
 from copy import copy
 from typing import Any
 
+from django.apps import apps
+from django.utils.module_loading import autodiscover_modules
+
 from .._app import Connection, Outbox
 from .._handler import Handler
 
@@ -13,6 +16,14 @@ TASK_QUEUE_PREFIX = "tasks-"
 
 
 class ProjectOutbox(Outbox):
+    def _import_jobs(self) -> None:
+        if apps.ready:
+            autodiscover_modules("jobs")
+        # A task queue's policy is no mistake if the settings select another task backend.
+        for queue in self._policies:
+            if queue.startswith(TASK_QUEUE_PREFIX):
+                self._handlers.setdefault(queue, {})
+
     def _fallback(self, queue: str, job_type: str) -> Handler | None:
         if not queue.startswith(TASK_QUEUE_PREFIX):
             return None

@@ -1,8 +1,10 @@
 from django.apps import AppConfig
 from django.core import checks
+from django.db import connections
+from django.db.models.signals import pre_migrate
 
 from ._checks import check_settings, check_sqlite
-from ._database import APP_LABEL
+from ._database import APP_LABEL, create_tables
 
 
 class OutboxConfig(AppConfig):
@@ -13,3 +15,12 @@ class OutboxConfig(AppConfig):
     def ready(self) -> None:
         checks.register(check_settings)
         checks.register(check_sqlite)
+        pre_migrate.connect(_create_tables_without_migrations, sender=self)
+
+
+def _create_tables_without_migrations(*, using: str, **_: object) -> None:
+    """A test database can be built from the models alone, as with pytest's --no-migrations."""
+    from django.db.migrations.loader import MigrationLoader  # Only `migrate` needs this large module.
+
+    if MigrationLoader.migrations_module(APP_LABEL)[0] is None:
+        create_tables(connections[using])

@@ -1,19 +1,29 @@
+import itertools
 import sys
+import time
 from argparse import ArgumentParser
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import DatabaseError, OperationalError, connections
 from django.utils.module_loading import autodiscover_modules, import_string
 
 from ...._api import WorkerError
 from ...._app import Connection
-from ...._cli import add_worker_arguments, configure_logging
+from ...._claimed import log
+from ...._cli import add_worker_arguments, configure_logging, create_worker
+from ...._engine_options import Database
 from ...._reload import run_with_reload
-from ..._database import engine_database, find_schema, has_outbox
+from ..._database import engine_database
 from ..._outbox import outbox
+from .._base import add_database_argument, require_outbox
+
+_CONNECT_INTERVAL = 1.0
+_MAX_CONNECT_ATTEMPTS = 60
 
 
 class Command(BaseCommand):
@@ -26,12 +36,7 @@ class Command(BaseCommand):
         parser.allow_abbrev = False
         add_worker_arguments(parser)
         parser.add_argument("--reload", action="store_true", help="restart when a Python file changes")
-        parser.add_argument(
-            "--database",
-            default=DEFAULT_DB_ALIAS,
-            choices=tuple(connections),
-            help="the database that holds the jobs (default: default)",
-        )
+        add_database_argument(parser)
 
     def handle(self, *, database: str, reload: bool, **options: Any) -> None:
         if reload:
@@ -40,14 +45,14 @@ class Command(BaseCommand):
                 run_with_reload([sys.executable, *(arg for arg in sys.orig_argv[1:] if arg != "--reload")])
             )
         self.check()
-        autodiscover_modules("jobs")
+        outbox._import_jobs()
         task_queues = _task_queues(database)
         configure_logging()
         if not outbox._handlers:
             raise CommandError("there are no jobs; define one with @outbox.job in an installed app's jobs.py")
         try:
             app = outbox._for_worker(settings.SETTINGS_MODULE, _connection(database), task_queues)
-            worker = app._worker(options["queues"], options["concurrency"], options["grace"])
+            worker = create_worker(app, options)
         except (ImproperlyConfigured, TypeError, ValueError) as error:
             raise CommandError(error) from None
         # Handlers run on other threads, which have their own connections.
@@ -62,21 +67,39 @@ class Command(BaseCommand):
 
 
 def _connection(alias: str) -> Connection:
-    conn, options = connections[alias], getattr(settings, "OUTBOX", {})
-    if not has_outbox(conn):
-        raise CommandError(
-            f"the database {alias!r} has no outbox, because it is not PostgreSQL or SQLite, or a router "
-            "does not allow outbox_client's migrations; choose another with --database"
-        )
-    url = options.get("URL")
+    require_outbox(alias)
+    options = getattr(settings, "OUTBOX", {})
+    url = options.get("URL") or None
+    database, schema = (None, None) if url else _wait_for_database(alias)
     return Connection(
-        database=None if url else engine_database(conn),
-        url=url or None,
-        token=options.get("TOKEN"),
-        schema=None if url else find_schema(conn),
-        config=options.get("CONFIG"),
-        engine=options.get("ENGINE"),
+        database, url, options.get("TOKEN"), schema, options.get("CONFIG"), options.get("ENGINE")
     )
+
+
+def _wait_for_database(alias: str) -> tuple[Database, str | None]:
+    """Returns a function for the URL, which changes with a failover or a new password, and the schema."""
+    for attempt in itertools.count(1):
+        try:
+            database, schema = engine_database(alias)
+            break
+        except OperationalError as error:
+            # Django's errors do not tell an outage from a wrong password, so the wait has a limit.
+            if attempt == _MAX_CONNECT_ATTEMPTS:
+                raise CommandError(f"cannot connect to the database {alias!r}: {error}") from None
+            if attempt == 1:
+                log.warning(
+                    "cannot connect to the database; retrying: database=%r cause=%r", alias, str(error)
+                )
+            time.sleep(_CONNECT_INTERVAL)
+
+    def current() -> str | Path:
+        nonlocal database
+        # During an outage, the engine waits for the last known server.
+        with suppress(DatabaseError):
+            database, _ = engine_database(alias)
+        return database
+
+    return current, schema
 
 
 def _task_queues(database: str) -> list[str]:

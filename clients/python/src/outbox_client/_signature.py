@@ -1,0 +1,73 @@
+"""Decides what the parameters of a handler receive."""
+
+import inspect
+import re
+import typing
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+from ._job import Job
+from ._warn import warn_caller
+
+
+def payload_parameter(function: Callable[..., object]) -> inspect.Parameter | None:
+    """Returns the first parameter, unless it receives the job or cannot be passed by position."""
+    first = next(iter(_positional(function)), None)
+    return None if first is None or _resolve_if_possible(function, first) is Job else first
+
+
+def takes_job(function: Callable[..., object], leading: list[str]) -> bool:
+    """Checks that a handler accepts the `leading` arguments, and returns whether the job follows them."""
+    name = getattr(function, "__name__", "handler")
+    if not _accepts(function, [*leading, "job"]):
+        if _accepts(function, leading):
+            return False
+        raise TypeError(
+            f"{name}: must have the parameters ({', '.join(leading)}) or ({', '.join([*leading, 'job'])}); "
+            "pass several values as the fields of a dataclass, and put the Job after the payload"
+        )
+    # The last parameter can be *args.
+    parameter = _positional(function)[: len(leading) + 1][-1]
+    if parameter.default is parameter.empty or parameter.name == "job" or _is_job(function, parameter):
+        return True
+    warn_caller(
+        f"{name}: the optional parameter {parameter.name} keeps its default, and no longer receives the Job; "
+        "annotate it as Job if it should, or else make it keyword-only"
+    )
+    return False
+
+
+def resolve(function: Callable[..., object], parameter: inspect.Parameter) -> Any:
+    """Evaluates one annotation, because the others may use names that only a type checker imports."""
+    if parameter.annotation is parameter.empty:
+        return Any
+    holder = SimpleNamespace(__annotations__={"value": parameter.annotation})
+    return typing.get_type_hints(holder, getattr(inspect.unwrap(function), "__globals__", {}))["value"]
+
+
+def _resolve_if_possible(function: Callable[..., object], parameter: inspect.Parameter) -> Any:
+    try:
+        return resolve(function, parameter)
+    except Exception:
+        return None
+
+
+def _is_job(function: Callable[..., object], parameter: inspect.Parameter) -> bool:
+    if (annotation := _resolve_if_possible(function, parameter)) is None:
+        return bool(re.search(r"\bJob\b", str(parameter.annotation)))
+    is_union = type(None) in typing.get_args(annotation)
+    return Job in (typing.get_args(annotation) if is_union else [annotation])
+
+
+def _positional(function: Callable[..., object]) -> list[inspect.Parameter]:
+    parameters = inspect.signature(function).parameters.values()
+    return [each for each in parameters if each.kind not in (each.KEYWORD_ONLY, each.VAR_KEYWORD)]
+
+
+def _accepts(function: Callable[..., object], arguments: list[str]) -> bool:
+    try:
+        inspect.signature(function).bind(*arguments)
+    except TypeError:
+        return False
+    return True
