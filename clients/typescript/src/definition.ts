@@ -1,11 +1,12 @@
 // Typed job definitions, which producers and workers share.
 
-import { runStatement, withDriver } from "./drivers.js";
-import { insertEvent, insertJob, JOB_OPTIONS, type JobOptions, UNIQUE_JOB_TYPE } from "./event.js";
+import { type Driver, runStatement, withDriver } from "./drivers.js";
+import { insertEvent, insertJob, insertJobs, JOB_OPTIONS, type JobOptions, storedPayload } from "./event.js";
+import { UNIQUE_JOB_TYPE, UNKEYED_JOB_TYPE } from "./event.js";
 import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
+import { messageOf } from "./log.js";
 import { andThen, isPromise, type MaybePromise } from "./maybe-promise.js";
-import { asReceived } from "./payload.js";
-import { checkSchema, parseWith, type StandardSchema } from "./standard-schema.js";
+import { checkPayload, checkSchema, parseWith, type StandardSchema } from "./standard-schema.js";
 import * as validate from "./validate.js";
 
 export interface DefinitionOptions {
@@ -25,6 +26,8 @@ export interface EnqueueOptions extends JobOptions {
   key?: readonly [aggregateType: string, aggregateId: validate.Id] | undefined;
 }
 
+type EnqueueManyOptions = Omit<EnqueueOptions, "idempotencyKey" | "uniqueKey">;
+
 /** A type of job. Producers pass an `Input`, and the handler receives the `Payload` that the schema makes of it. */
 export interface JobDefinition<Input = unknown, Payload = Input> extends Readonly<DefinitionOptions> {
   /** Validates a stored payload, and returns the schema's output. */
@@ -39,6 +42,16 @@ export interface JobDefinition<Input = unknown, Payload = Input> extends Readonl
     /** Inserts a job synchronously, so that you can call it inside `database.transaction`. */
     (conn: SqliteDatabase, payload: Input, options?: EnqueueOptions): string | null;
   };
+  readonly enqueueMany: {
+    /**
+     * Validates all payloads, and then inserts a job for each with one statement. The options apply to every job.
+     *
+     * @returns The jobs' ids, in the order of the payloads.
+     */
+    (conn: AsyncConnection, payloads: readonly Input[], options?: EnqueueManyOptions): Promise<string[]>;
+    /** Inserts the jobs synchronously, so that you can call it inside `database.transaction`. */
+    (conn: SqliteDatabase, payloads: readonly Input[], options?: EnqueueManyOptions): string[];
+  };
 }
 
 const MAX_TIMEOUT = 24 * validate.DAY;
@@ -49,6 +62,8 @@ export function defineJob<Input, Payload>(
 ): JobDefinition<Input, Payload>;
 /** Defines a job whose payload is checked only by the compiler. */
 export function defineJob<Payload = unknown>(options: DefinitionOptions): JobDefinition<Payload>;
+/** Like the above, for a payload that JSON changes: `defineJob<Order, JsonForm<Order>>(…)`. */
+export function defineJob<Input, Payload>(options: DefinitionOptions): JobDefinition<Input, Payload>;
 export function defineJob(options: DefinitionOptions & { schema?: StandardSchema }): JobDefinition {
   validate.options(options, ["queue", "type", "schema", "maxRetries", "priority", "timeout"]);
   const { schema, maxRetries, priority, timeout } = options;
@@ -61,34 +76,71 @@ export function defineJob(options: DefinitionOptions & { schema?: StandardSchema
 
   const parse = (payload: unknown) => (schema ? parseWith(schema, payload) : payload);
 
-  const insert = (payload: unknown, overrides: EnqueueOptions) => {
+  const withDefaults = (overrides: EnqueueOptions) => {
     validate.options(overrides, [...JOB_OPTIONS, "key"]);
-    const { key, uniqueKey, ...rest } = overrides;
-    const merged = { ...rest, maxRetries: rest.maxRetries ?? maxRetries, priority: rest.priority ?? priority };
-    if (key === undefined) return insertJob(queue, type, payload, { ...merged, uniqueKey });
+    return { ...overrides, maxRetries: overrides.maxRetries ?? maxRetries, priority: overrides.priority ?? priority };
+  };
+
+  const insert = (payload: unknown, overrides: EnqueueOptions, defaultSchema: string | undefined) => {
+    const { key, uniqueKey, ...rest } = withDefaults(overrides);
+    if (key === undefined) return insertJob(queue, type, payload, { ...rest, uniqueKey }, defaultSchema);
     if (uniqueKey != null) throw new TypeError("uniqueKey: cannot be combined with key; pass only one of them");
-    return insertEvent(...checkKey(key), payload, { ...merged, queue, eventType: type });
+    return insertEvent(...checkKey(key), payload, { ...rest, queue, eventType: type }, defaultSchema);
+  };
+
+  const check = (driver: Driver, payload: unknown) => {
+    const checked = schema && checkPayload(parse, payload);
+    if (driver.executor || !isPromise(checked)) return checked;
+    checked.catch(() => undefined);
+    throw new TypeError("schema: is async, so it would end after a better-sqlite3 transaction; use a synchronous one");
   };
 
   const enqueue = (conn: Connection, payload: unknown, overrides: EnqueueOptions = {}) =>
     withDriver(conn, (driver) => {
-      const statement = insert(payload, overrides);
-      // The worker validates the stored form, in which a Date has become a string, so check that form here too.
-      const parsed = schema && parseWith(schema, asReceived(payload));
-      if (driver.isSynchronous && isPromise(parsed)) {
-        parsed.catch(() => undefined);
-        throw new TypeError("schema: is async, so it would end after a better-sqlite3 transaction; use a synchronous one");
-      }
-      return andThen(parsed, () => runStatement(driver, statement));
+      const statement = insert(payload, overrides, driver.schema);
+      return andThen(check(driver, payload), () => runStatement(driver, statement));
     });
 
-  return Object.freeze({ queue, type, maxRetries, priority, timeout, parse, enqueue }) as JobDefinition;
+  const enqueueMany = (conn: Connection, payloads: readonly unknown[], overrides: EnqueueOptions = {}) =>
+    withDriver(conn, (driver) => {
+      const { key, uniqueKey, ...rest } = withDefaults(overrides);
+      if (uniqueKey != null || rest.idempotencyKey != null) {
+        const name = uniqueKey == null ? "idempotencyKey" : "uniqueKey";
+        throw new TypeError(`${name}: would be the same for every job of enqueueMany; call enqueue for each job instead`);
+      }
+      if (!Array.isArray(payloads)) throw new TypeError(`payloads: must be an array, not ${validate.typeName(payloads)}`);
+      const stored = Array.from(payloads, (payload, index) => atIndex(index, () => storedPayload(payload)));
+      const checkedKey = key === undefined ? key : checkKey(key);
+      const statement = insertJobs(checkedKey, stored, { ...rest, queue, eventType: type }, driver.schema);
+      let checked: unknown;
+      for (const [index, payload] of payloads.entries()) {
+        checked = andThen(checked, () => atIndex(index, () => check(driver, payload)));
+      }
+      return andThen(checked, () => (stored.length > 0 ? runStatement(driver, statement) : []));
+    });
+
+  return Object.freeze({ queue, type, maxRetries, priority, timeout, parse, enqueue, enqueueMany }) as JobDefinition;
+}
+
+/** Adds the position of a payload to the error of a synchronous or asynchronous action. */
+function atIndex<T>(index: number, action: () => T): T {
+  const fail = (cause: unknown): never => {
+    throw new (cause instanceof RangeError ? RangeError : TypeError)(`payloads[${index}]: ${messageOf(cause)}`, { cause });
+  };
+  try {
+    const result = action();
+    return isPromise(result) ? (result.catch(fail) as T) : result;
+  } catch (error) {
+    return fail(error);
+  }
 }
 
 function checkKey(key: unknown): [string, string] {
   if (!Array.isArray(key) || key.length !== 2) throw new TypeError('key: must be a type and an id, as in ["Order", 7]');
   const aggregateType = validate.text("key[0]", key[0], 255);
-  if (aggregateType === "outbox-job") throw new RangeError("key[0]: outbox-job is reserved for jobs without a key");
+  if (aggregateType === UNKEYED_JOB_TYPE) {
+    throw new RangeError(`key[0]: ${UNKEYED_JOB_TYPE} is reserved for jobs without a key`);
+  }
   if (aggregateType === UNIQUE_JOB_TYPE) {
     throw new RangeError(`key[0]: ${UNIQUE_JOB_TYPE} is reserved; use another type, or pass uniqueKey`);
   }

@@ -1,17 +1,22 @@
 // Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
-import type { Connection, Executor, PgClient, Row, SqliteDatabase } from "./executor.js";
+import type { AsyncConnection, Connection, Executor, PgClient, Row, SqliteDatabase } from "./executor.js";
+import { detailsOf, withDetails } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import type { Parameter, Statement } from "./statement.js";
+import { runInTransaction } from "./transaction-guard.js";
 import { unsupportedConnection } from "./unsupported.js";
+import * as validate from "./validate.js";
 
 export type { AsyncConnection, Connection, PgClient, SqliteDatabase } from "./executor.js";
 
 /** The common form of all connections. */
 export interface Driver {
   readonly dialect: Executor["dialect"];
-  /** If this is true, no method returns a promise. */
-  readonly isSynchronous: boolean;
+  /** Without an executor, no method returns a promise. */
+  readonly executor?: Executor;
+  /** The default for the option `schema`. */
+  readonly schema?: string | undefined;
   run(sql: string, values: Parameter[]): MaybePromise<number>;
   query(sql: string, values: Parameter[]): MaybePromise<Row[]>;
   inTransaction(): MaybePromise<boolean>;
@@ -24,12 +29,18 @@ export interface SqliteStatement {
 
 const NO_ACTIVE_TRANSACTION = "25P01";
 
+const TRANSACTION_ENDED = "conn: the transaction has ended, so nothing was written; await this call inside the transaction";
+
 // Preparing an insert compiles the table's triggers, which takes longer than running it.
 const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
 
 /** Runs the statement that `build` returns. `onError` is called for every error. */
-export function execute<T>(conn: Connection, build: () => Statement<T>, onError?: () => void): MaybePromise<T> {
-  return withDriver(conn, (driver) => runStatement(driver, build()), onError);
+export function execute<T>(
+  conn: Connection,
+  build: (defaultSchema: string | undefined) => Statement<T>,
+  onError?: () => void,
+): MaybePromise<T> {
+  return withDriver(conn, (driver) => runStatement(driver, build(driver.schema)), onError);
 }
 
 /** Calls `action` immediately. Unless the connection is synchronous, an error from `action` rejects the promise. */
@@ -44,24 +55,53 @@ export function withDriver<T>(
   };
   try {
     const driver = driverFor(conn);
-    return driver.isSynchronous ? action(driver) : new Promise<T>((resolve) => resolve(action(driver))).catch(fail);
+    return driver.executor ? new Promise<T>((resolve) => resolve(action(driver))).catch(fail) : action(driver);
   } catch (error) {
     return fail(error);
   }
 }
 
 export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybePromise<T> {
-  return andThen(!statement.autocommitError || driver.inTransaction(), (mayRun) => {
-    if (!mayRun) throw new Error(`conn: is in autocommit mode, ${statement.autocommitError}`);
-    const [sql, values] = statement[driver.dialect];
-    return andThen(driver.run(sql, values), statement.result);
+  const { executor, dialect } = driver;
+  const { autocommitError, postgres, sqlite, result } = statement;
+  const autocommit = () => new Error(`conn: is in autocommit mode, ${autocommitError}`);
+  const { needsGuard, transaction } = executor ? detailsOf(executor) : {};
+  if (executor && needsGuard && (transaction || autocommitError)) {
+    return runInTransaction(executor, transaction, postgres).then((count) => {
+      if (count === null) throw transaction ? new Error(TRANSACTION_ENDED) : autocommit();
+      return result(count);
+    });
+  }
+  return andThen(!autocommitError || driver.inTransaction(), (mayRun) => {
+    if (!mayRun) throw autocommit();
+    const running = dialect === "postgres" ? driver.run(postgres[0]("true"), postgres[1]) : driver.run(...sqlite);
+    return andThen(running, (count) => {
+      // A missing count would make `once` skip every event.
+      if (Number.isInteger(count)) return result(count);
+      throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
+    });
   });
+}
+
+/** Returns a connection on which all functions of this package use the tables in this PostgreSQL schema. */
+export function withSchema(conn: AsyncConnection, schema: string): Executor {
+  const { executor } = driverFor(conn);
+  if (executor?.dialect !== "postgres") throw new TypeError("conn: SQLite has no schemas; use it without withSchema");
+  const copy: Executor = {
+    dialect: "postgres",
+    get inTransaction() {
+      return executor.inTransaction;
+    },
+    run: (sql, values) => executor.run(sql, values),
+    query: (sql, values) => executor.query(sql, values),
+  };
+  return withDetails(copy, { ...detailsOf(executor), schema: validate.text("schema", schema, 63) });
 }
 
 export function driverFor(conn: Connection): Driver {
   const shape = (conn ?? {}) as Partial<Record<keyof Executor | keyof PgClient | keyof SqliteDatabase, unknown>>;
   if (typeof shape.query === "function") {
-    if (typeof shape.escapeIdentifier === "function") return pgDriver(conn as PgClient);
+    if (typeof shape.escapeIdentifier === "function") return executorDriver(pgExecutor(conn as PgClient));
     const hasDialect = shape.dialect === "postgres" || shape.dialect === "sqlite";
     if (hasDialect && typeof shape.run === "function") return executorDriver(conn as Executor);
   }
@@ -71,33 +111,23 @@ export function driverFor(conn: Connection): Driver {
   throw unsupportedConnection(conn);
 }
 
-function pgDriver(client: PgClient): Driver {
-  return {
+function pgExecutor(client: PgClient): Executor {
+  const executor: Executor = {
     dialect: "postgres",
-    isSynchronous: false,
     run: async (sql, values) => (await client.query(sql, values)).rowCount ?? 0,
     query: async (sql, values) => ((await client.query(sql, values)) as unknown as { rows: Row[] }).rows,
-    inTransaction: () => acceptsSavepoint(() => client.query("SAVEPOINT outbox_client; RELEASE outbox_client")),
   };
+  return withDetails(executor, { needsGuard: true });
 }
 
 function executorDriver(executor: Executor): Driver {
-  // Some libraries prepare every query, so each call can have only one statement.
-  const trySavepoint = async () => {
-    await executor.run("SAVEPOINT outbox_client", []);
-    await executor.run("RELEASE outbox_client", []);
-  };
   return {
     dialect: executor.dialect,
-    isSynchronous: false,
-    async run(sql, values) {
-      const count = await executor.run(sql, values);
-      // A missing count would make `once` skip every event.
-      if (Number.isInteger(count)) return count;
-      throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
-    },
+    executor,
+    schema: detailsOf(executor).schema,
+    run: async (sql, values) => executor.run(sql, values),
     query: async (sql, values) => executor.query(sql, values),
-    inTransaction: () => executor.inTransaction ?? (executor.dialect === "postgres" && acceptsSavepoint(trySavepoint)),
+    inTransaction: () => executor.inTransaction ?? (executor.dialect === "postgres" && acceptsSavepoint(executor)),
   };
 }
 
@@ -112,7 +142,6 @@ function sqliteDriver(database: SqliteDatabase): Driver {
   };
   return {
     dialect: "sqlite",
-    isSynchronous: true,
     run: (sql, values) => prepare(sql, values).run(values).changes,
     query: (sql, values) => prepare(sql, values).all(values),
     inTransaction: () => database.inTransaction,
@@ -120,9 +149,11 @@ function sqliteDriver(database: SqliteDatabase): Driver {
 }
 
 /** Only the server knows for certain whether a transaction is open. It rejects a savepoint outside one. */
-async function acceptsSavepoint(trySavepoint: () => Promise<unknown>): Promise<boolean> {
+async function acceptsSavepoint(executor: Executor): Promise<boolean> {
   try {
-    await trySavepoint();
+    // Some libraries prepare every query, so each call can have only one statement.
+    await executor.run("SAVEPOINT outbox_client", []);
+    await executor.run("RELEASE outbox_client", []);
     return true;
   } catch (error) {
     // Sequelize has the driver's error in `original`, and other libraries have it in `cause`.

@@ -17,7 +17,7 @@ export function enqueue(conn: AsyncConnection, ...event: EventArguments): Promis
 /** Inserts an event synchronously, so that you can call it inside `database.transaction`. */
 export function enqueue(conn: SqliteDatabase, ...event: EventArguments): string | null;
 export function enqueue(conn: Connection, ...[aggregateType, aggregateId, payload, options = {}]: EventArguments) {
-  return execute(conn, () => insertEvent(aggregateType, aggregateId, payload, options));
+  return execute(conn, (schema) => insertEvent(aggregateType, aggregateId, payload, options, schema));
 }
 
 /** Like {@link enqueue}, for a job without an ordering key. */
@@ -25,5 +25,5 @@ export function enqueueJob(conn: AsyncConnection, ...job: JobArguments): Promise
 /** Inserts a job synchronously, so that you can call it inside `database.transaction`. */
 export function enqueueJob(conn: SqliteDatabase, ...job: JobArguments): string | null;
 export function enqueueJob(conn: Connection, ...[queue, jobType, payload, options = {}]: JobArguments) {
-  return execute(conn, () => insertJob(queue, jobType, payload, options));
+  return execute(conn, (schema) => insertJob(queue, jobType, payload, options, schema));
 }

@@ -50,31 +50,24 @@ const MAX_PAYLOAD_BYTES = 16 << 20;
 
 const MAX_DELAY = 3650 * validate.DAY;
 
-const COLUMNS = `id, queue, aggregate_type, aggregate_id, event_type, content_type, headers, destination, max_retries,
-  priority, available_at, payload`;
+/** The aggregate type of jobs without an ordering key. Each has a random aggregate id. */
+export const UNKEYED_JOB_TYPE = "outbox-job";
 
-// Every parameter is cast from text. Otherwise, drivers such as postgres.js would encode the JSON a second time.
-// A conflict target would need the SELECT privilege.
-const postgresRow = (availableAt: string) => `(${COLUMNS}, payload_bytes)
-  VALUES ($1::text::uuid, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text::json, $8::text, $9::text::int,
-    $10::text::smallint, ${availableAt}, $12::text::json, $13::bytea)
-  ON CONFLICT DO NOTHING`;
-
-const sqliteRow = (availableAt: string) => `(${COLUMNS})
-  VALUES (?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${availableAt}, ?)
-  ON CONFLICT (id) DO NOTHING`;
+/** The columns that the rows of one statement share come first. */
+const COLUMNS = `queue, aggregate_type, event_type, content_type, headers, destination, max_retries, priority,
+  available_at, id, aggregate_id, payload`;
 
 /** Builds the statement for a job without an ordering key. */
-export function insertJob(queue: string, jobType: string, payload: unknown, options: JobOptions) {
+export function insertJob(queue: string, jobType: string, payload: unknown, options: JobOptions, defaultSchema?: string) {
   validate.options(options, JOB_OPTIONS);
   const { uniqueKey, ...rest } = options;
   const event = { ...rest, queue: validate.text("queue", queue, 128), eventType: validate.text("jobType", jobType, 255) };
-  if (uniqueKey == null) return insertEvent("outbox-job", randomUUID(), payload, event);
+  if (uniqueKey == null) return insertEvent(UNKEYED_JOB_TYPE, randomUUID(), payload, event, defaultSchema);
   if (rest.idempotencyKey != null) {
     throw new TypeError("uniqueKey: cannot be combined with idempotencyKey; pass only one of them");
   }
   if (rest.priority) throw new TypeError("uniqueKey: cannot be combined with a priority; pass priority: 0");
-  return insertEvent(UNIQUE_JOB_TYPE, uniqueId(jobType, uniqueKey), payload, event);
+  return insertEvent(UNIQUE_JOB_TYPE, uniqueId(jobType, uniqueKey), payload, event, defaultSchema);
 }
 
 function uniqueId(jobType: string, uniqueKey: unknown): string {
@@ -91,17 +84,74 @@ export function insertEvent(
   aggregateId: validate.Id,
   payload: unknown,
   options: EventOptions,
+  defaultSchema?: string,
 ): Statement<string | null> {
-  validate.options(options, EVENT_OPTIONS);
-  const queue = validate.text("queue", options.queue ?? "default", 128);
+  const { queue, postgres, sqlite, values } = sharedColumns(aggregateType, options, defaultSchema);
   const key = validate.optionalText("idempotencyKey", options.idempotencyKey, 1024);
   const id = key === null ? randomId() : uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
+  values.push(id, validate.id("aggregateId", aggregateId));
+  const stored = storedPayload(payload);
+  const row = `${postgres}, $10::text::uuid, $11::text, $12::text::json, $13::bytea`;
+  const payloadColumns = Buffer.isBuffer(stored) ? [null, stored] : [stored, null];
+  return {
+    // A conflict target would need the SELECT privilege.
+    postgres: [(condition) => `${row} WHERE ${condition} ON CONFLICT DO NOTHING`, [...values, ...payloadColumns]],
+    sqlite: [`${sqlite}, ?, ?, ? WHERE true ON CONFLICT (id) DO NOTHING`, [...values, stored]],
+    result: (changedRows) => (changedRows > 0 ? id : null),
+  };
+}
+
+/** Builds one statement that inserts a job for each result of `storedPayload`, in order. */
+export function insertJobs(
+  key: [aggregateType: string, aggregateId: string] | undefined,
+  payloads: (string | Buffer | null)[],
+  options: EventOptions,
+  defaultSchema?: string,
+): Statement<string[]> {
+  const { postgres, sqlite, values } = sharedColumns(key?.[0] ?? UNKEYED_JOB_TYPE, options, defaultSchema);
+  // Binary payloads are slices of one parameter, because SQLite before 3.41 cannot decode them from text. Its first
+  // byte is unused, because the slice of an empty blob is NULL.
+  const chunks: Buffer[] = [Buffer.alloc(1)];
+  let position = 2;
+  const rows = payloads.map((payload) => {
+    const ids = [randomId(), key?.[1] ?? randomUUID()] as const;
+    if (!Buffer.isBuffer(payload)) return [...ids, payload] as const;
+    chunks.push(payload);
+    position += payload.length;
+    return [...ids, null, position - payload.length, payload.length] as const;
+  });
+  const parameters = [...values, Buffer.concat(chunks), JSON.stringify(rows)];
+  const field = (index: number) => `json_extract(value, '$[${index}]')`;
+  return {
+    postgres: [
+      (condition) => `${postgres}, (item->>0)::uuid, item->>1, (item->>2)::json,
+        substr($10::bytea, (item->>3)::int, (item->>4)::int)
+        FROM json_array_elements($11::text::json) WITH ORDINALITY AS items (item, place) WHERE ${condition} ORDER BY place`,
+      parameters,
+    ],
+    sqlite: [
+      `${sqlite}, ${field(0)}, ${field(1)}, coalesce(${field(2)}, substr(?, ${field(3)}, ${field(4)}))
+        FROM json_each(?) ORDER BY key`,
+      parameters,
+    ],
+    result: () => rows.map(([id]) => id),
+  };
+}
+
+export function storedPayload(payload: unknown): string | Buffer | null {
+  const stored = encodePayload(payload);
+  validate.limit("payload", Buffer.byteLength(stored ?? ""), MAX_PAYLOAD_BYTES);
+  return stored;
+}
+
+/** Returns each database's statement up to the column `id`, and the parameters of that part. */
+function sharedColumns(aggregateType: string, options: EventOptions, defaultSchema: string | undefined) {
+  validate.options(options, EVENT_OPTIONS);
+  const queue = validate.text("queue", options.queue ?? "default", 128);
   const due = availableAt(options, aggregateType === UNIQUE_JOB_TYPE);
   const values = [
-    id,
     queue,
     validate.text("aggregateType", aggregateType, 255),
-    validate.id("aggregateId", aggregateId),
     validate.optionalText("eventType", options.eventType, 255),
     validate.optionalText("contentType", options.contentType, 255),
     encodeWithContext(options.headers ?? {}),
@@ -110,14 +160,14 @@ export function insertEvent(
     String(validate.priority(options.priority ?? 0)),
     due.value,
   ];
-  const stored = encodePayload(payload);
-  validate.limit("payload", Buffer.byteLength(stored ?? ""), MAX_PAYLOAD_BYTES);
-  const insert = `INSERT INTO ${qualified(options.schema, "outbox_tasks")}`;
-  const payloadColumns = Buffer.isBuffer(stored) ? [null, stored] : [stored, null];
+  const insert = `INSERT INTO ${qualified(options.schema ?? defaultSchema, "outbox_tasks")}`;
   return {
-    postgres: [`${insert} ${postgresRow(due.postgres)}`, [...values, ...payloadColumns]],
-    sqlite: [`${insert} ${sqliteRow(due.sqlite)}`, [...values, stored]],
-    result: (changedRows) => (changedRows > 0 ? id : null),
+    queue,
+    values,
+    // Every parameter is cast from text. Otherwise, drivers such as postgres.js would encode the JSON a second time.
+    postgres: `${insert} (${COLUMNS}, payload_bytes) SELECT $1::text, $2::text, $3::text, $4::text, $5::text::json,
+      $6::text, $7::text::int, $8::text::smallint, ${due.postgres}`,
+    sqlite: `${insert} (${COLUMNS}) SELECT ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${due.sqlite}`,
   };
 }
 
@@ -126,7 +176,7 @@ export function insertEvent(
  * A unique job gets the current time instead, because the database finds duplicates only among the rows that have a time.
  */
 function availableAt({ delay, runAt }: CommonOptions, isUnique: boolean) {
-  const milliseconds = "$11::text::bigint * interval '1 millisecond'";
+  const milliseconds = "$9::text::bigint * interval '1 millisecond'";
   if (runAt == null) {
     // A delay is often the difference of two times, and is negative if the later one has just passed.
     const seconds = validate.seconds("delay", delay ?? 0, -MAX_DELAY, MAX_DELAY);

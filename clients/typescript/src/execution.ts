@@ -86,7 +86,7 @@ export class Execution {
       this.#ackAttempted = flags.isAcked = true;
       return execute(
         conn,
-        () => ackStatement(token, options, this.schema),
+        (defaultSchema) => ackStatement(token, options, defaultSchema ?? this.schema),
         () => (flags.isAcked = false),
       );
     };
@@ -114,11 +114,11 @@ export class Execution {
   }
 }
 
-function ackStatement(token: string, options: { schema?: string }, workerSchema: string | undefined): Statement<void> {
+function ackStatement(token: string, options: { schema?: string }, defaultSchema: string | undefined): Statement<void> {
   validate.options(options, ["schema"]);
-  const target = qualified(options.schema ?? workerSchema, "outbox_ack");
+  const target = qualified(options.schema ?? defaultSchema, "outbox_ack");
   return {
-    postgres: [`SELECT 1 FROM ${target}($1::text)`, [token]],
+    postgres: [(condition) => `SELECT 1 FROM ${target}($1::text) WHERE ${condition}`, [token]],
     sqlite: [`INSERT INTO ${target} (token) VALUES (?)`, [token]],
     autocommitError:
       "so the ack would not commit together with your writes; " +

@@ -8,6 +8,7 @@ export type Row = Record<string, unknown>;
  * Runs SQL in a transaction of any database library. The adapters, such as `fromDrizzle`, return one.
  *
  * Each call has one statement. Its placeholders are `$1`, `$2` and so on for PostgreSQL, and `?` for SQLite.
+ * After the transaction has ended, `run` must reject.
  */
 export interface Executor {
   readonly dialect: "postgres" | "sqlite";
@@ -20,6 +21,26 @@ export interface Executor {
   run(sql: string, values: Parameter[]): Promise<number>;
   /** Resolves to the rows that the statement returned, as objects with a property for each column. */
   query(sql: string, values: Parameter[]): Promise<Row[]>;
+}
+
+/** The key under which an executor of either build has its `Details`. */
+export const DETAILS = Symbol.for("outbox-client.executorDetails");
+
+/** What this package knows about the executors that it has created. */
+export interface Details {
+  schema?: string;
+  /** The library runs statements in the order of the calls, even after the end of their transaction. */
+  needsGuard?: boolean;
+  /** The library's transaction object, if the executor belongs to one. */
+  transaction?: object | undefined;
+}
+
+export function withDetails(executor: Executor, details: Details): Executor {
+  return Object.assign(executor, { [DETAILS]: details });
+}
+
+export function detailsOf(executor: Executor): Details {
+  return (executor as { [DETAILS]?: Details })[DETAILS] ?? {};
 }
 
 /** A `Client` or `PoolClient` of pg. A `Pool` does not match, because it would not use your transaction. */

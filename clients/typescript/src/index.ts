@@ -1,4 +1,5 @@
 export { defineJob, type EnqueueOptions, type JobDefinition } from "./definition.js";
+export { withSchema } from "./drivers.js";
 export { enqueue, enqueueJob } from "./enqueue.js";
 export { Permanent, Snooze, WorkerError } from "./errors.js";
 export type { EventOptions, JobOptions } from "./event.js";
@@ -8,5 +9,6 @@ export type { Job, Middleware } from "./job.js";
 export { migrate, migrationSql } from "./migrations.js";
 export { once } from "./once.js";
 export type { WorkerConfig, WorkerOptions } from "./options.js";
+export type { JsonForm } from "./payload.js";
 export type { ScheduleOptions } from "./schedule.js";
 export { Worker } from "./worker.js";

@@ -81,7 +81,7 @@ export function getJob(conn: Connection, id: string, options: SchemaOption = {})
     if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(validate.text("id", id, 1024))) {
       throw new RangeError("id: is not a UUID; pass the id that enqueue returned");
     }
-    return andThen(selectJobs(driver, options.schema, hasId(id)), ([job]) => job ?? null);
+    return andThen(selectJobs(driver, options.schema ?? driver.schema, hasId(id)), ([job]) => job ?? null);
   });
 }
 

@@ -5,8 +5,16 @@ import { randomUUID } from "node:crypto";
 
 import { typeName } from "./validate.js";
 
-/** Like `JSON.stringify`, but writes a bigint as an integer, and throws instead of writing `null` or `{}`. */
-export function stringify(payload: unknown): string {
+const JSON_TYPES = new Set(["Object", "Array", "String", "Number", "Boolean", "Null"]);
+
+/** Matches escapes and quotes, which tell where strings are, and integers that may be outside the safe range. */
+const LONG_INTEGER_OR_QUOTE = /\\.|"|(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g;
+
+/**
+ * Like `JSON.stringify`, but writes a bigint as an integer, and throws for values such as NaN or a `Map`. `onLoss`
+ * receives a description of each other value that is dropped or loses its content.
+ */
+export function stringify(payload: unknown, onLoss?: (description: string) => void): string {
   const prefix = randomUUID();
   const text = JSON.stringify(payload, function (this: Record<string, unknown>, key, value: unknown) {
     const original = this[key];
@@ -20,6 +28,12 @@ export function stringify(payload: unknown): string {
       if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return `${prefix}${value.toExponential()}`;
     } else if (typeof value === "object" && /^(Map|Set|Promise|ArrayBuffer)$/.test(typeName(value))) {
       throw new TypeError(`it contains a value of type ${typeName(value)}`);
+    } else if (value === undefined) {
+      if (Array.isArray(this)) onLoss?.("undefined in an array");
+    } else if (typeof value !== "string" && !JSON_TYPES.has(typeName(value))) {
+      onLoss?.(`a value of type ${typeName(value)}`);
+    } else if (Buffer.isBuffer(original)) {
+      onLoss?.("a nested Buffer");
     }
     return value;
   }) as string | undefined;
@@ -31,19 +45,23 @@ export function stringify(payload: unknown): string {
 export function parse(text: string): unknown {
   if (!/\d{16}/.test(text)) return JSON.parse(text);
   const prefix = randomUUID();
-  let inString = false;
-  const marked = text.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+  let [inString, remaining] = [false, 0];
+  const marked = text.replace(LONG_INTEGER_OR_QUOTE, (token) => {
     if (token === '"') inString = !inString;
-    const isBig = !inString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
-    return isBig ? `"${prefix}${token}"` : token;
+    if (inString || !/^-?\d/.test(token) || Number.isSafeInteger(Number(token))) return token;
+    remaining++;
+    return `"${prefix}${token}"`;
   });
   // A reviver would be recursive, so one deeply nested payload could fail a whole response.
   const root: Record<string, unknown> = { value: JSON.parse(marked) };
   const pending = [root];
-  for (let parent; (parent = pending.pop()); ) {
-    for (const [key, value] of Object.entries(parent)) {
-      if (typeof value === "string" && value.startsWith(prefix)) parent[key] = BigInt(value.slice(prefix.length));
-      else if (typeof value === "object" && value) pending.push(value as Record<string, unknown>);
+  for (let parent; remaining > 0 && (parent = pending.pop()); ) {
+    for (const key of Array.isArray(parent) ? parent.keys() : Object.keys(parent)) {
+      const value = parent[key];
+      if (typeof value === "object" && value) pending.push(value as Record<string, unknown>);
+      if (typeof value !== "string" || !value.startsWith(prefix)) continue;
+      parent[key] = BigInt(value.slice(prefix.length));
+      remaining--;
     }
   }
   return root.value;

@@ -11,17 +11,25 @@ const MAX_VERSION = 2 ** 31 - 1;
 const BREAKPOINT = "\n--> statement-breakpoint\n";
 const SQLITE_STATEMENT = /^CREATE TRIGGER[^]*?^END;$|^[A-Z][^]*?;$/gm;
 
+// The schema on the search_path that has the tables. Otherwise, `public` is preferred, because it is the relay's default.
+const DEFAULT_SCHEMA = `SELECT nspname::text AS name FROM pg_catalog.pg_namespace n,
+    array_position(current_schemas(false), nspname) AS place,
+    LATERAL (SELECT EXISTS (SELECT FROM pg_catalog.pg_class WHERE relnamespace = n.oid AND relname = 'outbox_migrations')) t (has_tables)
+  WHERE place IS NOT NULL OR (nspname = 'public' AND has_tables)
+  ORDER BY has_tables DESC, NOT has_tables AND nspname = 'public' DESC, place LIMIT 1`;
+
 /**
  * Applies the migrations that the database does not have yet. Several processes may do so at once.
  *
  * If `conn` has a transaction, you must commit it. Otherwise the migrations commit together, and a SQLite file is
- * switched to WAL mode. `schema` is for PostgreSQL, where the default is `public`.
+ * switched to WAL mode. `schema` is for PostgreSQL. By default, the tables are where the `search_path` finds them.
  */
 export async function migrate(conn: Connection, options: { schema?: string | undefined } = {}): Promise<void> {
   validate.options(options, ["schema"]);
   const db = driverFor(conn);
   if (db.dialect === "postgres") {
-    await db.run(migrationSql("postgres", options), []);
+    const schema = options.schema ?? db.schema ?? ((await db.query(DEFAULT_SCHEMA, []))[0]?.name as string | undefined);
+    await db.run(migrationSql("postgres", { schema }), []);
     return;
   }
   const createMigrationsTable = migrationSql("sqlite", { ...options, after: MAX_VERSION });

@@ -2,7 +2,8 @@
 
 import type { JobDefinition } from "./definition.js";
 import { messageOf } from "./log.js";
-import { decodePayload, encodePayload } from "./payload.js";
+import { encodePayload } from "./payload.js";
+import { checkPayload } from "./standard-schema.js";
 import * as validate from "./validate.js";
 
 export interface ScheduleOptions<Input = unknown> {
@@ -21,7 +22,7 @@ export interface ScheduleOptions<Input = unknown> {
 export class Schedules {
   /** The `[schedules.NAME]` tables of the engine's configuration. */
   readonly tables = new Map<string, Record<string, unknown>>();
-  readonly #payloads: { name: string; json: string; definition: JobDefinition<never, unknown> }[] = [];
+  readonly #payloads: { name: string; payload: unknown; definition: JobDefinition<never, unknown> }[] = [];
 
   add(definition: JobDefinition<never, unknown>, cron: string, options: ScheduleOptions): void {
     validate.options(options, ["payload", "name", "timezone", "missed", "overlap"]);
@@ -33,14 +34,14 @@ export class Schedules {
     const json = encodePayload(payload);
     if (typeof json !== "string") throw new TypeError("payload: must be JSON in a schedule, not null or binary");
     this.tables.set(name, { cron, queue, type, payload: json, timezone, missed, overlap, max_retries: maxRetries });
-    this.#payloads.push({ name, json, definition });
+    this.#payloads.push({ name, payload, definition });
   }
 
   /** Otherwise, an invalid payload would go unnoticed until the first run. A schema can be async. */
   async checkPayloads(): Promise<void> {
-    for (const { name, json, definition } of this.#payloads) {
+    for (const { name, payload, definition } of this.#payloads) {
       try {
-        await definition.parse(decodePayload(json));
+        await checkPayload(definition.parse, payload);
       } catch (cause) {
         throw new TypeError(`schedule "${name}": ${messageOf(cause)}`, { cause });
       }

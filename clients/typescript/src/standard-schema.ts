@@ -1,6 +1,9 @@
 // Validates payloads with any library that implements Standard Schema (https://standardschema.dev).
 
-import { andThen, type MaybePromise } from "./maybe-promise.js";
+import { isDeepStrictEqual } from "node:util";
+
+import { andThen, isPromise, type MaybePromise } from "./maybe-promise.js";
+import { asReceived } from "./payload.js";
 
 interface Issue {
   readonly message: string;
@@ -21,6 +24,13 @@ const MAX_ISSUES = 5;
 /** Valibot and ArkType end their messages with the rejected value, which must not reach logs or stored errors. */
 const RECEIVED_VALUE = /(?:[,:]| but)? received .*| \(was .*/is;
 
+const JSON_FORM_HINT =
+  "; the schema validated the payload's JSON form, in which a Date is a string, a small bigint is a number, and " +
+  "undefined is null or missing; make the schema accept that form, as z.coerce.date() does";
+
+/** The schema has rejected a payload. */
+class InvalidPayload extends TypeError {}
+
 export function checkSchema(schema: StandardSchema): void {
   if (typeof schema?.["~standard"]?.validate === "function") return;
   throw new TypeError("schema: must be a Standard Schema validator, such as one of Zod or Valibot; or omit it");
@@ -31,8 +41,23 @@ export function parseWith<Output>(schema: StandardSchema<unknown, Output>, paylo
     if (!result.issues) return result.value;
     const descriptions = Array.from(result.issues, describe);
     const omitted = descriptions.splice(MAX_ISSUES).length;
-    throw new TypeError(descriptions.join("; ") + (omitted > 0 ? `; and ${omitted} more` : ""));
+    throw new InvalidPayload(descriptions.join("; ") + (omitted > 0 ? `; and ${omitted} more` : ""));
   });
+}
+
+/** Validates a new payload in the form that its handler will receive. */
+export function checkPayload(parse: (payload: unknown) => unknown, payload: unknown): unknown {
+  const received = asReceived(payload);
+  const fail = (error: unknown): never => {
+    const needsHint = error instanceof InvalidPayload && !isDeepStrictEqual(received, payload);
+    throw needsHint ? new TypeError(error.message + JSON_FORM_HINT) : error;
+  };
+  try {
+    const result = parse(received);
+    return isPromise(result) ? result.then(undefined, fail) : result;
+  } catch (error) {
+    return fail(error);
+  }
 }
 
 function describe({ message, path = [] }: Issue): string {

@@ -5,7 +5,8 @@ import * as validate from "./validate.js";
 export type Parameter = string | Buffer | null;
 
 export interface Statement<T> {
-  postgres: [sql: string, parameters: Parameter[]];
+  /** The SQL must have no effect unless the condition is true. */
+  postgres: [sql: (condition: string) => string, parameters: Parameter[]];
   sqlite: [sql: string, parameters: Parameter[]];
   /** If set, the statement needs a transaction, and this explains why. */
   autocommitError?: string;
@@ -13,7 +14,7 @@ export interface Statement<T> {
 }
 
 export interface SchemaOption {
-  /** The PostgreSQL schema of the outbox. The default is to use the `search_path`. */
+  /** The PostgreSQL schema of the outbox. The default is that of `withSchema`, and then the `search_path`. */
   schema?: string | undefined;
 }
 

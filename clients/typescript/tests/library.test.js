@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
-import { env } from "node:process";
+import process, { env } from "node:process";
 import { after, afterEach, beforeEach, test } from "node:test";
 
-import { enqueue, enqueueJob, once, Snooze, Worker } from "outbox-client";
+import { enqueue, enqueueJob, getJob, once, Snooze, Worker } from "outbox-client";
 import pg from "pg";
 
 import { connect } from "./database.js";
@@ -110,6 +110,25 @@ test("values that JSON would alter are rejected", async () => {
   for (const payload of [NaN, [Infinity], { a: new Map() }, new Set(), new Date(NaN), () => {}, cycle]) {
     await fails(() => enqueue(conn, "Order", "101", payload, { schema }), /payload: cannot be serialised/);
   }
+});
+
+test("other values that JSON cannot represent cause one warning each", async (t) => {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  const warnings = async (payload) => {
+    mock.resetCalls();
+    await enqueue(conn, "Order", "101", payload, { schema });
+    return mock.calls.length;
+  };
+  assert.equal(await warnings({ a: undefined, b: [null, new Date(), 1n, true, -0], c: new (class {})() }), 0);
+  for (const value of [undefined, String, Symbol(), /a/, new Error("a"), Buffer.from("a"), new Float32Array(1)]) {
+    assert.deepEqual([await warnings([value]), await warnings([value])], [1, 0], String(value));
+  }
+});
+
+test("only integers outside the safe range become a bigint", async () => {
+  const big = 12345678901234567890n;
+  const payload = [1767063600123456, -big, 0.12345678901234566, 1e300, `\\" ${big} \u0001${big}\\`, { [big]: [[big]] }];
+  assert.deepEqual((await getJob(conn, await enqueue(conn, "Order", 7, payload, { schema }), { schema })).payload, payload);
 });
 
 test("invalid arguments are rejected, and the transaction stays usable", async () => {

@@ -1,7 +1,7 @@
 // The adapter for Drizzle ORM.
 
 import type { SqliteStatement } from "../drivers.js";
-import type { Executor, Row, SqliteDatabase } from "../executor.js";
+import { type Executor, type Row, type SqliteDatabase, withDetails } from "../executor.js";
 import type { Parameter } from "../statement.js";
 import { checkLibrary } from "../unsupported.js";
 
@@ -49,7 +49,7 @@ function fromPostgres(tx: DrizzlePostgres): Executor {
       throw error instanceof Error && "params" in error && error.cause ? (error.cause as Error) : error;
     }
   };
-  return {
+  const executor: Executor = {
     dialect: "postgres",
     async run(sql, values) {
       const result = await execute(sql, values);
@@ -62,6 +62,7 @@ function fromPostgres(tx: DrizzlePostgres): Executor {
       return Array.isArray(result) ? result : result.rows;
     },
   };
+  return withDetails(executor, { needsGuard: true, transaction: "rollback" in tx ? tx : undefined });
 }
 
 /** better-sqlite3 ends a transaction at the callback's first `await`, and later statements would commit on their own. */

@@ -39,7 +39,7 @@ export function fromKysely(tx: KyselyTransaction): Executor {
   };
   return {
     dialect,
-    // Kysely still runs the queries of a transaction that has ended, so the server's answer is better where there is one.
+    // Older versions run the queries of a transaction that has ended, so the server's answer is better where there is one.
     inTransaction: dialect === "sqlite" ? tx.isTransaction : undefined,
     run: async (sql, values) => Number((await execute(sql, values)).numAffectedRows ?? 0),
     query: async (sql, values) => (await execute(sql, values)).rows as Row[],
