@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from processes import TIMEOUT
+from processes import TIMEOUT, free_port
 from servers import LONG_LOCK_SECONDS, ROOT
 
 # TIMEOUT is meant for one step. On a loaded machine, a whole file of passing tests uses half of it.
@@ -19,6 +19,7 @@ PROGRAM_TIMEOUT = 3 * TIMEOUT
 def test_the_typescript_library(name, outbox, node_app, start):
     environment = {
         "DATABASE_URL": outbox.url,
+        "FREE_PORT": str(free_port()),
         "OUTBOX_SCHEMA": outbox.schema or "",
         "VECTORS": str(ROOT / "tests/vectors/enqueue.json"),
     }

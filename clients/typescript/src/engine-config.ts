@@ -1,5 +1,6 @@
 // Builds the configuration of the engine from a worker's options. The engine itself validates the settings in it.
 
+import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -11,6 +12,8 @@ import * as validate from "./validate.js";
 
 type Table = Record<string, unknown>;
 
+const IN_MEMORY_URL = "sqlite::memory:";
+
 export interface EngineOptions {
   binary: string | null;
   application: string;
@@ -19,7 +22,7 @@ export interface EngineOptions {
 }
 
 export function checkEngineOptions(
-  options: { database: string; schema?: unknown; config?: unknown; engine?: unknown; application?: unknown },
+  options: { database: string } & Partial<Record<"schema" | "config" | "metrics" | "engine" | "application", unknown>>,
   policies: Map<string, Table>,
 ): EngineOptions {
   const config = copyTable("config", options.config ?? {});
@@ -30,6 +33,8 @@ export function checkEngineOptions(
     if (url.startsWith("sqlite:")) throw new TypeError("schema: is only for PostgreSQL; remove it");
     setOnce(config, ["store", "postgres", "schema"], schema, "schema");
   }
+  const metrics = validate.optionalText("metrics", options.metrics, 255);
+  if (metrics) setOnce(config, ["http", "listen"], metrics, "metrics");
   for (const [queue, policy] of policies) {
     const field = `queues.${queue}.policy`;
     setOnce(config, ["queues", queue], copyTable(field, policy), field);
@@ -49,6 +54,10 @@ export function engineSettings(
   schedules: Map<string, Table>,
 ): EngineSettings {
   const config = copyTable("config", options.config);
+  // The constructor accepts it, so that a test can pass the application's worker to `drain`.
+  if (tableAt(config, ["store"]).url === IN_MEMORY_URL) {
+    throw new TypeError("database: the engine cannot open an in-memory database; use a file");
+  }
   setOnce(config, ["workers", "queues"], queues, "Worker.handle");
   for (const [name, schedule] of schedules) setOnce(config, ["schedules", name], schedule, "Worker.schedule");
   // Only a queue that has a table is declared, so the other queues keep their stored policies.
@@ -63,9 +72,18 @@ function parseDatabase(value: unknown): { url: string; schema?: string | null } 
   const scheme = /^([a-z][a-z\d]+)(\+\w+)?:/i.exec(database);
   const rest = database.slice(scheme?.[0].length);
   switch (scheme?.[1]?.toLowerCase()) {
+    case "pg":
     case "postgres":
     case "postgresql":
-      return withoutSchema(`postgres:${rest}`);
+      return withoutSchema(`postgres:${rest.replace(/(?<=[?&]sslmode=)no-verify(?=&|$)/, "require")}`);
+    case "socket": {
+      // pg's form is socket://USER:PASSWORD@/DIRECTORY?db=DATABASE, with optional credentials.
+      const [, login = "", directory, query] = /^(?:\/\/([^/]*@)?[^/]*)?(\/[^?]*)\??(.*)$/.exec(rest) ?? [];
+      if (!directory) break;
+      const others = (query ?? "").split("&").filter((parameter) => !parameter.startsWith("encoding="));
+      const parameters = others.map((parameter) => parameter.replace(/^db=/, "dbname="));
+      return parseDatabase(`postgres://${login}localhost?${[`host=${directory}`, ...parameters].join("&")}`);
+    }
     case "sqlite":
       return { url: `sqlite:${rest}` };
     case "file": {
@@ -73,9 +91,15 @@ function parseDatabase(value: unknown): { url: string; schema?: string | null } 
       const path = rest.startsWith("//") ? fileURLToPath(database) : rest.replace(/\?.*/, "");
       return { url: sqliteUrl(path) };
     }
-    case undefined:
+    case undefined: {
+      // pg also accepts a socket's directory, followed by a space and the database.
+      const [directory = "", name] = database.split(" ");
+      if (directory.startsWith("/") && existsSync(`${directory}/.s.PGSQL.${process.env.PGPORT || 5432}`)) {
+        return parseDatabase(`socket:${encodeURI(directory)}${name ? `?db=${encodeURIComponent(name)}` : ""}`);
+      }
       // A connection string that is mistaken for a path would appear in errors, with its password.
       if (!/:.*@|\b(password|host|dbname)\s*=/i.test(database)) return { url: sqliteUrl(database) };
+    }
   }
   throw new TypeError("database: must be like postgres://USER:PASSWORD@HOST/DATABASE, or the path of a SQLite file");
 }
@@ -89,7 +113,7 @@ function withoutSchema(url: string): { url: string; schema: string | null } {
 }
 
 function sqliteUrl(path: string): string {
-  if (path === ":memory:") throw new TypeError("database: the engine cannot open an in-memory database; use a file");
+  if (path === ":memory:") return IN_MEMORY_URL;
   return `sqlite://${resolve(path).replace(/[%?# ]/g, encodeURIComponent)}`;
 }
 

@@ -26,6 +26,9 @@ export class Handlers {
   readonly #byQueue = new Map<string, Map<string, Handler>>();
   readonly #middleware: Middleware[] = [];
 
+  /** `schema` is the worker's PostgreSQL schema. */
+  constructor(readonly schema: string | undefined) {}
+
   get queues(): string[] {
     return [...this.#byQueue.keys()];
   }

@@ -10,8 +10,12 @@ export interface Settings {
   lease: number | undefined;
   timeout: number | undefined;
   grace: number;
+  /** Whether the worker stops when no job is running or ready. */
+  once: boolean;
   /** One shared element, which is 1 while a suspected poison job runs. */
   suspectPermit: Int32Array;
+  /** One shared element, which is 1 while the application's thread decodes a claim's response. */
+  isDecoding: Int32Array;
   /** Whether the log goes to the console, so that the thread may write there while the event loop is blocked. */
   logsToConsole: boolean;
 }
@@ -24,8 +28,6 @@ export interface Endpoint {
 export interface EngineSettings {
   binary: string;
   application: string;
-  /** The default for `job.ack`. */
-  schema: string | undefined;
   /** The tables of outbox.toml. */
   config: Record<string, unknown>;
 }

@@ -37,10 +37,12 @@ export interface WorkerConfig extends WorkerOptions {
   queue?: string | undefined;
   /** The settings of individual queues, by name. */
   queues?: Record<string, QueueOptions> | undefined;
-  /** The PostgreSQL schema that has the outbox tables. It is also the default for `job.ack`. */
+  /** The PostgreSQL schema that has the outbox tables. It is also the default for `job.ack` and `drain`. */
   schema?: string | undefined;
   /** Further settings for the engine, with the tables and keys of `outbox.toml`. */
   config?: Record<string, unknown> | undefined;
+  /** The address, such as `127.0.0.1:9467`, at which the engine serves `/metrics`, `/livez` and `/readyz`. */
+  metrics?: string | undefined;
   /** The path of the `outbox` binary. The default is the installed engine package, and then `PATH`. */
   engine?: string | undefined;
   /** A name by which the engine detects that you have removed a schedule. The default is the main script's path. */
@@ -66,7 +68,7 @@ export const OPTIONS = [
   "onWarning",
 ];
 
-const ENGINE_ONLY = ["schema", "config", "engine", "application"] as const;
+const ENGINE_ONLY = ["schema", "config", "metrics", "engine", "application"] as const;
 
 /** A timer cannot wait for 25 days. */
 const MAX_WAIT = 24 * validate.DAY;

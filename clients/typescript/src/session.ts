@@ -1,10 +1,10 @@
 // One run of a worker, as the application's thread sees it. It starts the thread that talks to the relay, and runs the
 // handlers of the jobs that this thread claims.
 
-import { join } from "node:path";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { existsSync } from "node:fs";
 import { Worker as Thread } from "node:worker_threads";
 
-import directory from "./directory.cjs";
 import { WorkerError } from "./errors.js";
 import { Execution } from "./execution.js";
 import { Flags } from "./flags.js";
@@ -13,6 +13,10 @@ import { parse } from "./json.js";
 import { type Log, logFatal } from "./log.js";
 import { ACK, type ClaimedJob, type FromThread, REQUEUE, type Settings, type ToThread } from "./messages.js";
 import { releasePermit } from "./poison.js";
+import threadPath from "./thread-path.cjs";
+
+/** The token of the job whose handler is running. */
+const current = new AsyncLocalStorage<string>();
 
 export class Session {
   readonly #thread: Thread;
@@ -24,8 +28,21 @@ export class Session {
     private readonly handlers: Handlers,
     private readonly log: Log,
   ) {
-    // The application's flags, such as --import or --input-type, are not meant for this thread.
-    this.#thread = new Thread(join(directory(), "thread/main.js"), { workerData: settings, execArgv: [] });
+    const path = threadPath();
+    if (!path || !existsSync(path)) {
+      throw new WorkerError(
+        "cannot start the worker: its file thread/main.js is missing; mark outbox-client as external in your bundler, " +
+          "and deploy the whole package",
+      );
+    }
+    // The application's flags and preloads, such as monitoring agents, are not meant for this thread. The exception is
+    // Yarn Plug'n'Play, without whose preload the file cannot be read.
+    const env = process.versions.pnp ? undefined : { ...process.env, NODE_OPTIONS: "" };
+    this.#thread = new Thread(path, { workerData: settings, execArgv: [], env });
+  }
+
+  get isCalledByHandler(): boolean {
+    return this.#executions.has(current.getStore() ?? "");
   }
 
   async finished(): Promise<void> {
@@ -55,13 +72,14 @@ export class Session {
   }
 
   #start(response: string, flags: SharedArrayBuffer): void {
-    const { relay } = this.settings;
-    const schema = "schema" in relay ? relay.schema : undefined;
-    for (const [index, job] of (parse(response) as { jobs: ClaimedJob[] }).jobs.entries()) {
-      const execution = new Execution(job, new Flags(flags, index), schema);
+    Atomics.store(this.settings.isDecoding, 0, 1);
+    const { jobs } = parse(response) as { jobs: ClaimedJob[] };
+    Atomics.store(this.settings.isDecoding, 0, 0);
+    for (const [index, job] of jobs.entries()) {
+      const execution = new Execution(job, new Flags(flags, index), this.handlers.schema);
       this.#executions.set(job.token, execution);
       // With one callback per handler, a finished job has its outcome before the next handler can block.
-      setImmediate(() => void this.#execute(execution));
+      setImmediate(() => void current.run(job.token, () => this.#execute(execution)));
     }
   }
 

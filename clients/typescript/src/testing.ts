@@ -39,7 +39,8 @@ const DUE: Condition = {
 export async function enqueued(conn: Connection, options: EnqueuedOptions = {}): Promise<JobInfo[]> {
   validate.options(options, ["queue", "schema"]);
   const queue = validate.optionalText("queue", options.queue, 128);
-  const jobs = await selectJobs(driverFor(conn), options.schema, UNFINISHED);
+  const driver = driverFor(conn);
+  const jobs = await selectJobs(driver, options.schema ?? driver.schema, UNFINISHED);
   return jobs.filter((job) => queue === null || job.queue === queue);
 }
 
@@ -53,12 +54,13 @@ export async function enqueued(conn: Connection, options: EnqueuedOptions = {}):
  */
 export async function drain(worker: Worker, conn: Connection, options: DrainOptions = {}): Promise<JobInfo[]> {
   validate.options(options, ["queue", "delayed", "schema"]);
-  const { queue, delayed, schema } = options;
+  const { queue, delayed } = options;
   const handlers = handlersOf(worker);
   const driver = driverFor(conn);
   if (queue !== undefined && !handlers.queues.includes(queue)) {
     throw new RangeError(`queue: the worker has no handlers for ${queue}; use one of ${handlers.queues.join(", ")}`);
   }
+  const schema = options.schema ?? driver.schema ?? (await ifMigrated(driver, handlers.schema));
   const queues = queue === undefined ? handlers.queues : [queue];
   const ran = new Map<string, JobInfo[]>();
   for (let generation = 0; generation < MAX_GENERATIONS; generation++) {
@@ -86,7 +88,15 @@ export async function drain(worker: Worker, conn: Connection, options: DrainOpti
 /** Deletes all jobs and events, which also frees their idempotency keys. Use it between tests that commit. */
 export async function reset(conn: Connection, options: SchemaOption = {}): Promise<void> {
   validate.options(options, ["schema"]);
-  await driverFor(conn).run(`DELETE FROM ${qualified(options.schema, "outbox_tasks")}`, []);
+  const driver = driverFor(conn);
+  await driver.run(`DELETE FROM ${qualified(options.schema ?? driver.schema, "outbox_tasks")}`, []);
+}
+
+/** Returns the schema if it has the tables. A test's database can differ from the one that its worker names. */
+async function ifMigrated(driver: Driver, schema: string | undefined): Promise<string | undefined> {
+  if (schema === undefined || driver.dialect !== "postgres") return undefined;
+  const sql = "SELECT 1 AS found FROM pg_catalog.pg_tables WHERE schemaname = $1::text AND tablename = 'outbox_tasks'";
+  return (await driver.query(sql, [schema])).length > 0 ? schema : undefined;
 }
 
 function toJob({ id, queue, eventType, aggregateType, aggregateId, payload, headers, createdAt, ...job }: JobInfo) {

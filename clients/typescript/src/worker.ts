@@ -17,9 +17,11 @@ import * as validate from "./validate.js";
 export class Worker {
   readonly #config: CheckedConfig;
   readonly #log: Log;
-  readonly #handlers = new Handlers();
+  readonly #handlers: Handlers;
   readonly #schedules = new Schedules();
   #session: Session | undefined;
+  /** Resolves when the promise from `run` has settled. */
+  #stopped = Promise.resolve();
   #hasRun = false;
   #isStopping = false;
 
@@ -35,6 +37,7 @@ export class Worker {
       ? (target as WorkerConfig)
       : { ...options, url: (target as string) ?? "", queue: validate.text("queue", queue, 128) };
     this.#config = checkConfig(config);
+    this.#handlers = new Handlers("schema" in this.#config.relay ? this.#config.relay.schema : undefined);
     // Programs that use the positional form may rely on its silence on standard output.
     this.#log = createLog(config.onLog, config.onWarning, hasConfig);
     Object.defineProperty(this, HANDLERS, { value: this.#handlers });
@@ -67,41 +70,56 @@ export class Worker {
       throw new Error("Worker.schedule needs the option database; add the schedule to the shared relay's outbox.toml");
     }
     this.#schedules.add(this.#checkDefinition("schedule", definition), cron, options);
+    if (definition.priority) {
+      const cause = "schedules have no priority, so their jobs get 0; give urgent scheduled jobs a queue of their own";
+      this.#log("warn", "ignoring the priority of a scheduled job", { type: definition.type, cause });
+    }
     return this;
   }
 
   /**
-   * Runs jobs until {@link stop} is called or, unless `handleSignals` is false, the process receives SIGINT or SIGTERM.
-   * A second signal ends the process.
+   * Runs jobs until {@link stop} is called or, unless `handleSignals` is false, the process receives SIGINT, SIGTERM
+   * or nodemon's SIGUSR2. A second signal ends the process. With `once`, the worker also stops when no job is running
+   * or ready to run.
    *
    * Rejects with a `WorkerError` if the worker cannot work, or if an outcome could not be recorded.
    */
-  async run(options: { handleSignals?: boolean | undefined } = {}): Promise<void> {
-    validate.options(options, ["handleSignals"]);
+  async run(options: { handleSignals?: boolean | undefined; once?: boolean | undefined } = {}): Promise<void> {
+    validate.options(options, ["handleSignals", "once"]);
+    const once = options.once ?? false;
+    if (typeof once !== "boolean") throw new TypeError("once: must be a boolean");
     if (this.#handlers.queues.length === 0) {
       throw new Error("the worker has no handlers; register one with Worker.handler or Worker.handle");
     }
     if (this.#hasRun) throw new Error("a worker can run only once; create another Worker");
     if (this.#isStopping) return;
     this.#hasRun = true;
-    const removeListeners = (options.handleSignals ?? true) ? handleSignals(() => this.stop()) : undefined;
+    let onStopped = () => {};
+    this.#stopped = new Promise((resolve) => (onStopped = resolve));
+    const releaseSignals = (options.handleSignals ?? true) ? handleSignals(() => void this.stop(), this.#log) : undefined;
     try {
       await this.#schedules.checkPayloads();
-      this.#session = new Session(this.#settings(), this.#handlers, this.#log);
+      this.#session = new Session(this.#settings(once), this.#handlers, this.#log);
       if (this.#isStopping) this.#session.stop();
       await this.#session.finished();
     } catch (error) {
       if (!this.#session) logFatal(this.#log, error);
       throw error;
     } finally {
-      removeListeners?.();
+      releaseSignals?.();
+      // The caller of `run` sees its result first, because the caller of `stop` may end the process.
+      setImmediate(onStopped);
     }
   }
 
-  /** Begins a graceful shutdown and returns immediately. The promise from {@link run} settles when it is complete. */
-  stop(): void {
+  /**
+   * Begins a graceful shutdown, and resolves when it is complete. It never rejects, because {@link run} reports errors.
+   * In a handler, it resolves immediately, because the shutdown waits for that handler.
+   */
+  stop(): Promise<void> {
     this.#isStopping = true;
     this.#session?.stop();
+    return this.#session?.isCalledByHandler ? Promise.resolve() : this.#stopped;
   }
 
   /** A definition may come from the package's other build, so only its shape counts. */
@@ -113,13 +131,14 @@ export class Worker {
     return definition;
   }
 
-  #settings(): Settings {
+  #settings(once: boolean): Settings {
     const { relay, queues, concurrency, settings } = this.#config;
     const served = this.#handlers.queues;
     const unused = [...queues.keys()].find((name) => !served.includes(name));
     if (unused !== undefined) throw new Error(`queues.${unused}: has no handlers; register one, or correct the name`);
     return {
       ...settings,
+      once,
       relay: "url" in relay ? relay : engineSettings(relay, served, this.#schedules.tables),
       queues: served.map((name) => ({
         name,
@@ -127,6 +146,7 @@ export class Worker {
         timeouts: this.#handlers.timeouts(name),
       })),
       suspectPermit: processPermit(),
+      isDecoding: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
     };
   }
 }

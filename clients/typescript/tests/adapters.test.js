@@ -2,15 +2,18 @@
 
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { spawnSync } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { env } from "node:process";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { drizzle } from "drizzle-orm/better-sqlite3";
-import { defineJob, enqueue, enqueueJob, getJob, migrate, once, Worker } from "outbox-client";
+import { defineJob, enqueue, enqueueJob, getJob, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { drain, enqueued, reset } from "outbox-client/testing";
 
+import { connect } from "./database.js";
 import { POSTGRES, SQLITE } from "./libraries.js";
 
 const url = env.DATABASE_URL;
@@ -46,6 +49,68 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     assert.deepEqual([second.aggregateId, second.payload, third.aggregateId, third.payload], [time, binary, "7", null]);
   });
 
+  test(`${name}: enqueueMany stores every kind of payload in order`, async () => {
+    await reset(adapt(db), { schema });
+    const job = defineJob({ queue: "mail", type: "many", priority: 2 });
+    const payloads = [{ text: `"é" ? $1 \\ \0`, big: 2n ** 63n }, Buffer.from([0, 255]), null, Buffer.alloc(0), "7"];
+    payloads.push(Buffer.from("last"), ...Array(20).keys());
+    const options = { headers: { tenant: "é" }, runAt: new Date(Date.now() + 3_600_000), maxRetries: 1 };
+    const ids = await transaction((tx) => job.enqueueMany(adapt(tx), payloads, { ...options, schema }));
+    const jobs = await enqueued(adapt(db), { schema });
+    const expected = ids.map((id, index) => ({ ...jobs[index], ...options, id, payload: payloads[index], priority: 2 }));
+    assert.deepEqual(jobs, expected);
+    assert.equal(new Set(jobs.map((job) => job.aggregateId)).size, payloads.length);
+  });
+
+  test(`${name}: a call through a transaction that has ended fails and writes nothing`, async () => {
+    await reset(adapt(db), { schema });
+    const job = defineJob({ queue: "mail", type: "late" });
+    const writes = [
+      (conn) => job.enqueue(conn, {}, { schema }),
+      (conn) => job.enqueueMany(conn, [{}], { schema }),
+      (conn) => enqueue(conn, "Order", 7, {}, { schema }),
+      (conn) => once(conn, `late ${name}`, { schema }),
+    ];
+    for (const end of [() => undefined, () => Promise.reject(rollback)]) {
+      let ended;
+      await transaction(async (tx) => ((ended = tx), end())).catch((error) => assert.equal(error, rollback));
+      for (const write of writes) await fails(() => write(adapt(ended)), /transaction/i);
+    }
+    assert.deepEqual(await enqueued(adapt(db), { schema }), []);
+  });
+
+  test(`${name}: a rollback leaves nothing of the calls that were under way`, async () => {
+    await reset(adapt(db), { schema });
+    const calls = [];
+    const write = async (tx, index) => {
+      await getJob(adapt(tx), randomUUID(), { schema });
+      if (index === 0) throw rollback;
+      await (index % 2 ? enqueueJob(adapt(tx), "mail", "a", {}, { schema }) : once(adapt(tx), `race ${name}`, { schema }));
+    };
+    const writeAll = (tx) => Promise.all([0, 1, 2, 3].map((index) => (calls[index] = write(tx, index))));
+    await fails(() => transaction(writeAll), rollback);
+    // postgres.js never settles the queries that were queued behind its ROLLBACK.
+    if (!name.includes("postgres.js")) await Promise.allSettled(calls);
+    assert.deepEqual(await enqueued(adapt(db), { schema }), []);
+    assert.ok(await transaction(async (tx) => once(adapt(tx), `race ${name}`, { schema })));
+  });
+
+  test(`${name}: withSchema names the schema for every function`, { skip: !isPostgres }, async () => {
+    const job = defineJob({ queue: "mail", type: "a" });
+    await reset(withSchema(adapt(db), schema));
+    const conn = await transaction(async (tx) => {
+      const conn = withSchema(adapt(tx), schema);
+      const ids = [await job.enqueue(conn, 1), await job.enqueue(conn, 2, { key: ["Order", 7] })];
+      ids.push(...(await job.enqueueMany(conn, [3])), await enqueueJob(conn, "mail", "a"), await enqueue(conn, "Order", 7));
+      assert.deepEqual((await enqueued(conn)).map(({ id }) => id), ids);
+      assert.ok(await once(conn, `schema ${name}`));
+      await drain(new Worker({ database: url }).handle(job, String), conn);
+      assert.equal((await getJob(conn, ids[0])).state, "completed");
+      return conn;
+    });
+    await fails(() => job.enqueue(conn, 1), /transaction/i);
+  });
+
   test(`${name}: drain works in an uncommitted transaction`, async () => {
     await reset(adapt(db), { schema });
     const double = defineJob({ queue: "math", type: "double" });
@@ -74,6 +139,76 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
   });
 }
 
+for (const name of isPostgres ? ["Drizzle with pg", "Drizzle with postgres.js", "postgres.js"] : []) {
+  const { db, adapt, transaction } = libraries[name];
+
+  test(`${name}: an enqueue that is not awaited still commits with its transaction`, async () => {
+    await reset(adapt(db), { schema });
+    let id;
+    await transaction(async (tx) => void (id = enqueueJob(adapt(tx), "mail", "a", {}, { schema })));
+    assert.equal((await getJob(adapt(db), await id, { schema })).state, "waiting");
+  });
+
+  test(`${name}: a late call does not join the next transaction of its connection`, async (t) => {
+    const { db, adapt, transaction, close } = await POSTGRES[name](`${url}?max=1`);
+    t.after(close);
+    await reset(adapt(db), { schema });
+    const write = (tx) => enqueueJob(adapt(tx), "mail", "a", {}, { schema });
+    let ended;
+    await fails(() => transaction((tx) => write((ended = tx)).then(() => Promise.reject(rollback))), rollback);
+    const id = await transaction(async (tx) => {
+      await fails(() => write(ended), /the transaction has ended/);
+      return write(tx);
+    });
+    assert.deepEqual((await enqueued(adapt(db), { schema })).map((job) => job.id), [id]);
+  });
+}
+
+test("after a raw driver's rollback, once fails, and an enqueue commits on its own", async (t) => {
+  const { conn, query, close } = await connect(url);
+  t.after(close);
+  await query("BEGIN");
+  // With pg, this ROLLBACK is sent before the server has responded to the call.
+  await Promise.all([once(conn, "raw", { schema }), query("ROLLBACK")]);
+  await fails(() => once(conn, "raw", { schema }), /autocommit mode/);
+  assert.ok(await getJob(conn, await enqueueJob(conn, "mail", "a", {}, { schema }), { schema }));
+  await query("BEGIN");
+  assert.ok(await once(conn, "raw", { schema }));
+  await query("ROLLBACK");
+});
+
+test("each library can take SQLite's write lock first, as the README describes", { skip: isPostgres }, async () => {
+  const isLocked = () => /database is locked/.test(spawnSync("sqlite3", [location, "BEGIN IMMEDIATE"]).stderr);
+  const { Drizzle, Sequelize, ...others } = libraries;
+  assert.ok(!Drizzle.db.transaction(isLocked));
+  assert.ok(Drizzle.db.transaction(isLocked, { behavior: "immediate" }));
+  assert.ok(await Sequelize.db.transaction({ type: "IMMEDIATE" }, async () => isLocked()));
+  for (const [name, { adapt, transaction }] of Object.entries(others)) {
+    const write = (tx) => adapt(tx).run("DELETE FROM outbox_tasks WHERE false", []);
+    assert.ok(await transaction((tx) => write(tx).then(isLocked)), name);
+  }
+});
+
+test("migrate finds the tables as the other functions do, and needs no count", { skip: !isPostgres }, async (t) => {
+  const { conn, query, close } = await connect(url);
+  t.after(close);
+  const uncounted = { dialect: "postgres", run: async (sql) => void (await query(sql)), query };
+  const migrated = async (path) => {
+    await query(`SET LOCAL search_path = ${path}`);
+    await migrate(uncounted);
+    const sql = "SELECT schemaname FROM pg_tables WHERE tablename = 'outbox_tasks' AND schemaname IN ('app', 'public')";
+    return (await query(sql)).map((row) => row.schemaname);
+  };
+  await query("BEGIN; CREATE SCHEMA app; SAVEPOINT empty");
+  assert.deepEqual(await migrated("missing, app"), ["app"]);
+  assert.ok(await enqueueJob(conn, "mail", "a"));
+  assert.deepEqual(await migrated("public, app"), ["app"]);
+  await query("ROLLBACK TO empty");
+  assert.deepEqual(await migrated("app, public"), ["public"]);
+  assert.deepEqual(await migrated("app"), ["public"]);
+  await query("ROLLBACK");
+});
+
 test("migrate creates a working outbox through each adapter", async () => {
   for (const [name, open] of Object.entries(isPostgres ? POSTGRES : SQLITE)) {
     const { db, adapt, close } = await open(isPostgres ? url : `${location}-${name}`);
@@ -95,7 +230,9 @@ test("a job acks in the transaction of each library, and only there", async (con
     const check = async () => {
       await fails(() => job.ack(adapt(db), { schema }), /autocommit mode/);
       const ack = async (tx) => job.ack(adapt(tx), { schema });
-      await fails(() => transaction((tx) => ack(tx).then(() => Promise.reject(rollback))), rollback);
+      let ended;
+      await fails(() => transaction((tx) => ack((ended = tx)).then(() => Promise.reject(rollback))), rollback);
+      await fails(() => ack(ended), /transaction/i);
       assert.equal((await getJob(adapt(db), job.id, { schema })).state, "running");
       await transaction(ack);
       assert.equal((await getJob(adapt(db), job.id, { schema })).state, "completed");

@@ -33,8 +33,44 @@ test("a wrong payload is rejected with its field and without its value", async (
     );
   }
   // The worker would receive a string, and reject it.
-  await fails(() => define("order", { schema: order }).enqueue(conn, { items: [], due: new Date() }), /payload\.due: /);
+  await fails(() => define("order", { schema: order }).enqueue(conn, { items: [], due: new Date() }), /payload\.due: .*JSON form/);
   assert.deepEqual(await enqueued(conn, { schema }), []);
+});
+
+test("enqueueMany validates everything first, and then runs one statement", async () => {
+  const job = define("many", { schema: z.number() });
+  const statements = [];
+  const spy = { dialect: "postgres", run: async (sql) => statements.push(sql), query: assert.fail };
+  assert.deepEqual(await job.enqueueMany(spy, []), []);
+  await fails(() => job.enqueueMany(spy, [1, "2"]), /TypeError: payloads\[1\]: payload: /);
+  await fails(() => job.enqueueMany(spy, [1, 2, NaN]), /TypeError: payloads\[2\]: payload: cannot be serialised/);
+  await fails(() => job.enqueueMany(spy, new Set([1])), /payloads: must be an array/);
+  for (const name of ["idempotencyKey", "uniqueKey"]) {
+    await fails(() => job.enqueueMany(spy, [1], { [name]: "a" }), new RegExp(`${name}: .*call enqueue for each`));
+  }
+  const slow = define("many", { schema: z.number().refine(async (count) => count > 0) });
+  await fails(() => slow.enqueueMany(spy, [1, 0]), /payloads\[1\]: /);
+  await fails(() => slow.enqueueMany(conn, [0], { schema }), isPostgres ? /payloads\[0\]: / : /schema: is async/);
+  assert.equal(statements.length, 0);
+  assert.equal((await job.enqueueMany(spy, Array(70_000).fill(1))).length, 70_000);
+  assert.equal(statements.length, 1);
+
+  const ids = job.enqueueMany(conn, [1, 2], { key: ["Account", 7], schema });
+  assert.equal(ids instanceof Promise, isPostgres);
+  const expected = (await ids).map((id) => [id, "Account", "7"]);
+  assert.deepEqual((await enqueued(conn, { schema })).map((job) => [job.id, job.aggregateType, job.aggregateId]), expected);
+});
+
+test("drain uses the worker's schema if that has the tables, and accepts an in-memory database", async () => {
+  const job = define("a");
+  const count = async (config) => {
+    await job.enqueue(conn, {}, { schema });
+    return (await drain(new Worker(config).handle(job, String), conn)).length;
+  };
+  assert.equal(await count({ database, schema }), 1);
+  if (schema) await conn.query("SELECT set_config('search_path', quote_ident($1), true)", [schema]);
+  assert.equal(await count({ database: "postgres://127.0.0.1/unused", schema: "missing" }), 1);
+  assert.equal(await count({ database: ":memory:" }), 1);
 });
 
 test("an async schema is awaited, or rejected where the transaction cannot wait", async () => {

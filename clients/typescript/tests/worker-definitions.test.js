@@ -125,6 +125,87 @@ test("more outcomes than fit into one request are all recorded", async (t) => {
   assert.equal(await count("last_error LIKE 'Error: failed query %; caused by Error: refused'"), 100);
 });
 
+test("stop resolves after the shutdown, and immediately in a handler", async (t) => {
+  const job = defineJob({ queue: "stops", type: "stop" });
+  const { worker, run } = createWorker(t, { database, schema, grace: 600 });
+  const events = [];
+  worker.handle(job, async () => {
+    await sleep(0);
+    await worker.stop();
+    events.push("handler");
+    await until(() => events.includes("stopping"));
+  });
+  const id = await job.enqueue(conn, {});
+  void run().then(() => events.push("run"));
+  await until(() => events.length > 0);
+  events.push("stopping");
+  await worker.stop();
+  assert.deepEqual(events, ["handler", "stopping", "run"]);
+  assert.equal((await getJob(conn, id)).state, "completed");
+
+  const failing = createWorker(t, { database, engine: "/missing" });
+  const error = assert.rejects(failing.worker.handle(job, String).run(), WorkerError);
+  await Promise.all([failing.worker.stop(), error]);
+});
+
+test("with once, the worker runs the jobs that handlers enqueue in any queue, and then stops", async (t) => {
+  const [ping, pong] = ["ping", "pong"].map((queue) => defineJob({ queue, type: "hit" }));
+  const broken = defineJob({ queue: "ping", type: "broken" });
+  const queues = { ping: { policy: { retry: { initial: "1h" } } } };
+  const { worker } = createWorker(t, { database, schema, queues, concurrency: 2 });
+  const hits = [];
+  const hit = (next) => async ({ payload }) => {
+    hits.push(payload);
+    if (payload < 5) await next.enqueue(conn, payload + 1);
+    // The other queue must be claimed again before any outcome is recorded.
+    if (payload === 1) await until(() => hits.includes(2));
+  };
+  worker.handle(ping, hit(pong)).handle(pong, hit(ping)).handle(broken, () => assert.fail("broken"));
+  const [retrying, delayed] = [await broken.enqueue(conn, {}), await pong.enqueue(conn, 99, { delay: 3600 })];
+  await ping.enqueue(conn, 0);
+  await worker.run({ once: true, handleSignals: false });
+  assert.deepEqual(hits, [0, 1, 2, 3, 4, 5]);
+  assert.deepEqual([(await getJob(conn, retrying)).state, (await getJob(conn, delayed)).state], ["retrying", "waiting"]);
+});
+
+test("the engine serves metrics and health checks", async (t) => {
+  const job = defineJob({ queue: "probes", type: "probe" });
+  const metrics = `127.0.0.1:${env.FREE_PORT}`;
+  const { worker } = createWorker(t, { database, schema, metrics });
+  const status = async (path) => (await globalThis.fetch(`http://${metrics}/${path}`).catch(() => undefined))?.status;
+  worker.handle(job, async () => {
+    for (const path of ["metrics", "livez", "readyz"]) await until(async () => (await status(path)) === 200);
+  });
+  const id = await job.enqueue(conn, {});
+  await worker.run({ once: true, handleSignals: false });
+  assert.equal((await getJob(conn, id)).state, "completed");
+});
+
+test("the engine connects with the URLs that only pg has", { skip: !isPostgres }, async (t) => {
+  const job = defineJob({ queue: "urls", type: "connect" });
+  const [{ directory, port, name }] = await query(`SELECT current_setting('unix_socket_directories') AS directory,
+    current_setting('port') AS port, current_database() AS name`);
+  const saved = { ...env };
+  t.after(() => ["PGPORT", "PGUSER"].forEach((key) => (key in saved ? (env[key] = saved[key]) : delete env[key])));
+  Object.assign(env, { PGPORT: port, PGUSER: "postgres" });
+  for (const url of [
+    database.replace(/^\w+/, "pg"),
+    `socket:${directory}?db=${name}&encoding=utf8`,
+    `socket://postgres:s3cret@${directory}?db=${name}`,
+    `${directory} ${name}`,
+  ]) {
+    const id = await job.enqueue(conn, {});
+    await createWorker(t, { database: url, schema }).worker.handle(job, String).run({ once: true, handleSignals: false });
+    assert.equal((await getJob(conn, id)).state, "completed", url);
+  }
+});
+
+test("a schedule warns that it cannot use its definition's priority", (t) => {
+  const { worker, log } = createWorker(t, { database });
+  for (const priority of [0, 1]) worker.schedule(defineJob({ queue: "a", type: `p${priority}`, priority }), "0 0 * * *");
+  assert.deepEqual(log.map(({ level, type }) => [level, type]), [["warn", "p1"]]);
+});
+
 test("the error classes of both builds match each other, but not a subclass", () => {
   class Gone extends Permanent {}
   assert.notEqual(commonjs.Snooze, Snooze);
@@ -139,7 +220,7 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
     [{ database: undefined }, /database: is missing/],
     [{ database: "mysql://user:s3cret@127.0.0.1/shop" }, /database: must be like/],
     [{ database: "host=127.0.0.1 password=s3cret" }, /database: must be like/],
-    [{ database: ":memory:" }, /database: .*in-memory/],
+    [{ url, metrics: "127.0.0.1:9467" }, /metrics: needs the option database/],
     [{ database, url }, /url: cannot be combined/],
     [{ database, token: "s3cret" }, /token: /],
     [{ database: "app.db", schema: "jobs" }, /schema: is only for PostgreSQL/],
@@ -156,4 +237,5 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
   const { worker, run } = createWorker(t, { database, queues: { mial: { concurrency: 2 } } });
   worker.handle(job, String);
   await assert.rejects(run(), /queues\.mial: has no handlers/);
+  await assert.rejects(createWorker(t, { database: ":memory:" }).worker.handle(job, String).run(), /database: .*in-memory/);
 });

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -166,10 +166,109 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
     await until(() => child.exitCode !== null && child.stdout.closed);
     assert.deepEqual([child.exitCode, output()], [130, "host 1\nhost 2\nstill running\nhost 3\n"]);
   });
+
+  for (const signal of ["SIGTERM", "SIGUSR2"]) {
+    test(`finishes its job after ${signal}, which ends a process with a server after its clean-up`, async (t) => {
+      const site = await createSite(t);
+      const id = job.enqueue(site.db, {});
+      // The clean-up outlasts the 10 seconds that the worker waits in any case. The endless loop is no part of it.
+      const source = `
+        import { createServer } from "node:net";
+        import { setTimeout as sleep } from "node:timers/promises";
+        import { Worker } from "outbox-client";
+        createServer().listen(0, "127.0.0.1");
+        void (async () => { for (;;) await sleep(100); })();
+        const worker = new Worker({ ...${JSON.stringify(site.config)}, queue: "mail", onLog() {} });
+        await worker.handler("welcome", () => process.kill(process.pid, "${signal}")).run();
+        process.kill(process.pid, "SIGUSR2"); // nodemon does this when the engine has exited.
+        for (const milliseconds of [1, 10_000, 500]) await sleep(milliseconds);
+        console.log("cleaned up");`;
+      const { child, output } = startProgram(t, source);
+      await until(() => child.stdout.closed && (child.signalCode || child.exitCode !== null));
+      assert.deepEqual([child.signalCode, output(), getJob(site.db, id).state], [signal, "cleaned up\n", "completed"]);
+    });
+  }
+
+  test("leaves SIGUSR2, and the end of the process, to an application that listens for the signal", async (t) => {
+    const site = await createSite(t);
+    for (const signal of ["SIGUSR2", "SIGUSR2", "SIGTERM"]) job.enqueue(site.db, signal);
+    const source = `
+      import { once } from "node:events";
+      import { Worker } from "outbox-client";
+      const worker = new Worker({ ...${JSON.stringify(site.config)}, queue: "mail", onLog() {} });
+      await worker.handler("welcome", async ({ payload }) => {
+        await Promise.all([once(process, payload), process.kill(process.pid, payload)]);
+        console.log(payload);
+      }).run();
+      setTimeout(() => console.log("still running"), 10_500);`;
+    const { child, output } = startProgram(t, source);
+    await until(() => child.stdout.closed && (child.signalCode || child.exitCode !== null));
+    assert.deepEqual([child.exitCode, output()], [0, "SIGUSR2\nSIGUSR2\nSIGTERM\nstill running\n"]);
+  });
+
+  test("has its job run however long the payload takes to decode", async (t) => {
+    const site = await createSite(t);
+    job.enqueue(site.db, "slow to decode");
+    // A job may wait for 3 seconds under this lease.
+    const source = `
+      import { Worker } from "outbox-client";
+      const { parse } = JSON;
+      JSON.parse = (text) => {
+        if (text.includes("slow to decode")) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+        return parse(text);
+      };
+      const onWarning = (message, { source }) => source || (console.log(message), worker.stop());
+      const worker = new Worker({ ...${JSON.stringify(site.config)}, queue: "mail", lease: 9, onLog() {}, onWarning });
+      await worker.handler("welcome", () => (console.log("ran"), worker.stop())).run();`;
+    assert.equal(await outputOf(t, source), "ran\n");
+  });
+
+  test("is claimed from by a thread without the preloads of NODE_OPTIONS", async (t) => {
+    const site = await createSite(t);
+    const preload = `${site.config.engine}.cjs`;
+    writeFileSync(preload, 'require("node:fs").writeSync(1, "preloaded\\n");');
+    const source = `
+      import { Worker } from "outbox-client";
+      await new Worker({ ...${JSON.stringify(site.config)}, queue: "mail" }).handler("a", String).run({ once: true });`;
+    assert.equal(await outputOf(t, source, { env: { ...env, NODE_OPTIONS: `--require "${preload}"` } }), "preloaded\n");
+  });
+
+  test("comes from PATH if the packaged one cannot run, and the errors give a remedy that exists", async (t) => {
+    const site = await createSite(t);
+    const cwd = mkdtempSync(join(tmpdir(), "outbox-"));
+    t.after(() => rmSync(cwd, { recursive: true }));
+    const client = join(cwd, "node_modules/outbox-client");
+    cpSync(fileURLToPath(import.meta.resolve("outbox-client")).replace(/dist.index\.js$/, ""), client, { recursive: true });
+    const [packaged, built] = [join(cwd, `node_modules/outbox-engine-${process.platform}-${process.arch}/bin`), join(cwd, "bin")];
+    for (const directory of [packaged, built]) mkdirSync(directory, { recursive: true });
+    writeExecutable(join(built, "outbox"), `#!/bin/sh\nexec '${env.OUTBOX_BIN}' "$@"`);
+    const run = (PATH, platform = process.platform) => {
+      const source = `
+        Object.defineProperty(process, "platform", { value: "${platform}" });
+        const { Worker } = await import("outbox-client");
+        const worker = new Worker({ database: ${JSON.stringify(site.config.database)}, queue: "mail", onLog() {} });
+        console.log(await worker.handler("a", String).run({ once: true }).then(() => "done", String));`;
+      return outputOf(t, source, { cwd, env: { ...env, PATH } });
+    };
+    writeExecutable(join(packaged, "outbox"), "#!/missing/loader\n");
+    assert.equal(await run(`${packaged}:${built}`), "done\n");
+    writeExecutable(join(packaged, "outbox"), "#!/bin/sh\necho GLIBC_2.28 not found >&2; exit 1");
+    assert.match(await run(packaged), /cannot run on linux-.* \(GLIBC_2.28 not found\).*build outbox from source/);
+    assert.match(await run("", "darwin"), /releases have none for darwin-\w+; build outbox from source/);
+    assert.match(await run("", "win32"), /releases have none for win32-\w+; run the worker in WSL/);
+    rmSync(join(client, "dist/thread"), { recursive: true });
+    assert.match(await run(built), /WorkerError: .*mark outbox-client as external/);
+  });
 });
 
-function startProgram(t, source) {
-  const options = { cwd: dirname(fileURLToPath(import.meta.url)), stdio: ["ignore", "pipe", "inherit"] };
+async function outputOf(t, source, overrides) {
+  const { child, output } = startProgram(t, source, overrides);
+  await until(() => child.stdout.closed);
+  return output();
+}
+
+function startProgram(t, source, overrides) {
+  const options = { cwd: dirname(fileURLToPath(import.meta.url)), stdio: ["ignore", "pipe", "inherit"], ...overrides };
   const child = spawn(process.execPath, ["--input-type=module", "--eval", source], options);
   t.after(() => child.kill("SIGKILL"));
   let text = "";

@@ -44,10 +44,10 @@ export class Api {
   }
 
   /** Returns the jobs without their payloads, and the response that has them. */
-  async claim(queue: string, fields: object, withdrawn: AbortSignal): Promise<[ClaimedJob[], string]> {
+  async claim(queue: string, fields: object, waits: boolean, withdrawn: AbortSignal): Promise<[ClaimedJob[], string]> {
     const path = `/v1/queues/${encodeURIComponent(queue)}/claim`;
     const timeoutMs = CLAIM_WAIT_SECONDS * 1000 + REQUEST_TIMEOUT_MS;
-    const request = JSON.stringify({ ...fields, wait_seconds: CLAIM_WAIT_SECONDS });
+    const request = JSON.stringify({ ...fields, wait_seconds: waits ? CLAIM_WAIT_SECONDS : 0 });
     const [jobs, response] = await this.#post(path, request, timeoutMs, (body) => body.jobs, withdrawn);
     for (const job of jobs) job[job.payload_base64 ? "payload_base64" : "payload"] = undefined;
     return [jobs, response];

@@ -3,6 +3,7 @@
 import type { Log } from "../log.js";
 import type { FromThread, Settings } from "../messages.js";
 import type { Api } from "./api.js";
+import type { Completion } from "./completion.js";
 import type { Latch } from "./latch.js";
 import type { Reporter } from "./reporter.js";
 
@@ -12,6 +13,8 @@ export interface Context {
   api: () => Api;
   reporter: Reporter;
   stopping: Latch;
+  /** Only a worker that runs with `once` has it. */
+  completion: Completion | undefined;
   send: (message: FromThread) => void;
   log: Log;
   /** Shuts the worker down with this error. */

@@ -6,6 +6,7 @@ import { createInterface } from "node:readline";
 
 import type { Level, Log } from "../log.js";
 import type { Endpoint, EngineSettings } from "../messages.js";
+import { SIGNALS } from "../signals.js";
 import { Latch } from "./latch.js";
 
 const PROTOCOL = 1;
@@ -53,7 +54,7 @@ export class EngineProcess {
     const outputEnded = new Latch();
     child.on("close", () => outputEnded.set());
     child.on("exit", (code, signal) => {
-      this.wasInterrupted = signal === "SIGINT" || signal === "SIGTERM";
+      this.wasInterrupted = SIGNALS.some((name) => name === signal);
       // The output does not explain a kill, so it must not delay the restart.
       const timeoutMs = signal ? 0 : OUTPUT_TIMEOUT_MS;
       void outputEnded.wait(timeoutMs).then(() => onExit(this.#describeExit(binary, code, signal)));

@@ -56,6 +56,28 @@ export class Lease {
     return performance.now() >= this.#renewedAt + this.#lengthMs;
   }
 
+  /**
+   * Renews a lease that ended before the job could start, or else gives the job up without a report. The sweeper then
+   * counts it as lost. A requeue would have no limit, and a payload that is too slow for the lease is so in every claim.
+   */
+  async renewOrDrop(): Promise<void> {
+    this.#heartbeatAt = Infinity;
+    while (!this.flags.isWithdrawn) {
+      const sentAt = performance.now();
+      const status = await this.#sendHeartbeat(REQUEST_TIMEOUT_MS);
+      if (status === "ok") {
+        this.#renewedAt = sentAt;
+        this.#heartbeatAt = sentAt + this.#lengthMs / 3;
+        return;
+      }
+      // The transaction that has locked the job may be the sweeper's, so the job cannot start yet.
+      if (status === "busy") await this.reported.wait(RETRY_INTERVAL_MS);
+      else if (this.withdraw(undefined)) {
+        this.#warn("cannot start a job", "its lease ended before the claim's response was read; use a longer lease");
+      }
+    }
+  }
+
   /** Begins the wait for the handler's start. */
   handOver(now: number): void {
     if (this.#phase === "waiting") this.#deadline = now + Math.max(this.#lengthMs / 3, MIN_START_TIMEOUT_MS);
@@ -66,6 +88,8 @@ export class Lease {
     if (this.flags.hasSucceeded) this.end(ACK);
     if (this.reported.isSet) return;
     if (this.#phase === "waiting" && this.flags.isRunning) this.#enter("running", this.timeoutSeconds * 1000);
+    // The time to decode a payload does not count, because its job would be requeued after every claim.
+    if (this.#deadline < Infinity && Atomics.load(this.context.settings.isDecoding, 0) === 1) this.handOver(now);
     if (now >= this.#deadline) {
       if (this.#phase === "reporting") return;
       this.#onDeadline();
@@ -81,8 +105,8 @@ export class Lease {
     this.#finish(this.flags.cancellation === "final" ? this.#outcome : outcome);
   }
 
-  /** Returns whether the job was kept from starting. If so, it is reported with this outcome. */
-  withdraw(outcome: Outcome): boolean {
+  /** Returns whether the job was kept from starting. If so, it is reported with this outcome, if there is one. */
+  withdraw(outcome: Outcome | undefined): boolean {
     if (!this.flags.withdraw()) return false;
     releasePermit(this.flags, this.context.settings.suspectPermit);
     this.#finish(outcome);
@@ -118,10 +142,10 @@ export class Lease {
     }
   }
 
-  #finish(outcome: Outcome): void {
+  #finish(outcome: Outcome | undefined): void {
     // Heartbeats cover a slow report. They end, so that a report that always fails does not keep the job forever.
     this.#enter("reporting", this.#lengthMs);
-    void this.#record(outcome)
+    void (outcome ? this.#record(outcome) : Promise.resolve())
       .catch(this.context.fail)
       .then(() => {
         this.reported.set();
@@ -140,11 +164,7 @@ export class Lease {
     // After this process was suspended, the lease may have expired without being swept. Try once more.
     const remainingMs = this.#renewedAt + this.#lengthMs - sentAt;
     const timeoutMs = Math.min(Math.max(remainingMs, RETRY_INTERVAL_MS), REQUEST_TIMEOUT_MS);
-    const status = await this.context.reporter
-      .report("heartbeat", { token: this.job.token }, this.#isHeartbeatFailing, timeoutMs)
-      .catch((error) => {
-        if (!(error instanceof Unavailable)) this.context.fail(error);
-      });
+    const status = await this.#sendHeartbeat(timeoutMs);
     this.#isHeartbeatFailing = !status;
     if (status !== "ok") this.#heartbeatAt = Math.min(this.#heartbeatAt, sentAt + RETRY_INTERVAL_MS);
     if (status === "ok" || status === "busy") this.#renewedAt = Math.max(this.#renewedAt, sentAt);
@@ -152,6 +172,15 @@ export class Lease {
     else if (status === "cancelled") this.cancel("an operator cancelled, changed or deleted the job");
     else if (status) this.cancel("the lease expired, or the job was acked with SQL");
     else if (this.hasExpired) this.cancel("no heartbeat was recorded for the length of the lease", "advisory");
+  }
+
+  /** Returns the job's status, or nothing if the request has failed. */
+  #sendHeartbeat(timeoutMs: number): Promise<string | void> {
+    return this.context.reporter
+      .report("heartbeat", { token: this.job.token }, this.#isHeartbeatFailing, timeoutMs)
+      .catch((error) => {
+        if (!(error instanceof Unavailable)) this.context.fail(error);
+      });
   }
 
   /** Reports the outcome, and retries while the relay is unavailable or the job is locked. */

@@ -14,6 +14,9 @@ const MAX_JOBS_PER_CLAIM = 100;
 /** How long abandoned handlers may hold all slots of a queue before the worker fails. */
 const ABANDONED_SLOTS_TIMEOUT_MS = 10_000;
 
+/** With `once`, how often an empty queue is tried again while other jobs run. A handler may wait for its own job there. */
+const EMPTY_QUEUE_INTERVAL_MS = 1000;
+
 export class Queue {
   /** A job uses a slot until it is reported and its handler has ended. */
   readonly leases = new Map<string, Lease>();
@@ -50,7 +53,7 @@ export class Queue {
   }
 
   async claimJobs(withdrawn: AbortSignal): Promise<void> {
-    const { settings, stopping } = this.context;
+    const { settings, stopping, completion } = this.context;
     const { name: queue, concurrency } = this.settings;
     let isFailing = false;
     while (!stopping.isSet) {
@@ -62,9 +65,11 @@ export class Queue {
       try {
         const request = { worker: settings.name, lease_seconds: settings.lease, max };
         const requestedAt = performance.now();
-        const [jobs, response] = await this.context.api().claim(queue, request, withdrawn);
+        const onEmpty = completion?.beginClaim(queue);
+        const [jobs, response] = await this.context.api().claim(queue, request, !completion, withdrawn);
         isFailing = false;
         if (jobs.length > 0) await this.#start(jobs, response, requestedAt);
+        else if (onEmpty?.() && !stopping.isSet) await (this.#wakeUp = new Latch()).wait(EMPTY_QUEUE_INTERVAL_MS);
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         if (!isFailing && !stopping.isSet) {
@@ -77,7 +82,7 @@ export class Queue {
   }
 
   async #start(jobs: ClaimedJob[], response: string, requestedAt: number): Promise<void> {
-    const { settings, stopping } = this.context;
+    const { settings, stopping, completion } = this.context;
     const flags = Flags.allocate(jobs.length);
     const leases = jobs.map((job, index) => {
       const timeout = this.settings.timeouts.get(job.event_type ?? "") ?? settings.timeout ?? Infinity;
@@ -85,11 +90,14 @@ export class Queue {
     });
     for (const lease of leases) {
       this.leases.set(lease.job.token, lease);
-      // If the lease has ended, another worker may already be running the job.
-      if (stopping.isSet || this.#isPaused || lease.hasExpired) lease.withdraw(REQUEUE);
+      void completion?.holdUntil(lease.reported);
+      if (stopping.isSet || this.#isPaused) lease.withdraw(REQUEUE);
       else if (!admit(lease.job, lease.flags, settings.suspectPermit)) lease.withdraw(snooze(1 + Math.random()));
     }
     this.onClaim();
+    // If the lease has ended, another worker may already be running the job.
+    const expired = leases.filter((lease) => lease.hasExpired && !lease.flags.isWithdrawn);
+    await Promise.all(expired.map((lease) => lease.renewOrDrop()));
     // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
     for (const lease of leases) if (lease.flags.isWithdrawn) await lease.reported.wait();
     const now = performance.now();

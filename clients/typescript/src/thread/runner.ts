@@ -7,6 +7,7 @@ import { WorkerError } from "../errors.js";
 import { type Log, logFatal, messageOf, oneLine } from "../log.js";
 import type { FromThread, Settings, ToThread } from "../messages.js";
 import { Api, REQUEST_TIMEOUT_MS } from "./api.js";
+import { Completion } from "./completion.js";
 import type { Context } from "./context.js";
 import { Engine } from "./engine.js";
 import { Latch } from "./latch.js";
@@ -50,7 +51,9 @@ export class Runner {
     const relay = "url" in settings.relay ? new Api(settings.relay) : new Engine(settings.relay, log, fail);
     const api = () => (relay instanceof Engine ? relay.api() : relay);
     this.#relay = relay;
-    this.#context = { settings, api, reporter: new Reporter(api), stopping, send, log, fail };
+    const wakeQueues = () => this.#queues.forEach((queue) => queue.wake());
+    const completion = settings.once ? new Completion(settings.queues.length, wakeQueues, () => stopping.set()) : undefined;
+    this.#context = { settings, api, reporter: new Reporter(api), stopping, completion, send, log, fail };
     const keepChecking = () => (this.#checkTimer ??= setInterval(() => this.#onTimer(), CHECK_INTERVAL_MS));
     this.#queues = settings.queues.map((queue) => new Queue(this.#context, queue, keepChecking));
   }

@@ -7,7 +7,7 @@ import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { PostgresJsDatabase } from "drizzle-orm/postgres-js";
 import type { Knex } from "knex";
 import type { Kysely } from "kysely";
-import { defineJob, enqueue, getJob, type Job, type JobInfo, migrate, once, Worker } from "outbox-client";
+import { defineJob, enqueue, getJob, type Job, type JobInfo, type JsonForm, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { fromKnex } from "outbox-client/knex";
 import { fromKysely } from "outbox-client/kysely";
@@ -53,3 +53,17 @@ worker.handle(receipt, (job) => job.payload.id satisfies number);
 // @ts-expect-error A handler receives the schema's output.
 worker.handle(receipt, (job: Job<{ id: string }>) => job);
 drain(worker, database);
+worker.run({ once: true }).then(() => worker.stop() satisfies Promise<void>);
+
+count.enqueueMany(withSchema(client, "outbox"), [1, 2], { delay: 1 }) satisfies Promise<string[]>;
+count.enqueueMany(database, [1, 2]) satisfies string[];
+// @ts-expect-error The key would be the same for every job.
+count.enqueueMany(client, [1, 2], { uniqueKey: 1 });
+
+type Order = { at: Date; cents: bigint; lines: { due?: Date }[]; pair: [Date, undefined]; state: "new" | null };
+const order = defineJob<Order, JsonForm<Order>>({ queue: "mail", type: "order" });
+order.enqueue(client, { at: new Date(), cents: 1n, lines: [], pair: [new Date(), undefined], state: null });
+type Received = { at: string; cents: number | bigint; lines: { due?: string }[]; pair: [string, null]; state: "new" | null };
+worker.handle(order, ({ payload }) => payload satisfies Received);
+// @ts-expect-error A Date arrives as a string.
+worker.handle(order, ({ payload }) => payload.at.getTime());
