@@ -79,7 +79,7 @@ async fn handle(
         Route::Claim { queue } => {
             let claim = request::claim(&body::read(body).await?, peer.ip())?;
             let dispatcher = api.dispatcher()?;
-            let claim = match dispatcher.claim(&queue, claim).await {
+            let mut claim = match dispatcher.claim(&queue, claim).await {
                 Err(DispatchError::UnknownQueue) => return Err(unknown_queue(&queue, dispatcher)),
                 claim => claim?,
             };
@@ -89,6 +89,10 @@ async fn handle(
                     .report(claim.jobs.iter().map(|job| (job.token, Report::REQUEUE)).collect())
                     .await;
                 return Err(error);
+            }
+            // A worker that stops at an empty queue would otherwise never outlast the delay of the first sweep.
+            if claim.jobs.is_empty() && !claim.is_held_back {
+                claim.is_held_back = dispatcher.has_expired_leases(&queue).await;
             }
             response::jobs(&claim, received_at)
         }

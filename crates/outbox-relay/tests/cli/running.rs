@@ -37,6 +37,27 @@ fn run_delivers_events_serves_health_checks_and_stops_on_a_signal() {
 }
 
 #[test]
+fn sighup_stops_a_relay_unless_it_runs_under_nohup() {
+    for (launcher, stopped_by) in [(&["env", "--default-signal=HUP"][..], "SIGHUP"), (&["nohup"], "SIGTERM")]
+    {
+        let sandbox = Sandbox::migrated();
+        let mut command = Command::new(launcher[0]);
+        command.args(&launcher[1..]).args([env!("CARGO_BIN_EXE_outbox"), "run"]);
+        command.current_dir(sandbox.directory.path()).env("RUST_LOG", "info").stdin(Stdio::null());
+        let relay = Sandbox::start_command(&mut command);
+        relay.wait_for_log("delivering");
+        relay.signal(Signal::HUP);
+        if stopped_by == "SIGTERM" {
+            sandbox.enqueue("1");
+            eventually(|| sandbox.delivered().len() == 1);
+            relay.signal(Signal::TERM);
+        }
+        assert!(relay.wait_for_log("shutting down").contains(stopped_by));
+        assert_eq!(relay.wait_for_exit().0, 0);
+    }
+}
+
+#[test]
 fn run_starts_with_an_unavailable_sink_and_reports_it_in_readyz() {
     let sandbox = Sandbox::migrated();
     let relay = sandbox.start(&[
