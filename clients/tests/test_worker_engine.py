@@ -127,3 +127,16 @@ def test_a_url_with_credentials_but_no_host_reaches_the_socket(create_outbox, st
     [(directory,)], url = outbox.query("SHOW unix_socket_directories"), urlsplit(outbox.url)
     outbox.url = f"postgresql://postgres:a+b@:{url.port}{url.path}?host={directory}"
     wait_until_done(start_worker(None, database=outbox), outbox, outbox.add_job("succeed"))
+
+
+def test_once_recovers_the_job_of_a_crashed_worker(sqlite, start_worker, release):
+    job_id = sqlite.add_job("wait")
+    crashed = start_worker(None, database=sqlite)
+    wait_until_started(crashed, job_id)
+    engine = engine_of(crashed)
+    crashed.kill()
+    wait_until(lambda: not is_running(engine))
+    sqlite.query("UPDATE outbox_claims SET lease_until = 1")
+    release(job_id)
+    assert start_worker(None, database=sqlite, once=True).wait() == 0
+    assert sqlite.row(job_id, "status, lost_count") == ("PUBLISHED", 1)

@@ -42,6 +42,10 @@ export interface JobDefinition<Input = unknown, Payload = Input> extends Readonl
     /** Inserts a job synchronously, so that you can call it inside `database.transaction`. */
     (conn: SqliteDatabase, payload: Input, options?: EnqueueOptions): string | null;
   };
+}
+
+/** What `defineJob` returns. `JobDefinition` gains no members, because applications may implement it, as in a mock. */
+export interface DefinedJob<Input = unknown, Payload = Input> extends JobDefinition<Input, Payload> {
   readonly enqueueMany: {
     /**
      * Validates all payloads, and then inserts a job for each with one statement. The options apply to every job.
@@ -59,12 +63,12 @@ const MAX_TIMEOUT = 24 * validate.DAY;
 /** Defines a job whose payload is checked by a Standard Schema validator, such as one of Zod, Valibot or ArkType. */
 export function defineJob<Input, Payload>(
   options: DefinitionOptions & { schema: StandardSchema<Input, Payload> },
-): JobDefinition<Input, Payload>;
+): DefinedJob<Input, Payload>;
 /** Defines a job whose payload is checked only by the compiler. */
-export function defineJob<Payload = unknown>(options: DefinitionOptions): JobDefinition<Payload>;
+export function defineJob<Payload = unknown>(options: DefinitionOptions): DefinedJob<Payload>;
 /** Like the above, for a payload that JSON changes: `defineJob<Order, JsonForm<Order>>(…)`. */
-export function defineJob<Input, Payload>(options: DefinitionOptions): JobDefinition<Input, Payload>;
-export function defineJob(options: DefinitionOptions & { schema?: StandardSchema }): JobDefinition {
+export function defineJob<Input, Payload>(options: DefinitionOptions): DefinedJob<Input, Payload>;
+export function defineJob(options: DefinitionOptions & { schema?: StandardSchema }): DefinedJob {
   validate.options(options, ["queue", "type", "schema", "maxRetries", "priority", "timeout"]);
   const { schema, maxRetries, priority, timeout } = options;
   const queue = validate.text("queue", options.queue, 128);
@@ -119,7 +123,7 @@ export function defineJob(options: DefinitionOptions & { schema?: StandardSchema
       return andThen(checked, () => (stored.length > 0 ? runStatement(driver, statement) : []));
     });
 
-  return Object.freeze({ queue, type, maxRetries, priority, timeout, parse, enqueue, enqueueMany }) as JobDefinition;
+  return Object.freeze({ queue, type, maxRetries, priority, timeout, parse, enqueue, enqueueMany }) as DefinedJob;
 }
 
 /** Adds the position of a payload to the error of a synchronous or asynchronous action. */

@@ -62,7 +62,8 @@ export class Execution {
         log("info", "job snoozed", fields());
         return { ...snooze(error.seconds, error.reason), resetsLostCount: true };
       }
-      log("warn", "job failed", { ...fields(), cause: error });
+      const isFinal = error instanceof Permanent || attempt >= job.maxAttempts;
+      log(isFinal ? "error" : "warn", "job failed", { ...fields(), cause: error });
       return failure(error);
     }
   }

@@ -26,8 +26,11 @@ export class Handlers {
   readonly #byQueue = new Map<string, Map<string, Handler>>();
   readonly #middleware: Middleware[] = [];
 
-  /** `schema` is the worker's PostgreSQL schema. */
-  constructor(readonly schema: string | undefined) {}
+  /** Takes the worker's PostgreSQL schema and the policies that it declares, by queue. */
+  constructor(
+    readonly schema: string | undefined,
+    readonly policies: Partial<Record<string, { max_retries?: number }>>,
+  ) {}
 
   get queues(): string[] {
     return [...this.#byQueue.keys()];

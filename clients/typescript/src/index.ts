@@ -1,4 +1,4 @@
-export { defineJob, type EnqueueOptions, type JobDefinition } from "./definition.js";
+export { type DefinedJob, defineJob, type EnqueueOptions, type JobDefinition } from "./definition.js";
 export { withSchema } from "./drivers.js";
 export { enqueue, enqueueJob } from "./enqueue.js";
 export { Permanent, Snooze, WorkerError } from "./errors.js";

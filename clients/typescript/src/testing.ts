@@ -74,7 +74,8 @@ export async function drain(worker: Worker, conn: Connection, options: DrainOpti
         if (current?.finishedAt) continue;
         await mergeDuplicates(driver, schema, job.id);
       }
-      const outcome = await handlers.call(toJob(job)).catch((error: unknown) => {
+      const maxRetries = job.maxRetries ?? handlers.policies[job.queue]?.max_retries ?? null;
+      const outcome = await handlers.call(toJob({ ...job, maxRetries })).catch((error: unknown) => {
         if (error instanceof Snooze) return error;
         throw error;
       });

@@ -37,7 +37,8 @@ export class Worker {
       ? (target as WorkerConfig)
       : { ...options, url: (target as string) ?? "", queue: validate.text("queue", queue, 128) };
     this.#config = checkConfig(config);
-    this.#handlers = new Handlers("schema" in this.#config.relay ? this.#config.relay.schema : undefined);
+    const engine = "url" in this.#config.relay ? undefined : this.#config.relay;
+    this.#handlers = new Handlers(engine?.schema, engine?.config.queues ?? {});
     // Programs that use the positional form may rely on its silence on standard output.
     this.#log = createLog(config.onLog, config.onWarning, hasConfig);
     Object.defineProperty(this, HANDLERS, { value: this.#handlers });
@@ -115,8 +116,11 @@ export class Worker {
   /**
    * Begins a graceful shutdown, and resolves when it is complete. It never rejects, because {@link run} reports errors.
    * In a handler, it resolves immediately, because the shutdown waits for that handler.
+   *
+   * @returns A `Promise<void>`. The declared type is `any`, so that callers and overrides that expect `void` compile.
    */
-  stop(): Promise<void> {
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  stop(): any {
     this.#isStopping = true;
     this.#session?.stop();
     return this.#session?.isCalledByHandler ? Promise.resolve() : this.#stopped;

@@ -168,6 +168,16 @@ test("with once, the worker runs the jobs that handlers enqueue in any queue, an
   assert.deepEqual([(await getJob(conn, retrying)).state, (await getJob(conn, delayed)).state], ["retrying", "waiting"]);
 });
 
+test("with once, the worker waits for a rate limit, and logs only a dead letter as an error", async (t) => {
+  const job = defineJob({ queue: "limited", type: "fail" });
+  const policy = { rate_limit: "2/s", rate_burst: 1, retry: { initial: "1h" } };
+  const { worker, log } = createWorker(t, { database, schema, queues: { limited: { policy } } });
+  for (const maxRetries of [1, 1, 0]) await job.enqueue(conn, {}, { maxRetries });
+  await worker.handle(job, () => assert.fail("broken")).run({ once: true, handleSignals: false });
+  const failures = log.filter(({ message }) => message === "job failed");
+  assert.deepEqual(failures.map(({ level }) => level), ["warn", "warn", "error"]);
+});
+
 test("the engine serves metrics and health checks", async (t) => {
   const job = defineJob({ queue: "probes", type: "probe" });
   const metrics = `127.0.0.1:${env.FREE_PORT}`;

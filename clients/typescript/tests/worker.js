@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { enqueueJob, Permanent, Snooze, Worker } from "outbox-client";
 
-const { url, queue, options, database } = JSON.parse(process.argv[2]);
+const { url, queue, options: { once, ...options }, database } = JSON.parse(process.argv[2]);
 const schema = database?.schema ?? undefined;
 const worker = url ? new Worker(url, queue, options) : new Worker({ database: database.url, schema, queue, ...options });
 const say = (text) => writeSync(1, `${text}\n`);
@@ -84,4 +84,4 @@ worker
 
 // The tests check that the token is never printed.
 console.log(worker);
-await worker.run();
+await worker.run({ once });

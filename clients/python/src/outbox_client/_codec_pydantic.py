@@ -11,6 +11,10 @@ from ._warn import warn_changed
 # Pydantic serialises SecretStr and its relatives as this text.
 _MASK = "**********"
 
+_CAUSES = (
+    "of a validator that runs again, an exclusion, a subclass, differing aliases or a missing annotation"
+)
+
 
 def is_model(kind: type) -> bool:
     return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate_json")
@@ -26,9 +30,8 @@ def encode(model: Any, path: str, *, arrives_as_model: bool) -> Any:
         data = model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False, exclude=exclude)
         # A model can become invalid after it was created, and its aliases can differ between the directions.
         decoded = decode(data, type(model), path)
-        changed = [
-            name for name in type(model).model_fields if getattr(decoded, name) != getattr(model, name)
-        ]
+        names = [*type(model).model_fields, *(model.model_extra or ())]
+        changed = [name for name in names if getattr(decoded, name, None) != getattr(model, name)]
         results.append((changed, data))
         if not changed:
             break
@@ -38,9 +41,7 @@ def encode(model: Any, path: str, *, arrives_as_model: bool) -> Any:
             raise ValueError(f"{path}.{name}: Pydantic would store a mask instead of the secret; pass an id")
     if arrives_as_model:
         for name in changed:
-            warn_changed(
-                f"{path}.{name}", "a validator converts it again, it is excluded, or it has a subclass"
-            )
+            warn_changed(f"{path}.{name}", _CAUSES)
     return data
 
 

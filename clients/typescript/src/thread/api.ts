@@ -25,6 +25,7 @@ export class Unavailable extends Error {}
 
 interface Body {
   jobs?: ClaimedJob[];
+  held_back?: boolean;
   results?: { status: string }[];
   error?: { message?: string };
 }
@@ -43,14 +44,15 @@ export class Api {
     this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_CONNECTION_TIMEOUT_MS });
   }
 
-  /** Returns the jobs without their payloads, and the response that has them. */
-  async claim(queue: string, fields: object, waits: boolean, withdrawn: AbortSignal): Promise<[ClaimedJob[], string]> {
+  /** Returns the jobs without their payloads, the response that has them, and whether a limit holds back ready jobs. */
+  async claim(queue: string, fields: object, withdrawn: AbortSignal) {
     const path = `/v1/queues/${encodeURIComponent(queue)}/claim`;
     const timeoutMs = CLAIM_WAIT_SECONDS * 1000 + REQUEST_TIMEOUT_MS;
-    const request = JSON.stringify({ ...fields, wait_seconds: waits ? CLAIM_WAIT_SECONDS : 0 });
-    const [jobs, response] = await this.#post(path, request, timeoutMs, (body) => body.jobs, withdrawn);
+    const request = JSON.stringify({ wait_seconds: CLAIM_WAIT_SECONDS, ...fields });
+    const pick = ({ jobs, held_back }: Body) => jobs && { jobs, isHeldBack: held_back === true };
+    const [{ jobs, isHeldBack }, response] = await this.#post(path, request, timeoutMs, pick, withdrawn);
     for (const job of jobs) job[job.payload_base64 ? "payload_base64" : "payload"] = undefined;
-    return [jobs, response];
+    return { jobs, response, isHeldBack };
   }
 
   /** Sends items that are already JSON, and returns the status of each. */

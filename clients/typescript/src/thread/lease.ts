@@ -4,6 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Cancellation, Flags } from "../flags.js";
+import type { Level } from "../log.js";
 import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE } from "../messages.js";
 import { releasePermit } from "../poison.js";
 import { REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
@@ -73,7 +74,7 @@ export class Lease {
       // The transaction that has locked the job may be the sweeper's, so the job cannot start yet.
       if (status === "busy") await this.reported.wait(RETRY_INTERVAL_MS);
       else if (this.withdraw(undefined)) {
-        this.#warn("cannot start a job", "its lease ended before the claim's response was read; use a longer lease");
+        this.#log("cannot start a job", "its lease ended before the claim's response was read; use a longer lease");
       }
     }
   }
@@ -120,7 +121,8 @@ export class Lease {
     this.#enter("stopping", STOP_TIMEOUT_MS);
     this.flags.cancellation = cancellation;
     this.context.send({ type: "cancel", token: this.job.token, cause });
-    this.#warn("stopping a job", cause);
+    const isDeadLetter = outcome.action === "nack" && this.job.attempt >= this.job.max_attempts;
+    this.#log("stopping a job", cause, isDeadLetter ? "error" : "warn");
   }
 
   #enter(phase: "running" | "stopping" | "reporting", timeoutMs: number): void {
@@ -137,7 +139,7 @@ export class Lease {
     } else {
       this.abandonedAt = performance.now();
       this.flags.cancellation = "final";
-      this.#warn("cannot stop a job", "its handler is still running; make it use job.cancelled or job.signal");
+      this.#log("cannot stop a job", "its handler is still running; make it use job.cancelled or job.signal");
       this.#finish(this.#outcome);
     }
   }
@@ -191,17 +193,17 @@ export class Lease {
         status = await this.#report(outcome, hasFailed);
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
-        if (!hasFailed) this.#warn("cannot record a job's outcome; retrying", error.message);
+        if (!hasFailed) this.#log("cannot record a job's outcome; retrying", error.message);
         hasFailed = true;
       }
       if (status !== "busy") break;
       await sleep((delayMs * (1 + Math.random())) / 2);
     }
-    if (status === "ok" && outcome.warning) this.#warn("job failed", outcome.warning);
+    if (status === "ok" && outcome.warning) this.#log("job failed", outcome.warning);
     // Before the lease ends, `lost` means that an earlier request or an ack in SQL ended the job.
     const isDiscarded = status === "cancelled" || (status === "lost" && this.hasExpired && !this.flags.isAcked);
     if (isDiscarded && outcome !== REQUEUE && this.flags.cancellation !== "final") {
-      this.#warn("job finished after losing its lease; its outcome was not recorded", status);
+      this.#log("job finished after losing its lease; its outcome was not recorded", status);
     }
   }
 
@@ -218,7 +220,7 @@ export class Lease {
     });
   }
 
-  #warn(message: string, cause: string): void {
-    this.context.log("warn", message, { id: this.job.id, type: this.job.event_type, cause });
+  #log(message: string, cause: string, level: Level = "warn"): void {
+    this.context.log(level, message, { id: this.job.id, type: this.job.event_type, cause });
   }
 }

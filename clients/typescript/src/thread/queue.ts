@@ -55,7 +55,7 @@ export class Queue {
   async claimJobs(withdrawn: AbortSignal): Promise<void> {
     const { settings, stopping, completion } = this.context;
     const { name: queue, concurrency } = this.settings;
-    let isFailing = false;
+    let [isFailing, wasHeldBack] = [false, false];
     while (!stopping.isSet) {
       const max = Math.min(concurrency - this.leases.size, MAX_JOBS_PER_CLAIM);
       if (max <= 0 || this.#isPaused) {
@@ -63,13 +63,16 @@ export class Queue {
         continue;
       }
       try {
-        const request = { worker: settings.name, lease_seconds: settings.lease, max };
+        const wait = completion && { wait_seconds: wasHeldBack ? EMPTY_QUEUE_INTERVAL_MS / 1000 : 0 };
+        const request = { worker: settings.name, lease_seconds: settings.lease, max, ...wait };
         const requestedAt = performance.now();
         const onEmpty = completion?.beginClaim(queue);
-        const [jobs, response] = await this.context.api().claim(queue, request, !completion, withdrawn);
-        isFailing = false;
+        const { jobs, response, isHeldBack } = await this.context.api().claim(queue, request, withdrawn);
+        [isFailing, wasHeldBack] = [false, isHeldBack];
         if (jobs.length > 0) await this.#start(jobs, response, requestedAt);
-        else if (onEmpty?.() && !stopping.isSet) await (this.#wakeUp = new Latch()).wait(EMPTY_QUEUE_INTERVAL_MS);
+        else if (!isHeldBack && onEmpty?.() && !stopping.isSet) {
+          await (this.#wakeUp = new Latch()).wait(EMPTY_QUEUE_INTERVAL_MS);
+        }
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         if (!isFailing && !stopping.isSet) {

@@ -7,7 +7,7 @@ import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { PostgresJsDatabase } from "drizzle-orm/postgres-js";
 import type { Knex } from "knex";
 import type { Kysely } from "kysely";
-import { defineJob, enqueue, getJob, type Job, type JobInfo, type JsonForm, migrate, once, withSchema, Worker } from "outbox-client";
+import { defineJob, enqueue, getJob, type Job, type JobDefinition, type JobInfo, type JsonForm, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { fromKnex } from "outbox-client/knex";
 import { fromKysely } from "outbox-client/kysely";
@@ -30,6 +30,9 @@ const count = defineJob({ queue: "mail", type: "count", schema: v.number() });
 
 drizzlePg.transaction((tx) => receipt.enqueue(fromDrizzle(tx), { id: "1" }) satisfies Promise<string | null>);
 drizzlePostgres.transaction((tx) => job.ack(fromDrizzle(tx)) satisfies Promise<void>);
+export const shutDown = (): void => worker.stop();
+export const mockWorker: Pick<Worker, "stop"> = { stop() {} };
+export const mockDefinition: JobDefinition<number> = { queue: "a", type: "b", parse: Number, enqueue: () => null as never };
 drizzleSqlite.transaction((tx) => receipt.enqueue(fromDrizzle(tx), { id: "1" }) satisfies string | null);
 prisma.$transaction((tx) => once(fromPrisma(tx), "a") satisfies Promise<boolean>);
 knex.transaction((tx) => enqueue(fromKnex(tx), "Order", 7, {}, { runAt: new Date() }));
