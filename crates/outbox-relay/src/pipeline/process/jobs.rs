@@ -108,7 +108,7 @@ mod tests {
         let run = tokio::spawn(relay.run(shutdown.clone()));
         let mut request = ClaimRequest::new("worker".into(), 1);
         (request.lease, request.wait) = (Some(GRACE * 2), GRACE);
-        assert_eq!(shared.dispatcher.wait().await.claim("mail", request).await.unwrap().len(), 1);
+        assert_eq!(shared.dispatcher.wait().await.claim("mail", request).await.unwrap().jobs.len(), 1);
 
         shutdown.cancel();
         shared.stop.cancelled().await;
