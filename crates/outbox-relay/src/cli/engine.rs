@@ -7,10 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use figment::value::Dict;
-use outbox_store::Store;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
@@ -18,15 +16,10 @@ use super::run::{self, Owner};
 use super::{out, signals};
 use crate::config::ConfigError;
 use crate::config::load::LoadedConfig;
-use crate::health::Health;
 
 const PROTOCOL: u64 = 1;
 
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long the database may be unreachable before the engine exits. Running jobs keep a default lease for longer.
-const MAX_OUTAGE: Duration = Duration::from_secs(15);
-const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first line of standard input.
 #[derive(Deserialize)]
@@ -92,31 +85,11 @@ fn watch_client(parent: u32) -> CancellationToken {
     // A process that the client has forked can keep standard input open.
     tokio::spawn(async move {
         while parent_id() == parent {
-            sleep(PARENT_CHECK_INTERVAL).await;
+            tokio::time::sleep(PARENT_CHECK_INTERVAL).await;
         }
         on_orphaned.cancel();
     });
     shutdown
-}
-
-/// Returns when the database has been unreachable for [`MAX_OUTAGE`]. The client then starts another engine with the
-/// current settings, which can differ after a failover or a change of the password.
-pub(super) async fn lost_database(store: &dyn Store, health: &Health) -> anyhow::Error {
-    let mut reached_at = Instant::now();
-    loop {
-        sleep(OUTAGE_CHECK_INTERVAL).await;
-        // A lock on the outbox tables also makes the database look unavailable, but does not fail this query.
-        let error = if health.snapshot().store.up { None } else { store.schema_state().await.err() };
-        match error {
-            None => reached_at = Instant::now(),
-            Some(_) if reached_at.elapsed() < MAX_OUTAGE => {}
-            Some(error) => {
-                let seconds = MAX_OUTAGE.as_secs();
-                return anyhow::Error::from(error)
-                    .context(format!("the database has been unreachable for {seconds} seconds"));
-            }
-        }
-    }
 }
 
 /// The write fails only if the client has gone, which stops the engine anyway.

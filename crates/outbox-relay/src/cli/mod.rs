@@ -23,6 +23,7 @@ mod init;
 mod jobs;
 mod migrate;
 mod out;
+mod outage;
 mod payload;
 mod queues;
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
 use super::sinks::PreparedSink;
-use super::{database, endpoints, engine, signals};
+use super::{database, endpoints, outage, signals};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::DrainReport;
 use crate::settings::EnvelopeFormat;
@@ -90,7 +90,7 @@ pub(super) async fn run(
             tokio::select! {
                 ended = deliver(relay, &shutdown, once) => ended,
                 // A graceful shutdown could record nothing.
-                error = engine::lost_database(&*store, &health), if is_replaceable => return Err(error.into()),
+                error = outage::lost_database(&*store, &health), if is_replaceable => return Err(error.into()),
             }
         }
         Ok(false) => Ok(DrainReport::default()),
