@@ -156,6 +156,18 @@ def test_the_caller_is_warned_about_a_field_that_would_change():
         assert [(each.filename, "s3cret" in str(each.message)) for each in caught] == [(__file__, False)]
 
 
+def test_a_derived_field_that_cannot_be_compared_is_no_error():
+    class Array:
+        def __ne__(self, other):
+            raise ValueError("the truth value is ambiguous")
+
+    @dataclass
+    class Series:
+        array: Array = field(init=False, default_factory=Array)
+
+    assert encode(Series(), Series) == {}
+
+
 def test_a_payload_of_another_deployment_or_language_is_accepted():
     assert decode({"price": "1", "added_later": 1}, Line) == Line(Decimal(1), [])
     assert decode("2027-01-05T07:00:00.000123Z", datetime) == NOW

@@ -53,10 +53,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
     let value = |wanted| values(wanted).next();
     let authority = base.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or_default());
     let host = authority.rsplit('@').next().unwrap_or_default();
-    // SQLAlchemy repeats the parameter instead of listing the hosts.
-    if [Some(host), value("host"), value("hostaddr"), value("port")].into_iter().flatten().any(is_list)
-        || values("host").any(|other| Some(other) != value("host"))
-    {
+    if [Some(host), value("host"), value("hostaddr"), value("port")].into_iter().flatten().any(is_list) {
         return Err(Refused(MULTIPLE_HOSTS_ERROR.to_owned()));
     }
     if value("service").is_some() && host.is_empty() && value("host").or(value("hostaddr")).is_none() {
@@ -65,6 +62,10 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
         ));
     }
     let mut warnings = Vec::new();
+    // SQLAlchemy repeats the parameter instead of listing the hosts.
+    if values("host").any(|other| Some(other) != value("host")) {
+        warnings.push(format!("only the last host in the URL is used; {MULTIPLE_HOSTS_ERROR}"));
+    }
     let mut kept = Vec::new();
     for pair in &pairs {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -103,7 +104,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
     Ok((PgConnectOptions::from_str(&url).map_err(|error| Refused(error.to_string()))?, warnings))
 }
 
-/// Rewrites the forms that libpq, SQLAlchemy, asyncpg and node-postgres accept, but sqlx does not.
+/// Rewrites the forms that libpq, SQLAlchemy and node-postgres accept, but sqlx does not.
 fn canonical(url: &str) -> String {
     let (base, query) = url.split_once('?').unwrap_or((url, ""));
     let (scheme, rest) = base.split_once("//").unwrap_or((base, ""));
@@ -118,13 +119,8 @@ fn canonical(url: &str) -> String {
         );
         base = format!("{scheme}//{path}");
     }
-    let has_mode = query.split('&').any(|pair| pair.starts_with("sslmode=") || pair.starts_with("ssl-mode="));
     pairs.extend(query.split('&').map(|pair| match pair.split_once('=') {
         Some(("sslmode", "no-verify")) => "sslmode=require".to_owned(),
-        Some(("ssl", "true" | "1" | "no-verify")) if !has_mode => "sslmode=require".to_owned(),
-        Some(("ssl", mode @ ("require" | "verify-ca" | "verify-full"))) if !has_mode => {
-            format!("sslmode={mode}")
-        }
         Some(("host", host)) => match host.replace("%3A", ":").split_once(':') {
             Some((name, port)) if port.parse::<u16>().is_ok() => format!("host={name}&port={port}"),
             _ => pair.to_owned(),
@@ -193,12 +189,9 @@ mod tests {
 
     #[test]
     fn urls_that_would_reach_the_wrong_server_are_rejected() {
-        for url in [
-            "postgres://u:hunter2@a,b/db",
-            "postgres://a:5432,b:5432/db",
-            "postgres:///db?host=a,b&user=u",
-            "postgres://u@/db?host=a:5432&host=b:5432",
-        ] {
+        for url in
+            ["postgres://u:hunter2@a,b/db", "postgres://a:5432,b:5432/db", "postgres:///db?host=a,b&user=u"]
+        {
             assert_eq!(refusal(url), MULTIPLE_HOSTS_ERROR, "{url}");
         }
         assert!(refusal("postgres:///?service=shop").contains("service files"));
@@ -215,9 +208,6 @@ mod tests {
             ("postgres://u@/db?host=h%3A6432", "postgres://u@h:6432/db"),
             ("postgres://u@h/db?host=&port=&sslmode=", "postgres://u@h/db"),
             ("postgres://u@h/db?sslmode=no-verify", "postgres://u@h/db?sslmode=require"),
-            ("postgres://u@h/db?ssl=true", "postgres://u@h/db?sslmode=require"),
-            ("postgres://u@h/db?ssl=verify-full", "postgres://u@h/db?sslmode=verify-full"),
-            ("postgres://u@h/db?sslmode=verify-full&ssl=true", "postgres://u@h/db?sslmode=verify-full"),
         ] {
             let (options, _) = read(&normalize(url).expect(url)).expect(url);
             assert_eq!(
@@ -226,6 +216,8 @@ mod tests {
             );
         }
         assert_eq!(read("postgres://u@/db?host=::1").unwrap().0.get_host(), "::1");
+        let (options, warnings) = read("postgres://u@/db?host=a:5432&host=b:6432").unwrap();
+        assert_eq!((options.get_host(), options.get_port(), warnings.len()), ("b", 6432, 1));
     }
 
     #[test]

@@ -10,6 +10,7 @@ import types
 import typing
 from abc import ABC, abstractmethod
 from collections import abc
+from contextlib import suppress
 from functools import cache
 from typing import Any, get_args, get_origin
 
@@ -197,10 +198,14 @@ class _Encoder(_Converter):
         data = self.fields({name: getattr(value, name) for name in _field_types(kind)}, kind, (), path)
         fields = dataclasses.fields(kind)
         if self._is_typed and (hasattr(kind, "__post_init__") or not all(field.init for field in fields)):
-            decoded = decode(data, kind, path)
-            for name in (field.name for field in fields if field.compare):
-                if getattr(decoded, name, None) != getattr(value, name, None):
-                    warn_changed(f"{path}.{name}", "__post_init__ runs again, or it has init=False")
+            changed = []
+            # This check must not fail an enqueue, as comparing NumPy arrays would.
+            with suppress(Exception):
+                decoded = decode(data, kind, path)
+                names = [field.name for field in fields if field.compare]
+                changed = [name for name in names if getattr(decoded, name) != getattr(value, name)]
+            for name in changed:
+                warn_changed(f"{path}.{name}", "__post_init__ runs again, or it has init=False")
         return data
 
     def mapping(self, value: Any, key_type: Any, item_type: Any, *, path: str) -> dict[Any, Any]:
