@@ -4,6 +4,7 @@
 mod actions;
 mod blocked;
 mod busy_keys;
+mod claim_table;
 mod clock_steps;
 mod contract;
 mod copies;

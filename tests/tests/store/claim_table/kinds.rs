@@ -1,0 +1,120 @@
+//! The kinds of work. To test a new kind of claim under every condition, add a row to [`KINDS`].
+
+use outbox_store::limits::QueueLimits;
+use outbox_store::{JobPolicy, Ordering, RateLimit};
+
+use self::Consumer::{Relay, Worker};
+use self::Policy::{MaxInFlight, Ordered, PerKey, RateLimited, Unordered};
+use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneUniqueKey, Priorities, Unique};
+
+pub(super) const KINDS: &[Kind] = &[
+    kind(Relay, Ordered, ManyKeys),
+    kind(Relay, Ordered, FewKeys),
+    kind(Relay, Ordered, Delayed),
+    kind(Relay, Unordered, ManyKeys),
+    kind(Relay, Unordered, Priorities),
+    kind(Relay, MaxInFlight, ManyKeys),
+    kind(Worker, Ordered, Keyless),
+    kind(Worker, Ordered, ManyKeys),
+    kind(Worker, Ordered, FewKeys),
+    kind(Worker, Ordered, Delayed),
+    kind(Worker, Ordered, Unique),
+    kind(Worker, Ordered, OneUniqueKey),
+    kind(Worker, Unordered, Unique),
+    kind(Worker, Unordered, Priorities),
+    kind(Worker, MaxInFlight, ManyKeys),
+    kind(Worker, RateLimited, ManyKeys),
+    kind(Worker, PerKey, ManyKeys),
+    kind(Worker, PerKey, FewKeys),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Kind {
+    pub(super) consumer: Consumer,
+    pub(super) policy: Policy,
+    pub(super) rows: Rows,
+}
+
+pub(super) const fn kind(consumer: Consumer, policy: Policy, rows: Rows) -> Kind {
+    Kind { consumer, policy, rows }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Consumer {
+    /// Claims events.
+    Relay,
+    /// Claims jobs.
+    Worker,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Policy {
+    Ordered,
+    Unordered,
+    /// Ordered, with a limit that is never reached.
+    MaxInFlight,
+    /// The same for the rate.
+    RateLimited,
+    /// Unordered, with a limit of one job per key.
+    PerKey,
+}
+
+impl Policy {
+    pub(super) fn ordering(self) -> Ordering {
+        match self {
+            Ordered | MaxInFlight | RateLimited => Ordering::Key,
+            Unordered | PerKey => Ordering::None,
+        }
+    }
+
+    pub(super) fn parks_rows(self) -> bool {
+        self != Unordered
+    }
+
+    pub(super) fn limits(self) -> QueueLimits {
+        let rate_limit = RateLimit::per_second(1_000_000);
+        QueueLimits::new((self == MaxInFlight).then_some(1000), (self == RateLimited).then_some(rate_limit))
+    }
+
+    pub(super) fn for_jobs(self) -> JobPolicy {
+        let (mut policy, limits) = (JobPolicy::default(), self.limits());
+        (policy.ordering, policy.max_retries) = (self.ordering(), 1_000_000);
+        (policy.max_in_flight, policy.rate_limit) = (limits.max_in_flight, limits.rate_limit);
+        policy.max_in_flight_per_key = (self == PerKey).then_some(1);
+        policy
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rows {
+    Keyless,
+    /// Each row has a key of its own.
+    ManyKeys,
+    FewKeys,
+    /// Like `ManyKeys`, with a delay that has ended.
+    Delayed,
+    /// Like `ManyKeys`. Every second row has a priority.
+    Priorities,
+    /// Each job has a unique key of its own.
+    Unique,
+    OneUniqueKey,
+}
+
+impl Rows {
+    /// Returns SQL expressions for the aggregate type, the aggregate id and the priority of the row with the number `n`.
+    pub(super) fn columns(self) -> &'static str {
+        match self {
+            Keyless => "'outbox-job', CAST(n AS text), 0",
+            ManyKeys | Delayed => "'Order', CAST(n AS text), 0",
+            FewKeys => "'Order', CAST(n % 3 AS text), 0",
+            Priorities => "'Order', CAST(n AS text), n % 2",
+            Unique => "'outbox-unique', CAST(n AS text), 0",
+            OneUniqueKey => "'outbox-unique', 'all', 0",
+        }
+    }
+
+    /// Returns whether a new row is due instead of ready.
+    pub(super) fn start_due(self) -> bool {
+        matches!(self, Delayed | Unique | OneUniqueKey)
+    }
+}

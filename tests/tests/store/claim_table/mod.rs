@@ -1,0 +1,293 @@
+//! Tests that every kind of claim does bounded work and gives every row a turn.
+//!
+//! Each test crosses one condition with all of [`KINDS`], and prints its table of measurements.
+#![allow(clippy::print_stderr)]
+
+mod database;
+mod kinds;
+mod queue;
+
+use sqlx::{Connection, PgConnection};
+
+use self::Condition::{Backlog, ChangeTo, OldSnapshot};
+use self::database::Engine::{Postgres, Sqlite};
+use self::database::{Database, Engine};
+use self::kinds::Consumer::{Relay, Worker};
+use self::kinds::Policy::Ordered;
+use self::kinds::{KINDS, Kind, Policy, Rows, kind};
+use self::queue::{Outcome, Queue, State};
+
+/// The work counts as flat if it grows by at most this factor, which allows for one more level in the indexes.
+const MAX_GROWTH_FACTOR: f64 = 1.3;
+
+/// The cells whose work does grow, each with its measured factor. "Cost of a claim" in docs/performance.md explains them.
+const RECORDED_GROWTH: &[(Engine, Condition, Kind, f64)] = &[
+    // The search for a key's next job reads the key's later delayed jobs.
+    (Postgres, Backlog(State::Future), kind(Worker, Ordered, Rows::FewKeys), 1.6),
+    (Sqlite, Backlog(State::Future), kind(Worker, Ordered, Rows::FewKeys), 3.0),
+    // Counting the running rows reads the deleted claims.
+    (Postgres, OldSnapshot, kind(Relay, Policy::MaxInFlight, Rows::ManyKeys), 1.3),
+    (Postgres, OldSnapshot, kind(Worker, Policy::MaxInFlight, Rows::ManyKeys), 1.3),
+    (Postgres, OldSnapshot, kind(Worker, Policy::PerKey, Rows::ManyKeys), 1.3),
+    (Postgres, OldSnapshot, kind(Worker, Policy::PerKey, Rows::FewKeys), 1.3),
+    // Each claim updates the token bucket.
+    (Postgres, OldSnapshot, kind(Worker, Policy::RateLimited, Rows::ManyKeys), 1.4),
+    // The index of priorities is not in the order of the scan cursor.
+    (Postgres, OldSnapshot, kind(Relay, Policy::Unordered, Rows::Priorities), 1.2),
+    (Postgres, OldSnapshot, kind(Worker, Policy::Unordered, Rows::Priorities), 1.2),
+    // Merging reads the key's earlier requests.
+    (Postgres, OldSnapshot, kind(Worker, Ordered, Rows::OneUniqueKey), 1.6),
+];
+
+/// The factor by which a cell may exceed its recorded growth. Random ids change how index pages split.
+const TOLERANCE_FACTOR: f64 = 1.15;
+
+/// One cycle of turns, in which every kind of row gets a claim.
+const CLAIMS_PER_CYCLE: usize = 6;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    Backlog(State),
+    OldSnapshot,
+    ChangeTo(Policy),
+}
+
+/// Collects the cells that fail, so that one run shows them all.
+struct Table {
+    engine: Engine,
+    failures: Vec<String>,
+}
+
+impl Table {
+    fn new(engine: Engine) -> Self {
+        Self { engine, failures: Vec::new() }
+    }
+
+    fn check(&mut self, is_right: bool, cell: String) {
+        eprintln!("{cell}");
+        self.failures.extend((!is_right).then_some(cell));
+    }
+
+    /// Checks that no later measurement in `work` is much higher than the first.
+    fn check_growth(&mut self, condition: Condition, kind: Kind, work: &[u64]) {
+        let growth = *work.iter().max().expect("measurements") as f64 / work[0] as f64;
+        let recorded =
+            RECORDED_GROWTH.iter().find(|cell| (cell.0, cell.1, cell.2) == (self.engine, condition, kind));
+        let max_growth = recorded.map_or(MAX_GROWTH_FACTOR, |cell| cell.3 * TOLERANCE_FACTOR);
+        self.check(growth <= max_growth, format!("{kind:?}, {condition:?}: {work:?} grows by {growth:.2}"));
+    }
+
+    fn finish(self) {
+        assert!(self.failures.is_empty(), "{:#?}", self.failures);
+    }
+}
+
+/// Runs one cycle of turns while new rows arrive, and returns the work per claim.
+async fn work_per_claim(db: &Database, queue: &mut Queue<'_>) -> u64 {
+    let mut work = 0;
+    for _ in 0..CLAIMS_PER_CYCLE {
+        queue.insert(queue.kind.rows, 1, State::New, "work").await;
+        let (events, claim_work) = db.measure(queue.run(|_| Outcome::Done)).await;
+        assert!(!events.is_empty(), "{:?} has nothing to claim", queue.kind);
+        work += claim_work;
+    }
+    work / CLAIMS_PER_CYCLE as u64
+}
+
+/// The kinds that have a backlog. The requests for one unique key are merged instead.
+fn kinds_with_backlog() -> impl Iterator<Item = Kind> {
+    KINDS.iter().copied().filter(|kind| kind.rows != Rows::OneUniqueKey)
+}
+
+async fn a_larger_backlog_costs_no_more_per_row(engine: Engine) {
+    const BACKLOGS: [usize; 2] = [200, 2000];
+    /// Enough rows for the claims below, and to fill a claim's first scans after that.
+    const ROWS_IN_FRONT: usize = 40;
+    let (db, mut table) = (Database::new(engine).await, Table::new(engine));
+    for kind in kinds_with_backlog() {
+        let states = [State::New, State::Due, State::Future, State::Parked];
+        for state in states.into_iter().filter(|&state| state != State::Parked || kind.policy.parks_rows()) {
+            // The queues share the indexes, so all are filled first.
+            let mut queues = Vec::new();
+            for backlog in BACKLOGS {
+                let mut queue = Queue::new(&db, kind).await;
+                if state == State::Parked {
+                    queue.park(backlog).await;
+                }
+                queue.insert(kind.rows, ROWS_IN_FRONT, State::New, "work").await;
+                if state != State::Parked {
+                    queue.insert(kind.rows, backlog, state, "backlog").await;
+                }
+                queues.push(queue);
+            }
+            let mut work = Vec::new();
+            for queue in &mut queues {
+                // The first claims may touch each row once, for example to park it.
+                work_per_claim(&db, queue).await;
+                work.push(work_per_claim(&db, queue).await);
+            }
+            table.check_growth(Backlog(state), kind, &work);
+            db.clear().await;
+        }
+    }
+    table.finish();
+}
+
+#[tokio::test]
+async fn a_larger_backlog_takes_no_more_page_reads_per_row() {
+    a_larger_backlog_costs_no_more_per_row(Postgres).await;
+}
+
+#[tokio::test]
+async fn a_larger_backlog_takes_no_more_sqlite_steps_per_row() {
+    a_larger_backlog_costs_no_more_per_row(Sqlite).await;
+}
+
+/// The consumer keeps up with its queue, so each round ends with an empty claim.
+#[tokio::test]
+async fn an_old_snapshot_takes_no_more_page_reads_per_row() {
+    const ROUNDS: usize = 30;
+    const ROWS_PER_ROUND: usize = CLAIMS_PER_CYCLE;
+    let (db, mut table) = (Database::new(Postgres).await, Table::new(Postgres));
+    let mut report = PgConnection::connect(db.url().expect("url")).await.expect("connect");
+    for &kind in KINDS {
+        db.clear().await;
+        sqlx::raw_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+            .execute(&mut report)
+            .await
+            .expect("begin");
+        let (mut queue, mut work) = (Queue::new(&db, kind).await, Vec::new());
+        for _ in 0..ROUNDS {
+            queue.insert(kind.rows, ROWS_PER_ROUND, State::New, "work").await;
+            let drain = async { while !queue.run(|_| Outcome::Done).await.is_empty() {} };
+            work.push(db.measure(drain).await.1 / ROWS_PER_ROUND as u64);
+        }
+        table.check_growth(OldSnapshot, kind, &[work[ROUNDS / 10 - 1], work[ROUNDS - 1]]);
+        sqlx::raw_sql("ROLLBACK").execute(&mut report).await.expect("rollback");
+    }
+    table.finish();
+}
+
+async fn no_claim_after_a_policy_change_grows_with_the_backlog(engine: Engine) {
+    /// Both sizes exceed what one claim parks, or checks for a change of the ordering.
+    const BACKLOGS: [usize; 2] = [2100, 4200];
+    let (mut db, mut table) = (Database::new(engine).await, Table::new(engine));
+    // These claims write thousands of index entries, whose cost must not depend on which queue goes first.
+    db.queue_name_length = 0;
+    for kind in kinds_with_backlog() {
+        let others = [Ordered, Policy::Unordered, Policy::PerKey]
+            .into_iter()
+            .filter(|&policy| policy != kind.policy && (policy != Policy::PerKey || kind.consumer == Worker));
+        let changes: Vec<_> = others.chain([kind.policy]).collect();
+        let mut queues = Vec::new();
+        for backlog in BACKLOGS {
+            let mut queue = Queue::new(&db, kind).await;
+            if kind.policy.parks_rows() {
+                queue.park(backlog).await;
+            }
+            queue.insert(kind.rows, backlog, State::New, "work").await;
+            queue.insert(Rows::ManyKeys, backlog, State::Retried, "backlog").await;
+            queues.push(queue);
+        }
+        for policy in changes {
+            db.vacuum().await;
+            let mut work = Vec::new();
+            for queue in &mut queues {
+                queue.change_policy(policy).await;
+                let (mut started, mut most_work) = (0, 0);
+                while started < CLAIMS_PER_CYCLE {
+                    let (events, claim_work) = db.measure(queue.try_run(|_| Outcome::Done)).await;
+                    assert!(events.as_ref().is_none_or(|events| !events.is_empty()), "{kind:?} has stopped");
+                    (started, most_work) =
+                        (started + usize::from(events.is_some()), most_work.max(claim_work));
+                }
+                work.push(most_work);
+            }
+            table.check_growth(ChangeTo(policy), kind, &work);
+        }
+        db.clear().await;
+    }
+    table.finish();
+}
+
+#[tokio::test]
+async fn a_policy_change_takes_bounded_page_reads_per_claim() {
+    no_claim_after_a_policy_change_grows_with_the_backlog(Postgres).await;
+}
+
+#[tokio::test]
+async fn a_policy_change_takes_bounded_sqlite_steps_per_claim() {
+    no_claim_after_a_policy_change_grows_with_the_backlog(Sqlite).await;
+}
+
+/// Returns the number of claims until `count` rows with the event type `label` have started, or `None` after `max_claims`.
+/// Rows with the event type `failing` never succeed.
+async fn claims_until_started(
+    queue: &mut Queue<'_>,
+    label: &str,
+    mut count: usize,
+    max_claims: usize,
+) -> Option<usize> {
+    for claims in 1..=max_claims {
+        let fails = |event_type: &Option<String>| event_type.as_deref() == Some("failing");
+        let events =
+            queue.run(|event| if fails(&event.event_type) { Outcome::Again } else { Outcome::Done }).await;
+        count -= events.iter().filter(|event| event.event_type.as_deref() == Some(label)).count();
+        if count == 0 {
+            return Some(claims);
+        }
+    }
+    None
+}
+
+async fn every_row_gets_a_turn(engine: Engine) {
+    const FAILING_ROWS: usize = 45;
+    const HEALTHY_ROWS: usize = 3;
+    const BACKLOG: usize = 40;
+    let (db, mut table) = (Database::new(engine).await, Table::new(engine));
+    for kind in kinds_with_backlog() {
+        // In an ordered queue, a failing row holds up its key by design.
+        let shares_keys =
+            kind.policy.ordering() == outbox_store::Ordering::None || kind.rows != Rows::FewKeys;
+        let failing_rows = if shares_keys { kind.rows } else { Rows::Keyless };
+
+        // Each row waits for one claim of every row before it, and at most one cycle of turns for each of those.
+        let mut queue = Queue::new(&db, kind).await;
+        queue.insert(failing_rows, FAILING_ROWS, State::New, "failing").await;
+        queue.insert(kind.rows, HEALTHY_ROWS, State::New, "healthy").await;
+        let claims =
+            claims_until_started(&mut queue, "healthy", HEALTHY_ROWS, 3 * (FAILING_ROWS + HEALTHY_ROWS))
+                .await;
+        table.check(
+            claims.is_some(),
+            format!("{kind:?}: the rows behind failing ones start in {claims:?} claims"),
+        );
+
+        // A retry waits for one cycle of turns. Under a limit per key, it waits for the round of its key or of all keys.
+        let mut queue = Queue::new(&db, kind).await;
+        queue.insert(failing_rows, 1, State::New, "failing").await;
+        queue.insert(kind.rows, BACKLOG, State::New, "backlog").await;
+        queue.insert(kind.rows, BACKLOG, State::Due, "backlog").await;
+        let max_claims =
+            if kind.policy == Policy::PerKey { 2 * BACKLOG + CLAIMS_PER_CYCLE } else { CLAIMS_PER_CYCLE };
+        assert!(claims_until_started(&mut queue, "failing", 1, 2 * BACKLOG).await.is_some());
+        let claims = claims_until_started(&mut queue, "failing", 1, max_claims).await;
+        table.check(
+            claims.is_some(),
+            format!("{kind:?}: a retry behind a backlog starts in {claims:?} claims"),
+        );
+        db.h.assert_invariants().await;
+        db.clear().await;
+    }
+    table.finish();
+}
+
+#[tokio::test]
+async fn every_row_gets_a_turn_on_postgres() {
+    every_row_gets_a_turn(Postgres).await;
+}
+
+#[tokio::test]
+async fn every_row_gets_a_turn_on_sqlite() {
+    every_row_gets_a_turn(Sqlite).await;
+}
