@@ -14,12 +14,13 @@ use serde_json::Value;
 use crate::claim_plan::BatchLimits;
 use crate::error::Error;
 use crate::options::Synchronous;
+use crate::retries::RetrySearch;
+use crate::rows;
 use crate::select::{Selection, next_due, select};
 use crate::shared::Shared;
-use crate::turns::CandidateKind;
+use crate::turns::Turn;
 use crate::watch::WalWatcher;
 use crate::writer::{WriteConnection, data_version};
-use crate::{ordering, rows};
 
 /// How often an idle claimer polls for commits by other connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -46,8 +47,8 @@ pub(crate) struct SqliteClaimer {
     watch: Option<WalWatcher>,
     /// See [`Claimer::limit_wait`].
     limit_wait: Option<Duration>,
-    /// The kind of row that goes first in the next claim. It advances after each claim that returns rows.
-    pub(crate) turn: CandidateKind,
+    pub(crate) turn: Turn,
+    pub(crate) retries: Arc<RetrySearch>,
 }
 
 /// The state observed by a claim, used to detect when it is worth claiming again.
@@ -68,7 +69,15 @@ struct LastSeen {
 
 impl SqliteClaimer {
     pub(crate) fn new(shared: Arc<Shared>, policy: Arc<QueuePolicy>) -> Self {
-        Self { shared, policy, seen: None, watch: None, limit_wait: None, turn: CandidateKind::FIRST_TURN }
+        Self {
+            shared,
+            policy,
+            seen: None,
+            watch: None,
+            limit_wait: None,
+            turn: Turn::default(),
+            retries: Arc::default(),
+        }
     }
 
     /// Runs `claim` in a write transaction, and records the database's state for the next wait.
@@ -80,13 +89,10 @@ impl SqliteClaimer {
         claim: impl FnOnce(&Connection, &QueuePolicy, &str) -> Result<T, Error> + Send + 'static,
         finish: fn(&mut T) -> bool,
     ) -> Result<T, StoreError> {
-        let may_be_first = self.seen.take().is_none();
+        self.seen = None;
         let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
         let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let work = move |writer: &mut WriteConnection| {
-            if may_be_first {
-                ordering::prepare_first_claim(writer, &policy)?;
-            }
             // Always flush a claim to disk, regardless of the `synchronous` setting. This also flushes the
             // application's earlier commits, so a power failure cannot roll back an event that we published.
             let (mut claimed, data_version) = writer.transaction(Synchronous::Full, |conn| {
@@ -159,11 +165,13 @@ impl Claimer for SqliteClaimer {
             }
             matches!(claimed, Claimed::Held)
         };
+        let retries = Arc::clone(&self.retries);
         let claimed;
-        (claimed, self.limit_wait) =
-            self.run(move |conn, policy, relay| claim(conn, policy, limits, relay, sent_at), finish).await?;
+        (claimed, self.limit_wait) = self
+            .run(move |conn, policy, relay| claim(conn, policy, limits, &retries, relay, sent_at), finish)
+            .await?;
         if matches!(claimed, Claimed::Rows(_)) {
-            self.turn = self.turn.next_turn();
+            self.turn = self.turn.next();
         }
         Ok(claimed)
     }
@@ -188,10 +196,11 @@ fn claim(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: BatchLimits,
+    retries: &RetrySearch,
     relay: &str,
     sent_at: Instant,
 ) -> Result<(Claimed, Option<Duration>), Error> {
-    let found = match select(conn, policy, limits, None)? {
+    let found = match select(conn, policy, limits, retries, None)? {
         Selection::Rows(found) => found,
         Selection::Nothing(reason) => return Ok((reason, None)),
         Selection::Limited(wait) => return Ok((Claimed::Held, Some(wait))),

@@ -14,7 +14,7 @@ use std::collections::HashSet;
 
 use outbox_store::{ClaimLimits, QueuePolicy, weight};
 
-use crate::turns::CandidateKind;
+use crate::turns::{CandidateKind, Turn};
 
 /// A row that is considered for a claim on an ordered queue.
 #[derive(Clone, Debug)]
@@ -62,6 +62,8 @@ pub(crate) struct KeyState {
     pub(crate) walked: Option<FollowerState>,
     /// Whether a worker is running a job with this key.
     pub(crate) running: bool,
+    /// Whether the rows are jobs without a key or unique jobs, which have no order to keep.
+    pub(crate) has_no_order: bool,
 }
 
 /// Limits on how many rows one scan reads and parks.
@@ -89,6 +91,8 @@ pub(crate) struct ScanWindows {
 pub(crate) struct ScanSummary {
     pub(crate) ready: u64,
     pub(crate) due: u64,
+    /// The number of due rows that lie beyond the last ready row that was read.
+    pub(crate) distant_due: u64,
     /// Whether the scan may have reached a row limit before it read all parked rows of unblocked keys.
     pub(crate) more_followers: bool,
     /// The number of claimable rows, before [`BatchLimits`] are applied.
@@ -109,20 +113,40 @@ pub(crate) struct BatchLimits {
     pub(crate) scan_rows: u64,
     /// The kind of candidate that goes first.
     pub(crate) turn: CandidateKind,
+    /// See [`Turn::retries_go_first`].
+    pub(crate) retries_go_first: bool,
     /// Whether the batch is for workers, which take at most one row per key.
     pub(crate) is_jobs: bool,
 }
 
 impl BatchLimits {
-    pub(crate) fn for_events(policy: &QueuePolicy, limits: ClaimLimits, turn: CandidateKind) -> Self {
+    pub(crate) fn for_events(policy: &QueuePolicy, limits: ClaimLimits, turn: Turn) -> Self {
         let (rows, rows_per_key) = (limits.rows.into(), limits.rows_per_key.into());
         let scan_rows = policy.batch.max(1).into();
-        let turn = if limits.prefers_new { CandidateKind::Ready } else { turn };
-        Self { rows, rows_per_key, bytes: policy.batch_bytes, scan_rows, turn, is_jobs: false }
+        let retries_go_first = turn.retries_go_first() && !limits.prefers_new;
+        let turn = if limits.prefers_new { CandidateKind::Ready } else { turn.kind() };
+        Self {
+            rows,
+            rows_per_key,
+            bytes: policy.batch_bytes,
+            scan_rows,
+            turn,
+            retries_go_first,
+            is_jobs: false,
+        }
     }
 
-    pub(crate) fn for_jobs(rows: u64, bytes: u64, turn: CandidateKind) -> Self {
-        Self { rows, rows_per_key: 1, bytes, scan_rows: rows.max(MIN_JOB_SCAN_ROWS), turn, is_jobs: true }
+    pub(crate) fn for_jobs(rows: u64, bytes: u64, turn: Turn) -> Self {
+        let (turn, retries_go_first) = (turn.kind(), turn.retries_go_first());
+        Self {
+            rows,
+            rows_per_key: 1,
+            bytes,
+            scan_rows: rows.max(MIN_JOB_SCAN_ROWS),
+            turn,
+            retries_go_first,
+            is_jobs: true,
+        }
     }
 
     /// Returns whether the batch spreads over keys, because its sink is slow to send the events of one key.
@@ -209,7 +233,8 @@ impl ScanWindows {
         let may_hide_turn = !seen.turn_has_rows
             && match limits.turn {
                 CandidateKind::Ready => seen.ready >= self.rows,
-                CandidateKind::Due => seen.due >= self.rows,
+                // Distant rows do not count, because every third claim would read them all again.
+                CandidateKind::Due => seen.due - seen.distant_due >= self.rows,
                 CandidateKind::Follower => false,
             };
         let more_followers = seen.more_followers && self.followers < followers;
@@ -258,7 +283,8 @@ pub(crate) fn plan_claim(
         let key = &keys[row.key];
         // The scan of ready rows has not reached this row's seq, so neither claim nor park the row. If
         // parked, it could later overtake unread ready rows with the same key.
-        if row.kind != CandidateKind::Ready && row.seq > ready_end {
+        let is_distant = row.kind != CandidateKind::Ready && row.seq > ready_end;
+        if is_distant && !(row.kind == CandidateKind::Due && key.has_no_order) {
             continue;
         }
         // A manual change can park a row while earlier rows of its key are still ready. Do not claim the
@@ -267,7 +293,7 @@ pub(crate) fn plan_claim(
         if row.kind == CandidateKind::Follower && key_has_unparked[row.key] {
             continue;
         }
-        if should_park(row, key) && (plan.park.len() as u64) < max_parked {
+        if !is_distant && should_park(row, key) && (plan.park.len() as u64) < max_parked {
             plan.park.push(index);
         }
         if row.in_flight || key_in_flight[row.key] || !passes_block(row, key) {
@@ -439,6 +465,7 @@ mod tests {
         bytes: 1 << 20,
         scan_rows: 500,
         turn: CandidateKind::Follower,
+        retries_go_first: false,
         is_jobs: false,
     };
 
@@ -463,7 +490,7 @@ mod tests {
         KeyState {
             block: Some(Block { hold_after, released: false, follow_from: hold_after }),
             walked: None,
-            running: false,
+            ..KeyState::default()
         }
     }
 
@@ -471,7 +498,7 @@ mod tests {
         KeyState {
             block: Some(Block { hold_after, released: true, follow_from: hold_after }),
             walked,
-            running: false,
+            ..KeyState::default()
         }
     }
 
@@ -589,6 +616,7 @@ mod tests {
         let full = ScanSummary {
             ready: 500,
             due: 0,
+            distant_due: 0,
             more_followers: false,
             claimable: 124,
             turn_has_rows: true,
@@ -606,6 +634,7 @@ mod tests {
             ScanSummary {
                 ready: u64::MAX,
                 due: 0,
+                distant_due: 0,
                 more_followers: false,
                 claimable: 0,
                 turn_has_rows: false,

@@ -32,6 +32,7 @@ mod options;
 mod ordering;
 mod per_key;
 mod retention;
+mod retries;
 mod rows;
 mod schedules;
 mod select;

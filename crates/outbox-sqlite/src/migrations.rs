@@ -95,6 +95,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0014_unique_jobs.sql"),
     },
+    Migration {
+        version: 15,
+        name: "bounded_claims",
+        breaking: false,
+        sql: include_str!("../migrations/0015_bounded_claims.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

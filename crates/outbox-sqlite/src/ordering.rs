@@ -1,41 +1,74 @@
-//! Stores whether a queue is ordered, and blocks the keys of its retried rows when it becomes ordered.
+//! Changes whether a queue is ordered, in steps that each hold the write lock only briefly.
+//!
+//! Turning ordering on blocks the keys of retried rows, and turning it off unblocks all keys. No event is changed.
 
 use outbox_store::{Ordering, QueuePolicy};
-use rusqlite::{Connection, params};
+use rusqlite::{Connection, OptionalExtension, params};
+use serde_json::Value;
 
 use crate::error::Error;
-use crate::options::Synchronous;
-use crate::writer::WriteConnection;
+use crate::{blocks, rows};
 
-/// Records the queue's ordering mode. The trigger `outbox_changed` reads the mode to decide whether a
-/// manually changed row must wait for earlier rows with the same key.
-pub(crate) fn record(
-    conn: &Connection,
-    policy: &QueuePolicy,
-    was_ordered: Option<bool>,
-) -> Result<(), Error> {
-    let is_ordered = policy.ordering == Ordering::Key;
-    if was_ordered != Some(is_ordered) {
-        conn.execute(include_str!("sql/queue_set_ordered.sql"), params![policy.name, is_ordered])?;
-        if is_ordered {
-            if was_ordered.is_some() {
-                conn.execute(include_str!("sql/blocks_rebuild.sql"), [&policy.name])?;
-            }
-            conn.prepare_cached(include_str!("sql/block_retried.sql"))?.execute([&policy.name])?;
-        }
-    }
-    Ok(())
+/// The most rows that one step reads.
+const MAX_ROWS_PER_STEP: usize = 2000;
+
+/// A queue's ordering as `outbox_queues` records it, with the position of an unfinished change.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct StoredOrdering {
+    /// The trigger `outbox_changed` reads this to decide whether a manually changed row must wait for earlier rows with
+    /// the same key.
+    pub(crate) is_ordered: Option<bool>,
+    pub(crate) unblock_after_rowid: Option<i64>,
+    /// The `available_at` and seq of the last row that was checked for a retry.
+    pub(crate) block_after: Option<(i64, i64)>,
 }
 
-/// Marks a queue that was never claimed as ordered, unless it has retried rows.
-///
-/// The search for retried rows reads every delayed row, which [`record`] would do under the write lock. A row that is retried
-/// after this search blocks its key as usual, because a queue without a stored mode is already treated as ordered.
-pub(crate) fn prepare_first_claim(writer: &mut WriteConnection, policy: &QueuePolicy) -> Result<(), Error> {
-    let sql = include_str!("sql/queue_is_new.sql");
-    if policy.ordering == Ordering::Key && writer.conn()?.prepare(sql)?.exists([&policy.name])? {
-        let sql = "UPDATE outbox_queues SET ordered = 1 WHERE queue = ?1 AND ordered IS NULL";
-        writer.transaction(Synchronous::Normal, |conn| Ok(conn.execute(sql, [&policy.name])?))?;
+/// Takes the next step towards the ordering of `policy`, and returns whether the queue has it. Until then, nothing may be
+/// claimed.
+pub(crate) fn change(conn: &Connection, policy: &QueuePolicy, stored: StoredOrdering) -> Result<bool, Error> {
+    let (queue, is_ordered) = (&policy.name, policy.ordering == Ordering::Key);
+    let is_first_step = stored.is_ordered != Some(is_ordered);
+    let store = |unblock_after: Option<i64>, block_after: Option<(i64, i64)>| {
+        let (due_at, seq) = block_after.unzip();
+        let mut statement = conn.prepare_cached(include_str!("sql/queue_set_ordered.sql"))?;
+        statement.execute(params![queue, is_ordered, unblock_after, due_at, seq])?;
+        Ok::<_, Error>(unblock_after.is_none() && block_after.is_none())
+    };
+    if is_ordered {
+        let after = if is_first_step { Some((i64::MIN, 0)) } else { stored.block_after };
+        let Some((due_at, seq)) = after else { return Ok(true) };
+        let page: Vec<(i64, i64, bool)> = rows::query_all(
+            conn,
+            include_str!("sql/timed_page.sql"),
+            params![queue, due_at, seq, MAX_ROWS_PER_STEP],
+            |row| Ok(row.try_into()?),
+        )?;
+        // Keys can be blocked only once the queue is recorded as ordered.
+        let is_complete =
+            store(None, page.get(MAX_ROWS_PER_STEP - 1).map(|&(due_at, seq, _)| (due_at, seq)))?;
+        let retried: Value =
+            page.iter().filter(|(_, _, is_retried)| *is_retried).map(|&(_, seq, _)| seq).collect();
+        conn.prepare_cached(include_str!("sql/block_retried.sql"))?.execute([retried.to_string()])?;
+        Ok(is_complete)
+    } else {
+        let after = if is_first_step { Some(0) } else { stored.unblock_after_rowid };
+        let Some(rowid) = after else { return Ok(true) };
+        store(unblock_page(conn, queue, rowid)?, None)
     }
-    Ok(())
+}
+
+/// Unblocks the queue's keys among the next rows of `outbox_blocked_keys`. Returns the last rowid if more rows may follow.
+fn unblock_page(conn: &Connection, queue: &str, after_rowid: i64) -> Result<Option<i64>, Error> {
+    if !blocks::exist(conn, queue)? {
+        return Ok(None);
+    }
+    let last_rowid = conn
+        .prepare_cached(
+            "SELECT rowid FROM outbox_blocked_keys WHERE rowid > ?1 ORDER BY rowid LIMIT 1 OFFSET ?2 - 1",
+        )?
+        .query_row(params![after_rowid, MAX_ROWS_PER_STEP], |row| row.get(0))
+        .optional()?;
+    let mut statement = conn.prepare_cached(include_str!("sql/blocks_release.sql"))?;
+    statement.execute(params![queue, after_rowid, last_rowid.unwrap_or(i64::MAX)])?;
+    Ok(last_rowid)
 }

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_schema::{KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE};
 use outbox_store::{Claimed, OnFailed, Ordering, QueuePolicy};
 use rusqlite::{Connection, OptionalExtension, Row, ToSql, params};
 
@@ -17,6 +17,8 @@ use crate::claim_plan::{
 use crate::error::Error;
 use crate::keys::{Key, Keys};
 use crate::limits::{self, Admission};
+use crate::ordering::StoredOrdering;
+use crate::retries::{Retry, RetrySearch};
 use crate::turns::CandidateKind;
 use crate::{blocks, merge, ordering, per_key, rows};
 
@@ -38,20 +40,27 @@ pub(crate) fn select(
     conn: &Connection,
     policy: &QueuePolicy,
     mut limits: BatchLimits,
+    retry_search: &RetrySearch,
     max_per_key: Option<u32>,
 ) -> Result<Selection, Error> {
     let now = rows::now(conn)?;
-    let (paused, was_ordered, is_limited): (bool, Option<bool>, bool) = conn
+    let (paused, is_limited, stored_ordering): (bool, bool, StoredOrdering) = conn
         .prepare_cached(include_str!("sql/queue_state.sql"))?
-        .query_row(params![policy.name, now], |row| row.try_into())
+        .query_row(params![policy.name, now], |row| {
+            let (paused, is_limited, is_ordered, unblock_after_rowid, due_at, seq) = row.try_into()?;
+            let block_after = Option::zip(due_at, seq);
+            Ok((paused, is_limited, StoredOrdering { is_ordered, unblock_after_rowid, block_after }))
+        })
         .optional()?
         .unwrap_or_default();
     // A paused queue stays ordered, because ordering may be turned on again before anything is claimed.
-    if !paused || policy.ordering == Ordering::Key {
-        ordering::record(conn, policy, was_ordered)?;
-    }
+    let has_ordering =
+        (!paused || policy.ordering == Ordering::Key) && ordering::change(conn, policy, stored_ordering)?;
     if paused {
         return Ok(Selection::Nothing(Claimed::Paused));
+    }
+    if !has_ordering {
+        return Ok(Selection::Nothing(Claimed::Busy));
     }
     conn.prepare_cached(include_str!("sql/requeue_inserted.sql"))?
         .execute(params![policy.name, policy.batch])?;
@@ -65,11 +74,21 @@ pub(crate) fn select(
         Some(Admission::Wait(_)) => 1,
     };
     let is_admitted = !matches!(admission, Some(Admission::Wait(_)));
+    let retries = match policy.ordering {
+        // If no other due row can be claimed, retries also take the turn in which they do not go first.
+        Ordering::Key if limits.turn == CandidateKind::Due => {
+            retry_search.find(conn, &policy.name, now, limits.scan_rows)?
+        }
+        Ordering::None if limits.retries_go_first => {
+            retry_search.find(conn, &policy.name, now, limits.rows.div_ceil(2))?
+        }
+        _ => Vec::new(),
+    };
     let found = match (policy.ordering, max_per_key) {
-        (Ordering::Key, _) => select_ordered(conn, policy, limits, now, is_admitted)?,
-        (Ordering::None, None) => select_unordered(conn, policy, limits, now)?,
+        (Ordering::Key, _) => select_ordered(conn, policy, limits, &retries, now, is_admitted)?,
+        (Ordering::None, None) => select_unordered(conn, policy, limits, &retries, now)?,
         (Ordering::None, Some(max_per_key)) => {
-            let found = per_key::select(conn, &policy.name, limits, max_per_key, now, is_admitted)?;
+            let found = per_key::select(conn, &policy.name, limits, &retries, max_per_key, now, is_admitted)?;
             SelectedRows {
                 picked: found.seqs.into_iter().map(|seq| (seq, false)).collect(),
                 ready_range: None,
@@ -135,6 +154,7 @@ fn select_ordered(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: BatchLimits,
+    retries: &[Retry],
     now: i64,
     is_admitted: bool,
 ) -> Result<SelectedRows, Error> {
@@ -148,12 +168,14 @@ fn select_ordered(
         if limits.spreads() { first.spread(limits) } else { first }
     };
     loop {
-        let scan = Scan::new(conn, policy, limits, now, windows)?;
+        let scan = Scan::new(conn, policy, limits, retries, now, windows)?;
         let ready_end = scan.ready_end();
         let mut plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
+        let is_distant = |row: &&Candidate| row.kind == CandidateKind::Due && row.seq > ready_end;
         let seen = ScanSummary {
             ready: scan.ready,
             due: scan.due,
+            distant_due: scan.candidates.iter().filter(is_distant).count() as u64,
             more_followers: scan.more_followers,
             claimable: plan.claimable,
             turn_has_rows: plan.turn_has_rows,
@@ -173,7 +195,7 @@ fn select_ordered(
         if limits.is_jobs
             && is_admitted
             && plan.claimable < limits.rows.max(MIN_JOB_KEYS)
-            && scan.ready.max(scan.due) >= windows.rows
+            && scan.ready.max(scan.due) >= limits.scan_rows
         {
             scan.park_later_jobs(&plan.pick, ready_end)?;
         }
@@ -223,6 +245,7 @@ impl<'c> Scan<'c> {
         conn: &'c Connection,
         policy: &'c QueuePolicy,
         limits: BatchLimits,
+        retries: &[Retry],
         now: i64,
         windows: ScanWindows,
     ) -> Result<Self, Error> {
@@ -251,7 +274,7 @@ impl<'c> Scan<'c> {
             }
         }
         scan.read_ready()?;
-        scan.read_due()?;
+        scan.read_due(retries)?;
         scan.sort_candidates();
         scan.states.resize(scan.keys.len(), KeyState::default());
         if blocks {
@@ -291,12 +314,10 @@ impl<'c> Scan<'c> {
         if self.ready < self.windows.rows { i64::MAX } else { self.last_ready }
     }
 
-    fn read_due(&mut self) -> Result<(), Error> {
-        // Due rows beyond the last ready row cannot be claimed yet, and could fill this scan. Skipping them costs time, so
-        // only the turn of due rows does it.
-        let last_seq = if self.limits.turn == CandidateKind::Due { self.ready_end() } else { i64::MAX };
+    fn read_due(&mut self, retries: &[Retry]) -> Result<(), Error> {
+        let first_due = self.candidates.len();
         let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
-        let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now, last_seq])?;
+        let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
         // Due rows get normal priority until they fill half of the batch. The rest get low priority, so that
         // a backlog of retries cannot starve new rows.
         let mut due_quota = (self.limits.rows / 2).max(1);
@@ -305,8 +326,21 @@ impl<'c> Scan<'c> {
             candidate.low_priority = due_quota == 0;
             due_quota = due_quota.saturating_sub(u64::from(!candidate.in_flight));
             self.candidates.push(candidate);
-            self.due += 1;
         }
+        let in_window: HashSet<i64> = self.candidates[first_due..].iter().map(|row| row.seq).collect();
+        let hidden = retries.iter().filter(|retry| !in_window.contains(&retry.seq)).map(|retry| Candidate {
+            seq: retry.seq,
+            key: self.keys.index(&retry.key.aggregate_type.0, &retry.key.aggregate_id.0),
+            kind: CandidateKind::Due,
+            in_flight: false,
+            lost_count: retry.lost_count,
+            bytes: retry.bytes,
+            low_priority: true,
+            position: 0,
+        });
+        let place = if self.limits.retries_go_first { first_due } else { self.candidates.len() };
+        self.candidates.splice(place..place, hidden);
+        self.due = (self.candidates.len() - first_due) as u64;
         Ok(())
     }
 
@@ -332,6 +366,8 @@ impl<'c> Scan<'c> {
         for (index, state) in self.states.iter_mut().enumerate() {
             let Key { aggregate_type, aggregate_id } = self.keys.get(index);
             state.running = statement.exists(params![self.policy.name, aggregate_type, aggregate_id])?;
+            state.has_no_order =
+                [KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE].iter().any(|name| aggregate_type.0 == name.as_bytes());
         }
         Ok(())
     }
@@ -570,15 +606,18 @@ fn select_unordered(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: BatchLimits,
+    retries: &[Retry],
     now: i64,
 ) -> Result<SelectedRows, Error> {
+    let mut deleted_blocks = 0;
     if blocks::exist(conn, &policy.name)? {
         conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?.execute(params![
             policy.name,
             limits.rows,
             now
         ])?;
-        conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
+        deleted_blocks =
+            conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
     }
     // One row more than fits shows whether more can be claimed.
     let read = |statement, params: &[&dyn ToSql], is_due| {
@@ -592,6 +631,16 @@ fn select_unordered(
     found.extend(ready.into_iter().filter(|row| ready_seqs.insert(row.seq)));
     let mut due =
         read(include_str!("sql/unordered_due.sql"), params![policy.name, limits.rows + 1, now], true)?;
+    let retry_seqs: HashSet<i64> = retries.iter().map(|retry| retry.seq).collect();
+    due.retain(|row| !retry_seqs.contains(&row.seq));
+    let retry_candidate = |&Retry { seq, priority, lost_count, bytes, .. }| UnorderedCandidate {
+        seq,
+        priority,
+        is_due: true,
+        lost_count,
+        bytes,
+    };
+    due.splice(..0, retries.iter().map(retry_candidate));
     let claimable = found.len() + due.len();
     // New and due rows each get half of the batch. The kind whose turn it is gets the larger half.
     let new_share = (limits.rows + u64::from(limits.turn == CandidateKind::Ready)) / 2;
@@ -613,7 +662,7 @@ fn select_unordered(
     Ok(SelectedRows {
         ready_range: ready().min().zip(ready().max()),
         picked: picked.iter().map(|&seq| (seq, false)).collect(),
-        claim_again: false,
+        claim_again: deleted_blocks > 0,
         held,
         more: claimable > picked.len(),
     })

@@ -13,16 +13,21 @@ pub(crate) enum CandidateKind {
     Follower,
 }
 
-impl CandidateKind {
-    /// The turn of a claimer's first claim.
-    pub(crate) const FIRST_TURN: Self = Self::Due;
+/// A claimer's place in the cycle of turns. It advances after each claim that returns rows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Turn(u8);
 
-    /// Returns the kind whose turn follows this one's.
-    pub(crate) fn next_turn(self) -> Self {
-        match self {
-            Self::Due => Self::Follower,
-            Self::Follower => Self::Ready,
-            Self::Ready => Self::Due,
-        }
+impl Turn {
+    pub(crate) fn next(self) -> Self {
+        Self((self.0 + 1) % 6)
+    }
+
+    pub(crate) fn kind(self) -> CandidateKind {
+        [CandidateKind::Due, CandidateKind::Follower, CandidateKind::Ready][usize::from(self.0 % 3)]
+    }
+
+    /// Every second turn of due rows starts with the retries that other due rows hide.
+    pub(crate) fn retries_go_first(self) -> bool {
+        self.0 == 3
     }
 }

@@ -32,12 +32,13 @@ impl JobClaimer for SqliteJobClaimer {
     ) -> Result<JobsClaimed, StoreError> {
         let (requests, policy_json) = (requests.to_vec(), Arc::clone(&self.policy_json));
         let (turn, max_per_key) = (self.claimer.turn, self.max_in_flight_per_key);
+        let retries = Arc::clone(&self.claimer.retries);
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
                 return Ok(JobsClaimed::PolicyChanged);
             }
             let limits = BatchLimits::for_jobs(requests.len() as u64, queue.batch_bytes, turn);
-            let mut jobs = match select(conn, queue, limits, max_per_key)? {
+            let mut jobs = match select(conn, queue, limits, &retries, max_per_key)? {
                 Selection::Rows(found) => {
                     let mut seqs = found.picked.iter().map(|&(seq, _)| seq).collect();
                     merge_duplicates(conn, queue, &mut seqs)?;
@@ -62,7 +63,7 @@ impl JobClaimer for SqliteJobClaimer {
         };
         let claimed = self.claimer.run(claim, finish).await?;
         if matches!(claimed, JobsClaimed::Jobs(_)) {
-            self.claimer.turn = turn.next_turn();
+            self.claimer.turn = turn.next();
         }
         Ok(claimed)
     }
@@ -101,7 +102,8 @@ fn lease(
             lease,
             &*request.worker,
             keep,
-            event.is_hold
+            event.is_hold,
+            queue.ordering == Ordering::None
         ])?;
         let due_at = available_at.filter(|&at| at != rows::INFINITY).map_or(event.created_at, rows::date);
         jobs.push(LeasedJob::new(event, token, (rows::date(now) - due_at).try_into().unwrap_or_default()));

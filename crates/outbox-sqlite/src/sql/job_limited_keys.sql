@@ -3,7 +3,7 @@
 WITH leases AS (
     SELECT aggregate_type, aggregate_id, claimed_at,
         first_value(job_id) OVER (PARTITION BY aggregate_type, aggregate_id ORDER BY claimed_at) AS oldest_id
-    FROM outbox_claims AS c CROSS JOIN outbox_tasks AS t ON t.seq = c.seq_from WHERE c.queue = ?1 AND job_id IS NOT NULL),
+    FROM _outbox_job_slots WHERE queue = ?1),
 full_keys AS MATERIALIZED (
     SELECT aggregate_type, aggregate_id, oldest_id, max(claimed_at) AS last_start FROM leases GROUP BY 1, 2 HAVING count(*) >= ?2)
 SELECT 'limited', ?3 - max(last_start, first_parked.created_at) AS age, count(*) OVER (), oldest_id, first_parked.seq,

@@ -25,8 +25,7 @@ due AS (
         ORDER BY t.seq LIMIT 1)
     WHERE f.available_at = 9223372036854775807),
 full_keys AS (
-    SELECT aggregate_type, aggregate_id FROM outbox_claims AS c CROSS JOIN outbox_tasks AS t ON t.seq = c.seq_from
-    WHERE ?6 IS NOT NULL AND c.queue = ?1 AND job_id IS NOT NULL GROUP BY 1, 2 HAVING count(*) >= ?6)
+    SELECT aggregate_type, aggregate_id FROM _outbox_job_slots WHERE ?6 IS NOT NULL AND queue = ?1 GROUP BY 1, 2 HAVING count(*) >= ?6)
 SELECT
     (SELECT count(*) FROM timed WHERE used > 0 AND used >= coalesce(max_retries, ?4)),
     (SELECT count(*) FROM (

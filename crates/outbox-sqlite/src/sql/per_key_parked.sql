@@ -1,6 +1,5 @@
--- Returns up to ?5 parked jobs of a key, from seq ?4 on, with the size of their payloads, when they were parked, and whether
--- they are retries.
-SELECT seq, coalesce(octet_length(payload), 0), CAST(coalesce(updated_at, 0) AS INTEGER), last_error IS NOT NULL
+-- Returns up to ?5 parked jobs of a key, from seq ?4 on, with the size of their payloads.
+SELECT seq, coalesce(octet_length(payload), 0)
 FROM outbox_tasks INDEXED BY outbox_followers
 WHERE queue = ?1 AND aggregate_type = ?2 AND aggregate_id = ?3 AND seq >= ?4
   AND settled_at IS NULL AND available_at = 9223372036854775807 AND status = 'PENDING'

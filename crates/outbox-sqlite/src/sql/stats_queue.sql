@@ -26,8 +26,8 @@ SELECT
             ORDER BY seq LIMIT 1)
         UNION ALL SELECT * FROM (
             SELECT available_at FROM outbox_tasks INDEXED BY outbox_due
-            WHERE queue = ?1 AND settled_at IS NULL AND available_at < 9223372036854775807 AND status = 'PENDING'
-              AND available_at <= CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)
+            WHERE queue = ?1 AND settled_at IS NULL AND status = 'PENDING'
+              AND available_at <= CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER) AND available_at < 9223372036854775807
             ORDER BY available_at LIMIT 1)
         UNION ALL SELECT * FROM (
             SELECT held_since FROM outbox_tasks INDEXED BY outbox_held

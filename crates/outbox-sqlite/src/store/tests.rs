@@ -1,13 +1,12 @@
-//! Tests which statements run under the write lock.
+//! Tests the first claim of a queue.
 
 use outbox_store::Claimed;
-use rusqlite::StatementStatus;
 
 use super::*;
 
 /// Claims from a new queue in which a ready row follows a postponed one with the same key.
-/// Returns whether the ready row was claimed, and whether the claim searched for retried rows under the lock.
-async fn first_claim(last_error: Option<&'static str>) -> (bool, bool) {
+/// Returns whether the ready row was claimed.
+async fn first_claim(last_error: Option<&'static str>) -> bool {
     let dir = tempfile::tempdir().unwrap();
     let options = SqliteOptions { create: true, ..SqliteOptions::new(dir.path().join("outbox.db"), "relay") };
     let store = SqliteStore::open(options).await.unwrap();
@@ -18,17 +17,11 @@ async fn first_claim(last_error: Option<&'static str>) -> (bool, bool) {
     store.write(move |conn| Ok(conn.execute(insert, [last_error])?)).await.unwrap();
 
     let claimed = store.claimer(Arc::new(QueuePolicy::named("default"))).claim().await.unwrap();
-    let search = include_str!("../sql/block_retried.sql");
-    let runs = store.write(|conn| Ok(conn.prepare_cached(search)?.get_status(StatementStatus::Run))).await;
-    (matches!(claimed, Claimed::Rows(_)), runs.unwrap() > 0)
+    matches!(claimed, Claimed::Rows(_))
 }
 
 #[tokio::test]
-async fn the_first_claim_does_not_read_delayed_rows_under_the_lock() {
-    assert_eq!(first_claim(None).await, (true, false));
-}
-
-#[tokio::test]
-async fn the_first_claim_blocks_the_key_of_a_retried_row() {
-    assert_eq!(first_claim(Some("timed out")).await, (false, true));
+async fn the_first_claim_blocks_the_key_of_a_retried_row_but_not_of_a_delayed_one() {
+    assert!(!first_claim(Some("timed out")).await);
+    assert!(first_claim(None).await);
 }
