@@ -48,6 +48,8 @@ declare
     , (38, '0038_routing', false, '', $outbox_sql${include migrations/postgres/0038_routing.sql}$outbox_sql$)
     , (39, '0039_deferred_blocks', false, 'outbox_queues', $outbox_sql${include migrations/postgres/0039_deferred_blocks.sql}$outbox_sql$)
     , (40, '0040_functions', false, '', null)
+    , (41, '0041_bounded_claims', false, 'outbox_queues outbox_claims outbox_blocked_keys', $outbox_sql${include migrations/postgres/0041_bounded_claims.sql}$outbox_sql$)
+    , (42, '0042_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/*.sql}$outbox_sql$;
 

@@ -31,6 +31,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (36, "table outbox_snoozes"),
     (38, "outbox_create_endpoints"),
     (39, "column outbox_queues.deferred_blocks"),
+    (41, "column outbox_claims.slot_key_id"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

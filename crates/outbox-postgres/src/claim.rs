@@ -1,6 +1,6 @@
 //! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
 //!
-//! The database function `outbox_claim_v2` selects the rows. `docs/internals/postgres-claim.md` explains its stages.
+//! The database function `outbox_claim_v3` selects the rows. `docs/internals/postgres-claim.md` explains its stages.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::read_claim;
 use crate::safety_scan::SafetyScanTimer;
 use crate::scan_cursor::ScanCursor;
 use crate::shared::{Inner, PgQuery};
-use crate::wake_up::{ArmResult, Sleeper};
+use crate::wake_up::{Role, Sleeper};
 use crate::wire::{self, Timestamp, millis};
 
 /// The initial delay before polling again after a claim finds no rows. The delay doubles each time, up to
@@ -36,16 +36,16 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
 
 /// The range of the random delay between attempts to take a wake-up lock that another relay holds. The
-/// attempt is repeated because the other relay may have stopped.
+/// attempt is repeated because the other relay may have stopped without a handover.
 const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
 
 /// After this many claims return rows with no empty claim in between, the queue counts as busy and
 /// notifications are turned off.
 const CLAIMS_BEFORE_DISARM: u32 = 3;
 
-/// The number of kinds of row that take turns to go first: due, parked and ready rows.
-const TURNS: i64 = 3;
-const READY_TURN: i64 = 2;
+/// The kinds of row that take turns to go first. `outbox_claim_v3` describes them.
+const TURNS: [&str; 6] = ["due", "follower", READY_TURN, "retry", "follower", READY_TURN];
+const READY_TURN: &str = "ready";
 
 /// Claims batches from one queue and keeps the queue's scan cursor between claims.
 pub(crate) struct PostgresClaimer {
@@ -53,8 +53,8 @@ pub(crate) struct PostgresClaimer {
     idle_poller: Arc<IdlePoller>,
     pub(crate) policy: Arc<QueuePolicy>,
     cursor: ScanCursor,
-    /// The kind of row that the next claim prefers. The claim functions read it from the token, modulo [`TURNS`].
-    turn: i64,
+    /// The next claim's index in [`TURNS`].
+    turn: usize,
     /// How many connections the store had lost when the scan cursor was last reset. If the store loses
     /// another one, the cursor must be reset again.
     disconnects: u64,
@@ -71,7 +71,7 @@ pub(crate) struct PostgresClaimer {
     /// `None` if notifications are disabled.
     sleeper: Option<Sleeper>,
     /// When to try for the wake-up lock again, after finding that another relay holds it.
-    retry_arm_at: Option<Instant>,
+    retry_arm_at: Instant,
     /// The queue's registration with the idle poller. The registration ends when a claim next queries the
     /// database.
     idle: Option<Arc<IdleQueue>>,
@@ -88,6 +88,7 @@ pub(crate) struct PostgresClaimer {
 pub(crate) struct ClaimResponse {
     /// Why nothing was claimed, or `None` if rows were claimed.
     pub(crate) nothing: Option<Claimed>,
+    token: i64,
     pub(crate) outcome: PgRow,
     /// The claimed events, if they were small enough to be returned with the outcome.
     events: Vec<PgRow>,
@@ -110,7 +111,7 @@ impl PostgresClaimer {
             poll_interval: MIN_POLL_INTERVAL,
             nonempty_claims: 0,
             sleeper,
-            retry_arm_at: None,
+            retry_arm_at: Instant::now(),
             idle: None,
             known_empty: false,
             was_empty: false,
@@ -118,27 +119,28 @@ impl PostgresClaimer {
         }
     }
 
-    /// Returns a token for the next claim. It is random because a counter could repeat after a failover.
-    pub(crate) fn new_token(&self, prefers_new: bool) -> i64 {
-        rand::random_range(1..1_i64 << 60) * TURNS + if prefers_new { READY_TURN } else { self.turn }
-    }
-
     /// Runs a claim statement for up to `batch` rows, and advances the cursor. `bind` adds the parameters that
     /// follow those of `claim.sql`. Returns `None` if the statement returned no outcome.
     pub(crate) async fn run(
         &mut self,
         sql: SqlStr,
-        token: i64,
         batch: u32,
+        prefers_new: bool,
         bind: impl FnOnce(PgQuery) -> PgQuery,
     ) -> Result<Option<ClaimResponse>, StoreError> {
         self.idle = None;
+        if let Some(sleeper) = &self.sleeper {
+            sleeper.start_claim();
+        }
+        // The token is random, because a counter could repeat after a failover.
+        let token = rand::random_range(1..1_i64 << 62);
+        let turn = if prefers_new { READY_TURN } else { TURNS[self.turn] };
         let full = self.is_safety_scan().await;
         let inner = Arc::clone(&self.inner);
         let sent = async {
             let mut pooled = self.connection(&inner, full).await?;
             let sent_at = Instant::now();
-            let query = inner.for_encoding(bind(self.query(sql, token, batch, full)))?;
+            let query = inner.for_encoding(bind(self.query(sql, token, batch, full).bind(turn)))?;
             let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
             Ok((pooled.finish(response)?, sent_at))
         };
@@ -157,7 +159,7 @@ impl PostgresClaimer {
             inner.register_queues(&[&self.policy.name]).await?;
         }
         let nothing = self.apply_outcome(&outcome, full, sent_at.elapsed()).map_err(store_error)?;
-        Ok(Some(ClaimResponse { nothing, outcome, events: rows.collect(), sent_at }))
+        Ok(Some(ClaimResponse { nothing, token, outcome, events: rows.collect(), sent_at }))
     }
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
@@ -208,8 +210,8 @@ impl PostgresClaimer {
             .bind(self.cursor.block_from)
             .bind(policy.failed_blocks_key())
             .bind(self.window(batch))
-            .bind(&self.cursor.server_started)
-            .bind(self.cursor.table_file)
+            .bind(&self.cursor.epoch)
+            .bind(&self.cursor.retry_from)
     }
 
     /// Updates the cursor and the polling state from a claim's outcome row. Returns why nothing was claimed, or
@@ -222,7 +224,7 @@ impl PostgresClaimer {
     ) -> Result<Option<Claimed>, sqlx::Error> {
         let number =
             |column| outcome.try_get::<Option<i64>, _>(column).map(|n| n.map(|n| n.max(0).cast_unsigned()));
-        if let Some(cursor) = ScanCursor::read(outcome)? {
+        if let Some(cursor) = self.cursor.next(outcome)? {
             if full {
                 self.record_scan(elapsed);
             }
@@ -244,8 +246,8 @@ impl PostgresClaimer {
         self.limit_wait = next_due.filter(|_| outcome_name == "Held");
         match outcome_name {
             "Rows" => {
-                self.turn = (self.turn + 1) % TURNS;
-                self.stay_awake();
+                self.turn = (self.turn + 1) % TURNS.len();
+                self.stay_awake(outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(true));
                 Ok(None)
             }
             "Empty" => {
@@ -315,20 +317,20 @@ impl PostgresClaimer {
     /// Updates the polling state after a claim has found nothing. Polling is pointless if notifications are on.
     fn sleep_if_armed(&mut self) {
         self.nonempty_claims = 0;
-        if self.sleeper.as_ref().is_some_and(Sleeper::is_armed) {
+        if self.sleeper.as_ref().is_some_and(|sleeper| sleeper.role() == Role::Armed) {
             self.poll_interval = self.poll_interval.max(SLEEP_THRESHOLD);
         }
     }
 
     /// Updates the polling state after a claim has returned rows. Turns notifications off if the queue stays
     /// busy, because notifying a busy relay would only slow producers down.
-    fn stay_awake(&mut self) {
+    fn stay_awake(&mut self, may_have_more: bool) {
         self.poll_interval = MIN_POLL_INTERVAL;
         self.nonempty_claims = self.nonempty_claims.saturating_add(1);
-        if self.nonempty_claims >= CLAIMS_BEFORE_DISARM
-            && let Some(sleeper) = &self.sleeper
-        {
-            sleeper.disarm();
+        match &self.sleeper {
+            Some(sleeper) if self.nonempty_claims >= CLAIMS_BEFORE_DISARM => sleeper.disarm(),
+            Some(sleeper) => sleeper.record_rows(may_have_more),
+            None => {}
         }
     }
 }
@@ -346,16 +348,21 @@ impl Claimer for PostgresClaimer {
         {
             return Ok(Claimed::Empty { next_due: None });
         }
-        let token = self.new_token(limits.prefers_new);
         let response = match self.policy.ordering {
             Ordering::Key => {
                 let bind =
                     |query: PgQuery| query.bind(row_count(limits.rows)).bind(row_count(limits.rows_per_key));
-                self.run(self.inner.statements.claim.clone(), token, self.policy.batch, bind).await?
+                self.run(self.inner.statements.claim.clone(), self.policy.batch, limits.prefers_new, bind)
+                    .await?
             }
             Ordering::None => {
-                self.run(self.inner.statements.claim_unordered.clone(), token, limits.rows, |query| query)
-                    .await?
+                self.run(
+                    self.inner.statements.claim_unordered.clone(),
+                    limits.rows,
+                    limits.prefers_new,
+                    |query| query,
+                )
+                .await?
             }
         };
         let mut response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
@@ -365,12 +372,17 @@ impl Claimer for PostgresClaimer {
         if let Some(count) =
             response.outcome.try_get::<Option<i64>, _>("unread_count").map_err(store_error)?
         {
-            let read =
-                read_claim::events(&self.inner, &self.policy, token, count as usize, &response.outcome);
+            let read = read_claim::events(
+                &self.inner,
+                &self.policy,
+                response.token,
+                count as usize,
+                &response.outcome,
+            );
             let Some(events) = read.await? else { return Ok(Claimed::Busy) };
             response.events = events;
         }
-        let mut claim = decode_claim(response, self.policy.ordering, token).map_err(store_error)?;
+        let mut claim = decode_claim(response, self.policy.ordering).map_err(store_error)?;
         if !self.inner.quick.is_utf8() {
             claim.events.iter_mut().for_each(reject_escaped);
         }
@@ -414,17 +426,16 @@ enum SleepDecision {
 impl PostgresClaimer {
     async fn prepare_to_sleep(&mut self, at_most: Duration) -> SleepDecision {
         let Some(sleeper) = &self.sleeper else { return SleepDecision::Sleep };
-        if sleeper.is_armed() || self.retry_arm_at.is_some_and(|until| Instant::now() < until) {
-            return SleepDecision::Sleep;
+        match sleeper.role() {
+            Role::Armed => return SleepDecision::Sleep,
+            Role::Standby if Instant::now() < self.retry_arm_at => return SleepDecision::Sleep,
+            Role::Standby | Role::Polling => {}
         }
-        self.retry_arm_at = None;
+        self.retry_arm_at = Instant::now() + rand::random_range(ARM_RETRY_INTERVAL);
         match timeout(at_most, sleeper.arm()).await {
-            Ok(ArmResult::Armed) => SleepDecision::ClaimFirst,
-            Ok(ArmResult::HeldByOtherRelay) => {
-                self.retry_arm_at = Some(Instant::now() + rand::random_range(ARM_RETRY_INTERVAL));
-                SleepDecision::Sleep
-            }
-            Ok(ArmResult::Unavailable) | Err(_) => SleepDecision::KeepPolling,
+            Ok(Role::Armed) => SleepDecision::ClaimFirst,
+            Ok(Role::Standby) => SleepDecision::Sleep,
+            Ok(Role::Polling) | Err(_) => SleepDecision::KeepPolling,
         }
     }
 
@@ -470,8 +481,8 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-fn decode_claim(response: ClaimResponse, ordering: Ordering, token: i64) -> Result<Claim, sqlx::Error> {
-    let ClaimResponse { outcome, events, sent_at, .. } = response;
+fn decode_claim(response: ClaimResponse, ordering: Ordering) -> Result<Claim, sqlx::Error> {
+    let ClaimResponse { token, outcome, events, sent_at, .. } = response;
     // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
     let mut events = events.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
     // Sort on the client, because sorting on the server would copy every payload again.

@@ -25,6 +25,18 @@ pub(crate) async fn is_read_only(inner: &Inner) -> Result<bool, StoreError> {
     inner.boolean(&inner.slow, query).await
 }
 
+/// Returns warnings about a setup that works, but can lose events.
+pub(crate) async fn setup_warnings(inner: &Inner) -> Result<Vec<String>, StoreError> {
+    let holds = |sql| inner.boolean(&inner.slow, inner.query(sql));
+    if !(holds(&inner.statements.has_citus).await? && holds(&inner.statements.is_citus_coordinator).await?) {
+        return Ok(Vec::new());
+    }
+    let warning = "The outbox is on a Citus coordinator. If a transaction writes to one worker node, its rows can commit \
+        while its event is lost. Force two-phase commit in every transaction that writes an event, or use an outbox on \
+        each worker node. See \"Citus\" in docs/scaling.md.";
+    Ok(vec![warning.to_owned()])
+}
+
 /// Returns problems with the triggers and the sequence. Requires a fully migrated schema and the relay's
 /// privileges.
 pub(crate) async fn schema_problems(inner: &Inner) -> Result<Vec<String>, StoreError> {

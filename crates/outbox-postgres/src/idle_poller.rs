@@ -123,7 +123,7 @@ impl IdlePoller {
 
     fn poll_query(&self, idle: &[Arc<IdleQueue>]) -> Query<'static, Postgres, PgArguments> {
         let (mut queues, mut starts, mut due_starts) = (vec![], vec![], vec![]);
-        let (mut started, mut files) = (vec![], vec![]);
+        let mut epochs = vec![];
         let (mut watching, mut watched, mut watched_from, mut watched_due_from) =
             (vec![], vec![], vec![], vec![]);
         for (position, queue) in (1_i64..).zip(idle) {
@@ -131,8 +131,7 @@ impl IdlePoller {
             queues.push(queue.queue.clone());
             starts.push(cursor.from);
             due_starts.push(cursor.due_from.clone());
-            started.push(cursor.server_started.clone());
-            files.push(cursor.table_file);
+            epochs.push(cursor.epoch.clone());
             watched.extend(cursor.watch.iter());
             watched_from.extend(cursor.watch_from.iter());
             watched_due_from.extend(cursor.watch_due_from.iter());
@@ -144,14 +143,13 @@ impl IdlePoller {
             .bind(queues)
             .bind(starts)
             .bind(due_starts)
-            .bind(started);
+            .bind(epochs);
         query
             .bind(watching)
             .bind(watched)
             .bind(watched_from)
             .bind(watched_due_from)
             .bind(millis(DUE_LOOKAHEAD))
-            .bind(files)
     }
 }
 

@@ -25,11 +25,10 @@ pub(crate) struct ScanCursor {
     /// The estimated number of unclaimable rows at the start of the next scan. These rows are in flight, or
     /// belong to a key that has just been blocked.
     pub(crate) held_rows: i64,
-    /// The server's start time. A restart invalidates the cursor.
-    pub(crate) server_started: Timestamp,
-    /// The id of the file that stores `outbox_tasks` (its file node). `TRUNCATE` creates a new file, which
-    /// invalidates the cursor.
-    pub(crate) table_file: i64,
+    /// The `available_at` at which the search for retries continues.
+    pub(crate) retry_from: Timestamp,
+    /// The result of `outbox_cursor_epoch_v1`. A crash or `TRUNCATE` changes it, which invalidates the cursor.
+    pub(crate) epoch: String,
 }
 
 impl ScanCursor {
@@ -42,17 +41,18 @@ impl ScanCursor {
             watch_from: Seqs::empty(),
             watch_due_from: Timestamps::empty(),
             held_rows: 0,
-            server_started: Timestamp::minus_infinity(),
-            table_file: 0,
+            retry_from: Timestamp::minus_infinity(),
+            epoch: String::new(),
         }
     }
 
-    /// Reads the cursor from a claim's outcome row. Returns `None` if the previous cursor still applies, as
+    /// Reads the next cursor from a claim's outcome row. Returns `None` if this cursor still applies, as
     /// it does after `Busy` and `Paused`.
-    pub(crate) fn read(outcome: &PgRow) -> Result<Option<Self>, sqlx::Error> {
+    pub(crate) fn next(&self, outcome: &PgRow) -> Result<Option<Self>, sqlx::Error> {
         let Some(from) = outcome.try_get::<Option<i64>, _>("next_from")? else {
             return Ok(None);
         };
+        let retry_from: Option<Timestamp> = outcome.try_get_unchecked("next_retry_from")?;
         Ok(Some(Self {
             from,
             block_from: outcome.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
@@ -61,8 +61,8 @@ impl ScanCursor {
             watch_from: outcome.try_get_unchecked("next_watch_from")?,
             watch_due_from: outcome.try_get_unchecked("next_watch_due_from")?,
             held_rows: outcome.try_get::<Option<i64>, _>("held_rows")?.unwrap_or(0),
-            server_started: outcome.try_get_unchecked("server_started")?,
-            table_file: outcome.try_get("table_file")?,
+            retry_from: retry_from.unwrap_or_else(|| self.retry_from.clone()),
+            epoch: outcome.try_get("epoch")?,
         }))
     }
 }

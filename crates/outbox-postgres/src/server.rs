@@ -142,7 +142,7 @@ impl Server {
     /// Opens a connection that listens for notifications on `channel`.
     pub(crate) async fn listen(
         &self,
-        channel: &str,
+        channels: &[&str],
         statement_timeout: Duration,
     ) -> Result<PgListener, StoreError> {
         self.log_in(|options| async move {
@@ -158,7 +158,7 @@ impl Server {
             let mut listener = PgListener::connect_with(&pool).await.map_err(connect_error)?;
             // sqlx would reconnect with this password, which may have expired by then.
             listener.eager_reconnect(false);
-            listener.listen(channel).await.map_err(connect_error)?;
+            listener.listen_all(channels.iter().copied()).await.map_err(connect_error)?;
             Ok(listener)
         })
         .await

@@ -104,9 +104,12 @@ begin
     perform set_config('outbox.in_transition', '', true);
   end if;
 
-  -- Rebuild the blocks of the keys that the events affected before the change, and of those that they affect now.
-  perform {schema}.outbox_rebuild_blocks_v1(v_changed_keys || array(
+  -- In ordered queues, rebuild the blocks of the keys that the events affected before the change, and of those that they affect now.
+  v_changed_keys := v_changed_keys || array(
     select (queue, aggregate_type, aggregate_id, seq, null)::{schema}.outbox_changed_keys from {schema}.outbox_tasks
-    where id = any(v_ids) and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true));
+    where id = any(v_ids) and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true);
+  perform {schema}.outbox_rebuild_blocks_v1(array(
+    select changed_key from unnest(v_changed_keys) changed_key
+    where changed_key.queue <> all(array(select queue from {schema}.outbox_queues where not ordered))));
   return cardinality(v_rows);
 end $outbox$;

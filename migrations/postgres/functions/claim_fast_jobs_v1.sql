@@ -1,4 +1,4 @@
--- Internal. Selects jobs for outbox_claim_v2 in the common case: no row is due, no key has just been unblocked, and most ready
+-- Internal. Selects jobs for outbox_claim_v3 in the common case: no row is due, no key has just been unblocked, and most ready
 -- jobs can start. It changes nothing, and returns NULL if outbox_claim_general_path_v1 is needed. Otherwise it returns a
 -- selection as outbox_claim_scan_v1 does, without is_stale and the fields for parking, and with deferred_blocks.
 --

@@ -1,4 +1,4 @@
--- Internal. Stage 4 of outbox_claim_v2 for the common case: a queue without blocks, due rows or suspected poison messages.
+-- Internal. Stage 4 of outbox_claim_v3 for the common case: a queue without blocks, due rows or suspected poison messages.
 -- It takes about half as long as outbox_claim_general_path_v1, and changes nothing. It returns NULL if the general path is
 -- needed. Otherwise it returns a selection as outbox_claim_scan_v1 does, but without is_stale and the fields for jobs.
 create or replace function {schema}.outbox_claim_fast_path_v1(
@@ -53,8 +53,7 @@ begin
       order by seq limit least(p_plan.max_rows, p_plan.batch_size)) claimable)
   select batch, first_ready_seq, last_ready_seq, null::bigint[] as blocking_seqs, may_be_locked,
     pg_current_snapshot() as scan_snapshot, v_scan_from as scan_from, v_scan_due_from as scan_due_from,
-    first_scanned_seq as next_from,
-    case when p_plan.skips_distant_due and ready_count >= p_plan.window_rows then v_scan_due_from else now() end as next_due_from,
+    first_scanned_seq as next_from, now() as next_due_from,
     greatest(ready_count - pending_count, batch_count) as held_rows,
     0::bigint as missed_count,
     case when batch_count = p_plan.max_rows then pending_count else batch_count end as claimable_count,

@@ -1,10 +1,11 @@
--- Internal. Stage 4 of outbox_claim_v2 for any state of the queue. It scans with a growing window until it has found enough
--- claimable rows, and then parks the rows that have to wait. p_blocks and p_last_block_no come from stage 3.
--- It returns a selection, which outbox_claim_scan_v1 describes.
+-- Internal. Stage 4 of outbox_claim_v3 for any state of the queue. It scans with a growing window until it has found enough
+-- claimable rows, and then parks the rows that have to wait. p_blocks and p_last_block_no come from stage 3, and
+-- p_retries from outbox_find_retries_v1. It returns a selection, which outbox_claim_scan_v1 describes.
 create or replace function {schema}.outbox_claim_general_path_v1(
     p_queue text, p_plan record, p_from bigint, p_due_from timestamptz,
     p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[],
-    p_block_from bigint, p_blocks {schema}.outbox_blocked_keys[], p_last_block_no bigint, p_failed_blocks boolean)
+    p_block_from bigint, p_blocks {schema}.outbox_blocked_keys[], p_last_block_no bigint, p_failed_blocks boolean,
+    p_retries tid[])
   returns record language plpgsql
 as $outbox$
 declare
@@ -22,12 +23,14 @@ begin
         where queue = p_queue and no > 0 and no >= p_block_from order by no limit p_plan.max_loaded_blocks + 1);
     end if;
     v_selection := {schema}.outbox_claim_scan_v1(p_queue, p_plan, p_from, p_due_from, p_watch, p_watch_from, p_watch_due_from,
-      p_block_from, p_blocks, v_has_many_blocks, v_walk, p_followers_go_last => v_has_grown and not p_plan.spreads);
+      p_block_from, p_blocks, v_has_many_blocks, v_walk, p_retries, p_followers_go_last => v_has_grown and not p_plan.spreads);
     if v_selection.is_stale then return v_selection; end if;
 
-    -- Stop if there are enough claimable rows, unless a window full of unclaimable rows may hide those whose turn it is.
+    -- Stop if there are enough claimable rows, unless a window full of unclaimable rows may hide those whose turn it is. Due
+    -- rows beyond the window of ready rows do not count, because every third claim would read them all again.
     exit when v_selection.claimable_count >= p_plan.min_claimable and (v_selection.turn_has_rows or p_plan.window_rows
-      > case p_plan.turn when 'ready' then v_selection.ready_count when 'due' then v_selection.due_count else 0 end);
+      > case p_plan.turn when 'ready' then v_selection.ready_count
+        when 'due' then v_selection.due_count - v_selection.distant_due_count else 0 end);
     exit when p_plan.window_rows >= p_plan.max_window_rows;
     -- Stop if higher limits would find nothing new. In a claim that spreads, followers can reach their total and still be
     -- unclaimable, because their keys have ready rows in flight.
@@ -58,7 +61,7 @@ begin
   -- Park the rows that wait for a blocking event or for followers, and the backlog of busy keys.
   if v_selection.blocked_rows is not null then
     v_parked_count := {schema}.outbox_claim_park_v1(
-      p_queue, v_selection.blocked_rows, v_selection.early_blocked_rows, v_selection.may_be_locked);
+      p_queue, v_selection.blocked_rows, v_selection.early_blocked_rows, v_selection.may_be_locked, p_block_from);
     -- The next claim will find about as many blocked rows again, and would otherwise return half a batch.
     v_selection.held_rows := v_selection.held_rows + v_parked_count;
     v_selection.should_retry := v_selection.should_retry or v_parked_count > 0 or v_selection.ready_count >= p_plan.window_rows;
@@ -69,7 +72,7 @@ begin
     end if;
   end if;
   if p_plan.spreads and v_has_grown and v_selection.backlog is not null then
-    v_parked_count := {schema}.outbox_claim_park_busy_v1(p_queue, v_selection.backlog, p_plan.max_parked);
+    v_parked_count := {schema}.outbox_claim_park_busy_v1(p_queue, v_selection.backlog, p_plan.max_parked, p_block_from);
     v_selection.should_retry := v_selection.should_retry or v_parked_count > 0;
   end if;
   return v_selection;

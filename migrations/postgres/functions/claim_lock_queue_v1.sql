@@ -1,4 +1,4 @@
--- Internal. Stage 1 of outbox_claim_v2: locks the queue, so that only one claim at a time selects its rows, and applies the
+-- Internal. Stage 1 of outbox_claim_v3: locks the queue, so that only one claim at a time selects its rows, and applies the
 -- queue's rate and concurrency limits to the p_rows rows that the caller wants.
 create or replace function {schema}.outbox_claim_lock_queue_v1(
     p_queue text, p_rows int,
@@ -13,7 +13,7 @@ as $outbox$
 declare
   v_ignored text;
   v_is_paused boolean;
-  v_is_ordered boolean;
+  v_is_ordered boolean; -- False while ordering is still being turned on.
 begin
   -- The sequence must be read before the lock below gives this transaction its id. The settings share the statement,
   -- because each statement has an overhead of 30 us:
@@ -25,16 +25,18 @@ begin
   into last_seq, v_ignored from {schema}.outbox_tasks_seq_seq;
 
   -- A running cancel sets held_until, to pause the queue for as long as it lasts.
-  select paused or held_until > now(), ordered, limited into v_is_paused, v_is_ordered, is_limited
+  select paused or held_until > now(), ordered and block_after_seq is null, limited into v_is_paused, v_is_ordered, is_limited
   from {schema}.outbox_queues where queue = p_queue for update skip locked;
   if not found then
     refusal := case when exists (select from {schema}.outbox_queues where queue = p_queue) then 'Busy' else 'Unknown' end;
     return;
   end if;
-  if v_is_ordered is not true then perform {schema}.outbox_set_ordering_v1(p_queue, true); end if;
+  if v_is_ordered is not true then v_is_ordered := {schema}.outbox_change_ordering_v1(p_queue, true); end if;
 
   if v_is_paused then
     refusal := 'Paused';
+  elsif not v_is_ordered then
+    refusal := 'Busy';
   elsif is_limited then
     select * into admitted, wait_us from {schema}.outbox_admit_v1(p_queue, p_rows);
     -- Scan even if nothing is admitted, so that an empty queue is reported as empty.

@@ -1,11 +1,11 @@
--- Internal. Parks the jobs in p_backlog that share a key with a job in p_batch. outbox_claim_v2 calls it if such jobs have
--- filled the window. Leaving them to the next claim would not work: a short job unblocks its key before then, so no claim
+-- Internal. Parks the jobs in p_backlog that share a key with a job in p_batch. outbox_claim_v3 calls it if such jobs have
+-- filled the first window. Leaving them to the next claim would not work: a short job unblocks its key before then, so no claim
 -- would get past that key's backlog. outbox_lease_jobs_v2 creates the blocks that the parked rows need.
 create or replace function {schema}.outbox_claim_park_jobs_v1(p_queue text, p_backlog tid[], p_batch tid[])
   returns void language plpgsql
 as $outbox$
 begin
-  perform {schema}.outbox_claim_park_v1(p_queue, p_below => null, p_touched => true, p_park => array(
+  perform {schema}.outbox_claim_park_v1(p_queue, p_below => null, p_touched => true, p_block_from => 0, p_park => array(
     select ctid from {schema}.outbox_tasks
     where ctid = any(p_backlog)
       and aggregate_type <> 'outbox-job' -- A job of this type has no key, and gets no block.

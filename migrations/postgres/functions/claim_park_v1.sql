@@ -1,7 +1,9 @@
 -- Internal. Parks the rows in p_park, so that later scans skip them. The caller is a claim, which holds the queue lock.
 -- p_below lists those of the rows that come before their block's follow_from, or not after its hold_after. p_touched is true
--- if another transaction may have locked some of the rows, which are then skipped. Returns the number of parked rows.
-create or replace function {schema}.outbox_claim_park_v1(p_queue text, p_park tid[], p_below tid[], p_touched boolean)
+-- if another transaction may have locked some of the rows, which are then skipped. p_block_from is the cursor for blocks.
+-- Returns the number of parked rows.
+create or replace function {schema}.outbox_claim_park_v1(
+    p_queue text, p_park tid[], p_below tid[], p_touched boolean, p_block_from bigint)
   returns int language plpgsql
 as $outbox$
 declare
@@ -12,13 +14,19 @@ begin
   -- not find them, and because no parked row may lie at or below hold_after. A row that precedes its key's running job
   -- releases the block. The job's claim still makes the key wait.
   if p_below is not null then
+    -- The subquery forces one index lookup per key. A join could read all blocks of the queue.
+    with early as materialized (
+      select first_seq, (
+        select ctid from {schema}.outbox_blocked_keys
+        where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and no >= p_block_from
+        order by no desc limit 1) as block_location
+      from (
+        select aggregate_type as key_type, aggregate_id as key_id, min(seq) as first_seq
+        from {schema}.outbox_tasks where ctid = any(p_below) group by key_type, key_id) early_keys)
     update {schema}.outbox_blocked_keys block
     set follow_from = first_seq, hold_after = least(hold_after, first_seq - 1), released = released or first_seq <= hold_after
-    from (
-      select aggregate_type as key_type, aggregate_id as key_id, min(seq) as first_seq
-      from {schema}.outbox_tasks where ctid = any(p_below) group by key_type, key_id) early
-    where block.queue = p_queue and block.aggregate_type = key_type and block.aggregate_id = key_id
-      and first_seq <= block.follow_from;
+    from early where block.ctid = block_location
+      and (first_seq < block.follow_from or first_seq = block.follow_from and first_seq <= block.hold_after);
   end if;
 
   if p_touched then p_park := {schema}.outbox_claim_unlocked_v1(p_queue, p_park); end if;

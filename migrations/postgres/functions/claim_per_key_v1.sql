@@ -1,14 +1,18 @@
--- Internal. Stage 3 of outbox_claim_unordered_v1 for a job queue with max_in_flight_per_key. The caller holds the queue lock. The
--- parameters and the result are those of outbox_claim_unordered_scan_v1, and p_turn is the kind of row that goes first.
+-- Internal. Stage 3 of outbox_claim_unordered_v2 for a queue that has max_in_flight_per_key or parked rows. The caller holds the
+-- queue lock. The first parameters and the result are those of outbox_claim_unordered_scan_v1. p_block_from is the cursor for
+-- blocks, and p_last_seq is the last assigned seq.
 --
--- A job with a key is either selected or parked, so that later scans get past any backlog. The keys of parked jobs are listed in
--- outbox_blocked_keys, and take turns in the order of `no`.
+-- Under the limit, a job with a key is either selected or parked, so that later scans get past any backlog. The keys of parked rows
+-- are listed in outbox_blocked_keys, and take turns in the order of `no`. If p_max_per_key is NULL, the claim parks nothing, and
+-- takes the rows that are left from a time when the queue had the limit or was ordered.
 create or replace function {schema}.outbox_claim_per_key_v1(
     p_queue text, p_limit int, p_bytes bigint, p_full boolean, p_from bigint, p_due_from timestamptz,
-    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_turn int, p_max_per_key bigint)
+    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_turn text, p_retries tid[],
+    p_is_jobs boolean, p_max_per_key bigint, p_block_from bigint, p_last_seq bigint)
   returns record language plpgsql
 as $outbox$
 declare
+  c_max_block_age constant int := 256;
   v_max_window constant int := greatest(2048, p_limit + 16);
   v_window int := p_limit + 16;
   v_scan record;
@@ -17,36 +21,58 @@ begin
   -- 1. Read the next due and ready rows, and choose among them and the parked rows. If they are the start of a backlog, read more.
   loop
     v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, v_window, null, p_full, p_from, p_due_from,
-      p_watch, p_watch_from, p_watch_due_from, p_turn = 2);
-    v_plan := {schema}.outbox_claim_per_key_plan_v1(p_queue, v_scan.batch, p_limit, p_bytes, p_turn, p_max_per_key);
+      p_watch, p_watch_from, p_watch_due_from, p_turn, p_retries);
+    v_plan := {schema}.outbox_claim_per_key_plan_v1(p_queue, v_scan.batch, p_limit, p_bytes, p_turn, p_retries,
+      p_is_jobs, p_max_per_key, p_block_from);
     exit when v_plan.park is null or cardinality(v_scan.batch) < v_window or v_window = v_max_window;
     v_window := v_max_window;
   end loop;
 
-  -- 2. Move the keys that have had their turn to the back, or remove them if they have no further parked job. The others in
+  -- 2. Move the keys that have had their turn to the back, or remove them if they have no further parked row. The others in
   -- front have none either if a large backlog was cancelled, so check more of them in that case.
-  if v_plan.served_keys is not null or v_plan.empty_keys is not null then
+  --
+  -- A retry is parked at its old seq, so a key's rows start in rounds: from its first parked row to the last row that existed
+  -- when the round began. Each parked row therefore starts by the end of the next round, however many others fail or arrive.
+  if v_plan.served_blocks is not null or v_plan.empty_blocks is not null then
     with checked as materialized (
-      select ctid as block_location, no = any(v_plan.served_keys || v_plan.empty_keys) as has_had_turn, (
-          select seq from {schema}.outbox_tasks t
-          where t.queue = p_queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
-            and seq >= follow_from and settled_at is null and available_at is not null and available_at = 'infinity'
-            and t.ctid <> all(coalesce(v_plan.batch, '{}'))
-          order by seq limit 1) as next_seq
+      select b.ctid as block_location, b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks) as has_had_turn,
+        coalesce(round_to, p_last_seq) as round_end, first_row.seq as first_seq, next_row.seq as next_seq
       from {schema}.outbox_blocked_keys b
-      where queue = p_queue and released and no = any(v_plan.served_keys || v_plan.empty_keys || array(
-        select no from {schema}.outbox_blocked_keys
-        where v_plan.empty_keys is not null and queue = p_queue and released order by no limit v_max_window))),
+      left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, follow_from, v_plan.batch) first_row on true
+      left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, round_from, v_plan.batch) next_row on true
+      where b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks || array(
+        select ctid from {schema}.outbox_blocked_keys
+        where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_block_from order by no limit v_max_window))),
     removed as (
-      delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where next_seq is null)))
-    update {schema}.outbox_blocked_keys b set no = default, follow_from = next_seq, since = now()
-    from checked where b.ctid = block_location and has_had_turn and next_seq is not null;
+      delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null)))
+    update {schema}.outbox_blocked_keys b set no = default, follow_from = first_seq, since = now(),
+      round_from = case when next_seq <= round_end then next_seq else first_seq end,
+      round_to = case when next_seq <= round_end then round_end else p_last_seq end
+    from checked where b.ctid = block_location and has_had_turn and first_seq is not null;
+    -- A key that stays at its limit for long would stop the cursor for blocks, so it moves to the back too.
+    if v_plan.first_served_no - p_block_from > c_max_block_age then
+      update {schema}.outbox_blocked_keys set no = default where ctid = (
+        select case when no = p_block_from then ctid end from {schema}.outbox_blocked_keys
+        where queue = p_queue and released and no >= p_block_from order by no limit 1);
+    end if;
   end if;
 
   -- 3. Park the rest.
-  if v_plan.park is not null then perform {schema}.outbox_claim_park_busy_v1(p_queue, v_plan.park, v_max_window); end if;
+  if v_plan.park is not null then
+    perform {schema}.outbox_claim_park_busy_v1(p_queue, v_plan.park, v_max_window, p_block_from);
+  end if;
 
-  -- An empty batch tells the caller that there is progress but no job, and NULL that nothing can be done now.
-  v_scan.batch := coalesce(v_plan.batch, case when v_plan.park is not null or v_plan.empty_keys is not null then '{}'::tid[] end);
+  -- 4. A claim of events leaves their available_at as it is. They must not stay parked, because their keys may have no block now.
+  if not p_is_jobs and v_plan.served_blocks is not null then
+    with made_due as (
+      update {schema}.outbox_tasks set available_at = clock_timestamp()
+      where ctid = any(v_plan.batch) and available_at is not distinct from 'infinity' returning ctid)
+    select array(select ctid from made_due union all
+      select ctid from {schema}.outbox_tasks where ctid = any(v_plan.batch) and available_at is distinct from 'infinity')
+    into v_plan.batch;
+  end if;
+
+  -- An empty batch tells the caller that there is progress but no row, and NULL that nothing can be done now.
+  v_scan.batch := coalesce(v_plan.batch, case when v_plan.park is not null or v_plan.empty_blocks is not null then '{}'::tid[] end);
   return v_scan;
 end $outbox$;

@@ -1,4 +1,4 @@
--- Internal. Stage 2 of outbox_claim_v2: computes the limits of the first scan. The later stages receive the result as p_plan.
+-- Internal. Stage 2 of outbox_claim_v3: computes the limits of the first scan. The later stages receive the result as p_plan.
 --
 -- There are three kinds of claim:
 -- * A regular batch takes any number of rows per key.
@@ -6,7 +6,7 @@
 --   It parks the backlog of busy keys if that backlog hides other keys.
 -- * A claim of jobs takes one row per key, and none for a key with a running job.
 create or replace function {schema}.outbox_claim_plan_v1(
-    p_token bigint, p_window int,
+    p_turn text, p_window int,
     inout is_jobs boolean,
     inout is_full_scan boolean,
     inout batch_size int,          -- The scan limits derive from this size, even if max_rows is lower.
@@ -15,7 +15,7 @@ create or replace function {schema}.outbox_claim_plan_v1(
     inout max_bytes bigint,
     out spreads boolean,
     out turn text,                 -- The kind of row that gets the first half of the batch: due, follower or ready.
-    out skips_distant_due boolean, -- Whether the scan leaves out due rows whose seq is beyond the window of ready rows.
+    out retries_go_first boolean,  -- Whether the retries beyond the window of due rows go before that window.
     out window_rows int,
     out max_window_rows int,
     out min_claimable int,         -- The window grows if the scan finds fewer claimable rows than this.
@@ -31,11 +31,8 @@ create or replace function {schema}.outbox_claim_plan_v1(
 as $outbox$
 begin
   spreads := max_key_rows < batch_size;
-  -- The caller picks each token for the next turn, so that even claims of one row starve no kind of row.
-  turn := case p_token % 3 when 0 then 'due' when 1 then 'follower' else 'ready' end;
-  -- Distant due rows cannot be claimed yet, and could fill the window. Skipping them takes time, so it is done only in
-  -- the turn of due rows.
-  skips_distant_due := turn = 'due' and not is_full_scan;
+  retries_go_first := p_turn = 'retry';
+  turn := case when retries_go_first then 'due' else p_turn end;
   -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
   -- rows that cannot be parked yet would pile up in it.
   min_claimable := (max_rows + 3) / 4;

@@ -1,7 +1,7 @@
 -- Internal. The second step of outbox_claim_general_path_v1: reads the candidates, and decides which of them to claim and
--- which to park. It changes nothing. p_walk is the result of outbox_claim_walk_v1.
+-- which to park. It changes nothing. p_walk is the result of outbox_claim_walk_v1, and p_retries of outbox_find_retries_v1.
 --
--- The result is a selection. Its other fields serve the general path, and outbox_claim_v2 reads these:
+-- The result is a selection. Its other fields serve the general path, and outbox_claim_v3 reads these:
 --   batch                            The rows to claim, or NULL.
 --   first_ready_seq, last_ready_seq  The range of the batch's ready rows, by which the sweep finds them.
 --   blocking_seqs                    The batch's blocking events.
@@ -17,7 +17,7 @@
 --   has_waiting_keys                 Whether a key has rows in flight or followers.
 --   is_stale                         Whether a concurrent update has invalidated the selection.
 --   claimable_jobs                   All claimable jobs, including those that did not fit the batch.
---   job_backlog                      Later jobs that have filled the window, for outbox_claim_park_jobs_v1.
+--   job_backlog                      Later jobs that have filled the first window, for outbox_claim_park_jobs_v1.
 --
 -- This must remain one statement, so that the scan's start, the scan and the list of open transactions share a snapshot.
 -- Otherwise a producer could commit after the start was chosen. The scan would miss that producer's row, but could see and
@@ -28,7 +28,7 @@ create or replace function {schema}.outbox_claim_scan_v1(
     p_queue text, p_plan record, p_from bigint, p_due_from timestamptz,
     p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[],
     p_block_from bigint, p_blocks {schema}.outbox_blocked_keys[], p_has_many_blocks boolean,
-    p_walk record, p_followers_go_last boolean)
+    p_walk record, p_retries tid[], p_followers_go_last boolean)
   returns record language plpgsql
 as $outbox$
 declare
@@ -49,10 +49,10 @@ begin
     select candidate.* from scan_start, {schema}.outbox_claim_candidates_v1(p_queue,
       case when p_plan.is_full_scan then 0 else scan_from end,
       case when p_plan.is_full_scan then '-infinity' else scan_due_from end,
-      p_walk.followers, p_plan.window_rows, v_max_rows, p_plan.turn, p_plan.skips_distant_due, p_followers_go_last) candidate),
+      p_retries, p_walk.followers, p_plan.window_rows, v_max_rows, p_plan.turn, p_followers_go_last) candidate),
   scanned as materialized (
     select count(*) filter (where is_ready) as ready_count, max(seq) filter (where is_ready) as last_scanned_seq,
-      count(*) filter (where is_due) as due_count, max(due_at) as last_scanned_due_at,
+      count(*) filter (where is_due) as due_count, max(due_at) filter (where not is_hidden_retry) as last_scanned_due_at,
       count(*) filter (where is_follower) as follower_count, max(seq) filter (where is_follower) as last_follower_seq,
       greatest(count(*) filter (where is_ready), count(*) filter (where is_due)) >= p_plan.window_rows as window_is_full,
       bool_or(status = 'PROCESSING') as has_rows_in_flight,
@@ -86,7 +86,7 @@ begin
 
   -- 3. Classify the PENDING candidates. Unless this is materialized, every aggregate below evaluates the rules again.
   classified as materialized (
-    select seq, is_ready, is_due, is_follower, has_turn, may_be_locked, lost_count, payload_size, row_location,
+    select seq, is_ready, is_due, is_follower, is_hidden_retry, has_turn, may_be_locked, lost_count, payload_size, row_location,
       -- A row is claimable if its key has nothing in flight, and if it would overtake no other row of its key.
       (key_type, key_id) not in (select key_type, key_id from candidates where status = 'PROCESSING')
         and case when block.released
@@ -95,7 +95,9 @@ begin
           else block.hold_after is null or seq <= block.hold_after end
         and (not v_is_jobs or not has_running_job and seq in (select min(seq) from candidates group by key_type, key_id))
         and (not v_spreads or seq not in (select seq from key_positions where position_in_key > p_plan.max_key_rows))
-        and (is_ready or seq <= (select max_safe_seq from scanned)) as is_claimable,
+        and (is_ready or seq <= (select max_safe_seq from scanned)
+          -- Jobs without a key and unique jobs have no order to keep.
+          or is_due and v_is_jobs and key_type in ('outbox-job', 'outbox-unique')) as is_claimable,
       -- A row is blocked if it has to wait for a blocking event, a running job or followers. Once the last followers of
       -- an unblocked key are in flight, its new rows stay ready, so that the block can end.
       coalesce(not is_follower and case when block.released
@@ -125,7 +127,8 @@ begin
     select seq from classified
     where (select due_count + follower_count > 0 from scanned) and has_turn
       and seq in (select min(seq) from classified where is_claimable group by key_type, key_id)
-    order by due_at, case when v_is_jobs then array_position(p_walk.followers, row_location) end, seq
+    order by not (is_hidden_retry and p_plan.retries_go_first), due_at,
+      case when v_is_jobs then array_position(p_walk.followers, row_location) end, seq
     limit (v_max_rows + 1) / 2),
   running_totals as (
     select *, count(*) filter (where is_blocked) over batch_order as blocked_so_far,
@@ -159,6 +162,7 @@ begin
       array_agg(row_location) filter (where v_is_jobs and is_claimable) as claimable_jobs,
       count(*) filter (where is_claimable) as claimable_count,
       count(*) filter (where is_claimable and has_turn) > 0 as turn_has_rows,
+      count(*) filter (where is_due and seq > (select max_safe_seq from scanned)) as distant_due_count,
       min(seq) filter (where is_ready and not will_park) as first_unparked_seq,
       min(due_at) filter (where not will_park) as first_unparked_due_at
     from decided)
@@ -166,9 +170,8 @@ begin
     -- The cursor stays at the first row that is not parked, even if that row is in the batch. Until the row is settled,
     -- later scans must see that its key is in flight.
     coalesce(least(first_unparked_seq, first_in_flight_seq), last_scanned_seq + 1) as next_from,
-    least(first_unparked_due_at, first_in_flight_due_at, case
-      when p_plan.skips_distant_due and ready_count >= p_plan.window_rows then scan_due_from
-      when due_count < p_plan.window_rows then now() else last_scanned_due_at end) as next_due_from,
+    least(first_unparked_due_at, first_in_flight_due_at,
+      case when due_count < p_plan.window_rows then now() else last_scanned_due_at end) as next_due_from,
     -- This is not a sum, because the previous batch is usually settled before the next claim.
     greatest(ready_in_flight_count, due_in_flight_count, cardinality(batch)) as held_rows,
     window_is_full or p_walk.more as has_more,
@@ -176,8 +179,8 @@ begin
     has_rows_in_flight or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
     -- If a follower was updated after the walk, the scan has missed it. The followers behind it must not overtake it.
     follower_count < cardinality(p_walk.followers) as is_stale,
-    case when v_is_jobs and window_is_full and claimable_count < greatest(v_max_rows, p_plan.min_claimable)
-      then backlog end as job_backlog
+    case when v_is_jobs and greatest(ready_count, due_count) >= p_plan.batch_size
+      and claimable_count < greatest(v_max_rows, p_plan.min_claimable) then backlog end as job_backlog
   into v_selection from selected, scanned, scan_start;
   return v_selection;
 end $outbox$;

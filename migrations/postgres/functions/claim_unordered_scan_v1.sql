@@ -1,14 +1,17 @@
--- Internal. Stage 3 of outbox_claim_unordered_v1: locks up to p_limit rows and selects the batch from them. The result has the
+-- Internal. Stage 3 of outbox_claim_unordered_v2: locks up to p_limit rows and selects the batch from them. The result has the
 -- columns of the final SELECT. If p_bytes is NULL, the caller selects the batch itself, and gets p_limit rows of any size and weight.
+-- p_retries are taken before the other due rows, and must fit the larger half of p_limit.
 --
 -- This must remain one statement, so that the scan's start, the scan and the list of open transactions share a snapshot.
 -- Otherwise the cursor could pass the rows of a producer that commits in between.
 create or replace function {schema}.outbox_claim_unordered_scan_v1(
     p_queue text, p_limit int, p_bytes bigint, p_full boolean, p_from bigint, p_due_from timestamptz,
-    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_ready_goes_first boolean)
+    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_turn text, p_retries tid[])
   returns record language plpgsql
 as $outbox$
 declare
+  -- No rows are parked, so due rows also take the turn of followers.
+  v_ready_goes_first boolean := p_turn = 'ready';
   v_scan record;
 begin
   -- 1. List the open transactions, which may still commit rows before the new cursor. pg_snapshot_xip stops at the snapshot's
@@ -46,7 +49,7 @@ begin
       and available_at >= (select due_at from scan_start) and available_at <= now() and status = 'PENDING'
     order by available_at, seq limit 1),
 
-  -- 4. Lock the candidates: ready rows with a priority, due rows, and other ready rows.
+  -- 4. Lock the candidates: ready rows with a priority, retries, other due rows, and other ready rows.
   urgent as materialized (
     select ctid as row_location, seq, priority, lost_count,
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, true as is_ready, null::timestamptz as due_at
@@ -55,22 +58,31 @@ begin
       and priority > 0 and status = 'PENDING'
     order by priority desc, seq limit p_limit
     for update skip locked),
+  retries as materialized (
+    select ctid as row_location, seq, priority, lost_count,
+      {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, false as is_ready, available_at as due_at
+    from {schema}.outbox_tasks
+    -- The conditions fail if another claim has taken the row since the search.
+    where ctid = any(p_retries) and status = 'PENDING' and available_at <= now()
+    for update skip locked),
   due as materialized (
     select ctid as row_location, seq, priority, lost_count,
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, false as is_ready, available_at as due_at
     from {schema}.outbox_tasks
     where queue = p_queue and settled_at is null and available_at < 'infinity'
       and available_at >= (select due_at from scan_start) and available_at <= now() and status = 'PENDING'
+      and (p_retries is null or ctid not in (select row_location from retries))
     order by available_at, seq
     -- Leave up to half of the batch to ready rows, so that thousands of retries do not hold up new events. The kind that goes
     -- first gets the larger half. If nothing is due, the ready rows need not be counted.
-    limit case when (select available_at from first_due) is not null then p_limit - (
+    limit case when (select available_at from first_due) is not null then p_limit - (select count(*) from retries) - (
       select count(*) from (
         select from {schema}.outbox_tasks
         where queue = p_queue and seq >= (select seq from scan_start) and settled_at is null and available_at is null
           and status = 'PENDING'
-        order by seq limit (p_limit + p_ready_goes_first::int) / 2) ready_share) else 0 end
+        order by seq limit (p_limit + v_ready_goes_first::int) / 2) ready_share) else 0 end
     for update skip locked),
+  taken as materialized (select * from urgent union all select * from retries union all select * from due),
   -- Lock only as many as still fit, because other claims skip every locked row.
   ready as materialized (
     select ctid as row_location, seq, priority, lost_count,
@@ -78,9 +90,9 @@ begin
     from {schema}.outbox_tasks
     where queue = p_queue and seq >= (select seq from scan_start) and settled_at is null and available_at is null
       and priority <= 0 and status = 'PENDING'
-    order by seq limit greatest(p_limit - (select count(*) from urgent) - (select count(*) from due), 0)
+    order by seq limit greatest(p_limit - (select count(*) from taken), 0)
     for update skip locked),
-  candidates as materialized (select * from urgent union all select * from due union all select * from ready),
+  candidates as materialized (select * from taken union all select * from ready),
 
   -- 5. Fill the batch: by priority, then the kind of row whose turn it is, then by seq.
   running_totals as (
@@ -88,7 +100,7 @@ begin
       -- Each expired claim multiplies a row's weight by 8, so that a poison message ends up in a batch of its own.
       sum(8 ^ least(greatest(lost_count, 0), 7)) over batch_order as weight_so_far
     from candidates
-    window batch_order as (order by greatest(priority, 0) desc, is_ready <> p_ready_goes_first, seq rows unbounded preceding)),
+    window batch_order as (order by greatest(priority, 0) desc, is_ready <> v_ready_goes_first, seq rows unbounded preceding)),
   -- The first row always fits, whatever its size.
   selected as (
     select * from running_totals

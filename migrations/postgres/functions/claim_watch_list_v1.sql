@@ -1,4 +1,4 @@
--- Internal. Stage 5 of outbox_claim_v2: lists the transactions that were open during the scan, because they may still commit
+-- Internal. Stage 5 of outbox_claim_v3: lists the transactions that were open during the scan, because they may still commit
 -- rows before the new cursor. Each gets the positions to rescan from when it has ended: those that it already has in the
 -- old list, or else the old cursor. Returns one row. The planner inlines this function.
 create or replace function {schema}.outbox_claim_watch_list_v1(

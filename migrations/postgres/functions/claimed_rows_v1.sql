@@ -27,8 +27,7 @@ begin
         and available_at = 'infinity' and claim_token = p_claim.token) t
     where b.queue = p_claim.queue limit p_claim.task_count - cardinality(v_rows));
   if cardinality(v_rows) + cardinality(v_parked_rows) < p_claim.task_count then
-    -- Some rows are missing, so search all rows with a later available_at. Turning ordering off deletes the queue's rows in
-    -- outbox_blocked_keys, although parked rows may still be in flight. And if the clock was set back, rows that were due when
+    -- Some rows are missing, so search all rows with a later available_at. If the clock was set back, rows that were due when
     -- they were claimed now have a time in the future.
     v_parked_rows := array(select ctid from {schema}.outbox_tasks
       where queue = p_claim.queue and settled_at is null and available_at is not null

@@ -14,6 +14,8 @@ create or replace function {schema}.outbox_hold_key_v1(
   set search_path = pg_catalog, pg_temp
 as $outbox$
 begin
+  -- The queue may have stopped being ordered since the claim. Turning ordering on again blocks the keys of retried rows.
+  if (select not ordered from {schema}.outbox_queues where queue = p_queue) then return; end if;
   update {schema}.outbox_blocked_keys set
     hold_after = least(hold_after, p_seq), released = released and hold_after < p_seq,
     follow_from = least(follow_from, p_seq), reason = p_reason

@@ -27,9 +27,18 @@ as $outbox$
 declare
   v_now timestamptz;
   v_leased_count int;
-  v_defers_blocks boolean := (select p_token + 1 <@ any(deferred_blocks) from {schema}.outbox_queues where queue = p_queue);
+  v_defers_blocks boolean;
+  v_has_other_ordering boolean;
 begin
   if p_rows = '{}' then return; end if;
+  -- The policy's ordering changes only while no job runs, but it may have changed since the caller compared the policy. An ordered
+  -- claim holds the queue lock, and an unordered one this lock. outbox_has_running_jobs_v1 waits for both.
+  if not p_ordered then perform pg_advisory_xact_lock_shared(hashtext({schema_literal}), hashtext(p_queue)); end if;
+  select p_token + 1 <@ any(deferred_blocks), (job_policy::json ->> 'ordering' = 'key') <> p_ordered
+  into v_defers_blocks, v_has_other_ordering from {schema}.outbox_queues where queue = p_queue;
+  if v_has_other_ordering then
+    raise exception 'the ordering of the queue changed during the claim' using errcode = '40001';
+  end if;
   perform {schema}.outbox_require_flush_v1();
   p_rows := {schema}.outbox_merge_jobs_v1(p_queue, p_rows, p_keep);
   v_now := clock_timestamp();
@@ -41,13 +50,15 @@ begin
         select id, seq, aggregate_type as key_type, aggregate_id as key_id,
           case when isfinite(available_at) then available_at else created_at end as became_due_at,
           -- A job without a key blocks nothing. After a retry or a manual change it has a block, which its ack must remove.
-          p_ordered and (aggregate_type <> 'outbox-job' or available_at is not null) as blocks_key
+          p_ordered and (aggregate_type <> 'outbox-job' or available_at is not null) as blocks_key,
+          not p_ordered and aggregate_type <> 'outbox-job' as takes_slot
         from {schema}.outbox_tasks where ctid = row_location offset 0) t),
     claims as (
       insert into {schema}.outbox_claims (token, queue, relay, claimed_at, lease_until, task_count, seq_from, seq_to,
-        job_id, worker, lease_ms, keep, key_type, key_id)
+        job_id, worker, lease_ms, keep, key_type, key_id, slot_key_type, slot_key_id)
       select token, p_queue, p_relay, v_now, lease_until, 1, seq, seq,
-        id, worker, lease_ms, p_keep, case when blocks_key then key_type end, case when blocks_key then key_id end
+        id, worker, lease_ms, p_keep, case when blocks_key then key_type end, case when blocks_key then key_id end,
+        case when takes_slot then key_type end, case when takes_slot then key_id end
       from job),
     job_keys as materialized (
       select key_type, key_id, seq, (select ctid from {schema}.outbox_blocked_keys

@@ -1,6 +1,6 @@
 -- Internal. Rebuilds the blocks (the rows in outbox_blocked_keys) of keys that events have entered or left. Each element of
 -- p_changes has a key and the seq of a changed event. Claims, acks, operator changes and outbox_tidy_v1 call this while they hold
--- the locks on the rows of the affected queues. Unordered queues are skipped.
+-- the locks on the rows of the affected queues.
 --
 -- A rebuilt block is marked as unblocked (`released`). The next claim therefore looks up the key's events from its first parked,
 -- retried or FAILED row, and applies the queue's on_failed setting. A key without such a row loses its block, unless one of its
@@ -21,9 +21,7 @@ begin
       order by no desc limit 1) is null);
   with changed as materialized (
     select queue as changed_queue, aggregate_type as changed_type, aggregate_id as changed_id, min(seq) as seq
-    from unnest(p_changes)
-    where queue <> all(array(select queue from {schema}.outbox_queues where not ordered))
-    group by 1, 2, 3),
+    from unnest(p_changes) group by 1, 2, 3),
   rebuilt as materialized (
     select changed_queue, changed_type, changed_id, b.block_location, coalesce(least(waiting.seq, failed.seq), (
       select seq_from from {schema}.outbox_claims

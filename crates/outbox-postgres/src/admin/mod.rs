@@ -264,6 +264,10 @@ impl AdminStore for PostgresStore {
         crate::diagnostics::is_read_only(&self.inner).await
     }
 
+    async fn setup_warnings(&self) -> Result<Vec<String>, StoreError> {
+        crate::diagnostics::setup_warnings(&self.inner).await
+    }
+
     async fn advance_seq(&self, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
         seq_counter::advance(&self.inner, advance).await
     }

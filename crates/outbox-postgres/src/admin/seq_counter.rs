@@ -1,4 +1,4 @@
-//! Advances the sequence that assigns `seq`.
+//! Advances the sequence that assigns `seq`, and the internal sequences.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(400);
 /// Advances the sequence, and returns its old and new values.
 pub(super) async fn advance(inner: &Inner, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
     require_privileges(inner).await?;
+    inner.rows(&inner.slow, inner.query(&inner.statements.seq_advance_counters)).await?;
     // This scans the table, so it runs before the lock. Rows that are inserted meanwhile are covered by the sequence.
     let highest_seq =
         inner.count(&inner.slow, inner.query(&inner.statements.seq_highest)).await?.cast_signed();

@@ -34,8 +34,7 @@ impl JobClaimer for PostgresJobClaimer {
         let workers: Vec<_> = requests.iter().map(|request| storable_name(&request.worker)).collect();
         let leases: Vec<_> = requests.iter().map(|request| millis(request.lease)).collect();
         let batch = u32::try_from(requests.len()).unwrap_or(u32::MAX);
-        let token = self.claimer.new_token(false);
-        let response = self.claimer.run(sql, token, batch, |query| {
+        let response = self.claimer.run(sql, batch, false, |query| {
             query
                 .bind(&self.policy_json)
                 .bind(is_ordered)

@@ -7,9 +7,8 @@
 --
 -- tid and xid8 values are returned as bytes, so that sqlx does not have to look up these types on each new connection.
 with claimed as materialized (
-  select c.*, file
-  from (select pg_catalog.set_config('outbox.reads_after_commit', 'on', true), coalesce(pg_catalog.pg_relation_filenode(
-      pg_catalog.to_regclass(pg_catalog.quote_ident({schema_literal}) || '.outbox_tasks')), 0)::bigint as file offset 0) it,
+  select c.*, epoch
+  from (select pg_catalog.set_config('outbox.reads_after_commit', 'on', true), {schema}.outbox_cursor_epoch_v1() as epoch offset 0) it,
     lateral ({claim_call}) c),
 large as materialized (
   -- A binary tid[] has a header of 20 bytes, and 10 bytes per element.
@@ -22,7 +21,7 @@ large as materialized (
     event_aggregate_id, event_event_type, event_content_type, event_headers, event_destination))) > 8192)
 select {event_columns},
   outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from,
-  next_block_from, next_due_us, made_at, missed, held_rows, more, pg_catalog.pg_postmaster_start_time() as server_started,
-  file as table_file, unread_count, unread_rows, unread_blocks_keys
+  next_block_from, next_retry_from, next_due_us, made_at, missed, held_rows, more, epoch,
+  unread_count, unread_rows, unread_blocks_keys
 from claimed left join large on true
 limit (select 1 from large)

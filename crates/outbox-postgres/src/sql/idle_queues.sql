@@ -1,8 +1,6 @@
--- $10 holds the table's file node at each queue's last claim. If TRUNCATE has changed the file node since
--- then, the queue's scan cursor is invalidated in the same way as after a server restart.
+-- $4 holds the epoch of each queue's scan cursor. The function treats a cursor as invalid unless it gets the server's start time.
 select {schema}.outbox_idle_queues_v1($1, $2, $3,
-  array(select case when table_file = file then server_started else '-infinity' end
-    from unnest($4, $10::bigint[]) with ordinality as memory (server_started, table_file, no) order by no),
+  array(select case when cursor_epoch = epoch then pg_catalog.pg_postmaster_start_time() else '-infinity' end
+    from unnest($4::text[]) with ordinality as cursors (cursor_epoch, no) order by no),
   $5, $6, $7, $8, $9 * interval '1 ms')
-from (select coalesce(pg_catalog.pg_relation_filenode(
-    pg_catalog.to_regclass(pg_catalog.quote_ident({schema_literal}) || '.outbox_tasks')), 0)::bigint as file offset 0) it
+from {schema}.outbox_cursor_epoch_v1() epoch

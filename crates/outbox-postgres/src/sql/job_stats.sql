@@ -26,9 +26,8 @@ due as materialized (
 full_keys as materialized (
   select key_type, key_id from {schema}.outbox_claims where $3 and queue = /*unescape*/($1) and key_id is not null
   union all
-  select key.* from {schema}.outbox_claims c, lateral (
-    select aggregate_type, aggregate_id from {schema}.outbox_tasks where id = c.job_id offset 0) key
-  where $6::bigint is not null and c.queue = /*unescape*/($1) group by 1, 2 having count(*) >= $6)
+  select slot_key_type, slot_key_id from {schema}.outbox_claims
+  where $6::bigint is not null and queue = /*unescape*/($1) and slot_key_id is not null group by 1, 2 having count(*) >= $6)
 select
   (select count(*) from timed where used > 0 and used >= coalesce(max_retries, $4)) as last_attempt,
   (select count(*) from (

@@ -105,6 +105,10 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
         let detail = "This role is read-only. It can inspect the outbox, but cannot run a relay or change events. See \"Privileges\" in docs/databases/postgres.md.";
         findings.push(Finding::note("privileges", detail));
     }
+    if let Some(admin) = store.operate() {
+        let warnings = with_timeout(admin.setup_warnings()).await.unwrap_or_default();
+        findings.extend(warnings.into_iter().map(|warning| Finding::note("database setup", warning)));
+    }
     let (queues, view) = match is_current {
         true => queues(&*store, settings).await,
         false => (Vec::new(), None),

@@ -144,6 +144,12 @@ pub trait AdminStore: Send + Sync {
         Ok(false)
     }
 
+    /// Returns warnings about a setup that works, but can lose events. The default implementation returns none.
+    #[doc(hidden)]
+    async fn setup_warnings(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Advances the counter that assigns `seq`, and returns its old and new values. The counter never moves
     /// backwards, even if events are inserted concurrently. The default implementation returns an error.
     #[doc(hidden)]

@@ -1,0 +1,1 @@
+select {schema}.outbox_advance_counters_v1()
