@@ -10,6 +10,8 @@ comment on column {schema}.outbox_queues.unblock_after_no is
 comment on column {schema}.outbox_queues.block_after_due_at is
   'Internal. While ordering is being turned on: the available_at of the last row that has been checked for a retry.';
 comment on column {schema}.outbox_queues.block_after_seq is 'Internal. The seq of the row in block_after_due_at.';
+-- Earlier releases could block a key after ordering was turned off.
+update {schema}.outbox_queues set unblock_after_no = 0 where not ordered;
 
 alter table {schema}.outbox_blocked_keys add if not exists round_from bigint, add if not exists round_to bigint;
 comment on column {schema}.outbox_blocked_keys.round_from is

@@ -26,7 +26,18 @@ pub(crate) struct StoredOrdering {
 /// Takes the next step towards the ordering of `policy`, and returns whether the queue has it. Until then, nothing may be
 /// claimed.
 pub(crate) fn change(conn: &Connection, policy: &QueuePolicy, stored: StoredOrdering) -> Result<bool, Error> {
-    let (queue, is_ordered) = (&policy.name, policy.ordering == Ordering::Key);
+    let wants_order = policy.ordering == Ordering::Key;
+    // An unfinished change is completed before it is reversed. Otherwise two relays that disagree could both be busy for ever.
+    let is_ordered = match stored {
+        StoredOrdering { is_ordered: Some(true), block_after: Some(_), .. } => true,
+        StoredOrdering { is_ordered: Some(false), unblock_after_rowid: Some(_), .. } => false,
+        _ => wants_order,
+    };
+    Ok(step(conn, &policy.name, is_ordered, stored)? && is_ordered == wants_order)
+}
+
+/// Returns whether the change to `is_ordered` is complete.
+fn step(conn: &Connection, queue: &str, is_ordered: bool, stored: StoredOrdering) -> Result<bool, Error> {
     let is_first_step = stored.is_ordered != Some(is_ordered);
     let store = |unblock_after: Option<i64>, block_after: Option<(i64, i64)>| {
         let (due_at, seq) = block_after.unzip();

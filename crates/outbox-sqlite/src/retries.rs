@@ -1,10 +1,14 @@
 //! Finds the due rows that have had an attempt: retried, snoozed and requeued rows.
 //!
 //! A claim reads due rows in the order of their times, so a backlog of delayed rows or unique jobs would otherwise hide
-//! them. No index separates the two kinds, so each claimer keeps a position, and passes each row of the backlog once.
+//! them. No index separates the two kinds, so each claimer keeps a position, which stops at the first row that it finds.
+//!
+//! If an ordered queue has a backlog of ready rows, the search also finds the delayed rows that precede it, because the delayed
+//! rows that wait for the backlog would hide them too. Unique jobs are left out, because they can be a backlog themselves.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use outbox_store::QueuePolicy;
 use rusqlite::{Connection, params};
 
 use crate::error::Error;
@@ -34,19 +38,20 @@ impl RetrySearch {
     pub(crate) fn find(
         &self,
         conn: &Connection,
-        queue: &str,
+        policy: &QueuePolicy,
         now: i64,
         limit: u64,
     ) -> Result<Vec<Retry>, Error> {
         // A position in the future comes from a clock that was ahead.
         let from = Some(self.from.load(Ordering::Relaxed)).filter(|&from| from <= now).unwrap_or(0);
+        let ready_rows = (policy.ordering == outbox_store::Ordering::Key).then_some(limit);
         let mut statement = conn.prepare_cached(include_str!("sql/due_retries.sql"))?;
-        let mut found = statement.query(params![queue, from, now])?;
+        let mut found = statement.query(params![policy.name, from, now, ready_rows])?;
         let (mut retries, mut next_from) = (Vec::new(), now);
         for rows_read in 1..=MAX_SEARCHED_ROWS {
             let Some(row) = found.next()? else { break };
-            let (due_at, is_retry): (i64, bool) = (row.get(0)?, row.get(1)?);
-            if is_retry {
+            let (due_at, is_wanted): (i64, bool) = (row.get(0)?, row.get(1)?);
+            if is_wanted {
                 let text = |column| Ok::<_, Error>(RawText(rows::bytes(row, column)?.to_vec()));
                 retries.push(Retry {
                     seq: row.get(2)?,

@@ -77,10 +77,10 @@ pub(crate) fn select(
     let retries = match policy.ordering {
         // If no other due row can be claimed, retries also take the turn in which they do not go first.
         Ordering::Key if limits.turn == CandidateKind::Due => {
-            retry_search.find(conn, &policy.name, now, limits.scan_rows)?
+            retry_search.find(conn, policy, now, limits.scan_rows)?
         }
         Ordering::None if limits.retries_go_first => {
-            retry_search.find(conn, &policy.name, now, limits.rows.div_ceil(2))?
+            retry_search.find(conn, policy, now, limits.rows.div_ceil(2))?
         }
         _ => Vec::new(),
     };

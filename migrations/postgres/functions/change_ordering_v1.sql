@@ -10,6 +10,7 @@ as $outbox$
 declare
   c_max_rows constant int := 2000;
   v_queue {schema}.outbox_queues;
+  v_ordered boolean;
   v_changes {schema}.outbox_changed_keys[];
   v_last_no bigint;
   v_last_due_at timestamptz;
@@ -17,11 +18,14 @@ declare
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
   select * into v_queue from {schema}.outbox_queues where queue = p_queue;
-  if v_queue.ordered is distinct from p_ordered then
+  -- An unfinished change is completed before it is reversed. Otherwise two relays that disagree could both be busy for ever.
+  v_ordered := case when v_queue.block_after_seq is not null then true when v_queue.unblock_after_no is not null then false
+    else p_ordered end;
+  if v_queue.ordered is distinct from v_ordered then
     v_queue.unblock_after_no := 0; v_queue.block_after_due_at := '-infinity'; v_queue.block_after_seq := 0;
   end if;
 
-  if p_ordered then
+  if v_ordered then
     -- Claims find a running job through the block of its key.
     insert into {schema}.outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, released, follow_from, since)
     select p_queue, key_type, key_id, seq_from - 1, true, seq_from, claimed_at from {schema}.outbox_claims
@@ -46,7 +50,7 @@ begin
     -- The rows that plain SQL has parked need blocks, through which claims find them. Only then are the keys unblocked.
     v_changes := {schema}.outbox_take_changed_keys_v1(p_queue, '-infinity', c_max_rows);
     if v_changes <> '{}' then
-      v_last_no := v_queue.unblock_after_no;
+      v_last_no := coalesce(v_queue.unblock_after_no, 0);
     else
       with page as materialized (
         select ctid as block_location, no from {schema}.outbox_blocked_keys
@@ -59,8 +63,8 @@ begin
   end if;
 
   update {schema}.outbox_queues
-  set ordered = p_ordered, unblock_after_no = v_last_no, block_after_due_at = v_last_due_at, block_after_seq = v_last_seq
+  set ordered = v_ordered, unblock_after_no = v_last_no, block_after_due_at = v_last_due_at, block_after_seq = v_last_seq
   where queue = p_queue;
   perform {schema}.outbox_rebuild_blocks_v1(v_changes);
-  return v_last_no is null and v_last_seq is null;
+  return v_ordered = p_ordered and v_last_no is null and v_last_seq is null;
 end $outbox$;

@@ -17,6 +17,7 @@ declare
   v_window int := p_limit + 16;
   v_scan record;
   v_plan record;
+  v_has_progress boolean;
 begin
   -- 1. Read the next due and ready rows, and choose among them and the parked rows. If they are the start of a backlog, read more.
   loop
@@ -36,7 +37,9 @@ begin
   if v_plan.served_blocks is not null or v_plan.empty_blocks is not null then
     with checked as materialized (
       select b.ctid as block_location, b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks) as has_had_turn,
-        coalesce(round_to, p_last_seq) as round_end, first_row.seq as first_seq, next_row.seq as next_seq
+        first_row.seq as first_seq, round_from as old_round_from,
+        case when next_row.seq <= round_to then next_row.seq else first_row.seq end as new_round_from,
+        case when next_row.seq <= round_to then round_to else p_last_seq end as new_round_to
       from {schema}.outbox_blocked_keys b
       left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, follow_from, v_plan.batch) first_row on true
       left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, round_from, v_plan.batch) next_row on true
@@ -44,11 +47,14 @@ begin
         select ctid from {schema}.outbox_blocked_keys
         where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_block_from order by no limit v_max_window))),
     removed as (
-      delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null)))
-    update {schema}.outbox_blocked_keys b set no = default, follow_from = first_seq, since = now(),
-      round_from = case when next_seq <= round_end then next_seq else first_seq end,
-      round_to = case when next_seq <= round_end then round_end else p_last_seq end
-    from checked where b.ctid = block_location and has_had_turn and first_seq is not null;
+      delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null))),
+    moved as (
+      update {schema}.outbox_blocked_keys b
+      set no = default, follow_from = first_seq, since = now(), round_from = new_round_from, round_to = new_round_to
+      from checked where b.ctid = block_location and has_had_turn and first_seq is not null)
+    -- A key whose next row is locked or in flight only moves to the back.
+    select bool_or(first_seq is null or has_had_turn and new_round_from is distinct from old_round_from)
+    into v_has_progress from checked;
     -- A key that stays at its limit for long would stop the cursor for blocks, so it moves to the back too.
     if v_plan.first_served_no - p_block_from > c_max_block_age then
       update {schema}.outbox_blocked_keys set no = default where ctid = (
@@ -73,6 +79,6 @@ begin
   end if;
 
   -- An empty batch tells the caller that there is progress but no row, and NULL that nothing can be done now.
-  v_scan.batch := coalesce(v_plan.batch, case when v_plan.park is not null or v_plan.empty_blocks is not null then '{}'::tid[] end);
+  v_scan.batch := coalesce(v_plan.batch, case when v_plan.park is not null or v_has_progress then '{}'::tid[] end);
   return v_scan;
 end $outbox$;

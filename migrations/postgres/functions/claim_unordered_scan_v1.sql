@@ -10,7 +10,7 @@ create or replace function {schema}.outbox_claim_unordered_scan_v1(
   returns record language plpgsql
 as $outbox$
 declare
-  -- No rows are parked, so due rows also take the turn of followers.
+  -- This scan reads no parked rows, so due rows also take their turn.
   v_ready_goes_first boolean := p_turn = 'ready';
   v_scan record;
 begin

@@ -30,6 +30,7 @@ declare
   v_is_limited boolean;
   v_max_per_key bigint;
   v_has_blocks boolean;
+  v_has_late_changes boolean;
   v_retries tid[];
   v_admitted int;
   v_wait_us bigint;
@@ -51,14 +52,18 @@ begin
   -- A paused queue keeps its blocks, because ordering may be turned on again before anything is claimed.
   if v_is_paused then outcome := 'Paused'; return next; return; end if;
   next_block_from := p_block_from;
-  if v_max_per_key is not null or v_has_blocks or v_is_unordered is not true then
+  -- A manual change that began while the queue was ordered can commit parked rows at any time.
+  v_has_late_changes := p_full and {schema}.outbox_has_changed_keys_v1(p_queue, '-infinity');
+  if v_max_per_key is not null or v_has_blocks or v_has_late_changes or v_is_unordered is not true then
     -- Nothing is found either if the limit has just changed.
     select not ordered and unblock_after_no is null into v_is_unordered from {schema}.outbox_queues
     where queue = p_queue
       and (not v_is_jobs or (job_policy::json ->> 'max_in_flight_per_key')::bigint is not distinct from v_max_per_key)
     for update skip locked;
     if not found then outcome := 'Busy'; return next; return; end if;
-    if v_is_unordered is not true then v_is_unordered := {schema}.outbox_change_ordering_v1(p_queue, false); end if;
+    if v_has_late_changes or v_is_unordered is not true then
+      v_is_unordered := {schema}.outbox_change_ordering_v1(p_queue, false);
+    end if;
     if not v_is_unordered then outcome := 'Busy'; return next; return; end if;
     -- Only the holder of the queue lock creates a block, so only that claim can advance the cursor for blocks.
     select least(first_block.no, case when is_called then last_value + 1 else 1 end), first_block.no is not null
@@ -82,7 +87,8 @@ begin
 
   -- Stage 3: select and lock the batch. If the queue's limits admit nothing, no key must lose its turn.
   if p_turn = 'retry' then
-    select * into v_retries, next_retry_from from {schema}.outbox_find_retries_v1(p_queue, p_due_from, p_retry_from, (p_limit + 1) / 2);
+    select * into v_retries, next_retry_from
+    from {schema}.outbox_find_retries_v1(p_queue, p_due_from, p_retry_from, (p_limit + 1) / 2, p_ready_from => null);
   end if;
   if v_max_per_key is null and not v_has_blocks or v_admitted = 0 then
     v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_limit, p_bytes, p_full, p_from, p_due_from,

@@ -109,7 +109,7 @@ begin
     end if;
     if v_plan.turn = 'due' then
       select * into v_retries, next_retry_from
-      from {schema}.outbox_find_retries_v1(p_queue, p_due_from, p_retry_from, v_plan.batch_size);
+      from {schema}.outbox_find_retries_v1(p_queue, p_due_from, p_retry_from, v_plan.batch_size, p_from);
     end if;
     v_selection := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_from, p_due_from,
       p_watch, p_watch_from, p_watch_due_from, p_block_from, v_blocks, v_last_block_no, p_failed_blocks, v_retries);

@@ -1,11 +1,15 @@
 -- Internal. Finds up to p_limit due rows that have had an attempt: retried, snoozed and requeued rows. A claim reads due rows in
 -- the order of their times, so a backlog of delayed rows or unique jobs would otherwise hide them.
 --
--- No index separates the two kinds, so the search keeps a position in the scan cursor, and passes each row of the backlog once.
--- It starts at the later of p_due_from and p_retry_from, and next_retry_from is the position for the next search. A retry that
+-- An ordered claim passes its cursor for ready rows as p_ready_from. If those have a backlog, the search also finds the delayed rows
+-- that precede it, because the delayed rows that wait for the backlog would hide them too. Unique jobs are left out, because
+-- they can be a backlog themselves.
+--
+-- No index separates these kinds, so the search keeps a position in the scan cursor, which stops at the first row that it finds.
+-- It starts at the later of p_due_from and p_retry_from, and next_retry_from is the position for the next search. A row that
 -- the search misses is claimed when the scan of due rows reaches it.
 create or replace function {schema}.outbox_find_retries_v1(
-    p_queue text, p_due_from timestamptz, p_retry_from timestamptz, p_limit int,
+    p_queue text, p_due_from timestamptz, p_retry_from timestamptz, p_limit int, p_ready_from bigint,
     out retries tid[], out next_retry_from timestamptz)
   language plpgsql
 as $outbox$
@@ -16,7 +20,12 @@ declare
 begin
   -- The page is read only as far as it is needed.
   with page as materialized (
-    select ctid as row_location, available_at, status = 'PENDING' and last_error is not null as is_retry from {schema}.outbox_tasks
+    select ctid as row_location, available_at,
+      status = 'PENDING' and (last_error is not null or aggregate_type <> 'outbox-unique' and seq <= (
+        select seq from {schema}.outbox_tasks
+        where queue = p_queue and seq >= p_ready_from and settled_at is null and available_at is null
+        order by seq offset p_limit - 1 limit 1)) as is_wanted
+    from {schema}.outbox_tasks
     where queue = p_queue and settled_at is null and available_at < 'infinity' and available_at >= v_from and available_at <= now()
     order by available_at, seq limit c_max_rows)
   select array_agg(row_location), coalesce(
@@ -27,5 +36,5 @@ begin
     case when pg_snapshot_xmin(pg_current_snapshot()) = pg_current_xact_id() then now()
       else greatest(v_from, now() - interval '1 s') end)
   into retries, next_retry_from
-  from (select * from page where is_retry limit p_limit) found_retries;
+  from (select * from page where is_wanted limit p_limit) found_rows;
 end $outbox$;

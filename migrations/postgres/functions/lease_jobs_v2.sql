@@ -28,15 +28,17 @@ declare
   v_now timestamptz;
   v_leased_count int;
   v_defers_blocks boolean;
+  v_has_lock boolean;
   v_has_other_ordering boolean;
 begin
   if p_rows = '{}' then return; end if;
   -- The policy's ordering changes only while no job runs, but it may have changed since the caller compared the policy. An ordered
-  -- claim holds the queue lock, and an unordered one this lock. outbox_has_running_jobs_v1 waits for both.
-  if not p_ordered then perform pg_advisory_xact_lock_shared(hashtext({schema_literal}), hashtext(p_queue)); end if;
+  -- claim holds the queue lock, and an unordered one this advisory lock. outbox_has_running_jobs_v1 waits for both. The claim must
+  -- not wait in turn, because it may have locked the queue's limits, which the change needs too.
+  v_has_lock := p_ordered or pg_try_advisory_xact_lock_shared(hashtext({schema_literal}), hashtext(p_queue));
   select p_token + 1 <@ any(deferred_blocks), (job_policy::json ->> 'ordering' = 'key') <> p_ordered
   into v_defers_blocks, v_has_other_ordering from {schema}.outbox_queues where queue = p_queue;
-  if v_has_other_ordering then
+  if v_has_other_ordering or not v_has_lock then
     raise exception 'the ordering of the queue changed during the claim' using errcode = '40001';
   end if;
   perform {schema}.outbox_require_flush_v1();

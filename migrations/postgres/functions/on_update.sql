@@ -18,13 +18,14 @@ begin
   end if;
 
   insert into {schema}.outbox_changed_keys (queue, aggregate_type, aggregate_id, seq)
-  select * from (
-    select old.queue, old.aggregate_type, old.aggregate_id, old.seq
+  select queue, aggregate_type, aggregate_id, seq from (
+    select old.queue, old.aggregate_type, old.aggregate_id, old.seq, false as is_parked
     where {schema}.outbox_affects_block_v1(old.failed_at, old.settled_at, old.available_at, old.last_error)
     union all
-    select queue, aggregate_type, aggregate_id, seq from {schema}.outbox_tasks
+    select queue, aggregate_type, aggregate_id, seq, available_at = 'infinity' from {schema}.outbox_tasks
     where id = new.id and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true) changed_key
-  where (select ordered from {schema}.outbox_queues q where q.queue = changed_key.queue) is not false;
+  -- Ordering may have been turned off since the row was parked. Claims find it only through a block.
+  where is_parked or (select ordered from {schema}.outbox_queues q where q.queue = changed_key.queue) is not false;
 
   if found or new.status in ('PENDING', 'PROCESSING') then
     perform pg_notify('outbox_wake_up', hashtextextended(old.queue, tg_relid::bigint)::text),

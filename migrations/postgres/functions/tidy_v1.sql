@@ -27,7 +27,7 @@ begin
       select ctid as row_location from {schema}.outbox_action_selection where action = a.no order by ordinal limit 10000) s
     where a.command is null and a.processed < a.selected limit 10000));
   get diagnostics v_deleted_selections = row_count;
-  -- No claim processes the plain SQL changes of a paused or unserved queue, or those that commit after ordering was turned off.
+  -- No claim processes the plain SQL changes of a paused or unserved queue.
   for v_queue in
     select queue from {schema}.outbox_queues
     where queue in (select queue from {schema}.outbox_changed_keys where changed_at < now() - interval '1 minute')

@@ -125,3 +125,21 @@ async fn the_error_for_a_missing_privilege_contains_the_grant() -> Result<()> {
     ensure!(cli.succeeds(&["advance-seq", "--by", "5"])?.contains("from 0 to 5"));
     Ok(())
 }
+
+/// Logical replication copies rows, but no sequences. Keys with higher numbers than new ones would get no turns.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_numbers_of_blocked_keys_and_actions_continue_after_the_existing_rows() -> Result<()> {
+    let fixture = Fixture::new(Engine::Postgres, CONFIG.to_owned()).await?;
+    let copied_rows = [
+        "INSERT INTO outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, follow_from, released, no)
+         OVERRIDING SYSTEM VALUE VALUES ('default', 'Order', '1', 0, 1, true, 500)",
+        "INSERT INTO outbox_actions (no, who, what, filter) OVERRIDING SYSTEM VALUE VALUES (1, 'operator', 'pause', '')",
+    ];
+    for insert in copied_rows {
+        fixture.execute(insert).await?;
+    }
+    advance(&fixture, "--by", "1")?;
+    assert_eq!(fixture.texts("SELECT nextval('outbox_blocked_keys_no_seq')::text").await?, ["501"]);
+    assert_eq!(fixture.texts("SELECT no::text FROM outbox_actions ORDER BY no").await?, ["1", "2"]);
+    Ok(())
+}

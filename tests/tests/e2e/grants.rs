@@ -22,6 +22,24 @@ async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
     Ok(())
 }
 
+/// The test imitates the catalogue of Citus. A worker node has another group than 0.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_warns_a_role_with_the_documented_grants_about_a_citus_coordinator() -> Result<()> {
+    let (mut db, role, cli) = unprivileged_role().await?;
+    sql(&mut db, &documented_grants(&role)?).await?;
+    let citus = "SET allow_system_table_mods = on;
+        INSERT INTO pg_extension (oid, extname, extowner, extnamespace, extrelocatable, extversion)
+        VALUES (999999, 'citus', 10, 11, false, '13.2');
+        CREATE TABLE pg_catalog.pg_dist_local_group AS SELECT 1 AS groupid;
+        CREATE TABLE pg_catalog.pg_dist_partition AS SELECT 'orders' AS logicalrelid;
+        GRANT SELECT ON pg_dist_local_group, pg_dist_partition TO public";
+    sql(&mut db, citus).await?;
+    ensure!(!cli.succeeds(&["check"])?.contains("Citus"));
+    sql(&mut db, "UPDATE pg_dist_local_group SET groupid = 0").await?;
+    ensure!(cli.succeeds(&["check"])?.contains("Citus coordinator"));
+    Ok(())
+}
+
 /// A read-only role can run the inspection commands, but cannot modify events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {

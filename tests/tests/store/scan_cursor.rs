@@ -6,8 +6,11 @@ use std::time::Duration;
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::contract::{insert, row};
 use outbox_store::{Claimed, Claimer, Published, QueuePolicy, Settled, Store, Verdict};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::shared;
+use outbox_tests::postgres::{shared, start_installed};
+use rustix::process::{Pid, Signal, kill_process};
+use sqlx::{Connection, PgConnection};
 
 /// Returns a store and a claimer that has delivered every event, so that its cursor is past all rows.
 async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, Box<dyn Claimer>) {
@@ -69,6 +72,35 @@ async fn a_lost_connection_resets_the_cursor() {
     h.edit(terminate_others).await;
     while store.ping().await.is_err() {}
     assert_eq!(claimed(claimer.as_mut()).await, ["A2"]);
+}
+
+/// Behind a pooler, a claimer sees no lost connection, and the server's start time stays the same.
+#[tokio::test]
+async fn each_crash_of_a_backend_changes_the_epoch_of_the_cursor() {
+    let server = start_installed();
+    let url = server.create_migrated_database().await.expect("database");
+    let mut epochs = Vec::new();
+    for _ in 0..3 {
+        let read = async {
+            loop {
+                // The server rejects connections while it recovers, and ends those that it has accepted before.
+                if let Ok(mut db) = PgConnection::connect(&url).await
+                    && let Ok((epoch, pid)) =
+                        sqlx::query_as("SELECT outbox_cursor_epoch_v1(), pg_backend_pid()")
+                            .fetch_one(&mut db)
+                            .await
+                    && !epochs.contains(&epoch)
+                {
+                    return (db, epoch, pid);
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let (_db, epoch, pid): (_, String, i32) =
+            tokio::time::timeout(HANG_TIMEOUT, read).await.expect("the epoch has not changed");
+        epochs.push(epoch);
+        kill_process(Pid::from_raw(pid).expect("pid"), Signal::KILL).expect("kill");
+    }
 }
 
 /// The safety scan finds a row that the scan cursor has passed, even if the cursor never moves back.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{Harness, insert, row};
+use outbox_store::contract::{Harness, When, insert, row};
 use outbox_store::{Claimed, Claimer, QueuePolicy, Store};
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::shared;
+use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
 use sqlx::postgres::PgListener;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -26,12 +26,13 @@ fn claimer(store: &PostgresStore) -> Box<dyn Claimer> {
     store.claimer(Arc::new(QueuePolicy::named("default")))
 }
 
+const COUNT_SLEEPERS: &str =
+    "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND granted
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+
 async fn count_sleepers(h: &PostgresHarness) -> i64 {
-    let sql =
-        "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND granted
-               AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
     let mut db = PgConnection::connect(h.url()).await.expect("connect");
-    sqlx::query_scalar(sql).fetch_one(&mut db).await.expect("locks")
+    sqlx::query_scalar(COUNT_SLEEPERS).fetch_one(&mut db).await.expect("locks")
 }
 
 async fn expect_empty(claimer: &mut Box<dyn Claimer>) {
@@ -104,6 +105,40 @@ async fn a_commit_wakes_a_sleeping_claimer_with_one_notification() {
     drop(db);
     h.edit(&format!("DROP OWNED BY {role}")).await;
     h.edit(&format!("DROP ROLE {role}")).await;
+}
+
+/// The new event is delayed, so that the idle claimer's poll cannot find it.
+#[tokio::test]
+async fn an_idle_claimer_is_woken_if_the_holder_of_the_lock_does_not_claim() {
+    let h = PostgresHarness::new(shared()).await;
+    let stores = [store(&h).await, store(&h).await];
+    stores[0].register_queues(&["default"]).await.expect("register");
+    let [mut busy, mut idle] = stores.each_ref().map(claimer);
+    fall_asleep(&h, &mut busy).await;
+    expect_empty(&mut idle).await;
+    while timeout(Duration::from_secs(1), idle.wait(FOREVER)).await.is_ok() {
+        expect_empty(&mut idle).await;
+    }
+    insert(&h, &[row("A", "A1").when(When::In(FOREVER))]).await;
+    timeout(TEST_TIMEOUT, idle.wait(FOREVER)).await.expect("the idle claimer was not woken");
+}
+
+/// A burst of rows causes one notification, or none if it commits before the lock is taken.
+#[tokio::test]
+async fn a_claimer_that_leaves_rows_behind_releases_the_lock() {
+    let h = PostgresHarness::new(shared()).await;
+    let store = store(&h).await;
+    store.register_queues(&["default"]).await.expect("register");
+    let mut policy = QueuePolicy::named("default");
+    policy.batch = 1;
+    let mut claimer = store.claimer(Arc::new(policy));
+    insert(&h, &[row("A", "A1"), row("B", "B1")]).await;
+    while count_sleepers(&h).await == 0 {
+        claimer.wait(FOREVER).await;
+    }
+    expect_rows(&mut claimer, 1).await;
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    until_true(&mut db, &format!("({COUNT_SLEEPERS}) = 0")).await.expect("the lock was not released");
 }
 
 /// Application test suites truncate tables while a relay is running. The relay must still find new events

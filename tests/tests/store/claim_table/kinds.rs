@@ -5,7 +5,7 @@ use outbox_store::{JobPolicy, Ordering, RateLimit};
 
 use self::Consumer::{Relay, Worker};
 use self::Policy::{MaxInFlight, Ordered, PerKey, RateLimited, Unordered};
-use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneUniqueKey, Priorities, Unique};
+use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneKey, OneUniqueKey, Priorities, Unique};
 
 pub(super) const KINDS: &[Kind] = &[
     kind(Relay, Ordered, ManyKeys),
@@ -26,6 +26,7 @@ pub(super) const KINDS: &[Kind] = &[
     kind(Worker, RateLimited, ManyKeys),
     kind(Worker, PerKey, ManyKeys),
     kind(Worker, PerKey, FewKeys),
+    kind(Worker, PerKey, OneKey),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +92,7 @@ pub(super) enum Rows {
     /// Each row has a key of its own.
     ManyKeys,
     FewKeys,
+    OneKey,
     /// Like `ManyKeys`, with a delay that has ended.
     Delayed,
     /// Like `ManyKeys`. Every second row has a priority.
@@ -107,6 +109,7 @@ impl Rows {
             Keyless => "'outbox-job', CAST(n AS text), 0",
             ManyKeys | Delayed => "'Order', CAST(n AS text), 0",
             FewKeys => "'Order', CAST(n % 3 AS text), 0",
+            OneKey => "'Order', 'all', 0",
             Priorities => "'Order', CAST(n AS text), n % 2",
             Unique => "'outbox-unique', CAST(n AS text), 0",
             OneUniqueKey => "'outbox-unique', 'all', 0",

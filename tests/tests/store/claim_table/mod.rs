@@ -30,6 +30,7 @@ const RECORDED_GROWTH: &[(Engine, Condition, Kind, f64)] = &[
     (Postgres, OldSnapshot, kind(Worker, Policy::MaxInFlight, Rows::ManyKeys), 1.3),
     (Postgres, OldSnapshot, kind(Worker, Policy::PerKey, Rows::ManyKeys), 1.3),
     (Postgres, OldSnapshot, kind(Worker, Policy::PerKey, Rows::FewKeys), 1.3),
+    (Postgres, OldSnapshot, kind(Worker, Policy::PerKey, Rows::OneKey), 1.3),
     // Each claim updates the token bucket.
     (Postgres, OldSnapshot, kind(Worker, Policy::RateLimited, Rows::ManyKeys), 1.4),
     // The index of priorities is not in the order of the scan cursor.
@@ -143,6 +144,26 @@ async fn a_larger_backlog_takes_no_more_sqlite_steps_per_row() {
     a_larger_backlog_costs_no_more_per_row(Sqlite).await;
 }
 
+/// The search for the rows of an expired claim uses the same index as a claim.
+#[tokio::test]
+async fn future_rows_take_no_more_sqlite_steps_in_a_sweep() {
+    let (db, mut table) = (Database::new(Sqlite).await, Table::new(Sqlite));
+    let (kind, mut work) = (kind(Relay, Ordered, Rows::ManyKeys), Vec::new());
+    for backlog in [200, 2000] {
+        let mut queue = Queue::new(&db, kind).await;
+        queue.park(1).await;
+        queue.insert(kind.rows, backlog, State::Future, "backlog").await;
+        db.h.sql("UPDATE outbox_tasks SET status = 'PUBLISHED' WHERE last_error IS NOT NULL").await;
+        let relay = queue.relay();
+        relay.rows().await;
+        db.h.expire_claims().await;
+        work.push(db.measure(relay.sweep()).await.1);
+        db.clear().await;
+    }
+    table.check_growth(Backlog(State::Future), kind, &work);
+    table.finish();
+}
+
 /// The consumer keeps up with its queue, so each round ends with an empty claim.
 #[tokio::test]
 async fn an_old_snapshot_takes_no_more_page_reads_per_row() {
@@ -251,7 +272,7 @@ async fn every_row_gets_a_turn(engine: Engine) {
             kind.policy.ordering() == outbox_store::Ordering::None || kind.rows != Rows::FewKeys;
         let failing_rows = if shares_keys { kind.rows } else { Rows::Keyless };
 
-        // Each row waits for one claim of every row before it, and at most one cycle of turns for each of those.
+        // New rows get at least one claim in three.
         let mut queue = Queue::new(&db, kind).await;
         queue.insert(failing_rows, FAILING_ROWS, State::New, "failing").await;
         queue.insert(kind.rows, HEALTHY_ROWS, State::New, "healthy").await;

@@ -65,6 +65,11 @@ impl<'a> Queue<'a> {
         queue
     }
 
+    pub(super) fn relay(&mut self) -> &mut Relay {
+        let Claimer::Relay(relay) = &mut self.claimer else { panic!("{:?} has no relay", self.kind) };
+        relay
+    }
+
     pub(super) async fn change_policy(&mut self, policy: Policy) {
         match &mut self.claimer {
             Claimer::Relay(current) => *current = relay(self.db, &self.name, policy).await,

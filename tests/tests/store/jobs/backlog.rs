@@ -82,6 +82,28 @@ async fn a_backlog_of_short_delayed_jobs_does_not_starve_other_keys() {
     .await;
 }
 
+/// The later delayed jobs became due first, but have to wait for the ready ones.
+#[tokio::test]
+async fn a_delayed_job_does_not_wait_for_the_jobs_that_were_enqueued_after_it() {
+    on_each_engine(async |h| {
+        let early = insert(h, &[row("A", "early").when(When::In(HOUR))]).await;
+        insert_bulk(h, 140, "CAST(n AS text)").await;
+        h.sql(&format!("UPDATE outbox_tasks SET available_at = created_at WHERE seq > {} + 100", early[0]))
+            .await;
+        h.make_due(&early).await;
+        let mut worker = Worker::new(h).await;
+        for _ in 0..4 {
+            let job = worker.claim(1).await.remove(0);
+            if job.event.seq == early[0] {
+                return;
+            }
+            worker.report(job.token, ACK).await;
+        }
+        panic!("the delayed job has not had a turn");
+    })
+    .await;
+}
+
 /// The search for a key's next job has to skip its delayed jobs.
 #[tokio::test]
 async fn delayed_jobs_do_not_hide_the_next_job_of_their_key() {

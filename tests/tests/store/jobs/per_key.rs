@@ -1,13 +1,11 @@
 //! Tests `max_in_flight_per_key`. The model test combines it with the other features.
 
-use std::time::Duration;
-
 use outbox_store::contract::{insert, row};
-use outbox_store::{JobPolicy, Ordering};
+use outbox_store::{Change, JobPolicy, OnFailed, Ordering};
 use outbox_tests::harness::SqlHarness;
 
 use super::backlog::{backlog, insert_bulk};
-use super::worker::{ACK, Worker, nack};
+use super::worker::{ACK, REQUEUE, Worker, nack};
 use crate::engines::on_each_engine;
 
 fn policy(max_per_key: Option<u32>) -> JobPolicy {
@@ -56,10 +54,59 @@ async fn jobs_that_keep_failing_do_not_starve_a_later_job_of_their_key() {
             worker.report(job.token, nack(false)).await;
             h.make_due(&[job.event.seq]).await;
             labels.extend(job.event.event_type);
-            // SQLite's times have a resolution of one millisecond.
-            tokio::time::sleep(Duration::from_millis(2)).await;
         }
         assert_eq!(labels, ["failing", "failing", "healthy", "failing"]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_retry_starts_although_its_key_never_runs_out_of_new_jobs() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "retry"), row("A", "new"), row("A", "new")]).await;
+        let (mut worker, mut attempts) = (worker(h, 1).await, 0);
+        for _ in 0..20 {
+            let job = worker.claim(1).await.remove(0);
+            let is_retry = job.event.event_type.as_deref() == Some("retry");
+            attempts += u32::from(is_retry);
+            worker.report(job.token, if is_retry { REQUEUE } else { ACK }).await;
+            if !is_retry {
+                insert(h, &[row("A", "new")]).await;
+            }
+        }
+        assert!((4..=10).contains(&attempts), "{attempts} of 20 starts");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_cancelled_job_keeps_its_slot_after_its_row_is_deleted() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1"), row("A", "A2")]).await;
+        let mut worker = worker(h, 1).await;
+        let [running] = worker.expect(["A1"]).await;
+        let admin = worker.store.operate().expect("operate");
+        assert_eq!(admin.change(&Change::CancelRunning, &[running.id], None).await.expect("cancel"), 1);
+        h.sql("DELETE FROM outbox_tasks WHERE event_type = 'A1'").await;
+        worker.expect([]).await;
+        worker.try_report(running, ACK).await;
+        worker.expect(["A2"]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_jobs_behind_a_dead_letter_start_once_the_limit_replaces_the_ordering() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1"), row("A", "A2")]).await;
+        let mut ordered = JobPolicy::default();
+        ordered.on_failed = OnFailed::Block;
+        let mut worker = Worker::declare(h.store().await, "default", &ordered).await;
+        let [first] = worker.expect(["A1"]).await;
+        worker.report(first, nack(true)).await;
+        worker.expect([]).await;
+        worker.replace_policy(&policy(Some(1))).await;
+        worker.expect(["A2"]).await;
     })
     .await;
 }
