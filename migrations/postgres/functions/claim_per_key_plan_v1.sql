@@ -16,7 +16,8 @@ begin
 
   -- 2. Lock the next parked rows of the next keys that have a free slot. The keys share the claim equally.
   next_keys as materialized (
-    select ctid as block_location, no, aggregate_type as key_type, aggregate_id as key_id, greatest(round_from, follow_from) as next_seq
+    select ctid as block_location, no, aggregate_type as key_type, aggregate_id as key_id,
+      greatest(round_from, follow_from) as next_seq
     from {schema}.outbox_blocked_keys
     where queue = p_queue and released and no >= p_block_from
       and (aggregate_type, aggregate_id) not in (select key_type, key_id from running where running_count >= p_max_per_key)

@@ -45,7 +45,8 @@ begin
       left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, round_from, v_plan.batch) next_row on true
       where b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks || array(
         select ctid from {schema}.outbox_blocked_keys
-        where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_block_from order by no limit v_max_window))),
+        where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_block_from
+        order by no limit v_max_window))),
     removed as (
       delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null))),
     moved as (

@@ -18,7 +18,8 @@ selected as materialized (
   union all
   select outcome, next_from, next_due_from, next_watch, next_watch_from, next_watch_due_from, next_block_from, next_retry_from,
     next_due_us, made_at, missed, more, epoch, event_ctid
-  from cursor, {schema}.outbox_claim_unordered_v2($1, $2, $3, null, $5, $6, $7, seq_from, due_from, $10, $11, $12, block_from, $17, $18)
+  from cursor,
+    {schema}.outbox_claim_unordered_v2($1, $2, $3, null, $5, $6, $7, seq_from, due_from, $10, $11, $12, block_from, $17, $18)
   where not (select $20))
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, next_block_from, next_retry_from, next_due_us, made_at, missed, more,
