@@ -129,7 +129,7 @@ async fn the_error_for_a_missing_privilege_contains_the_grant() -> Result<()> {
 /// Logical replication copies rows, but no sequences. Keys with higher numbers than new ones would get no turns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_numbers_of_blocked_keys_and_actions_continue_after_the_existing_rows() -> Result<()> {
-    let fixture = Fixture::new(Engine::Postgres, CONFIG.to_owned()).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, CONFIG.to_owned()).await?;
     let copied_rows = [
         "INSERT INTO outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, follow_from, released, no)
          OVERRIDING SYSTEM VALUE VALUES ('default', 'Order', '1', 0, 1, true, 500)",

@@ -154,8 +154,8 @@ fn count_steps(file: PathBuf) -> &'static AtomicU64 {
                     1,
                     Some(on_step),
                     std::ptr::from_ref(steps).cast_mut().cast(),
-                )
-            };
+                );
+            }
         }
         ffi::SQLITE_OK
     }
