@@ -197,7 +197,7 @@ fn select_ordered(
             && plan.claimable < limits.rows.max(MIN_JOB_KEYS)
             && scan.ready.max(scan.due) >= limits.scan_rows
         {
-            scan.park_later_jobs(&plan.pick, ready_end)?;
+            scan.park_later_jobs(&plan.pick, &plan.park, ready_end)?;
         }
         let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
         let ready = || rows().filter(|row| row.kind == CandidateKind::Ready).map(|row| row.seq);
@@ -548,18 +548,20 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
-    /// Parks the jobs that follow a selected job with the same key. Leasing that job blocks the key.
+    /// Parks the jobs that follow a selected job with the same key, unless they are in `parked`. Leasing that job
+    /// blocks the key.
     ///
     /// Without this, a short job would unblock its key before the next claim, and no claim would get past
     /// that key's backlog.
-    fn park_later_jobs(&self, pick: &[usize], ready_end: i64) -> Result<(), Error> {
+    fn park_later_jobs(&self, pick: &[usize], parked: &[usize], ready_end: i64) -> Result<(), Error> {
         let picked = pick.iter().map(|&index| &self.candidates[index]);
+        let parked: HashSet<i64> = parked.iter().map(|&index| self.candidates[index].seq).collect();
         let first_seqs: HashMap<usize, i64> = picked
             .filter(|row| self.keys.get(row.key).aggregate_type.0 != KEYLESS_JOB_TYPE.as_bytes())
             .map(|row| (row.key, row.seq))
             .collect();
         let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
-        for row in self.candidates.iter().filter(|row| row.seq <= ready_end) {
+        for row in self.candidates.iter().filter(|row| row.seq <= ready_end && !parked.contains(&row.seq)) {
             if !row.in_flight && first_seqs.get(&row.key).is_some_and(|&first| first < row.seq) {
                 statement.execute([row.seq, self.now])?;
             }
