@@ -98,15 +98,17 @@ async fn nothing_is_claimed_until_the_keys_of_all_retries_are_blocked() {
 }
 
 #[tokio::test]
-async fn a_failure_that_is_settled_after_ordering_was_turned_off_holds_up_nothing() {
+async fn a_failure_that_is_settled_after_ordering_was_turned_off_blocks_no_key() {
     on_each_engine(async |h| {
-        let (mut ordered, mut unordered) = relays_with_backlog(h, retry()).await;
-        h.make_due(&[]).await;
+        insert(h, &[row("A", "A1")]).await;
+        let mut ordered = Relay::new(h, 1).await;
         let in_flight = ordered.expect(&["A1"]).await;
-        let claim = unordered.rows().await;
-        unordered.publish(&claim).await;
+        Relay::with(h, |policy| policy.ordering = Ordering::None).await.expect_held().await;
         ordered.settle_all(&in_flight, retry()).await;
-        assert_eq!(unordered.drain().await.len(), 4);
+        assert!(h.blocks().await.is_empty());
+
+        insert(h, &[row("A", "A2")]).await;
+        ordered.expect_empty().await;
     })
     .await;
 }
