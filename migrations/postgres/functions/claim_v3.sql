@@ -1,5 +1,5 @@
 -- Claims a batch of events from an ordered queue, or selects jobs from it. The events of one key (aggregate_type and
--- aggregate_id) must be delivered in seq order, so a claim takes nothing from a key that has an event in flight.
+-- aggregate_id) must be delivered in seq order, so a claim skips every key that has an event in flight.
 --
 -- The claim functions use these terms:
 --   ready row       Its available_at is NULL. Ready rows are scanned in seq order.
@@ -34,7 +34,8 @@
 --   Rows     The claimed events follow, unsorted, because a sort would copy every payload. Of jobs, only event_ctid is
 --            returned, which the caller passes to outbox_lease_jobs_v2 in the same transaction. For a large claim, the
 --            outcome can be Locations instead: see the last stage.
---   Empty    There is nothing to claim. next_due_us is the time until the next row is due.
+--   Empty    There is nothing to claim. next_due_us is the time until the next row is due. For jobs, it is NULL if that
+--            is more than two seconds.
 --   Held     The remaining rows wait for events in flight, or for next_due_us because of the queue's limits.
 --   Busy     Nothing was claimed, but another attempt may succeed at once.
 --   Paused   The queue is paused.
