@@ -30,12 +30,21 @@ interface Body {
   error?: { message?: string };
 }
 
+export interface Claimed {
+  /** The jobs without their payloads. */
+  jobs: ClaimedJob[];
+  /** The response that has the payloads. */
+  response: string;
+  requestedAt: number;
+}
+
 export class Api {
   readonly #url: string;
   readonly #token: string | undefined;
   readonly #transport: typeof http | typeof https;
   readonly #agent: http.Agent;
   #hasReachedRelay = false;
+  #acceptsClaimInAck = true;
 
   constructor({ url, token }: Endpoint) {
     this.#url = url.replace(/\/+$/, "");
@@ -44,15 +53,15 @@ export class Api {
     this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_CONNECTION_TIMEOUT_MS });
   }
 
-  /** Returns the jobs without their payloads, the response that has them, and whether a limit holds back ready jobs. */
-  async claim(queue: string, fields: object, withdrawn: AbortSignal) {
+  /** Also returns whether a limit holds back ready jobs. */
+  async claim(queue: string, fields: object, withdrawn: AbortSignal): Promise<Claimed & { isHeldBack: boolean }> {
     const path = `/v1/queues/${encodeURIComponent(queue)}/claim`;
     const timeoutMs = CLAIM_WAIT_SECONDS * 1000 + REQUEST_TIMEOUT_MS;
     const request = JSON.stringify({ wait_seconds: CLAIM_WAIT_SECONDS, ...fields });
     const pick = ({ jobs, held_back }: Body) => jobs && { jobs, isHeldBack: held_back === true };
+    const requestedAt = performance.now();
     const [{ jobs, isHeldBack }, response] = await this.#post(path, request, timeoutMs, pick, withdrawn);
-    for (const job of jobs) job[job.payload_base64 ? "payload_base64" : "payload"] = undefined;
-    return { jobs, response, isHeldBack };
+    return { jobs: dropPayloads(jobs), response, requestedAt, isHeldBack };
   }
 
   /** Sends items that are already JSON, and returns the status of each. */
@@ -60,6 +69,25 @@ export class Api {
     const pick = ({ results }: Body) => (results?.length === items.length ? results : undefined);
     const [results] = await this.#post(`/v1/jobs/${action}`, `{"jobs":[${items.join()}]}`, timeoutMs, pick);
     return results.map((result) => result.status);
+  }
+
+  /** Like `report`, but also returns the jobs of the claim, if there are any. */
+  async ackAndClaim(items: string[], claim: object, timeoutMs: number): Promise<[string[], Claimed?]> {
+    if (this.#acceptsClaimInAck) {
+      const request = `{"jobs":[${items.join()}],"claim":${JSON.stringify(claim)}}`;
+      const pick = ({ results, jobs = [] }: Body) => (results?.length === items.length ? { results, jobs } : undefined);
+      const requestedAt = performance.now();
+      try {
+        const [{ results, jobs }, response] = await this.#post("/v1/jobs/ack", request, timeoutMs, pick);
+        const statuses = results.map((result) => result.status);
+        return jobs.length > 0 ? [statuses, { jobs: dropPayloads(jobs), response, requestedAt }] : [statuses];
+      } catch (error) {
+        // An older relay rejects the field. Any other cause of a rejection also fails the next request.
+        if (!(error instanceof WorkerError)) throw error;
+        this.#acceptsClaimInAck = false;
+      }
+    }
+    return [await this.report("ack", items, timeoutMs)];
   }
 
   /** Returns whether the relay's process responds. The path has no route, so the database is not involved. */
@@ -128,4 +156,9 @@ export class Api {
       withdrawn?.removeEventListener("abort", withdraw);
     }
   }
+}
+
+function dropPayloads(jobs: ClaimedJob[]): ClaimedJob[] {
+  for (const job of jobs) job[job.payload_base64 ? "payload_base64" : "payload"] = undefined;
+  return jobs;
 }

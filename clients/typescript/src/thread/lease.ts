@@ -10,6 +10,7 @@ import { releasePermit } from "../poison.js";
 import { REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
 import type { Context } from "./context.js";
 import { Latch } from "./latch.js";
+import type { SlotOwner } from "./reporter.js";
 
 /** How long a cancelled handler may take to stop before its job is reported anyway. */
 export const STOP_TIMEOUT_MS = 10_000;
@@ -38,14 +39,13 @@ export class Lease {
   #heartbeatAt: number;
   #isHeartbeatFailing = false;
 
-  /** `onRelease` is called when the job is reported and the application's thread is done with it. */
   constructor(
     private readonly context: Context,
     readonly job: ClaimedJob,
     readonly flags: Flags,
     private readonly timeoutSeconds: number,
     requestedAt: number,
-    private readonly onRelease: (lease: Lease) => void,
+    private readonly owner: SlotOwner,
   ) {
     // The response may be old if this process was suspended.
     this.#renewedAt = Math.min(requestedAt + (job.lease_offset_seconds ?? Infinity) * 1000, performance.now());
@@ -156,7 +156,7 @@ export class Lease {
   }
 
   #releaseIfDone(): void {
-    if (this.hasEnded && this.reported.isSet) this.onRelease(this);
+    if (this.hasEnded && this.reported.isSet) this.owner.release(this.job.token);
   }
 
   async #heartbeat(): Promise<void> {
@@ -188,15 +188,19 @@ export class Lease {
   /** Reports the outcome, and retries while the relay is unavailable or the job is locked. */
   async #record(outcome: Outcome): Promise<void> {
     let status = "busy";
+    // Only a handler that has ended can have the outcome `ack`, so an ack always frees a slot.
+    let mayRefill = outcome.action === "ack";
     for (let delayMs = 50, hasFailed = false; ; delayMs = Math.min(delayMs * 2, RETRY_INTERVAL_MS)) {
       try {
-        status = await this.#report(outcome, hasFailed);
+        status = await this.#report(outcome, hasFailed, mayRefill);
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         if (!hasFailed) this.#log("cannot record a job's outcome; retrying", error.message);
         hasFailed = true;
       }
       if (status !== "busy") break;
+      // If responses are being lost, each further claim would leave more jobs waiting for their leases to expire.
+      mayRefill = false;
       await sleep((delayMs * (1 + Math.random())) / 2);
     }
     if (status === "ok" && outcome.warning) this.#log("job failed", outcome.warning);
@@ -207,9 +211,10 @@ export class Lease {
     }
   }
 
-  #report({ action, fields, resetsLostCount, reason }: Outcome, isRetry: boolean): Promise<string> {
+  #report({ action, fields, resetsLostCount, reason }: Outcome, isRetry: boolean, mayRefill: boolean): Promise<string> {
     const { reporter } = this.context;
     const item = { token: this.job.token, ...fields };
+    if (mayRefill) return reporter.ackAndRefill(item, this.owner);
     const resets = resetsLostCount && this.job.lost_count > 0;
     if (!resets && !reason) return reporter.report(action, item, isRetry);
     const extras = { ...(resets && { reset_lost_count: true }), ...(reason && { reason }) };

@@ -2,12 +2,13 @@
 
 import { WorkerError } from "../errors.js";
 import { Flags } from "../flags.js";
-import { type ClaimedJob, type QueueSettings, REQUEUE, snooze } from "../messages.js";
+import { type QueueSettings, REQUEUE, snooze } from "../messages.js";
 import { admit } from "../poison.js";
-import { Unavailable } from "./api.js";
+import { type Claimed, Unavailable } from "./api.js";
 import type { Context } from "./context.js";
 import { Latch } from "./latch.js";
 import { Lease } from "./lease.js";
+import type { SlotOwner } from "./reporter.js";
 
 const MAX_JOBS_PER_CLAIM = 100;
 
@@ -17,11 +18,13 @@ const ABANDONED_SLOTS_TIMEOUT_MS = 10_000;
 /** With `once`, how often an empty queue is tried again while other jobs run. A handler may wait for its own job there. */
 const EMPTY_QUEUE_INTERVAL_MS = 1000;
 
-export class Queue {
+export class Queue implements SlotOwner {
   /** A job uses a slot until it is reported and its handler has ended. */
   readonly leases = new Map<string, Lease>();
   #wakeUp = new Latch();
   #isPaused = false;
+  /** The number of claims whose jobs are waiting for a renewed lease or for the snooze of a surplus suspect. */
+  #pendingStarts = 0;
 
   constructor(
     private readonly context: Context,
@@ -53,23 +56,22 @@ export class Queue {
   }
 
   async claimJobs(withdrawn: AbortSignal): Promise<void> {
-    const { settings, stopping, completion } = this.context;
+    const { stopping, completion } = this.context;
     const { name: queue, concurrency } = this.settings;
     let [isFailing, wasHeldBack] = [false, false];
     while (!stopping.isSet) {
-      const max = Math.min(concurrency - this.leases.size, MAX_JOBS_PER_CLAIM);
-      if (max <= 0 || this.#isPaused) {
+      const freeSlots = concurrency - this.leases.size;
+      if (freeSlots <= 0 || this.#isPaused) {
         await (this.#wakeUp = new Latch()).wait();
         continue;
       }
       try {
         const wait = completion && { wait_seconds: wasHeldBack ? EMPTY_QUEUE_INTERVAL_MS / 1000 : 0 };
-        const request = { worker: settings.name, lease_seconds: settings.lease, max, ...wait };
-        const requestedAt = performance.now();
+        const request = { ...this.#claimFields(freeSlots), ...wait };
         const onEmpty = completion?.beginClaim(queue);
-        const { jobs, response, isHeldBack } = await this.context.api().claim(queue, request, withdrawn);
+        const { isHeldBack, ...claimed } = await this.context.api().claim(queue, request, withdrawn);
         [isFailing, wasHeldBack] = [false, isHeldBack];
-        if (jobs.length > 0) await this.#start(jobs, response, requestedAt);
+        if (claimed.jobs.length > 0) await this.start(claimed);
         else if (!isHeldBack && onEmpty?.() && !stopping.isSet) {
           await (this.#wakeUp = new Latch()).wait(EMPTY_QUEUE_INTERVAL_MS);
         }
@@ -84,12 +86,17 @@ export class Queue {
     }
   }
 
-  async #start(jobs: ClaimedJob[], response: string, requestedAt: number): Promise<void> {
+  claimForAck(freedSlots: number): object | undefined {
+    if (this.context.stopping.isSet || this.#isPaused || this.#pendingStarts > 0) return undefined;
+    return { queue: this.settings.name, ...this.#claimFields(freedSlots) };
+  }
+
+  async start({ jobs, response, requestedAt }: Claimed): Promise<void> {
     const { settings, stopping, completion } = this.context;
     const flags = Flags.allocate(jobs.length);
     const leases = jobs.map((job, index) => {
       const timeout = this.settings.timeouts.get(job.event_type ?? "") ?? settings.timeout ?? Infinity;
-      return new Lease(this.context, job, new Flags(flags, index), timeout, requestedAt, this.#release);
+      return new Lease(this.context, job, new Flags(flags, index), timeout, requestedAt, this);
     });
     for (const lease of leases) {
       this.leases.set(lease.job.token, lease);
@@ -98,18 +105,25 @@ export class Queue {
       else if (!admit(lease.job, lease.flags, settings.suspectPermit)) lease.withdraw(snooze(1 + Math.random()));
     }
     this.onClaim();
+    this.#pendingStarts++;
     // If the lease has ended, another worker may already be running the job.
     const expired = leases.filter((lease) => lease.hasExpired && !lease.flags.isWithdrawn);
     await Promise.all(expired.map((lease) => lease.renewOrDrop()));
     // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
     for (const lease of leases) if (lease.flags.isWithdrawn) await lease.reported.wait();
+    this.#pendingStarts--;
     const now = performance.now();
     for (const lease of leases) lease.handOver(now);
     this.context.send({ type: "start", response, flags });
   }
 
-  readonly #release = (lease: Lease): void => {
-    this.leases.delete(lease.job.token);
-    this.wake();
-  };
+  release(token: string): void {
+    this.leases.delete(token);
+    if (this.leases.size < this.settings.concurrency) this.wake();
+  }
+
+  #claimFields(slots: number): object {
+    const { name, lease } = this.context.settings;
+    return { worker: name, lease_seconds: lease, max: Math.min(slots, MAX_JOBS_PER_CLAIM) };
+  }
 }

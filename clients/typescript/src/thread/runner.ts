@@ -53,7 +53,7 @@ export class Runner {
     this.#relay = relay;
     const wakeQueues = () => this.#queues.forEach((queue) => queue.wake());
     const completion = settings.once ? new Completion(settings.queues.length, wakeQueues, () => stopping.set()) : undefined;
-    this.#context = { settings, api, reporter: new Reporter(api), stopping, completion, send, log, fail };
+    this.#context = { settings, api, reporter: new Reporter(api, fail), stopping, completion, send, log, fail };
     const keepChecking = () => (this.#checkTimer ??= setInterval(() => this.#onTimer(), CHECK_INTERVAL_MS));
     this.#queues = settings.queues.map((queue) => new Queue(this.#context, queue, keepChecking));
   }
@@ -103,8 +103,13 @@ export class Runner {
   }
 
   async #allReported(timeoutMs: number): Promise<boolean> {
-    const results = await Promise.all(this.#leases().map((lease) => lease.reported.wait(timeoutMs)));
-    return results.every(Boolean);
+    const deadline = performance.now() + timeoutMs;
+    // An ack that was sent before the shutdown can return further jobs, which are then requeued.
+    while (this.#leases().some((lease) => !lease.reported.isSet)) {
+      const results = await Promise.all(this.#leases().map((lease) => lease.reported.wait(deadline - performance.now())));
+      if (!results.every(Boolean)) return false;
+    }
+    return true;
   }
 
   #check(): void {
