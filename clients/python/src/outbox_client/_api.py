@@ -34,20 +34,34 @@ class Api(Connection):
     def claim(self, queue: str, fields: dict[str, object], wait: int) -> tuple[list[dict[str, Any]], bool]:
         """Returns the jobs, and whether the queue is holding back ready jobs, for example under a limit."""
         path, body = f"/v1/queues/{quote(queue, safe='')}/claim", {**fields, "wait_seconds": wait}
-        response = self._post(path, body, CLAIM_WAIT + REQUEST_TIMEOUT, "jobs")
+        response = self._post(path, json.dumps(body), CLAIM_WAIT + REQUEST_TIMEOUT, "jobs")
         return response["jobs"], "held_back" in response
 
     def report(
         self, action: str, items: Sequence[Mapping[str, object]], timeout: float = REQUEST_TIMEOUT
     ) -> dict[str, str]:
         """Returns the status of each token."""
-        results = self._post(f"/v1/jobs/{action}", {"jobs": items}, timeout, "results")["results"]
-        return {result["token"]: result["status"] for result in results}
+        return _statuses(self._post(f"/v1/jobs/{action}", json.dumps({"jobs": items}), timeout, "results"))
 
-    def _post(self, path: str, body: object, timeout: float, key: str) -> dict[str, Any]:
+    def ack_and_claim(
+        self, items: Sequence[Mapping[str, object]], claim: Mapping[str, object]
+    ) -> tuple[dict[str, str], list[dict[str, Any]]]:
+        """Returns the status of each token, and the claimed jobs."""
+        if self._relay.accepts_claim_in_ack:
+            acks = json.dumps({"jobs": items})
+            body = f'{acks[:-1]}, "claim": {json.dumps(claim)}}}'
+            try:
+                response = self._post("/v1/jobs/ack", body, REQUEST_TIMEOUT, "results", retry_body=acks)
+                return _statuses(response), response.get("jobs", [])
+            except WorkerError:
+                # An older relay rejects the field. Any other rejection also fails the next request.
+                self._relay.accepts_claim_in_ack = False
+        return self.report("ack", items), []
+
+    def _post(self, path: str, body: str, timeout: float, key: str, retry_body: str = "") -> dict[str, Any]:
         """Returns the response, which has a list under `key`."""
         try:
-            status, text = self.request("POST", path, json.dumps(body).encode(), timeout)
+            status, text = self.request("POST", path, body.encode(), timeout, retry_body.encode())
         except NETWORK_ERRORS as error:
             raise Unavailable(self._describe(path, f"failed: {type(error).__name__}: {error}")) from None
         with suppress(LookupError, RecursionError, TypeError, ValueError):
@@ -66,6 +80,10 @@ class Api(Connection):
         if token:
             cause = cause.replace(token, "[token]")
         return f"POST {address.url if address else ''}{path} {cause}"
+
+
+def _statuses(response: dict[str, Any]) -> dict[str, str]:
+    return {result["token"]: result["status"] for result in response["results"]}
 
 
 def _relay_error(text: str) -> str | None:

@@ -2,9 +2,11 @@
 
 import asyncio
 import random
+import threading
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
+from typing import Any
 
 from ._api import CLAIM_WAIT, MAX_JOBS_PER_CLAIM, Api, Unavailable
 from ._claimed import ClaimedJob, log
@@ -31,24 +33,25 @@ class Claimer:
         executor: Executor,
         on_outcome: Callable[[ClaimedJob], None],
         on_drained: Callable[[], None],
+        is_stopping: Callable[[], bool],
+        spawn: Callable[[str, Callable[[], None]], object],
     ) -> None:
         self._queue, self._settings, self._relay, self._slots = queue, settings, relay, slots
         self._api, self._executor, self._on_outcome = Api(relay), executor, on_outcome
-        self._on_drained = on_drained
-        self._is_stopping = self.is_paused = False
+        self._on_drained, self._is_stopping, self._spawn = on_drained, is_stopping, spawn
+        self.is_paused = False
+        # Held while claimed jobs wait for a renewed lease or for the snooze of a surplus suspect.
+        self._delayed_start = threading.Lock()
 
     def run(self) -> None:
         queue, is_failing, wait = self._queue, False, 0 if self._settings.once else CLAIM_WAIT
-        request: dict[str, object] = {"worker": self._settings.name}
-        if self._settings.lease is not None:
-            request["lease_seconds"] = self._settings.lease
         with closing(self._api):
             while free_slots := self._wait_for_slots():
                 requested_at, address, outcomes = time.monotonic(), self._relay.address, self._slots.outcomes
                 try:
-                    jobs, is_held_back = self._api.claim(queue, {**request, "max": free_slots}, wait)
+                    claimed, is_held_back = self._api.claim(queue, self._claim_fields(free_slots), wait)
                 except Unavailable as error:
-                    if not is_failing and not self._is_stopping:
+                    if not is_failing and not self._is_stopping():
                         log.warning("cannot claim jobs; retrying: queue=%r cause=%r", queue, str(error))
                     is_failing = True
                     self._back_off(address)
@@ -56,14 +59,33 @@ class Claimer:
                 if is_failing:
                     log.info("claiming jobs again: queue=%r", queue)
                 is_failing = False
-                callbacks = self._on_outcome, self._slots.release
-                self._start([ClaimedJob(queue, fields, requested_at, *callbacks) for fields in jobs])
+                jobs = self.create_jobs(claimed, requested_at)
+                self._slots.take(jobs)
+                self._start(jobs)
                 if self._settings.once:
                     wait = _ONCE_POLL_INTERVAL if is_held_back else 0
                     self._stop_if_drained(None if jobs or is_held_back else outcomes)
 
+    def claim_for_ack(self, freed_slots: int) -> dict[str, object] | None:
+        """Returns the claim for the slots that an ack frees, or `None` if the queue must not claim now."""
+        if self._is_stopping() or self.is_paused or self._delayed_start.locked():
+            return None
+        return {"queue": self._queue, **self._claim_fields(freed_slots)}
+
+    def create_jobs(self, claimed: list[dict[str, Any]], requested_at: float) -> list[ClaimedJob]:
+        callbacks = self._on_outcome, self._slots.release
+        return [ClaimedJob(self._queue, fields, requested_at, *callbacks) for fields in claimed]
+
+    def start_without_blocking(self, jobs: list[ClaimedJob]) -> None:
+        """Starts the jobs of an ack's claim. The reporter must not wait for a snooze that it has to send."""
+        if all(job.may_start and not _is_suspect(job) for job in jobs):
+            self._start(jobs)
+        else:
+            # The claimer's own thread may be in a long poll.
+            self._spawn("starter", lambda: self._start(jobs))
+
     def stop(self) -> None:
-        self._is_stopping = True
+        """Interrupts the claimer's waits. Call it when `is_stopping` has become true."""
         self._api.withdraw()
         self._slots.notify()
 
@@ -80,47 +102,61 @@ class Claimer:
                 loop.call_soon_threadsafe(resume)
 
     def _wait_for_slots(self) -> int:
-        """Returns the number of jobs to claim, or 0 if the worker is stopping."""
+        """Returns the number of free slots, or 0 if the worker is stopping."""
 
         def free() -> int:
             return self._settings.slots(self._queue) - self._slots.used(self._queue)
 
         self._slots.wait_for(
-            lambda: self._is_stopping or (free() and self._relay.address and not self.is_paused)
+            lambda: self._is_stopping() or (free() and self._relay.address and not self.is_paused)
         )
-        return 0 if self._is_stopping else min(free(), MAX_JOBS_PER_CLAIM)
+        return 0 if self._is_stopping() else free()
 
     def _stop_if_drained(self, empty_since: int | None) -> None:
         if self._slots.note_claim(self._queue, empty_since):
             self._on_drained()
         if empty_since is not None:
             self._slots.wait_for(
-                lambda: self._is_stopping or self._slots.outcomes != empty_since, _ONCE_POLL_INTERVAL
+                lambda: self._is_stopping() or self._slots.outcomes != empty_since, _ONCE_POLL_INTERVAL
             )
 
     def _back_off(self, address: object) -> None:
         # A new address means that the engine has been restarted.
         self._slots.wait_for(
-            lambda: self._is_stopping or self._relay.address is not address, random.uniform(1, 2)
+            lambda: self._is_stopping() or self._relay.address is not address, random.uniform(1, 2)
         )
 
+    def _claim_fields(self, slots: int) -> dict[str, object]:
+        fields: dict[str, object] = {"worker": self._settings.name, "max": min(slots, MAX_JOBS_PER_CLAIM)}
+        if self._settings.lease is not None:
+            fields["lease_seconds"] = self._settings.lease
+        return fields
+
     def _start(self, jobs: list[ClaimedJob]) -> None:
-        self._slots.take(jobs)
-        self._slots.wait_for(lambda: self._is_stopping or all(job.may_start or job.outcome for job in jobs))
-        admitted, declined = [], []
+        """Blocks only if a job is a suspect or its lease has ended."""
+        self._delay_start(lambda: self._is_stopping() or all(job.may_start or job.outcome for job in jobs))
+        is_declining = self._is_stopping() or self.is_paused
+        admitted, surplus = [], []
         for job in jobs:
-            is_suspect = job.fields["lost_count"] >= _SUSPECT_LOST_COUNT
             if job.outcome:  # Its heartbeat has failed.
                 continue
-            if self._is_stopping or self.is_paused:
+            if is_declining:
                 job.end(REQUEUE)
-            elif is_suspect and not suspect_permit.acquire(blocking=False):
+            elif _is_suspect(job) and not suspect_permit.acquire(blocking=False):
                 job.end(snooze(random.uniform(1, 2)))
+                surplus.append(job)
             else:
-                job.has_suspect_permit = is_suspect
+                job.has_suspect_permit = _is_suspect(job)
                 admitted.append(job)
-                continue
-            declined.append(job)
         # Surplus suspects are snoozed before any job starts, because a poison job may crash the process.
-        self._slots.wait_for(lambda: all(job.is_recorded for job in declined))
+        self._delay_start(lambda: all(job.is_recorded for job in surplus))
         self._executor.submit(admitted, self._slots.used(self._queue))
+
+    def _delay_start(self, condition: Callable[[], bool]) -> None:
+        if not condition():
+            with self._delayed_start:
+                self._slots.wait_for(condition)
+
+
+def _is_suspect(job: ClaimedJob) -> bool:
+    return bool(job.fields["lost_count"] >= _SUSPECT_LOST_COUNT)

@@ -57,6 +57,7 @@ class Relay:
     def __init__(self, address: Address | None, token: str | None) -> None:
         self.address, self.token = address, None if token is None else token.strip()
         self.has_accepted_a_request = False
+        self.accepts_claim_in_ack = True
         self.headers = {"Content-Type": "application/json"}
         if self.token is not None:
             if not isinstance(self.token, str) or not re.fullmatch(r"[ -~]+", self.token):
@@ -74,8 +75,13 @@ class Connection:
         self._used_at = 0.0
         self._is_withdrawn = False
 
-    def request(self, method: str, path: str, body: bytes | None, timeout: float) -> tuple[int, str]:
-        """Returns the response's status and body, or raises one of `NETWORK_ERRORS`."""
+    def request(
+        self, method: str, path: str, body: bytes | None, timeout: float, retry_body: bytes | None = None
+    ) -> tuple[int, str]:
+        """Returns the response's status and body, or raises one of `NETWORK_ERRORS`.
+
+        `retry_body` replaces `body` if the request is sent a second time.
+        """
         address = self._relay.address
         if address is None:
             raise ConnectionError("the engine is not running")
@@ -85,6 +91,7 @@ class Connection:
             # The server may have closed the connection while it was idle.
             with suppress(ConnectionError, ssl.SSLError):
                 return self._send(self._http, method, path, body, timeout)
+            body = retry_body or body
         self.close()
         self._http, self._address = address.connect(min(timeout, REQUEST_TIMEOUT)), address
         return self._send(self._http, method, path, body, timeout)

@@ -30,6 +30,7 @@ class Executor:
         self._handlers = settings.handlers[queue]
         # Threads are reused, so that thread-local database connections are reused too.
         self._threads = 0
+        self._threads_lock = threading.Lock()
         self._ready: SimpleQueue[ClaimedJob | None] = SimpleQueue()
 
     def submit(self, jobs: list[ClaimedJob], used_slots: int) -> None:
@@ -55,10 +56,12 @@ class Executor:
             while job := self._ready.get():
                 self._run_on_thread(job)
 
-        while self._threads < total:
-            # As a daemon, a handler that never returns cannot keep the process alive.
-            threading.Thread(target=serve, name="outbox_handler", daemon=True).start()
-            self._threads += 1
+        # The claimer and the reporter both submit jobs.
+        with self._threads_lock:
+            while self._threads < total:
+                # As a daemon, a handler that never returns cannot keep the process alive.
+                threading.Thread(target=serve, name="outbox_handler", daemon=True).start()
+                self._threads += 1
 
     def _run_on_thread(self, claimed: ClaimedJob) -> None:
         try:

@@ -4,12 +4,13 @@ import json
 import logging
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 from queue import Empty, SimpleQueue
 
 from ._api import MAX_ITEMS_PER_REPORT, Api, Unavailable, WorkerError
 from ._claimed import ClaimedJob, log
+from ._claimer import Claimer
 from ._connection import Relay
 from ._outcome import ACKED_IN_SQL, REQUEUE
 from ._slots import Slots
@@ -24,7 +25,10 @@ _Batch = dict[ClaimedJob, dict[str, object]]
 
 
 class Reporter:
-    """A batch is whatever has finished during the previous request, so no outcome waits for a timer."""
+    """A batch is whatever has finished during the previous request, so no outcome waits for a timer.
+
+    A batch of acks also claims the jobs that take over its slots.
+    """
 
     def __init__(self, relay: Relay, slots: Slots, on_error: Callable[[WorkerError], None]) -> None:
         self._api, self._slots, self._on_error = Api(relay), slots, on_error
@@ -39,18 +43,22 @@ class Reporter:
         self._is_closed = True
         self._finished.put(None)
 
-    def run(self) -> None:
+    def run(self, claimers: Mapping[str, Claimer]) -> None:
         retries: list[ClaimedJob] = []
         delay, retry_at = _MIN_RETRY_DELAY, 0.0
         with closing(self._api):
             while not self._is_closed:
                 jobs = self._take(max(0, retry_at - time.monotonic()) if retries else None)
+                has_retries = False
                 if not retries:
                     delay = _MIN_RETRY_DELAY
                 elif time.monotonic() >= retry_at:
                     jobs, retries, delay = retries + jobs, [], min(delay * 2, _MAX_RETRY_DELAY)
+                    has_retries = True
                 for action, batch in _batches(jobs):
-                    self._record(action, batch)
+                    # If responses are being lost, a claim in each retry would strand more and more jobs.
+                    may_claim = action == "ack" and not has_retries
+                    self._record(action, batch, claimers if may_claim else {})
                 if not retries:
                     retry_at = time.monotonic() + delay * random.uniform(0.5, 1)
                 retries += [job for job in jobs if not job.is_recorded]
@@ -62,9 +70,18 @@ class Reporter:
             jobs += [self._finished.get() for _ in range(self._finished.qsize())]
         return [job for job in jobs if job]
 
-    def _record(self, action: str, batch: _Batch) -> None:
+    def _record(self, action: str, batch: _Batch, claimers: Mapping[str, Claimer]) -> None:
+        # A request can claim from only one queue. The claimers of the other queues fill their slots.
+        queue, items = next(iter(batch)).queue, list(batch.values())
+        claimer, successors = claimers.get(queue), []
         try:
-            statuses = self._send(action, list(batch.values()))
+            # Only a handler that has ended can have the outcome `ack`, so an ack always frees a slot.
+            if claimer and (claim := claimer.claim_for_ack(sum(job.queue == queue for job in batch))):
+                requested_at = time.monotonic()
+                statuses, claimed = self._api.ack_and_claim(items, claim)
+                successors = claimer.create_jobs(claimed, requested_at)
+            else:
+                statuses = self._send(action, items)
         except Unavailable as error:
             for job in batch.keys() - self._warned:
                 job.warn("cannot record a job's outcome; retrying", error)
@@ -78,7 +95,9 @@ class Reporter:
             for job in settled:
                 _log(job, statuses[job.token])
         self._warned.difference_update(settled)
-        self._slots.record(settled)
+        self._slots.record(settled, successors)
+        if claimer and successors:
+            claimer.start_without_blocking(successors)
 
     def _send(self, action: str, items: list[dict[str, object]]) -> dict[str, str]:
         try:

@@ -57,14 +57,18 @@ class Runner:
     def _work(self, slots: Slots, loop: asyncio.AbstractEventLoop) -> None:
         settings, relay = self._settings, self._relay
         reporter = Reporter(relay, slots, self._fail)
-        executors = {
-            queue: Executor(queue, settings, loop, lambda: self._is_stopping) for queue in settings.handlers
-        }
+
+        def is_stopping() -> bool:
+            return self._is_stopping
+
+        executors = {queue: Executor(queue, settings, loop, is_stopping) for queue in settings.handlers}
         claimers = {
-            queue: Claimer(queue, settings, relay, slots, executor, reporter.add, self.stop)
+            queue: Claimer(
+                queue, settings, relay, slots, executor, reporter.add, self.stop, is_stopping, self._spawn
+            )
             for queue, executor in executors.items()
         }
-        self._spawn("reporter", reporter.run)
+        self._spawn("reporter", reporter.run, claimers)
         self._spawn("heartbeats", renew_leases, relay, slots, self._fail)
         self._spawn("watchdog", watch, settings, slots, claimers, loop, self._fail)
         threads = [self._spawn("claimer", claimer.run) for claimer in claimers.values()]

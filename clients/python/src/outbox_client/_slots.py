@@ -15,6 +15,8 @@ suspect_permit = threading.Lock()
 class Slots:
     def __init__(self, queues: Iterable[str]) -> None:
         self._changed = threading.Condition()
+        # What the threads in `wait_for` are waiting for.
+        self._conditions: list[Callable[[], object]] = []
         self._jobs: dict[str, set[ClaimedJob]] = {queue: set() for queue in queues}
         self._closed = threading.Event()
         # The number of outcomes that have been recorded. Each can make further jobs ready.
@@ -23,7 +25,8 @@ class Slots:
         self._empty_since: dict[str, int | None] = dict.fromkeys(self._jobs)
 
     def used(self, queue: str) -> int:
-        return len(self._jobs[queue])
+        with self._changed:
+            return len(self._jobs[queue])
 
     def jobs(self) -> list[ClaimedJob]:
         with self._changed:
@@ -33,10 +36,13 @@ class Slots:
         with self._changed:
             for job in jobs:
                 self._jobs[job.queue].add(job)
-            self._changed.notify_all()
+            self.notify()
 
-    def record(self, jobs: list[ClaimedJob]) -> None:
+    def record(self, jobs: list[ClaimedJob], successors: Iterable[ClaimedJob] = ()) -> None:
+        """`successors` take over slots of these jobs in the same step, so no thread sees those slots free."""
         with self._changed:
+            for job in successors:
+                self._jobs[job.queue].add(job)
             for job in jobs:
                 job.is_recorded = True
             self.outcomes += len(jobs)
@@ -60,16 +66,22 @@ class Slots:
                     if job.has_suspect_permit:
                         job.has_suspect_permit = False
                         suspect_permit.release()
-            self._changed.notify_all()
+            self.notify()
 
     def wait_for(self, condition: Callable[[], object], timeout: float | None = None) -> bool:
         """Checks the condition after each change to the slots, and after each call of `notify`."""
         with self._changed:
-            return bool(self._changed.wait_for(condition, timeout))
+            self._conditions.append(condition)
+            try:
+                return bool(self._changed.wait_for(condition, timeout))
+            finally:
+                self._conditions.remove(condition)
 
     def notify(self) -> None:
         with self._changed:
-            self._changed.notify_all()
+            # Checking the conditions here is much cheaper than waking their threads for every job.
+            if any(condition() for condition in self._conditions):
+                self._changed.notify_all()
 
     def scans(self) -> Iterator[list[ClaimedJob]]:
         """Yields the jobs at short intervals until `close` is called. It sleeps while there are none."""
