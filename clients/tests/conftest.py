@@ -84,9 +84,11 @@ def language(request):
 def start_worker(language, node_app, start, tmp_path):
     """Starts worker.py or its equivalent. Without a URL, the worker gets its jobs from `database`."""
 
-    def start_program(url, *, queue="mail", database=None, environment=None, **options):
+    def start_program(url, *, queue="mail", second_queue=None, database=None, environment=None, **options):
         options = ({"token": TOKEN} if url else {"engine": os.environ["OUTBOX_BIN"]}) | options
         settings = {"url": url, "queue": queue, "options": options}
+        if second_queue:
+            settings["second_queue"] = second_queue
         if database:
             settings["database"] = {"url": database.url, "schema": database.schema}
         if language == "python":

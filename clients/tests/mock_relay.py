@@ -5,11 +5,15 @@ import select
 import threading
 import time
 import uuid
+from collections import Counter
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 # A 404 without the relay's error body, as a proxy returns while it has no route.
 PROXY_404 = object()
+
+# The connection closes instead of returning the response.
+LOST_RESPONSE = object()
 
 
 class MockRelay:
@@ -29,6 +33,18 @@ class MockRelay:
         self.may_return_jobs = threading.Event()
         self.may_return_jobs.set()
         self.withdrawn_claims = 0
+        # The same for the claim in an ack.
+        self.may_return_jobs_with_ack = threading.Event()
+        self.may_return_jobs_with_ack.set()
+        # For each request that reports outcomes, its field `claim` or None.
+        self.report_claims = []
+        # An older relay rejects that field, and a current one may return no jobs although it has some.
+        self.rejects_claim_in_ack = self.ignores_claim_in_ack = False
+        # A queue that gets a new job for each one that is claimed.
+        self.endless_queue = None
+        # By queue, the largest number of jobs that were claimed and not yet reported.
+        self.max_leases = Counter()
+        self._leases = {}
         # Each report as (number of items, bytes).
         self.report_sizes = []
         # The items of the reports that have been answered with statuses.
@@ -36,7 +52,7 @@ class MockRelay:
         # The actions of the requests that were sent on dropped connections.
         self.dropped = []
         self.dropped_at = 0
-        self._jobs, self._lock = [], threading.Lock()
+        self._jobs, self._lock = [], threading.RLock()
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
         self._server.relay = self
         if tls:
@@ -46,6 +62,7 @@ class MockRelay:
 
     def close(self):
         self.may_return_jobs.set()
+        self.may_return_jobs_with_ack.set()
         self._server.shutdown()
         self._server.server_close()
 
@@ -72,13 +89,25 @@ class MockRelay:
         """Ignores all further requests on the open connections, as a firewall does after an idle timeout."""
         self.dropped_at = time.monotonic()
 
-    def take_jobs(self, count, is_withdrawn):
+    def take_jobs(self, queue, count, is_withdrawn=lambda: False):
         with self._lock:
             # With this check inside the lock, a dead worker cannot take a job that was added after its death.
             if is_withdrawn():
                 return []
-            jobs, self._jobs = self._jobs[:count], self._jobs[count:]
+            jobs = [job for job in self._jobs if job["queue"] == queue][:count]
+            for job in jobs:
+                self._jobs.remove(job)
+                self._leases[job["token"]] = queue
+                if queue == self.endless_queue:
+                    self.add_job(job["event_type"], queue=queue)
+            self.max_leases |= Counter(self._leases.values())
             return jobs
+
+    def end_leases(self, results):
+        with self._lock:
+            for result in results:
+                if result["status"] != "busy":
+                    self._leases.pop(result["token"], None)
 
     def next_response(self, action, fields):
         with self._lock:
@@ -116,30 +145,45 @@ class _Handler(BaseHTTPRequestHandler):
         if self._connected_at < relay.dropped_at:
             relay.dropped.append(action)
             return
+        if action not in ("claim", "heartbeat"):
+            relay.report_claims.append(body.get("claim"))
+        if "claim" in body and relay.rejects_claim_in_ack:
+            error = {"code": "invalid_request", "message": "unknown field `claim`"}
+            self._respond(400, json.dumps({"error": error}))
+            return
         items = [body] if action == "claim" else body["jobs"]
         responses = [relay.next_response(action, item) for item in items]
         failure = next((response for response in responses if not isinstance(response, str)), None)
         if failure is PROXY_404:
             self._respond(404, "<h1>Not Found</h1>")
+        elif failure is LOST_RESPONSE:
+            self.close_connection = True
         elif failure:
             error = {"code": "scripted", "message": f"rejected {self.headers['Authorization']}"}
             self._respond(failure, json.dumps({"error": error}))
         elif action == "claim":
-            self._wait_for_jobs(body["max"])
+            self._wait_for_jobs(self.path.split("/")[-2], body)
         else:
             relay.report_sizes.append((len(items), size))
             time.sleep(relay.latency)
             pairs = zip(items, responses, strict=True)
             results = [{"token": item["token"], "status": status} for item, status in pairs]
-            self._respond(200, json.dumps({"results": results}))
+            response = {"results": results}
+            if action != "heartbeat":
+                relay.end_leases(results)
+            if claim := body.get("claim"):
+                is_ignored = relay.ignores_claim_in_ack or "busy" in responses
+                response["jobs"] = [] if is_ignored else relay.take_jobs(claim["queue"], claim["max"])
+                relay.may_return_jobs_with_ack.wait()
+            self._respond(200, json.dumps(response))
             relay.answered.extend(items)
 
-    def _wait_for_jobs(self, count):
+    def _wait_for_jobs(self, queue, claim):
         def is_withdrawn(timeout=0):
             return bool(select.select([self.connection], [], [], timeout)[0])
 
         relay = self.server.relay
-        while not (jobs := relay.take_jobs(count, is_withdrawn)):
+        while not (jobs := relay.take_jobs(queue, claim["max"], is_withdrawn)) and claim["wait_seconds"]:
             if is_withdrawn(0.02):
                 relay.withdrawn_claims += 1
                 self.close_connection = True

@@ -10,6 +10,16 @@ all_workers = pytest.mark.parametrize("language", ["python", "typescript", "rust
 SHORT_LEASE = 12
 
 
+def requeue(job_id):
+    """Returns the item with which a worker requeues a job of the scripted relay."""
+    return {"token": f"{job_id}.1", "delay_seconds": 0}
+
+
+def wait_for_requests(worker, mock, action, count=1):
+    worker.wait_until(lambda: len(mock.sent(action)) >= count)
+    return mock.sent(action)
+
+
 def wait_until_started(worker, *job_ids):
     for job_id in job_ids:
         worker.wait_for(f"started {job_id}")

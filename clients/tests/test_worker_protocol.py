@@ -8,22 +8,13 @@ from contextlib import closing
 import pytest
 
 from mock_relay import PROXY_404, MockRelay
-from scenarios import wait_until_started
+from scenarios import requeue, wait_for_requests, wait_until_started
 from servers import TOKEN
 
 # The lease, in seconds, of tests that wait for a whole lease. Two thirds of it remain at a heartbeat, so a
 # stall of 5 seconds does not end it early.
 MIN_LEASE = 9
 MIN_REMAINING_LEASE = MIN_LEASE * 2 // 3
-
-
-def requeue(job_id):
-    return {"token": f"{job_id}.1", "delay_seconds": 0}
-
-
-def wait_for_requests(worker, mock, action, count=1):
-    worker.wait_until(lambda: len(mock.sent(action)) >= count)
-    return mock.sent(action)
 
 
 def test_the_options_are_sent_with_a_claim(mock, start_worker):

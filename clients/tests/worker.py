@@ -13,6 +13,7 @@ import time
 from contextlib import closing
 
 from outbox_client import Permanent, Snooze, Worker, enqueue_job
+from outbox_client._group import WorkerGroup
 
 settings = json.loads(sys.argv[1])
 if not settings["url"]:
@@ -137,4 +138,8 @@ def work_and_copy(job):
     copy(job)
 
 
-worker.run()
+if "second_queue" in settings:
+    handlers = dict.fromkeys([settings["queue"], settings["second_queue"]], worker._handlers)
+    WorkerGroup(handlers, [], url=settings["url"], **settings["options"]).run()
+else:
+    worker.run()

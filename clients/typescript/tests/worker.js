@@ -5,9 +5,9 @@ import { existsSync, writeSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { enqueueJob, Permanent, Snooze, Worker } from "outbox-client";
+import { defineJob, enqueueJob, Permanent, Snooze, Worker } from "outbox-client";
 
-const { url, queue, options: { once, ...options }, database } = JSON.parse(process.argv[2]);
+const { url, queue, second_queue: secondQueue, options: { once, ...options }, database } = JSON.parse(process.argv[2]);
 const schema = database?.schema ?? undefined;
 const worker = url ? new Worker(url, queue, options) : new Worker({ database: database.url, schema, queue, ...options });
 const say = (text) => writeSync(1, `${text}\n`);
@@ -81,6 +81,7 @@ worker
   .handler("copy_without_commit", copy)
   .handler("copy_and_wait", (job) => copy(job).then(() => wait(job)))
   .handler("work_and_copy", (job) => work(job).then(() => copy(job)));
+if (secondQueue) worker.handle(defineJob({ queue: secondQueue, type: "succeed" }), async () => {});
 
 // The tests check that the token is never printed.
 console.log(worker);
