@@ -2,7 +2,7 @@
 
 import os
 import statistics
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,11 +19,11 @@ def own_cpu(pid: int) -> float:
     return ticks * 1e6 / os.sysconf("SC_CLK_TCK")
 
 
-def children_cpu(parent: int) -> float:
+def children_cpu(parents: Collection[int]) -> float:
     total = 0.0
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         with suppress(FileNotFoundError, ProcessLookupError):
-            if int(process_status(pid)[1]) == parent:
+            if int(process_status(pid)[1]) in parents:
                 total += own_cpu(pid)
     return total
 

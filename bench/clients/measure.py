@@ -1,103 +1,108 @@
-"""One run of one worker on a new database."""
+"""One run of one product on a new database."""
 
-import json
+import select
 import statistics
-import subprocess
-import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 
 import psycopg
 
 from figures import children_cpu, own_cpu
 from products import Product
 from server import Server
+from worker_process import RUN_TIMEOUT, WorkerProcess, start_times
 
-RUN_TIMEOUT = 60
+WARM_UP_JOBS_PER_SLOT = 10
 LATENCY_JOBS = 20
-LATENCY_INTERVAL = 0.05
+LATENCY_INTERVAL = 0.075
+# A new worker polls at first. Within this time, it has connected its listener and waits for notifications.
+SETTLE_TIME = 0.6
 
 
 def throughput(
-    server: Server, program: Sequence[str], product: Product, concurrency: int, jobs: int
+    server: Server, program: Sequence[str], product: Product, jobs: int, processes: int, concurrency: int
 ) -> dict[str, float]:
-    """Times a backlog from the first handler call until the database shows that every job succeeded."""
-    with server.database(product.install) as url, psycopg.connect(url, autocommit=True) as conn:
-        with conn.transaction():
-            for n in range(jobs):
-                product.enqueue(conn, n)
+    """Times a backlog from the end of the warm-up until the database shows that every job succeeded."""
+    warm_up_jobs = WARM_UP_JOBS_PER_SLOT * concurrency
+    all_jobs = jobs + processes * warm_up_jobs
+    with (
+        server.database(product.install) as url,
+        psycopg.connect(url, autocommit=True) as conn,
+        ExitStack() as stack,
+    ):
+        product.enqueue(conn, range(all_jobs))
         conn.execute("VACUUM ANALYZE")
-        with worker(program, product, url, concurrency, jobs) as (pid, read_line):
+        workers = [
+            stack.enter_context(WorkerProcess(program, product, url, concurrency, warm_up_jobs, all_jobs - 1))
+            for _ in range(processes)
+        ]
+        pids = [worker.pid for worker in workers]
 
-            def usage() -> dict[str, float]:
-                return {
-                    "worker CPU µs/job": own_cpu(pid),
-                    "engine CPU µs/job": children_cpu(pid),
-                    "PostgreSQL CPU µs/job": own_cpu(server.pid) + children_cpu(server.pid),
-                    "write transactions/job": next_transaction_id(conn),
-                }
+        def usage() -> dict[str, float]:
+            return {
+                "worker CPU µs/job": sum(map(own_cpu, pids)),
+                "engine CPU µs/job": children_cpu(pids),
+                "PostgreSQL CPU µs/job": own_cpu(server.pid) + children_cpu([server.pid]),
+                "write transactions/job": next_transaction_id(conn),
+            }
 
-            read_line()
-            before = usage()
-            starts = json.loads(read_line())
-            wait_until_finished(conn, product)
-            seconds = time.monotonic() - min(starts)
-            costs = {name: (value - before[name]) / jobs for name, value in usage().items()}
-            return {"jobs/s": jobs / seconds, **costs}
+        for worker in workers:
+            worker.read_line()
+        before, resumed_at = usage(), time.monotonic()
+        for worker in workers:
+            worker.write_line()
+        # Polling adds to PostgreSQL's CPU time, so it begins only when the last job has started.
+        select.select(workers, [], [])[0][0].read_line()
+        wait_until_finished(conn, product)
+        seconds = time.monotonic() - resumed_at
+        costs = {name: (value - before[name]) / jobs for name, value in usage().items()}
+        start_times(workers, range(all_jobs), min_jobs_each=warm_up_jobs + concurrency + 1)
+        return {"jobs/s": jobs / seconds, **costs}
 
 
-def latency(server: Server, program: Sequence[str], product: Product) -> dict[str, float]:
+def latency(server: Server, program: Sequence[str], product: Product, beside_busy: bool) -> dict[str, float]:
     """Times single jobs from just before their COMMIT until an idle worker calls the handler."""
     with (
         server.database(product.install) as url,
         psycopg.connect(url, autocommit=True) as conn,
-        worker(program, product, url, 1, LATENCY_JOBS + 1) as (_, read_line),
+        ExitStack() as stack,
     ):
-        # The first job shows that the worker is ready, and is not measured.
-        product.enqueue(conn, 0)
-        read_line()
-        commits = []
-        for n in range(1, LATENCY_JOBS + 1):
+
+        def start_worker(warm_up_jobs: int) -> WorkerProcess:
+            return stack.enter_context(WorkerProcess(program, product, url, 1, warm_up_jobs, LATENCY_JOBS))
+
+        if beside_busy:
+            # This worker is idle after its first job, and its second job lasts until the run ends.
+            # No other job has the key of job -1, because the remainder of a negative number is negative.
+            busy = start_worker(warm_up_jobs=1)
+            product.enqueue(conn, [-2])
             wait_until_finished(conn, product)
+            time.sleep(SETTLE_TIME)
+            product.enqueue(conn, [-1])
+            busy.read_line()
+        # Job 0 shows that the worker is ready, and is not measured.
+        idle = start_worker(warm_up_jobs=0)
+        product.enqueue(conn, [0])
+        idle.read_line()
+        idle.write_line()
+        time.sleep(SETTLE_TIME)
+        commits = {}
+        for n in range(1, LATENCY_JOBS + 1):
             time.sleep(LATENCY_INTERVAL)
             with conn.transaction():
-                product.enqueue(conn, n)
-                commits.append(time.monotonic())
-            # Polling at once would compete with the worker for the CPU.
-            time.sleep(LATENCY_INTERVAL / 2)
-        starts = json.loads(read_line())[1:]
-        waits = [start - commit for start, commit in zip(starts, commits, strict=True)]
-        return {"ms": 1000 * statistics.median(waits)}
+                product.enqueue(conn, [n])
+                commits[n] = time.monotonic()
+        idle.read_line()
+        wait_until_finished(conn, product, running_jobs=int(beside_busy))
+        starts = start_times([idle], range(LATENCY_JOBS + 1))
+        delays = [1000 * (starts[n] - commit) for n, commit in commits.items()]
+        return {"median delay in ms": statistics.median(delays), "longest delay in ms": max(delays)}
 
 
-@contextmanager
-def worker(
-    program: Sequence[str], product: Product, url: str, concurrency: int, jobs: int
-) -> Iterator[tuple[int, Callable[[], str]]]:
-    """Yields the worker's process id, and a function that reads a line of its output."""
-    command = [*program, product.name, url, str(concurrency), str(jobs)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-
-        def read_line() -> str:
-            line: str = process.stdout.readline() if process.stdout else ""
-            if not line:
-                raise RuntimeError(f"{product.name} failed, or did not run {jobs} jobs in {RUN_TIMEOUT} s")
-            return line
-
-        watchdog = threading.Timer(RUN_TIMEOUT, process.kill)
-        watchdog.start()
-        try:
-            yield process.pid, read_line
-        finally:
-            process.terminate()
-            process.wait()
-            watchdog.cancel()
-
-
-def wait_until_finished(conn: psycopg.Connection, product: Product) -> None:
+def wait_until_finished(conn: psycopg.Connection, product: Product, running_jobs: int = 0) -> None:
     deadline = time.monotonic() + RUN_TIMEOUT
-    while conn.execute(f"{product.unfinished_jobs} LIMIT 1").rowcount:
+    while conn.execute(f"{product.unfinished_jobs} OFFSET {running_jobs} LIMIT 1").rowcount:
         if time.monotonic() > deadline:
             raise RuntimeError(f"{product.name} still has unfinished jobs after {RUN_TIMEOUT} s")
         time.sleep(0.005)

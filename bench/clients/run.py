@@ -2,51 +2,123 @@
 
 import argparse
 import os
-from collections.abc import Callable
+import shutil
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from figures import summary
 from measure import latency, throughput
-from products import GRAPHILE_WORKER, NODE_WORKER, OUTBOX, PROCRASTINATE, PYTHON_WORKER, Product
-from server import postgres_server
+from products import GRAPHILE_WORKER, NODE_WORKER, PROCRASTINATE, PYTHON_WORKER, Product, outbox
+from server import Server, postgres_server
 
-# The worker program, the peer, and the size of the backlog for each concurrency.
-CLIENTS = {
-    "python": (PYTHON_WORKER, PROCRASTINATE, {1: 400, 10: 1000}),
-    "typescript": (NODE_WORKER, GRAPHILE_WORKER, {1: 800, 10: 3000}),
+
+@dataclass(frozen=True)
+class Throughput:
+    processes: int
+    concurrency: int
+    backlogs: dict[str, tuple[int, int]]
+    """For each client that has this benchmark, the jobs that outbox and the peer run in 2 to 3 seconds."""
+
+
+@dataclass(frozen=True)
+class Latency:
+    beside_busy: bool
+
+
+CLIENTS = {"python": (PYTHON_WORKER, PROCRASTINATE), "typescript": (NODE_WORKER, GRAPHILE_WORKER)}
+BENCHMARKS: dict[str, Throughput | Latency] = {
+    "one-slot": Throughput(1, 1, {"python": (1000, 600), "typescript": (1000, 1800)}),
+    "ten-slots": Throughput(1, 10, {"python": (5000, 800), "typescript": (5000, 4000)}),
+    "processes": Throughput(20, 1, {"typescript": (1000, 1800)}),
+    "idle": Latency(beside_busy=False),
+    "beside-busy": Latency(beside_busy=True),
 }
 
 
-def compare(title: str, measure: Callable[[Product], dict[str, float]], peer: Product, runs: int) -> None:
-    """Alternates between the products, and prints each figure and the ratio of the first one."""
-    results: dict[Product, list[dict[str, float]]] = {OUTBOX: [], peer: []}
+def compare(title: str, measurements: Mapping[Product, Callable[[], dict[str, float]]], runs: int) -> None:
+    """Alternates between two products, and prints each figure with the ratio of the first to the second."""
+    results: dict[Product, list[dict[str, float]]] = {product: [] for product in measurements}
     for run in range(runs):
-        for product in (peer, OUTBOX) if run % 2 else (OUTBOX, peer):
-            results[product].append(measure(product))
+        for product in reversed(results) if run % 2 else results:
+            results[product].append(measurements[product]())
     print(f"\n{title} (load average {os.getloadavg()[0]:.1f})\n")
-    print(f"| Median (range) of {runs} runs | outbox | {peer.name} |\n|---|---:|---:|")
-    figures = list(results[OUTBOX][0])
-    for figure in figures:
-        cells = (summary([result[figure] for result in results[product]]) for product in results)
-        print(f"| {figure} | {' | '.join(cells)} |")
-    ratios = [ours[figures[0]] / theirs[figures[0]] for ours, theirs in zip(*results.values(), strict=True)]
-    print(f"| Ratio of {figures[0]} | {summary(ratios)} | |", flush=True)
+    names = " | ".join(product.name for product in results)
+    print(f"| Median (range) of {runs} runs | {names} | Ratio |\n|---|---:|---:|---:|")
+    for figure in next(iter(results.values()))[0]:
+        ours, theirs = ([result[figure] for result in results[product]] for product in results)
+        # The peers have no engine.
+        ratio = summary([a / b for a, b in zip(ours, theirs, strict=True)]) if all(theirs) else ""
+        print(f"| {figure} | {summary(ours)} | {summary(theirs)} | {ratio} |", flush=True)
 
 
-def main() -> None:
+def run_benchmark(server: Server, client: str, name: str, options: argparse.Namespace) -> None:
+    program, peer = CLIENTS[client]
+    ours = outbox(options.keys)
+    theirs = outbox(options.keys, options.other_engine) if options.other_engine else peer
+    title = f"{client}: {name}" + (f", {options.keys} keys" if options.keys else "")
+    match BENCHMARKS[name]:
+        case Throughput(processes, concurrency, backlogs):
+            if client not in backlogs:
+                return
+            our_jobs, peer_jobs = backlogs[client]
+            jobs = {ours: our_jobs, theirs: our_jobs if options.other_engine else peer_jobs}
+            title += f", {jobs[ours]} and {jobs[theirs]} jobs"
+            measurements = {
+                product: partial(throughput, server, program, product, jobs[product], processes, concurrency)
+                for product in jobs
+            }
+        case Latency(beside_busy):
+            measurements = {
+                product: partial(latency, server, program, product, beside_busy) for product in (ours, theirs)
+            }
+    compare(title, measurements, options.runs)
+
+
+def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--client", choices=CLIENTS, help="measure only this client")
+    parser.add_argument(
+        "--benchmark",
+        type=lambda names: names.split(","),
+        default=list(BENCHMARKS),
+        metavar="NAME,...",
+        help=f"run only some of {', '.join(BENCHMARKS)}",
+    )
     parser.add_argument("--runs", type=int, default=5, help="runs of each product (default: 5)")
+    parser.add_argument(
+        "--other-engine",
+        type=lambda path: Path(path).absolute(),
+        metavar="PATH",
+        help="compare with the same worker and this outbox binary, instead of the peer",
+    )
+    parser.add_argument("--keys", type=int, help="give the jobs this many ordering keys (default: none)")
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("--runs must be at least 1")
+    if options.other_engine and not shutil.which(options.other_engine):
+        parser.error(f"--other-engine: {options.other_engine} is not an executable file")
+    if options.keys is not None and not options.other_engine:
+        parser.error("--keys requires --other-engine, because the peers' jobs have no keys")
+    for name in options.benchmark:
+        if name not in BENCHMARKS:
+            parser.error(f"--benchmark: {name!r} does not exist; choose from {', '.join(BENCHMARKS)}")
+        benchmark = BENCHMARKS[name]
+        processes = benchmark.processes if isinstance(benchmark, Throughput) else 1 + benchmark.beside_busy
+        if options.keys is not None and options.keys < processes:
+            parser.error(f"--keys must be at least {processes} for {name}, so that each process gets a job")
+    if options.client == "python" and options.benchmark == ["processes"]:
+        parser.error("--benchmark processes requires the TypeScript client")
+    return options
+
+
+def main() -> None:
+    options = parse_options()
     with postgres_server() as server:
         for client in [options.client] if options.client else CLIENTS:
-            program, peer, backlogs = CLIENTS[client]
-            for concurrency, jobs in backlogs.items():
-                measure = partial(throughput, server, program, concurrency=concurrency, jobs=jobs)
-                compare(f"{client}: {jobs} jobs, concurrency {concurrency}", measure, peer, options.runs)
-            compare(f"{client}: idle latency", partial(latency, server, program), peer, options.runs)
+            for name in options.benchmark:
+                run_benchmark(server, client, name, options)
 
 
 if __name__ == "__main__":

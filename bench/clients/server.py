@@ -1,4 +1,4 @@
-"""A private PostgreSQL server with default settings."""
+"""A private PostgreSQL server with default settings, except for the number of connections."""
 
 import os
 import shutil
@@ -11,6 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import psycopg
+
+# Each of the 20 worker processes of a run can open 11 connections.
+MAX_CONNECTIONS = 250
 
 
 @dataclass(frozen=True)
@@ -48,7 +51,7 @@ def postgres_server() -> Iterator[Server]:
             subprocess.run(command, check=True, user=user, cwd=directory, stdout=subprocess.DEVNULL)
 
         pg_ctl("init", "-o", "-N -Atrust -Upostgres -EUTF8 --locale=C")
-        pg_ctl("start", "-llog", "-o", f"-p{port} -k{directory} -h127.0.0.1")
+        pg_ctl("start", "-llog", "-o", f"-p{port} -k{directory} -h127.0.0.1 -N{MAX_CONNECTIONS}")
         try:
             pid = int(Path(directory, "data/postmaster.pid").read_text().split()[0])
             yield Server(f"postgresql://postgres@127.0.0.1:{port}", pid)

@@ -1,14 +1,24 @@
-// A Node.js worker that logs only warnings and errors. Its output is the same as that of worker.py.
+// A Node.js worker that logs only warnings and errors. Its input and output are the same as those of worker.py.
 //
-// Usage: node worker.mjs outbox|graphile-worker DATABASE_URL CONCURRENCY JOBS
-const [product, url] = process.argv.slice(2, 4);
-const [concurrency, jobs] = process.argv.slice(4, 6).map(Number);
-const starts = new Map();
+// Usage: node worker.mjs DATABASE_URL CONCURRENCY WARM_UP_JOBS LAST_JOB (outbox [ENGINE] | graphile-worker)
+import { createInterface } from "node:readline";
+
+const url = process.argv[2];
+const [concurrency, warmUpJobs, lastJob] = process.argv.slice(3, 6).map(Number);
+const [product, engine] = process.argv.slice(6);
+const starts = {};
+let calls = 0;
+
+const input = createInterface(process.stdin)[Symbol.asyncIterator]();
+const resumed = input.next();
+input.next().then(({ done }) => done || console.log(JSON.stringify(starts)));
 
 async function record(n) {
-  starts.set(n, Number(process.hrtime.bigint()) / 1e9);
-  if (starts.size === 1) console.log("started");
-  if (starts.size === jobs) console.log(JSON.stringify(Array.from({ length: jobs }, (_, job) => starts.get(job))));
+  const call = calls++;
+  if (call === warmUpJobs) console.log("waiting");
+  if (call >= warmUpJobs) await resumed;
+  starts[n] = Number(process.hrtime.bigint()) / 1e9;
+  if (n === lastJob) console.log("last");
 }
 
 function log(level, message) {
@@ -17,7 +27,7 @@ function log(level, message) {
 
 async function runOutbox() {
   const { defineJob, Worker } = await import("outbox-client");
-  const worker = new Worker({ database: url, concurrency, onLog: log });
+  const worker = new Worker({ database: url, engine, concurrency, onLog: log });
   worker.handle(defineJob({ queue: "bench", type: "record" }), (job) => record(job.payload));
   await worker.run();
 }

@@ -1,33 +1,50 @@
 """A Python worker that logs only warnings and errors.
 
-Usage: python worker.py outbox|procrastinate DATABASE_URL CONCURRENCY JOBS
+Usage: python worker.py DATABASE_URL CONCURRENCY WARM_UP_JOBS LAST_JOB (outbox [ENGINE] | procrastinate)
 
-Prints one line when the first job starts. When all JOBS have started, prints their start times as a
-JSON array, in seconds of the system's monotonic clock.
+After WARM_UP_JOBS, the worker prints "waiting", and its handlers wait for the first line of standard input.
+It prints "last" when the job with the number LAST_JOB starts. After a second line of input, it prints the
+start time of each job as a JSON object, in seconds of the system's monotonic clock.
 """
 
+import asyncio
+import itertools
 import json
 import logging
 import sys
+import threading
 import time
 
-product, url = sys.argv[1:3]
-concurrency, jobs = map(int, sys.argv[3:5])
+url = sys.argv[1]
+concurrency, warm_up_jobs, last_job = map(int, sys.argv[2:5])
+product, *engine = sys.argv[5:]
 starts: dict[int, float] = {}
+calls = itertools.count()
+resumed = threading.Event()
 
 
 async def record(n: int) -> None:
+    call = next(calls)
+    if call == warm_up_jobs:
+        print("waiting", flush=True)
+    if call >= warm_up_jobs and not resumed.is_set():
+        await asyncio.to_thread(resumed.wait)
     starts[n] = time.monotonic()
-    if len(starts) == 1:
-        print("started", flush=True)
-    if len(starts) == jobs:
-        print(json.dumps([starts[job] for job in range(jobs)]), flush=True)
+    if n == last_job:
+        print("last", flush=True)
+
+
+def read_input() -> None:
+    sys.stdin.readline()
+    resumed.set()
+    if sys.stdin.readline():
+        print(json.dumps(starts), flush=True)
 
 
 def run_outbox() -> None:
     from outbox_client import Outbox
 
-    app = Outbox(database=url)
+    app = Outbox(database=url, engine=engine[0] if engine else None)
     app.job(queue="bench", type="record")(record)
     app.run(concurrency=concurrency)
 
@@ -43,4 +60,5 @@ def run_procrastinate() -> None:
 
 
 logging.basicConfig(level=logging.WARNING)
+threading.Thread(target=read_input, daemon=True).start()
 {"outbox": run_outbox, "procrastinate": run_procrastinate}[product]()
