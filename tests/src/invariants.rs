@@ -1,24 +1,19 @@
 //! Queries that check the table invariants, which must hold after every transaction. Each query returns one
 //! row per violation.
 
-fn query(infinity: &str, changed_keys: &str, is_deferred: &str) -> String {
+fn query(infinity: &str, changed_keys: &str) -> String {
     let changed_keys = format!("SELECT queue, aggregate_type, aggregate_id FROM {changed_keys}");
-    include_str!("invariants.sql")
-        .replace("{infinity}", infinity)
-        .replace("{changed_keys}", &changed_keys)
-        .replace("{is_deferred}", is_deferred)
+    include_str!("invariants.sql").replace("{infinity}", infinity).replace("{changed_keys}", &changed_keys)
 }
 
 /// Returns the query for PostgreSQL.
 #[must_use]
 pub fn postgres() -> String {
-    let is_deferred =
-        "(SELECT c.token <@ ANY(deferred_blocks) FROM outbox_queues q WHERE q.queue = c.queue) IS TRUE";
-    query("'infinity'", "outbox_changed_keys", is_deferred)
+    query("'infinity'", "outbox_changed_keys")
 }
 
 /// Returns the query for SQLite.
 #[must_use]
 pub fn sqlite() -> String {
-    query(&i64::MAX.to_string(), "_outbox_changed_keys", "FALSE")
+    query(&i64::MAX.to_string(), "_outbox_changed_keys")
 }

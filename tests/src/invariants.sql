@@ -11,7 +11,7 @@ tasks AS (
 -- The jobs that still belong to their claims. SQLite negates the token of an acked job.
 jobs AS (
     SELECT t.seq, t.queue, t.aggregate_type, t.aggregate_id, t.status, t.available_at, t.last_error,
-        c.queue AS claim_queue, c.task_count, c.seq_from, c.key_type, c.key_id, {is_deferred} AS is_deferred
+        c.queue AS claim_queue, c.task_count, c.seq_from, c.key_type, c.key_id
     FROM outbox_claims c JOIN outbox_tasks t ON t.id = c.job_id AND abs(t.claim_token) = c.token)
 SELECT 'row ' || seq || ': status disagrees with settled_at' FROM outbox_tasks
 WHERE (status IN ('PENDING', 'PROCESSING')) <> (settled_at IS NULL)
@@ -40,7 +40,7 @@ SELECT 'job ' || seq || ': running, but claims would not treat it as a retry' FR
 WHERE available_at IS NULL OR available_at = {infinity} OR last_error IS NULL
 UNION ALL
 SELECT 'job ' || seq || ': running without a block that covers it' FROM jobs JOIN tasks USING (seq)
-WHERE key_id IS NOT NULL AND (hold_after IS NULL AND NOT is_deferred OR seq < hold_after)
+WHERE key_id IS NOT NULL AND (hold_after IS NULL OR seq < hold_after)
 UNION ALL
 SELECT 'key ' || aggregate_id || ': more than one running job' FROM jobs
 WHERE aggregate_type <> 'outbox-job' AND queue IN (SELECT queue FROM outbox_queues WHERE ordered)

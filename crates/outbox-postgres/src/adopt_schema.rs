@@ -32,6 +32,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (38, "outbox_create_endpoints"),
     (39, "column outbox_queues.deferred_blocks"),
     (41, "column outbox_claims.slot_key_id"),
+    (43, "outbox_take_jobs_v1"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

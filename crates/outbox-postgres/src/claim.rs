@@ -88,10 +88,10 @@ pub(crate) struct PostgresClaimer {
 pub(crate) struct ClaimResponse {
     /// Why nothing was claimed, or `None` if rows were claimed.
     pub(crate) nothing: Option<Claimed>,
-    token: i64,
+    pub(crate) token: i64,
     pub(crate) outcome: PgRow,
     /// The claimed events, if they were small enough to be returned with the outcome.
-    events: Vec<PgRow>,
+    pub(crate) events: Vec<PgRow>,
     sent_at: Instant,
 }
 
@@ -117,6 +117,11 @@ impl PostgresClaimer {
             was_empty: false,
             limit_wait: None,
         }
+    }
+
+    /// Returns whether the next claim can start at the cursor, instead of having to check the rows before it.
+    pub(crate) fn can_resume(&self) -> bool {
+        self.cursor.from > 0 && self.disconnects == self.inner.disconnects() && !self.safety_scan.is_due()
     }
 
     /// Runs a claim statement for up to `batch` rows, and advances the cursor. `bind` adds the parameters that
@@ -254,7 +259,7 @@ impl PostgresClaimer {
                 self.sleep_if_armed();
                 Ok(Some(Claimed::Empty { next_due }))
             }
-            "Busy" | "Unknown" => Ok(Some(Claimed::Busy)),
+            "Busy" | "Declined" | "Unknown" => Ok(Some(Claimed::Busy)),
             "Held" => {
                 self.sleep_if_armed();
                 Ok(Some(Claimed::Held))

@@ -171,6 +171,7 @@ statements!(
     split,
     stats,
     sweep,
+    take_jobs,
     tidy,
     wake_up_lock,
     wake_up_unlock,

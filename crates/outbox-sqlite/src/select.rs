@@ -94,7 +94,7 @@ pub(crate) fn select(
                 ready_range: None,
                 claim_again: found.made_progress,
                 held: blocks::exist(conn, &policy.name)?,
-                more: false,
+                more: true,
             }
         }
     };

@@ -11,7 +11,7 @@ create or replace function {schema}.outbox_ack(token text, result text default n
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
-  set enable_mergejoin = off set enable_hashjoin = off set jit = off
+  set enable_mergejoin = off set enable_hashjoin = off set enable_sort = off set jit = off
 as $outbox$
 declare v_id uuid; v_token bigint; v_completed record; v_wake_up_key bigint;
 begin
@@ -23,22 +23,23 @@ begin
   v_id := left(token, 36); v_token := substr(token, 38);
   -- Wait for a concurrent heartbeat or sweep.
   perform from {schema}.outbox_claims c where c.token = v_token and job_id = v_id for update;
-  select * into v_completed from {schema}.outbox_complete_jobs_v1(array[v_id], array[v_token], array[left(result, 1000)]);
-  if not found then
+  v_completed := {schema}.outbox_complete_jobs_v2(array[v_id], array[v_token], array[left(result, 1000)]);
+  if v_completed.job_numbers is null then
     -- Another transaction may have locked the row. Wait for it only now, because this lookup can make SERIALIZABLE
-    -- transactions conflict. See outbox_complete_jobs_v1.
+    -- transactions conflict. See outbox_complete_jobs_v2.
     perform from {schema}.outbox_tasks where id = v_id and claim_token = v_token for no key update;
-    select * into v_completed from {schema}.outbox_complete_jobs_v1(array[v_id], array[v_token], array[left(result, 1000)]);
+    v_completed := {schema}.outbox_complete_jobs_v2(array[v_id], array[v_token], array[left(result, 1000)]);
   end if;
-  if not found then
+  if v_completed.job_numbers is null then
     raise exception 'outbox_lease_lost: the job is no longer running under this token' using errcode = 'OB001';
   end if;
-  insert into {schema}.outbox_acked select (v_completed.job).*;
-  if v_completed.unblock is not null then
+  insert into {schema}.outbox_acked
+  values (v_completed.queues[1], v_completed.job_types[1], v_completed.retry_counts[1], v_completed.seconds[1]);
+  if v_completed.freed_keys is not null then
     -- Unblocking the key takes the lock on the queue's row, which an open transaction must not hold. Leave it to the next claim.
-    insert into {schema}.outbox_changed_keys select (v_completed.unblock).*;
+    insert into {schema}.outbox_changed_keys select (v_completed.freed_keys[1]).*;
     -- Notify only if a relay or worker is sleeping on this queue. outbox_on_insert explains the advisory lock.
-    v_wake_up_key := hashtextextended((v_completed.job).queue, (quote_ident({schema_literal}) || '.outbox_tasks')::regclass::bigint);
+    v_wake_up_key := hashtextextended(v_completed.queues[1], (quote_ident({schema_literal}) || '.outbox_tasks')::regclass::bigint);
     if not pg_try_advisory_xact_lock_shared(v_wake_up_key) then
       perform pg_notify('outbox_wake_up', v_wake_up_key::text);
     end if;

@@ -26,7 +26,8 @@ as $outbox$
   (select seq, status, true as is_ready, false as is_due, false as is_follower, false as is_hidden_retry,
       (select p_turn = 'ready') as has_turn, -- The subquery is evaluated once instead of for every row.
       false as is_low_priority,
-      xmax <> 0, lost_count, {schema}.outbox_payload_size_v1(payload, payload_bytes), ctid, null::timestamptz,
+      xmax <> 0 or aggregate_type = 'outbox-job', -- outbox_take_jobs_v1 takes such a job without the queue lock.
+      lost_count, {schema}.outbox_payload_size_v1(payload, payload_bytes), ctid, null::timestamptz,
       aggregate_type, aggregate_id
     from {schema}.outbox_tasks
     where queue = p_queue and seq >= p_from and settled_at is null and available_at is null

@@ -1,7 +1,7 @@
 -- Internal. Looks up one key's block for outbox_claim_scan_v1, and returns no row if the key has none. The planner inlines
 -- this function.
 --
--- Deferred blocks have been created by now, so a key with a running job has a block, which is no newer than the job's claim.
+-- A key with a running job has a block, which is no newer than the job's claim.
 -- Both lookups use that to skip the dead index entries of the key's earlier jobs.
 create or replace function {schema}.outbox_claim_find_block_v1(
     p_queue text, p_key_type text, p_key_id text, p_block_from bigint, p_is_needed boolean, p_is_jobs boolean)

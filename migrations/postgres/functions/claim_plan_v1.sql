@@ -36,7 +36,7 @@ begin
   -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
   -- rows that cannot be parked yet would pile up in it.
   min_claimable := (max_rows + 3) / 4;
-  allows_fast_path := not is_full_scan;
+  allows_fast_path := not is_full_scan and not is_jobs;
 
   if is_jobs then
     -- The scan limits must not shrink to nothing when a worker wants a single job.

@@ -8,7 +8,6 @@
 --   block           The key's row in outbox_blocked_keys, whose hold_after is the seq of the blocking event. When that
 --                   event is resolved, the block is `released`, and the key is unblocked. Its follow_from is the seq from which to search for
 --                   followers. Its `no` comes from a sequence, orders the blocks, and is renewed to move a block to the back.
---   deferred block  The block of a running job that has not been created, because no other job has had to wait for it yet.
 --   follower        A row that had to wait. A claim parks it by setting available_at to infinity, so that scans skip it.
 --   settle, sweep   A settle records the results of a claim. A sweep requeues the events of claims whose lease has expired, and
 --                   adds 1 to their lost_count.
@@ -69,7 +68,7 @@ declare
   v_blocks {schema}.outbox_blocked_keys[];
   v_last_block_no bigint;
   v_selection record; -- outbox_claim_scan_v1 describes the fields.
-  v_deferred_blocks int8range[];
+  v_watch record;
   v_retries tid[];
   v_batch tid[];
   v_changed_since timestamptz;
@@ -91,23 +90,16 @@ begin
   -- Stage 3: load the blocks. Only the holder of the queue lock creates or ends one.
   select case when is_called then last_value else 0 end, array(
     select block from {schema}.outbox_blocked_keys block
-    where queue = p_queue and no > 0 and no >= p_block_from order by no limit v_plan.max_loaded_blocks + 1),
-    (select deferred_blocks from {schema}.outbox_queues where queue = p_queue)
-  into v_last_block_no, v_blocks, v_deferred_blocks from {schema}.outbox_blocked_keys_no_seq;
+    where queue = p_queue and no > 0 and no >= p_block_from order by no limit v_plan.max_loaded_blocks + 1)
+  into v_last_block_no, v_blocks from {schema}.outbox_blocked_keys_no_seq;
   -- After logical replication, the sequence can be behind the numbers of existing blocks. New blocks must still be found.
   next_block_from := least(v_blocks[1].no, v_last_block_no + 1);
 
   -- Stage 4: select the batch. The general path also parks the rows that have to wait.
-  if v_plan.allows_fast_path and p_from > 0 and v_plan.is_jobs then
-    v_selection := {schema}.outbox_claim_fast_jobs_v1(p_queue, p_token, v_plan, p_from, p_due_from,
-      p_watch, p_watch_from, p_watch_due_from, p_block_from, v_blocks <> '{}', v_deferred_blocks);
-  elsif v_plan.allows_fast_path and p_from > 0 and v_blocks = '{}' and v_deferred_blocks is null then
-    v_selection := {schema}.outbox_claim_fast_path_v1(p_queue, v_plan, p_from, p_due_from, p_watch_from, p_watch_due_from);
+  if v_plan.allows_fast_path and p_from > 0 and cardinality(v_blocks) <= v_plan.max_loaded_blocks then
+    v_selection := {schema}.outbox_claim_fast_path_v2(p_queue, v_plan, p_from, p_due_from, p_watch_from, p_watch_due_from, v_blocks);
   end if;
   if v_selection is null then
-    if v_deferred_blocks is not null then
-      v_blocks := v_blocks || array(select block from {schema}.outbox_create_deferred_blocks_v1(p_queue) block);
-    end if;
     if v_plan.turn = 'due' then
       select * into v_retries, next_retry_from
       from {schema}.outbox_find_retries_v1(p_queue, p_due_from, p_retry_from, v_plan.batch_size, p_from);
@@ -115,11 +107,6 @@ begin
     v_selection := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_from, p_due_from,
       p_watch, p_watch_from, p_watch_due_from, p_block_from, v_blocks, v_last_block_no, p_failed_blocks, v_retries);
     if v_selection.is_stale then outcome := 'Busy'; return next; return; end if;
-  elsif v_plan.is_jobs then
-    -- outbox_lease_jobs_v2 creates no blocks for the tokens in this list.
-    if v_selection.deferred_blocks is distinct from v_deferred_blocks then
-      update {schema}.outbox_queues set deferred_blocks = v_selection.deferred_blocks where queue = p_queue;
-    end if;
   end if;
   v_batch := v_selection.batch;
 
@@ -127,13 +114,9 @@ begin
   next_from := least(v_selection.next_from, v_queue.last_seq + 1);
   next_due_from := v_selection.next_due_from;
   held_rows := v_selection.held_rows;
-  if pg_snapshot_xmin(v_selection.scan_snapshot) = pg_current_xact_id() then
-    -- No older transaction was open during the scan, so none has to be watched.
-    next_watch := '{}'; next_watch_from := '{}'; next_watch_due_from := '{}';
-  else
-    select * into next_watch, next_watch_from, next_watch_due_from from {schema}.outbox_claim_watch_list_v1(
-      v_selection.scan_snapshot, pg_current_xact_id(), p_from, p_due_from, p_watch, p_watch_from, p_watch_due_from);
-  end if;
+  v_watch := {schema}.outbox_claim_watch_list_v2(
+    v_selection.scan_snapshot, p_from, p_due_from, p_watch, p_watch_from, p_watch_due_from);
+  next_watch := v_watch.watch; next_watch_from := v_watch.watch_from; next_watch_due_from := v_watch.watch_due_from;
 
   -- Stage 6: apply changes made with plain SQL. Checking after the scan finds every change that the scan could see.
   v_changed_since := case when p_full then '-infinity' else v_selection.scan_due_from end;
@@ -157,10 +140,14 @@ begin
   -- if the scan saw a sign of a lock. If a row is locked after the scan, lock_timeout ends this claim.
   if v_selection.may_be_locked then
     v_selected_count := cardinality(v_batch);
-    v_batch := {schema}.outbox_claim_unlocked_v1(p_queue, v_batch);
-    -- A worker may want just one job. If that job is locked, take the job of another key.
-    if v_batch is null and v_plan.is_jobs and not v_keys_changed then
-      v_batch := ({schema}.outbox_claim_unlocked_v1(p_queue, v_selection.claimable_jobs))[1 : 1];
+    if not v_plan.is_jobs then
+      v_batch := {schema}.outbox_claim_unlocked_v1(p_queue, v_batch);
+    else
+      v_batch := {schema}.outbox_claim_unlocked_jobs_v1(v_batch, v_selected_count);
+      -- A worker may want just one job. If that job is locked, take the job of another key.
+      if v_batch is null and not v_keys_changed then
+        v_batch := {schema}.outbox_claim_unlocked_jobs_v1(v_selection.claimable_jobs, 1);
+      end if;
     end if;
     if v_batch is null then outcome := 'Busy'; next_from := null; next_due_from := null; return next; return; end if;
     if cardinality(v_batch) < v_selected_count then -- The next claim must read the skipped rows again.

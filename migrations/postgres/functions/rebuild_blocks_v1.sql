@@ -12,13 +12,6 @@ create or replace function {schema}.outbox_rebuild_blocks_v1(p_changes {schema}.
   set enable_mergejoin = off set enable_hashjoin = off set enable_sort = off
 as $outbox$
 begin
-  -- A key without a block may have a running job whose block is deferred.
-  perform {schema}.outbox_create_deferred_blocks_v1(q.queue) from {schema}.outbox_queues q
-  where q.queue = any(array(select distinct queue from unnest(p_changes))) and q.deferred_blocks is not null and exists (
-    select from unnest(p_changes) change
-    where change.queue = q.queue and (select no from {schema}.outbox_blocked_keys b
-      where b.queue = q.queue and b.aggregate_type = change.aggregate_type and b.aggregate_id = change.aggregate_id
-      order by no desc limit 1) is null);
   with changed as materialized (
     select queue as changed_queue, aggregate_type as changed_type, aggregate_id as changed_id, min(seq) as seq
     from unnest(p_changes) group by 1, 2, 3),

@@ -22,10 +22,7 @@ begin
   end if;
   if v_job.job_status in ('lost', 'busy') then return v_job.job_status; end if;
   if not v_cancelled and (v_rows = '{}' or p_kind = 'A') then return 'busy'; end if;
-  if v_claim.key_id is not null then
-    perform from {schema}.outbox_queues where queue = v_claim.queue for update;
-    perform {schema}.outbox_create_deferred_blocks_v1(v_claim.queue);
-  end if;
+  if v_claim.key_id is not null then perform from {schema}.outbox_queues where queue = v_claim.queue for update; end if;
   perform {schema}.outbox_settle_v2(v_claim.queue, p_token, p_ordered, v_claim.keep, p_failed_blocks, p_block_from => 0,
     p_done_types => array[v_claim.key_type], p_done_ids => array[v_claim.key_id],
     p_done_seqs => case when v_cancelled or p_kind = 'F' and not p_failed_blocks then array[v_claim.seq_from] else '{}' end,

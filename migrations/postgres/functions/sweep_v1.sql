@@ -36,10 +36,7 @@ begin
   loop
     -- An event that was alone in its claim may have caused the crash, and may become a dead letter below. That blocks or unblocks
     -- its key, which requires the queue lock.
-    if v_claim.task_count = 1 then
-      perform from {schema}.outbox_queues where queue = p_queue for update;
-      perform {schema}.outbox_create_deferred_blocks_v1(p_queue);
-    end if;
+    if v_claim.task_count = 1 then perform from {schema}.outbox_queues where queue = p_queue for update; end if;
     v_rows := {schema}.outbox_claimed_rows_v1(v_claim);
     -- Skip the claim if another transaction has locked one of its rows. Waiting would hold up the queue and the other claims.
     perform from {schema}.outbox_tasks where ctid = any(v_rows) and claim_token = v_claim.token for update skip locked;

@@ -1,14 +1,15 @@
 //! Measures whether a large backlog on one blocked key makes PostgreSQL read more pages to deliver other
-//! keys.
+//! keys, or makes their claims slower.
 #![allow(clippy::print_stderr)] // The test prints its measurements.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
+use outbox_store::contract::{Available, Harness, Relay, insert, retry, row};
 use outbox_store::{Claim, Claimed, Published, QueuePolicy, Settled, Store, Verdict};
-use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::Postgres;
+use outbox_tests::harness::{PostgresHarness, SqlHarness};
+use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{Connection, PgConnection};
 
 use super::pages::{PageCounter, exclusive_server};
@@ -116,4 +117,20 @@ fn verdicts(claim: &Claim, blocked: bool) -> Vec<Verdict> {
         Verdict::Retry { after, error: "unclear".to_owned() }
     };
     claim.events.iter().map(verdict).collect()
+}
+
+#[tokio::test]
+async fn other_keys_keep_the_fast_path_beside_a_blocked_key() {
+    let h = &PostgresHarness::new(shared()).await;
+    let mut relay = Relay::new(h, 500).await;
+    insert(h, &[row("A", "A1")]).await;
+    let claim = relay.expect(&["A1"]).await;
+    relay.settle_all(&claim, retry()).await;
+    insert(h, &[row("A", "A2"), row("B", "B1")]).await;
+    assert_eq!(relay.drain().await, ["B1"]);
+    assert_eq!(h.rows().await[1].available, Available::Parked);
+
+    h.sql("DROP FUNCTION outbox_claim_general_path_v1").await;
+    insert(h, &[row("B", "B2")]).await;
+    assert_eq!(relay.drain().await, ["B2"]);
 }

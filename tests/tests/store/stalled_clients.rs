@@ -15,7 +15,7 @@ use outbox_tests::postgres::{shared, until_true};
 use sqlx::{Connection, PgConnection, raw_sql};
 
 use crate::engines::on_each_postgres;
-use crate::jobs::worker::{ACK, Worker};
+use crate::jobs::worker::{ACK, Worker, keyless};
 
 const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()";
 
@@ -91,6 +91,18 @@ async fn a_client_that_stops_reading_a_large_claim_holds_no_lock() {
             h.sql("UPDATE outbox_queues SET job_policy = NULL").await;
         }
     }
+}
+
+/// Only a worker that already has a scan cursor calls `outbox_take_jobs_v1`.
+#[tokio::test]
+async fn a_client_that_stops_reading_large_jobs_without_keys_holds_no_lock() {
+    let h = &PostgresHarness::new(shared()).await;
+    let mut worker = Worker::new(h).await;
+    worker.expect([]).await;
+    let payload = Payload::Binary(vec![b'x'; 1_000_000].into());
+    insert(h, &Vec::from_iter((0..LARGE_ROWS).map(|n| keyless(&n.to_string()).payload(payload.clone()))))
+        .await;
+    assert_stall_holds_no_lock(h, pin!(worker.try_claim(LARGE_ROWS, false)), "jobs without keys").await;
 }
 
 /// Inserts more events of one key than a claim returns with its outcome, and returns their labels.

@@ -1,23 +1,37 @@
 //! Claims jobs. The scan cursor, safety scans and wake-ups are those of [`PostgresClaimer`].
+//!
+//! A claim first tries `outbox_take_jobs_v1`, which is fast and can include acks. If that declines, the general
+//! claim functions select the jobs.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::jobs::{JobClaimer, JobsClaimed, LeaseRequest, LeasedJob, SNOOZED, poison};
-use outbox_store::{Claimed, Claimer, Ordering, Published, StoreError};
-use sqlx::Row;
+use outbox_store::jobs::{
+    JobClaimer, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report, SNOOZED, poison,
+};
+use outbox_store::{Claimed, Claimer, Event, Ordering, Published, StoreError};
+use sqlx::postgres::PgRow;
+use sqlx::{Row, SqlStr};
+use tracing::debug;
 
-use crate::claim::PostgresClaimer;
-use crate::encoding::{reject_escaped, to_ascii};
+use super::report;
+use super::take_backoff::TakeBackoff;
+use crate::claim::{ClaimResponse, PostgresClaimer};
+use crate::encoding::reject_escaped;
 use crate::error::store_error;
 use crate::event::read_event;
 use crate::read_claim;
-use crate::wire::{millis, read};
+use crate::shared::PgQuery;
+use crate::wire::{millis, read, time_at};
 
 pub(super) struct PostgresJobClaimer {
-    pub(super) claimer: PostgresClaimer,
-    pub(super) policy_json: String,
+    claimer: PostgresClaimer,
+    policy_json: String,
+    has_limit_per_key: bool,
+    backoff: TakeBackoff,
+    /// Whether the last claim may have left jobs. Otherwise a claim would only make an ack slower.
+    expects_jobs: bool,
 }
 
 #[async_trait]
@@ -27,51 +41,163 @@ impl JobClaimer for PostgresJobClaimer {
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
-        let (inner, policy) = (&self.claimer.inner, &self.claimer.policy);
-        let (sql, is_utf8) = (inner.statements.claim_jobs.clone(), inner.quick.is_utf8());
-        let (is_ordered, keep) = (policy.ordering == Ordering::Key, policy.published == Published::Keep);
-        let storable_name = if is_utf8 { str::to_owned } else { to_ascii };
-        let workers: Vec<_> = requests.iter().map(|request| storable_name(&request.worker)).collect();
-        let leases: Vec<_> = requests.iter().map(|request| millis(request.lease)).collect();
-        let batch = u32::try_from(requests.len()).unwrap_or(u32::MAX);
-        let response = self.claimer.run(sql, batch, false, |query| {
+        if self.can_take() {
+            match self.take(&[], requests).await {
+                Ok(response) if !is_declined(&response) => return self.read_taken(response).await,
+                Ok(_) | Err(StoreError::Conflict(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.claim_general(requests, defer_suspects).await
+    }
+
+    async fn ack_and_claim(
+        &mut self,
+        acks: &[(JobToken, Report)],
+        requests: &[LeaseRequest],
+        _defer_suspects: bool,
+    ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
+        // The statement does not convert the texts of acks for other encodings.
+        if !self.expects_jobs || !self.can_take() || !self.claimer.inner.quick.is_utf8() {
+            return Ok(None);
+        }
+        let response = self.take(acks, requests).await?;
+        let replies = report::finish_acks(&self.claimer.inner, acks, &response.outcome).await?;
+        let jobs = match self.read_taken(response).await {
+            Ok(JobsClaimed::Jobs(jobs)) => jobs,
+            Ok(_) => Vec::new(),
+            Err(error) => {
+                debug!(queue = self.claimer.policy.name, %error, "cannot read the jobs that were claimed with acks");
+                Vec::new()
+            }
+        };
+        Ok(Some((replies, jobs)))
+    }
+
+    async fn wait(&mut self, at_most: Duration) {
+        self.claimer.wait(at_most).await;
+    }
+}
+
+impl PostgresJobClaimer {
+    pub(super) fn new(claimer: PostgresClaimer, policy_json: String, has_limit_per_key: bool) -> Self {
+        Self { claimer, policy_json, has_limit_per_key, backoff: TakeBackoff::default(), expects_jobs: false }
+    }
+
+    fn can_take(&self) -> bool {
+        !self.has_limit_per_key && self.backoff.has_ended() && self.claimer.can_resume()
+    }
+
+    async fn take(
+        &mut self,
+        acks: &[(JobToken, Report)],
+        requests: &[LeaseRequest],
+    ) -> Result<ClaimResponse, StoreError> {
+        let (ids, claims): (Vec<_>, Vec<_>) = acks.iter().map(|(token, _)| (token.id, token.claim)).unzip();
+        let results: Vec<_> = acks.iter().map(|(_, report)| report.text()).collect();
+        let sql = self.claimer.inner.statements.take_jobs.clone();
+        let response = self.run(sql, requests, |query| query.bind(ids).bind(claims).bind(results)).await;
+        let response =
+            response.and_then(|response| response.ok_or_else(|| store_error(sqlx::Error::RowNotFound)));
+        self.backoff.record_take(response.as_ref().map_or(true, is_declined));
+        response
+    }
+
+    async fn read_taken(&self, response: ClaimResponse) -> Result<JobsClaimed, StoreError> {
+        let ClaimResponse { nothing, token, outcome, events, .. } = response;
+        if let Some(reason) = nothing {
+            return Ok(self.nothing(reason));
+        }
+        let made_at = time_at(&outcome, "made_at").map_err(store_error)?;
+        let waited = |_, event: &Event| (made_at - event.created_at).try_into().ok();
+        if !events.is_empty() {
+            return self.decode(&events, waited);
+        }
+        let count: i32 = outcome.try_get("job_count").map_err(store_error)?;
+        self.read(&Vec::from_iter(token + 1..=token + i64::from(count)), waited).await
+    }
+
+    async fn claim_general(
+        &mut self,
+        requests: &[LeaseRequest],
+        defer_suspects: bool,
+    ) -> Result<JobsClaimed, StoreError> {
+        self.backoff.record_general_claim();
+        let response = self.run(self.claimer.inner.statements.claim_jobs.clone(), requests, |query| {
             query
-                .bind(&self.policy_json)
-                .bind(is_ordered)
-                .bind(keep)
-                .bind(workers)
-                .bind(leases)
                 .bind(defer_suspects.then_some(i64::from(poison::SUSPECT_LOST_COUNT)))
                 .bind(millis(poison::deferral()))
                 .bind(SNOOZED)
         });
         let Some(response) = response.await? else { return Ok(JobsClaimed::PolicyChanged) };
         if let Some(reason) = response.nothing {
-            return Ok(self.claimer.limit_wait().map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
+            return Ok(self.nothing(reason));
         }
         let tokens: Option<Vec<i64>> = response.outcome.try_get("job_tokens").map_err(store_error)?;
         // There are no tokens if every selected job was deferred.
         let Some(tokens) = tokens else { return Ok(JobsClaimed::Nothing(Claimed::Busy)) };
-        let waited: Vec<f64> = response.outcome.try_get("waited_seconds").map_err(store_error)?;
-        let Some(rows) = read_claim::jobs(&self.claimer.inner, &self.claimer.policy, &tokens).await? else {
-            return Ok(JobsClaimed::Nothing(Claimed::Busy));
-        };
-        let waited: HashMap<i64, f64> = tokens.into_iter().zip(waited).collect();
-        let mut jobs = read(&rows, |row| {
+        let seconds: Vec<f64> = response.outcome.try_get("waited_seconds").map_err(store_error)?;
+        let seconds: HashMap<i64, f64> = tokens.iter().copied().zip(seconds).collect();
+        self.read(&tokens, |token, _| Duration::try_from_secs_f64(*seconds.get(&token)?).ok()).await
+    }
+
+    /// Runs one of the two statements. `bind` adds the parameters that they do not share.
+    async fn run(
+        &mut self,
+        sql: SqlStr,
+        requests: &[LeaseRequest],
+        bind: impl FnOnce(PgQuery) -> PgQuery,
+    ) -> Result<Option<ClaimResponse>, StoreError> {
+        let (inner, policy) = (&self.claimer.inner, &self.claimer.policy);
+        let (is_ordered, keep) = (policy.ordering == Ordering::Key, policy.published == Published::Keep);
+        let workers: Vec<_> = requests.iter().map(|request| inner.storable(&request.worker)).collect();
+        let leases: Vec<_> = requests.iter().map(|request| millis(request.lease)).collect();
+        let batch = u32::try_from(requests.len()).unwrap_or(u32::MAX);
+        let response = self.claimer.run(sql, batch, false, |query| {
+            bind(query.bind(&self.policy_json).bind(is_ordered).bind(keep).bind(workers).bind(leases))
+        });
+        let response = response.await?;
+        self.expects_jobs = response.as_ref().is_some_and(|response| {
+            response.nothing.is_none() && !matches!(response.outcome.try_get("more"), Ok(Some(false)))
+        });
+        Ok(response)
+    }
+
+    fn nothing(&self, reason: Claimed) -> JobsClaimed {
+        self.claimer.limit_wait().map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited)
+    }
+
+    /// Reads the jobs of committed claims, once those are durable.
+    async fn read(
+        &self,
+        tokens: &[i64],
+        waited: impl Fn(i64, &Event) -> Option<Duration>,
+    ) -> Result<JobsClaimed, StoreError> {
+        let rows = read_claim::jobs(&self.claimer.inner, &self.claimer.policy, tokens).await?;
+        self.decode(&rows.unwrap_or_default(), waited)
+    }
+
+    /// `waited` returns the [`LeasedJob::waited`] of a job with the given claim token.
+    fn decode(
+        &self,
+        rows: &[PgRow],
+        waited: impl Fn(i64, &Event) -> Option<Duration>,
+    ) -> Result<JobsClaimed, StoreError> {
+        let mut jobs = read(rows, |row| {
             let (_, mut event) = read_event(row)?;
-            if !is_utf8 {
+            if !self.claimer.inner.quick.is_utf8() {
                 reject_escaped(&mut event);
             }
             let token = row.try_get("job_token")?;
-            let waited = waited.get(&token).and_then(|&seconds| Duration::try_from_secs_f64(seconds).ok());
-            Ok(LeasedJob::new(event, token, waited.unwrap_or_default()))
+            let waited = waited(token, &event).unwrap_or_default();
+            Ok(LeasedJob::new(event, token, waited))
         })?;
         // The tokens ascend in the order of the requests.
         jobs.sort_unstable_by_key(|job| job.token.claim);
         Ok(jobs.into())
     }
+}
 
-    async fn wait(&mut self, at_most: Duration) {
-        self.claimer.wait(at_most).await;
-    }
+fn is_declined(response: &ClaimResponse) -> bool {
+    matches!(response.outcome.try_get("outcome"), Ok("Declined"))
 }

@@ -2,6 +2,7 @@
 
 mod claim;
 mod report;
+mod take_backoff;
 
 use std::sync::Arc;
 
@@ -55,9 +56,11 @@ impl JobStore for Jobs {
     }
 
     fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>, StoreError> {
-        let policy = Arc::new(queue.policy()?.for_queue(&queue.name));
+        let policy = queue.policy()?;
+        let has_limit_per_key = policy.max_in_flight_per_key.is_some();
+        let policy = Arc::new(policy.for_queue(&queue.name));
         let claimer = PostgresClaimer::new(Arc::clone(&self.inner), Arc::clone(&self.idle_poller), policy);
-        Ok(Box::new(claim::PostgresJobClaimer { claimer, policy_json: queue.policy_json.clone() }))
+        Ok(Box::new(claim::PostgresJobClaimer::new(claimer, queue.policy_json.clone(), has_limit_per_key)))
     }
 
     async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {

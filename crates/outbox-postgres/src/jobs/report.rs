@@ -9,7 +9,7 @@ use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 
 use crate::encoding::to_ascii;
-use crate::error::decode_error;
+use crate::error::{decode_error, store_error};
 use crate::shared::{Inner, PgQuery};
 use crate::wire::{millis, read};
 
@@ -17,8 +17,20 @@ pub(super) async fn record(inner: &Inner, reports: &[(JobToken, Report)]) -> Res
     let mut batch = Batch { inner, reports, replies: vec![None; reports.len()] };
     batch.heartbeat().await?;
     batch.ack().await?;
-    batch.settle_rest().await?;
-    Ok(batch.replies.into_iter().map(|reply| reply.unwrap_or_else(|| JobStatus::Busy.into())).collect())
+    batch.finish().await
+}
+
+/// Returns the replies to the acks of `take_jobs.sql`, given its outcome row.
+pub(super) async fn finish_acks(
+    inner: &Inner,
+    acks: &[(JobToken, Report)],
+    outcome: &PgRow,
+) -> Result<Vec<Reply>, StoreError> {
+    let mut batch = Batch { inner, reports: acks, replies: vec![None; acks.len()] };
+    for (n, job) in read_taken_acks(outcome).map_err(store_error)? {
+        batch.replies[n as usize - 1] = Some(job.into());
+    }
+    batch.finish().await
 }
 
 /// The reports of one call, and the replies that are known so far.
@@ -37,6 +49,11 @@ struct Settling {
 }
 
 impl Batch<'_> {
+    async fn finish(mut self) -> Result<Vec<Reply>, StoreError> {
+        self.settle_rest().await?;
+        Ok(self.replies.into_iter().map(|reply| reply.unwrap_or_else(|| JobStatus::Busy.into())).collect())
+    }
+
     /// Returns the indices of the matching reports that have no reply yet, or `None` if there are none.
     fn unanswered(&self, matches: impl Fn(&Report) -> bool) -> Option<Vec<usize>> {
         let is_wanted = |&index: &usize| self.replies[index].is_none() && matches(&self.reports[index].1);
@@ -173,15 +190,34 @@ fn read_acked(row: &PgRow) -> Result<Vec<(i64, FinishedJob)>, sqlx::Error> {
     let (places, retry_counts, seconds): (Vec<i64>, Vec<i32>, Vec<f64>) =
         (row.try_get("places")?, row.try_get("retry_counts")?, row.try_get("seconds")?);
     let jobs = places.into_iter().zip(retry_counts).zip(seconds);
-    jobs.map(|((place, retry_count), seconds)| Ok((place, finished(row, retry_count, seconds)?))).collect()
+    let (queue, job_type): (String, Option<String>) = (row.try_get("queue")?, row.try_get("job_type")?);
+    let job = |retry_count, seconds| finished(queue.clone(), job_type.clone(), retry_count, seconds);
+    Ok(jobs.map(|((place, retry_count), seconds)| (place, job(retry_count, seconds))).collect())
+}
+
+/// Decodes the acked jobs of `take_jobs.sql`, each with its position in the statement's arguments.
+fn read_taken_acks(row: &PgRow) -> Result<Vec<(i64, FinishedJob)>, sqlx::Error> {
+    let Some(places) = row.try_get::<Option<Vec<i64>>, _>("acked_numbers")? else { return Ok(Vec::new()) };
+    let (queues, job_types): (Vec<String>, Vec<Option<String>>) =
+        (row.try_get("acked_queues")?, row.try_get("acked_types")?);
+    let (retry_counts, seconds): (Vec<i32>, Vec<f64>) =
+        (row.try_get("acked_retry_counts")?, row.try_get("acked_seconds")?);
+    let jobs = queues.into_iter().zip(job_types).zip(retry_counts.into_iter().zip(seconds));
+    let jobs = jobs
+        .map(|((queue, job_type), (retry_count, seconds))| finished(queue, job_type, retry_count, seconds));
+    Ok(places.into_iter().zip(jobs).collect())
 }
 
 pub(super) fn read_finished(row: &PgRow) -> Result<FinishedJob, sqlx::Error> {
-    finished(row, row.try_get("retry_count")?, row.try_get("seconds")?)
+    Ok(finished(
+        row.try_get("queue")?,
+        row.try_get("job_type")?,
+        row.try_get("retry_count")?,
+        row.try_get("seconds")?,
+    ))
 }
 
-fn finished(row: &PgRow, retry_count: i32, seconds: f64) -> Result<FinishedJob, sqlx::Error> {
+fn finished(queue: String, job_type: Option<String>, retry_count: i32, seconds: f64) -> FinishedJob {
     let duration = Duration::try_from_secs_f64(seconds).unwrap_or_default();
-    let retry_count = u32::try_from(retry_count).unwrap_or(0);
-    Ok(FinishedJob::new(row.try_get("queue")?, row.try_get("job_type")?, retry_count, duration))
+    FinishedJob::new(queue, job_type, u32::try_from(retry_count).unwrap_or(0), duration)
 }

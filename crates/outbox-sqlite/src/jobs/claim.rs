@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::jobs::{JobClaimer, JobsClaimed, LeaseRequest, LeasedJob, Report, poison};
+use outbox_store::jobs::{JobClaimer, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report, poison};
 use outbox_store::{Claimed, Claimer, Ordering, Published, QueuePolicy, StoreError};
 use rusqlite::{Connection, params};
 
@@ -21,6 +21,8 @@ pub(crate) struct SqliteJobClaimer {
     pub(crate) claimer: SqliteClaimer,
     pub(crate) policy_json: Arc<str>,
     pub(crate) max_in_flight_per_key: Option<u32>,
+    /// Whether the last claim may have left jobs. Otherwise a claim would only make an ack wait for a flush.
+    pub(crate) expects_jobs: bool,
 }
 
 #[async_trait]
@@ -30,22 +32,52 @@ impl JobClaimer for SqliteJobClaimer {
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
-        let (requests, policy_json) = (requests.to_vec(), Arc::clone(&self.policy_json));
+        Ok(self.run(&[], requests, defer_suspects).await?.1)
+    }
+
+    async fn ack_and_claim(
+        &mut self,
+        acks: &[(JobToken, Report)],
+        requests: &[LeaseRequest],
+        defer_suspects: bool,
+    ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
+        if !self.expects_jobs {
+            return Ok(None);
+        }
+        let (replies, claimed) = self.run(acks, requests, defer_suspects).await?;
+        Ok(Some((replies, if let JobsClaimed::Jobs(jobs) = claimed { jobs } else { Vec::new() })))
+    }
+
+    async fn wait(&mut self, at_most: Duration) {
+        self.claimer.wait(at_most).await;
+    }
+}
+
+impl SqliteJobClaimer {
+    /// Records the acks, if any, and claims jobs in one write transaction.
+    async fn run(
+        &mut self,
+        acks: &[(JobToken, Report)],
+        requests: &[LeaseRequest],
+        defer_suspects: bool,
+    ) -> Result<(Vec<Reply>, JobsClaimed), StoreError> {
+        let (acks, requests, policy_json) = (acks.to_vec(), requests.to_vec(), Arc::clone(&self.policy_json));
         let (turn, max_per_key) = (self.claimer.turn, self.max_in_flight_per_key);
         let retries = Arc::clone(&self.claimer.retries);
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
+            let replies = report::record(conn, &acks)?;
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
-                return Ok(JobsClaimed::PolicyChanged);
+                return Ok((replies, JobsClaimed::PolicyChanged, false));
             }
             let limits = BatchLimits::for_jobs(requests.len() as u64, queue.batch_bytes, turn);
-            let mut jobs = match select(conn, queue, limits, &retries, max_per_key)? {
+            let (mut jobs, has_more) = match select(conn, queue, limits, &retries, max_per_key)? {
                 Selection::Rows(found) => {
                     let mut seqs = found.picked.iter().map(|&(seq, _)| seq).collect();
                     merge_duplicates(conn, queue, &mut seqs)?;
-                    lease(conn, queue, relay, &seqs, &requests)?
+                    (lease(conn, queue, relay, &seqs, &requests)?, found.more)
                 }
-                Selection::Nothing(reason) => return Ok(JobsClaimed::Nothing(reason)),
-                Selection::Limited(wait) => return Ok(JobsClaimed::Limited(wait)),
+                Selection::Nothing(reason) => return Ok((replies, JobsClaimed::Nothing(reason), false)),
+                Selection::Limited(wait) => return Ok((replies, JobsClaimed::Limited(wait), false)),
             };
             if defer_suspects {
                 let suspects = jobs.extract_if(.., |job| job.event.lost_count >= poison::SUSPECT_LOST_COUNT);
@@ -53,23 +85,20 @@ impl JobClaimer for SqliteJobClaimer {
                     suspects.map(|job| (job.token, Report::Snooze { delay: Some(poison::deferral()) }));
                 report::record(conn, &snoozes.collect::<Vec<_>>())?;
             }
-            Ok(jobs.into())
+            Ok((replies, jobs.into(), has_more))
         };
-        let finish = |claimed: &mut JobsClaimed| {
+        let finish = |(_, claimed, _): &mut (_, JobsClaimed, _)| {
             if let JobsClaimed::Jobs(jobs) = claimed {
                 jobs.iter_mut().for_each(|job| rows::classify(&mut job.event));
             }
             matches!(claimed, JobsClaimed::Nothing(Claimed::Held))
         };
-        let claimed = self.claimer.run(claim, finish).await?;
+        let (replies, claimed);
+        (replies, claimed, self.expects_jobs) = self.claimer.run(claim, finish).await?;
         if matches!(claimed, JobsClaimed::Jobs(_)) {
             self.claimer.turn = turn.next();
         }
-        Ok(claimed)
-    }
-
-    async fn wait(&mut self, at_most: Duration) {
-        self.claimer.wait(at_most).await;
+        Ok((replies, claimed))
     }
 }
 

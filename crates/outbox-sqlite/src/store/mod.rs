@@ -409,6 +409,7 @@ impl JobStore for SqliteStore {
             claimer: SqliteClaimer::new(Arc::clone(&self.shared), Arc::new(policy.for_queue(&queue.name))),
             policy_json: queue.policy_json.as_str().into(),
             max_in_flight_per_key: policy.max_in_flight_per_key,
+            expects_jobs: false,
         }))
     }
 

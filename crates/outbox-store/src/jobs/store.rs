@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::lease::{JobsClaimed, LeaseRequest};
+use super::lease::{JobsClaimed, LeaseRequest, LeasedJob};
 use super::policy::{JobPolicy, JobQueue, PolicyChange};
 use super::report::{FinishedJob, Reply, Report};
 use super::token::JobToken;
@@ -63,6 +63,20 @@ pub trait JobClaimer: Send {
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError>;
+
+    /// Records acks like [`JobStore::report`], and claims jobs like [`Self::claim_jobs`] in the same transaction.
+    /// `acks` must contain no other kind of report.
+    ///
+    /// The result can have no jobs although some are claimable, and has none if an ack is [busy](super::JobStatus::Busy).
+    /// After `None`, nothing has changed. After `None` or an error, report the acks on their own.
+    async fn ack_and_claim(
+        &mut self,
+        _acks: &[(JobToken, Report)],
+        _requests: &[LeaseRequest],
+        _defer_suspects: bool,
+    ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
+        Ok(None)
+    }
 
     /// Waits until new jobs may be available or `at_most` has elapsed. The future may be dropped at any time.
     ///

@@ -70,7 +70,7 @@ async fn a_key_at_its_limit_starts_one_job_for_each_that_ends() -> Result<()> {
     Ok(())
 }
 
-/// On PostgreSQL, the two running jobs have no rows in `outbox_blocked_keys`. On SQLite, they have ordinary blocks.
+/// On PostgreSQL, the two running jobs get their rows in `outbox_blocked_keys` from the upgrade. On SQLite, they have ordinary blocks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_with_deferred_blocks_still_block_their_keys() -> Result<()> {
     for engine in ENGINES {

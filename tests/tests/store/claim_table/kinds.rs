@@ -3,7 +3,7 @@
 use outbox_store::limits::QueueLimits;
 use outbox_store::{JobPolicy, Ordering, RateLimit};
 
-use self::Consumer::{Relay, Worker};
+use self::Consumer::{AckingWorker, Relay, Worker};
 use self::Policy::{MaxInFlight, Ordered, PerKey, RateLimited, Unordered};
 use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneKey, OneUniqueKey, Priorities, Unique};
 
@@ -27,6 +27,10 @@ pub(super) const KINDS: &[Kind] = &[
     kind(Worker, PerKey, ManyKeys),
     kind(Worker, PerKey, FewKeys),
     kind(Worker, PerKey, OneKey),
+    kind(AckingWorker, Ordered, Keyless),
+    kind(AckingWorker, Ordered, ManyKeys),
+    kind(AckingWorker, Ordered, FewKeys),
+    kind(AckingWorker, Unordered, ManyKeys),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +50,8 @@ pub(super) enum Consumer {
     Relay,
     /// Claims jobs.
     Worker,
+    /// Claims each job with the ack of the previous one, if the store can.
+    AckingWorker,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

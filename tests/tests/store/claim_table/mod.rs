@@ -12,7 +12,7 @@ use sqlx::{Connection, PgConnection};
 use self::Condition::{Backlog, ChangeTo, OldSnapshot};
 use self::database::Engine::{Postgres, Sqlite};
 use self::database::{Database, Engine};
-use self::kinds::Consumer::{Relay, Worker};
+use self::kinds::Consumer::{AckingWorker, Relay, Worker};
 use self::kinds::Policy::Ordered;
 use self::kinds::{KINDS, Kind, Policy, Rows, kind};
 use self::queue::{Outcome, Queue, State};
@@ -25,6 +25,8 @@ const RECORDED_GROWTH: &[(Engine, Condition, Kind, f64)] = &[
     // The search for a key's next job reads the key's later delayed jobs.
     (Postgres, Backlog(State::Future), kind(Worker, Ordered, Rows::FewKeys), 1.6),
     (Sqlite, Backlog(State::Future), kind(Worker, Ordered, Rows::FewKeys), 3.0),
+    (Postgres, Backlog(State::Future), kind(AckingWorker, Ordered, Rows::FewKeys), 1.6),
+    (Sqlite, Backlog(State::Future), kind(AckingWorker, Ordered, Rows::FewKeys), 3.0),
     // Counting the running rows reads the deleted claims.
     (Postgres, OldSnapshot, kind(Relay, Policy::MaxInFlight, Rows::ManyKeys), 1.3),
     (Postgres, OldSnapshot, kind(Worker, Policy::MaxInFlight, Rows::ManyKeys), 1.3),
@@ -198,7 +200,7 @@ async fn no_claim_after_a_policy_change_grows_with_the_backlog(engine: Engine) {
     for kind in kinds_with_backlog() {
         let others = [Ordered, Policy::Unordered, Policy::PerKey]
             .into_iter()
-            .filter(|&policy| policy != kind.policy && (policy != Policy::PerKey || kind.consumer == Worker));
+            .filter(|&policy| policy != kind.policy && (policy != Policy::PerKey || kind.consumer != Relay));
         let changes: Vec<_> = others.chain([kind.policy]).collect();
         let mut queues = Vec::new();
         for backlog in BACKLOGS {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use outbox_store::contract::{Relay, published};
-use outbox_store::jobs::{JobsClaimed, Report};
+use outbox_store::jobs::{JobToken, JobsClaimed, Report};
 use outbox_store::{Claimed, Event, QueuePolicy, Verdict};
 
 use super::database::Database;
@@ -47,6 +47,8 @@ pub(super) struct Queue<'a> {
     name: String,
     claimer: Claimer,
     inserted: usize,
+    /// The finished job of a [`Consumer::AckingWorker`].
+    unacked: Option<JobToken>,
 }
 
 impl<'a> Queue<'a> {
@@ -55,11 +57,11 @@ impl<'a> Queue<'a> {
         let name = format!("{:0>1$}", QUEUES.fetch_add(1, Ordering::Relaxed), db.queue_name_length);
         let claimer = match kind.consumer {
             Consumer::Relay => Claimer::Relay(relay(db, &name, kind.policy).await),
-            Consumer::Worker => Claimer::Worker(
+            Consumer::Worker | Consumer::AckingWorker => Claimer::Worker(
                 Worker::declare(Arc::clone(&db.store), &name, &kind.policy.for_jobs()).await.into(),
             ),
         };
-        let mut queue = Self { db, kind, name, claimer, inserted: 0 };
+        let mut queue = Self { db, kind, name, claimer, inserted: 0, unacked: None };
         // The first claim records the queue's ordering.
         queue.run(|_| Outcome::Done).await;
         queue
@@ -73,7 +75,12 @@ impl<'a> Queue<'a> {
     pub(super) async fn change_policy(&mut self, policy: Policy) {
         match &mut self.claimer {
             Claimer::Relay(current) => *current = relay(self.db, &self.name, policy).await,
-            Claimer::Worker(worker) => worker.replace_policy(&policy.for_jobs()).await,
+            Claimer::Worker(worker) => {
+                if let Some(token) = self.unacked.take() {
+                    worker.report(token, ACK).await;
+                }
+                worker.replace_policy(&policy.for_jobs()).await;
+            }
         }
     }
 
@@ -148,16 +155,28 @@ impl<'a> Queue<'a> {
                 Claimed::Busy => None,
                 _ => Some(Vec::new()),
             },
-            Claimer::Worker(worker) => match worker.try_claim(CLAIM_SIZE as usize, false).await {
-                JobsClaimed::Jobs(jobs) => {
-                    for job in &jobs {
-                        worker.report(job.token, report(outcome(&job.event), job.event.seq)).await;
+            Claimer::Worker(worker) => {
+                let mut jobs = match self.unacked.take() {
+                    Some(token) => worker.ack_and_claim(&[token]).await.1,
+                    None => Vec::new(),
+                };
+                if jobs.is_empty() {
+                    match worker.try_claim(CLAIM_SIZE as usize, false).await {
+                        JobsClaimed::Jobs(claimed) => jobs = claimed,
+                        JobsClaimed::Nothing(Claimed::Busy) => return None,
+                        _ => {}
                     }
-                    Some(jobs.into_iter().map(|job| job.event).collect())
                 }
-                JobsClaimed::Nothing(Claimed::Busy) => None,
-                _ => Some(Vec::new()),
-            },
+                for job in &jobs {
+                    match report(outcome(&job.event), job.event.seq) {
+                        Report::Ack { .. } if self.kind.consumer == Consumer::AckingWorker => {
+                            self.unacked = Some(job.token);
+                        }
+                        report => worker.report(job.token, report).await,
+                    }
+                }
+                Some(jobs.into_iter().map(|job| job.event).collect())
+            }
         }
     }
 }

@@ -88,6 +88,31 @@ async fn claims_and_heartbeats_survive_a_crash() {
     assert_eq!(db.leases_after_crash().await, 2, "the claim of an older worker was undone");
 }
 
+/// These are the three ways in which `outbox_take_jobs_v1` becomes durable.
+#[tokio::test]
+async fn a_job_that_was_claimed_with_an_ack_survives_a_crash() {
+    let mut db = Database::start().await;
+    for (queue, key_type, payload_bytes) in
+        [("small", "outbox-job", 1), ("large", "outbox-job", 9000), ("keyed", "Order", 1)]
+    {
+        db.run(&format!(
+            "DELETE FROM outbox_claims; INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, payload)
+             SELECT '{queue}', '{key_type}', n, to_json(repeat('x', {payload_bytes})) FROM generate_series(1, 2) n"
+        ))
+        .await;
+        let mut worker = Worker::declare(db.store().await, queue, &JobPolicy::default()).await;
+        let token = worker.claim(1).await[0].token;
+        db.stop_background_flushes().await;
+        assert_eq!(worker.ack_and_claim(&[token]).await.1.len(), 1, "{queue}");
+        assert_eq!(db.leases_after_crash().await, 1, "{queue}");
+        assert_eq!(
+            db.number("SELECT aggregate_id::int FROM outbox_claims JOIN outbox_tasks ON id = job_id").await,
+            2,
+            "{queue}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_claim_waits_for_the_synchronous_standby_without_holding_a_lock() {
     let mut db = Database::start().await;
@@ -106,5 +131,32 @@ async fn a_claim_waits_for_the_synchronous_standby_without_holding_a_lock() {
         db.run("SELECT FROM outbox_queues, outbox_claims, outbox_tasks FOR UPDATE NOWAIT").await;
         db.server.require_absent_standby(false).await.unwrap();
         assert_eq!(claim.await.len(), 1);
+    }
+}
+
+/// The ack of a job with a key locks the queue, even if the next job has no key.
+#[tokio::test]
+async fn an_ack_that_claims_waits_for_the_synchronous_standby_without_the_queue_lock() {
+    let mut db = Database::start().await;
+    for (queue, key_types) in
+        [("keyless", "outbox-job,outbox-job"), ("keyed", "A,B"), ("mixed", "A,outbox-job")]
+    {
+        db.run(&format!(
+            "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id)
+             SELECT '{queue}', unnest('{{{key_types}}}'::text[]), gen_random_uuid()"
+        ))
+        .await;
+        let mut worker = Worker::declare(db.store().await, queue, &JobPolicy::default()).await;
+        let tokens = [worker.claim(1).await[0].token];
+        db.server.require_absent_standby(true).await.unwrap();
+
+        let mut claim = pin!(worker.ack_and_claim(&tokens));
+        tokio::select! {
+            _ = &mut claim => panic!("the {queue} claim did not wait for the standby"),
+            waiting = until_true(&mut db.admin, Postgres::WAITS_FOR_STANDBY) => waiting.unwrap(),
+        }
+        db.run("SELECT FROM outbox_queues FOR UPDATE NOWAIT").await;
+        db.server.require_absent_standby(false).await.unwrap();
+        assert_eq!(claim.await.1.len(), 1);
     }
 }

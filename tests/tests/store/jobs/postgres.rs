@@ -11,7 +11,7 @@ use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use uuid::Uuid;
 
-use super::worker::{ACK, HOUR, REQUEUE, SNOOZE, Worker, nack};
+use super::worker::{ACK, HOUR, REQUEUE, SNOOZE, Worker, keyless, labels, nack};
 use crate::engines::on_each_postgres;
 use crate::enqueue::database;
 
@@ -145,6 +145,16 @@ async fn the_documented_relay_role_can_run_jobs() {
         let [token] = worker.expect(["A3"]).await;
         worker.report(token, nack(true)).await;
         assert_eq!(h.texts("SELECT error FROM outbox_tries").await, ["nack"; 2]);
+
+        // A new worker has no reason to avoid `outbox_take_jobs_v1`.
+        let mut worker = Worker::declare(worker.store, "default", &JobPolicy::default()).await;
+        worker.expect([]).await;
+        insert(h, &[row("B", "B1"), row("C", "C1"), keyless("1")]).await;
+        let mut jobs = worker.claim(1).await;
+        for label in ["C1", "1"] {
+            jobs = worker.ack_and_claim(&[jobs[0].token]).await.1;
+            assert_eq!(labels(&jobs), [label]);
+        }
     })
     .await;
 }

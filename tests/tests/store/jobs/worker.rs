@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::Harness;
+use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_store::contract::{Harness, NewRow, row};
 use outbox_store::jobs::{
-    JobClaimer, JobQueue, JobStatus, JobStore, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Report,
+    JobClaimer, JobQueue, JobStatus, JobStore, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report,
 };
 use outbox_store::{Claimed, JobPolicy, QueuePolicy, Store, StoreError};
 
@@ -18,6 +19,15 @@ pub(crate) const MAX_BUSY_CLAIMS: usize = 1000;
 
 pub(crate) fn nack(permanent: bool) -> Report {
     Report::Nack { error: "nack".to_owned(), permanent, delay: Some(HOUR) }
+}
+
+/// Creates a job without a key.
+pub(crate) fn keyless(label: &str) -> NewRow {
+    NewRow { aggregate_type: KEYLESS_JOB_TYPE.to_owned(), ..row(label, label) }
+}
+
+pub(crate) fn labels(jobs: &[LeasedJob]) -> Vec<&str> {
+    jobs.iter().map(|job| job.event.event_type.as_deref().unwrap_or("")).collect()
 }
 
 pub(crate) struct Worker {
@@ -89,9 +99,20 @@ impl Worker {
             jobs.extend_from_slice(claimed);
         }
         jobs.sort_by_key(|job| job.event.seq);
-        let found: Vec<_> = jobs.iter().map(|job| job.event.event_type.as_deref().unwrap_or("")).collect();
-        assert_eq!(found, labels);
+        assert_eq!(self::labels(&jobs), labels);
         std::array::from_fn(|index| jobs[index].token)
+    }
+
+    /// Acks jobs, and claims up to as many in the same transaction if the store can.
+    pub(crate) async fn ack_and_claim(&mut self, tokens: &[JobToken]) -> (Vec<Reply>, Vec<LeasedJob>) {
+        let acks: Vec<_> = tokens.iter().map(|&token| (token, ACK)).collect();
+        let requests = vec![LeaseRequest::new("worker".into(), HOUR); tokens.len()];
+        match self.claimer.ack_and_claim(&acks, &requests, false).await {
+            Ok(None) | Err(StoreError::Conflict(_)) => {
+                (self.jobs().report(&acks).await.expect("report"), Vec::new())
+            }
+            result => result.expect("ack and claim").expect("a result"),
+        }
     }
 
     pub(crate) async fn try_report(&self, token: JobToken, report: Report) -> JobStatus {

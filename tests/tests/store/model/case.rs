@@ -40,6 +40,8 @@ pub(super) struct Case<'a> {
     pub(super) model: Reference,
     pub(super) limits: Limits,
     has_jobs: bool,
+    /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with `outbox_take_jobs_v1`.
+    pub(super) has_plain_jobs: bool,
     open: Vec<OpenTransaction>,
     pub(super) paused: bool,
     log: &'a Mutex<Vec<String>>,
@@ -72,8 +74,20 @@ impl<'a> Case<'a> {
         relays.push(Relay::on(Arc::clone(&stores[0]), Arc::new(other)));
         let model = Reference::new(&policy);
         let limits = Limits::default();
-        let case =
-            Self { h, rng, policy, relays, model, limits, has_jobs, open: Vec::new(), paused: false, log };
+        let has_plain_jobs = has_jobs && rng.random();
+        let case = Self {
+            h,
+            rng,
+            policy,
+            relays,
+            model,
+            limits,
+            has_jobs,
+            has_plain_jobs,
+            open: Vec::new(),
+            paused: false,
+            log,
+        };
         case.log_step(format!("{:?}", case.policy));
         case
     }
@@ -90,12 +104,12 @@ impl<'a> Case<'a> {
     }
 
     fn new_row(&mut self, key: &str) -> (NewRow, bool) {
-        let delayed = self.rng.random_bool(if self.has_jobs { 0.3 } else { 0.1 });
+        let delayed = self.rng.random_bool(if self.has_jobs && !self.has_plain_jobs { 0.3 } else { 0.1 });
         let when = if delayed { When::In(HOUR) } else { When::Now };
         let mut row = row(key, "x").when(when);
         if self.has_jobs {
-            row.priority = self.rng.random_range(-1..3);
-            if self.rng.random_bool(0.15) {
+            row.priority = if self.has_plain_jobs { 0 } else { self.rng.random_range(-1..3) };
+            if self.rng.random_bool(if self.has_plain_jobs { 0.6 } else { 0.15 }) {
                 "outbox-job".clone_into(&mut row.aggregate_type);
                 row.aggregate_id = format!("{KEYLESS_PREFIX}{}", self.rng.random::<u32>());
             } else if delayed && self.rng.random_bool(0.6) {

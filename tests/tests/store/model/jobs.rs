@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outbox_store::contract::{Available, Row, When, Writer};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
-use outbox_store::jobs::{JobStatus, JobToken, JobsClaimed, LeasedJob, Report, SNOOZED};
+use outbox_store::jobs::{JobStatus, JobToken, JobsClaimed, LeasedJob, Reply, Report, SNOOZED};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
 use rand::Rng;
@@ -79,8 +79,9 @@ impl JobCase<'_> {
             15 => self.case.change_limits().await,
             16..19 => self.case.begin().await,
             19..24 => self.case.end_transaction().await,
-            24..50 => self.claim_any().await,
-            50..66 => self.report_any().await,
+            24..46 => self.claim_any().await,
+            46..54 => self.ack_and_claim_any().await,
+            54..66 => self.report_any().await,
             66..72 => self.begin_sql_ack().await,
             72..76 => self.end_sql_ack().await,
             76..81 => self.expire(0.6).await,
@@ -101,8 +102,11 @@ impl JobCase<'_> {
         if self.case.policy.ordering == Ordering::None {
             self.case.set_limits(QueueLimits::default()).await;
             let mut policy = JobPolicy::from_parts(&self.case.policy, RetryPolicy::default());
-            policy.max_in_flight_per_key =
-                self.case.rng.random_bool(0.7).then(|| self.case.rng.random_range(1..4));
+            policy.max_in_flight_per_key = self
+                .case
+                .rng
+                .random_bool(if self.case.has_plain_jobs { 0.2 } else { 0.7 })
+                .then(|| self.case.rng.random_range(1..4));
             self.case.log_step(format!("max_in_flight_per_key: {:?}", policy.max_in_flight_per_key));
             self.leases.max_per_key = policy.max_in_flight_per_key;
             for worker in &mut self.workers {
@@ -149,20 +153,58 @@ impl JobCase<'_> {
                 }
                 JobsClaimed::Limited(_) if !self.case.paused && admitted == 0 => return false,
                 JobsClaimed::Jobs(jobs) if !self.case.paused && (1..=admitted).contains(&jobs.len()) => {
-                    for job in &jobs {
-                        self.case.log_step(format!("  job {} as {}", job.event.seq, job.token.claim));
-                        assert!(!defer_suspects || job.event.lost_count < SUSPECT_LOST_COUNT);
-                        self.leases.leased(&mut self.case.model, &queue, job);
-                        self.case.record_admission(&queue, Some(job.token.claim), 1);
-                        self.tokens.push(job.token);
-                    }
-                    self.check_priorities(&queue, &jobs).await;
+                    assert!(
+                        !defer_suspects || jobs.iter().all(|job| job.event.lost_count < SUSPECT_LOST_COUNT)
+                    );
+                    self.record_leases(&queue, &jobs).await;
                     return true;
                 }
                 other => panic!("unexpected claim result {other:?}"),
             }
         }
         panic!("the queue is still busy: {}", self.case.dump().await);
+    }
+
+    async fn record_leases(&mut self, queue: &str, jobs: &[LeasedJob]) {
+        for job in jobs {
+            self.case.log_step(format!("  job {} as {}", job.event.seq, job.token.claim));
+            self.leases.leased(&mut self.case.model, queue, job);
+            self.case.record_admission(queue, Some(job.token.claim), 1);
+            self.tokens.push(job.token);
+        }
+        self.check_priorities(queue, jobs).await;
+    }
+
+    /// Claims first, because a store combines acks with a claim only while it expects more jobs.
+    async fn ack_and_claim_any(&mut self) {
+        let worker = self.case.rng.random_range(0..self.workers.len());
+        self.claim(worker, 1, false).await;
+        let count = [1, 1, 2, 5][self.case.rng.random_range(0..4)];
+        let tokens: Vec<_> = (0..count).filter_map(|_| self.pick_token()).collect();
+        if !tokens.is_empty() {
+            self.ack_and_claim(worker, &tokens).await;
+        }
+    }
+
+    /// Checks the replies and the jobs against the model. Returns whether any job was claimed.
+    async fn ack_and_claim(&mut self, worker: usize, tokens: &[JobToken]) -> bool {
+        let queue = self.workers[worker].policy.name.clone();
+        let summary: Vec<_> = tokens.iter().map(|token| token.claim).collect();
+        self.case.log_step(format!("worker {worker} acks {summary:?} and claims"));
+        let before = self.case.h.rows().await;
+        let (replies, jobs) = self.workers[worker].ack_and_claim(tokens).await;
+        let is_busy = replies.iter().any(|reply| reply.status == JobStatus::Busy);
+        self.check_replies(&tokens.iter().map(|&token| (token, ACK)).collect::<Vec<_>>(), replies);
+        if self.case.has_unique_jobs() {
+            self.case.record_merges(&before).await;
+        }
+        let admitted =
+            if is_busy || self.case.paused { 0 } else { self.case.admitted(&queue).min(tokens.len()) };
+        assert!(jobs.len() <= admitted, "{} jobs started, but only {admitted} may", jobs.len());
+        if !jobs.is_empty() {
+            self.record_leases(&queue, &jobs).await;
+        }
+        !jobs.is_empty()
     }
 
     /// Asserts that an unordered claim has left no ready job with a higher, positive priority.
@@ -239,6 +281,10 @@ impl JobCase<'_> {
         let summary: Vec<_> = reports.iter().map(|(token, report)| (token.claim, report)).collect();
         self.case.log_step(format!("reports {summary:?}"));
         let replies = jobs.report(reports).await.expect("report");
+        self.check_replies(reports, replies);
+    }
+
+    fn check_replies(&mut self, reports: &[(JobToken, Report)], replies: Vec<Reply>) {
         assert_eq!(replies.len(), reports.len());
         // A store may apply a batch in any order. The replies reveal which report ended each lease.
         let mut applied: Vec<_> = reports.iter().zip(replies).collect();
@@ -349,9 +395,15 @@ impl JobCase<'_> {
         for round in 0.. {
             self.case.make_these_due(&[]).await;
             for worker in workers {
-                while self.claim(worker, 8, false).await {
-                    let acks: Vec<_> = self.leases.active.iter().map(|lease| (lease.token, ACK)).collect();
-                    self.report(&acks).await;
+                let max = [2, 8][self.case.rng.random_range(0..2)];
+                while self.claim(worker, max, false).await {
+                    while self
+                        .ack_and_claim(
+                            worker,
+                            &Vec::from_iter(self.leases.active.iter().map(|lease| lease.token)),
+                        )
+                        .await
+                    {}
                 }
             }
             if self.case.end_round(round).await {

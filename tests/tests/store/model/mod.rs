@@ -31,14 +31,6 @@ const REGRESSION_SEEDS: &[u64] = &[];
 /// A case uses job queues if its seed is a multiple of this number.
 const JOB_SEED_DIVISOR: u64 = 3;
 
-/// Makes even a claim of one job defer its block, because few cases have enough keys for a large claim.
-const DEFER_ALL_BLOCKS: &str = "DO $$
-    DECLARE source text := pg_get_functiondef('outbox_claim_fast_jobs_v1'::regproc);
-    BEGIN
-        ASSERT source LIKE '%constant int := 32;%';
-        EXECUTE replace(source, 'constant int := 32;', 'constant int := 1;');
-    END $$";
-
 /// Runs one case per seed, sequentially on the same database.
 async fn run_cases(db: Arc<dyn SqlHarness>, seeds: impl Iterator<Item = u64>) {
     let mut stores: Vec<Arc<dyn Store>> = Vec::new();
@@ -94,12 +86,8 @@ async fn sqlite_behaves_as_the_model() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_behaves_as_the_model() {
     let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
-    for index in 0..DATABASES {
-        let database = PostgresHarness::new(shared()).await;
-        if index > 0 {
-            database.sql(DEFER_ALL_BLOCKS).await;
-        }
-        databases.push(Arc::new(database));
+    for _ in 0..DATABASES {
+        databases.push(Arc::new(PostgresHarness::new(shared()).await));
     }
     run(databases).await;
 }

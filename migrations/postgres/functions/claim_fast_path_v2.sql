@@ -1,8 +1,11 @@
--- Internal. Stage 4 of outbox_claim_v3 for the common case: a queue without blocks, due rows or suspected poison messages.
+-- Internal. Stage 4 of outbox_claim_v3 for the common case of events: no row is due, no key has just been unblocked, and the window
+-- has neither rows of blocked keys nor suspected poison messages. p_blocks are all blocks of the queue.
+--
 -- It takes about half as long as outbox_claim_general_path_v1, and changes nothing. It returns NULL if the general path is
 -- needed. Otherwise it returns a selection as outbox_claim_scan_v1 does, but without is_stale and the fields for jobs.
-create or replace function {schema}.outbox_claim_fast_path_v1(
-    p_queue text, p_plan record, p_from bigint, p_due_from timestamptz, p_watch_from bigint[], p_watch_due_from timestamptz[])
+create or replace function {schema}.outbox_claim_fast_path_v2(
+    p_queue text, p_plan record, p_from bigint, p_due_from timestamptz, p_watch_from bigint[], p_watch_due_from timestamptz[],
+    p_blocks {schema}.outbox_blocked_keys[])
   returns record language plpgsql
 as $outbox$
 declare
@@ -20,16 +23,16 @@ begin
 
   -- EXISTS would drop the ORDER BY, and could then read all parked rows through the index outbox_parked.
   with due as materialized (
-    select (select seq from {schema}.outbox_tasks
+    select not exists (select from unnest(p_blocks) where released) and (select seq from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'
         and available_at >= v_scan_due_from and available_at <= now()
-      order by available_at, seq limit 1) is null as nothing_is_due),
+      order by available_at, seq limit 1) is null as has_only_ready_rows),
   ready as materialized (
     select ctid as row_location, seq, aggregate_type as key_type, aggregate_id as key_id, status = 'PENDING' as is_pending,
       lost_count, xmax <> 0 as may_be_locked, {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size
     from {schema}.outbox_tasks
     where queue = p_queue and seq >= v_scan_from and settled_at is null and available_at is null
-      and (select nothing_is_due from due)
+      and (select has_only_ready_rows from due)
     order by seq limit p_plan.fast_window_rows),
   -- The rows beyond their key's share of a batch that spreads over keys.
   surplus as materialized (
@@ -62,8 +65,12 @@ begin
     ready_count > pending_count as has_waiting_keys
   into v_selection
   from due, scanned, selected
-  where nothing_is_due and batch_fits and (ready_count < p_plan.fast_window_rows
-    -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
-    or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
+  where has_only_ready_rows and batch_fits
+    -- IS TRUE makes this a hash lookup instead of a join.
+    and (p_blocks = '{}' or not exists (
+      select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from unnest(p_blocks))) is true))
+    and (ready_count < p_plan.fast_window_rows
+      -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
+      or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
   return v_selection;
 end $outbox$;

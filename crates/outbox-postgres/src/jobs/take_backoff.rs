@@ -1,0 +1,42 @@
+//! Decides when a claimer tries `outbox_take_jobs_v1`. Each call that the function declines is wasted, and it
+//! declines all calls for some queues, such as those with only delayed jobs.
+
+const MAX_SKIPPED_CLAIMS: u32 = 16;
+
+/// An exponential backoff that counts claims instead of time.
+#[derive(Default)]
+pub(super) struct TakeBackoff {
+    /// The length of the last pause, or 0 after a success.
+    pause: u32,
+    claims_left: u32,
+}
+
+impl TakeBackoff {
+    pub(super) fn has_ended(&self) -> bool {
+        self.claims_left == 0
+    }
+
+    pub(super) fn record_take(&mut self, is_declined: bool) {
+        self.pause = if is_declined { (2 * self.pause).clamp(1, MAX_SKIPPED_CLAIMS) } else { 0 };
+        self.claims_left = self.pause;
+    }
+
+    pub(super) fn record_general_claim(&mut self) {
+        self.claims_left = self.claims_left.saturating_sub(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_a_limit_and_end_with_a_success() {
+        let mut backoff = TakeBackoff::default();
+        let pauses = [true, true, true, true, true, true, false, true].map(|is_declined| {
+            backoff.record_take(is_declined);
+            std::iter::from_fn(|| (!backoff.has_ended()).then(|| backoff.record_general_claim())).count()
+        });
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 16, 0, 1]);
+    }
+}
