@@ -12,18 +12,24 @@ use crate::error::ApiError;
 /// How much of an unknown field's name is quoted and compared with the known names.
 const MAX_NAME_CHARS: usize = 64;
 
-/// The unread fields of a request body, or of one item of its `jobs`. A null counts as an omitted field.
+/// The unread fields of a request body, or of an object in it. A null counts as an omitted field.
 pub(crate) struct Fields {
     values: Map<String, Value>,
-    /// The index in `jobs`, or `None` for the body itself.
-    index: Option<usize>,
+    place: Place,
     known: Vec<&'static str>,
+}
+
+/// The position of an object in the request body.
+enum Place {
+    Body,
+    Item(usize),
+    Claim,
 }
 
 impl Fields {
     pub(crate) fn of_body(body: &[u8]) -> Result<Self, ApiError> {
         let problem = match serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
-            Ok(Value::Object(values)) => return Ok(Self { values, index: None, known: Vec::new() }),
+            Ok(Value::Object(values)) => return Ok(Self { values, place: Place::Body, known: Vec::new() }),
             Err(error) if !body.is_empty() => format!("the request body is not valid JSON: {error}"),
             _ => "the request body must be a JSON object, such as {} for a claim".to_owned(),
         };
@@ -36,7 +42,15 @@ impl Fields {
                 "jobs[{index}] must be an object with a \"token\""
             )));
         };
-        Ok(Self { values, index: Some(index), known: Vec::new() })
+        Ok(Self { values, place: Place::Item(index), known: Vec::new() })
+    }
+
+    /// Reads the optional object `claim`.
+    pub(crate) fn claim(&mut self) -> Result<Option<Self>, ApiError> {
+        self.optional("claim", "an object with a \"queue\"", |value| match value {
+            Value::Object(values) => Some(Self { values, place: Place::Claim, known: Vec::new() }),
+            _ => None,
+        })
     }
 
     /// Reads a field with `convert`, which returns `None` unless the value is as `expected` describes.
@@ -82,11 +96,12 @@ impl Fields {
         Err(self.error(&name, format_args!("is not a known field: {}", suggestion(&name, &self.known))))
     }
 
-    fn error(&self, name: &str, problem: impl Display) -> ApiError {
+    pub(crate) fn error(&self, name: &str, problem: impl Display) -> ApiError {
         let name = name.escape_debug();
-        ApiError::InvalidRequest(match self.index {
-            Some(index) => format!("jobs[{index}].{name} {problem}"),
-            None => format!("{name} {problem}"),
+        ApiError::InvalidRequest(match self.place {
+            Place::Body => format!("{name} {problem}"),
+            Place::Item(index) => format!("jobs[{index}].{name} {problem}"),
+            Place::Claim => format!("claim.{name} {problem}"),
         })
     }
 }

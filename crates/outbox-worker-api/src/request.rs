@@ -24,6 +24,31 @@ type Reports = (Vec<String>, Vec<(JobToken, Report)>);
 
 pub(crate) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError> {
     let mut fields = Fields::of_body(body)?;
+    let mut request = claim_fields(&mut fields, peer)?;
+    request.wait = fields.seconds("wait_seconds", Duration::ZERO..=MAX_WAIT)?.unwrap_or_default();
+    fields.finish()?;
+    Ok(request)
+}
+
+/// Returns the acks, and the queue and request of their `claim` if they have one.
+pub(crate) fn acks(body: &[u8], peer: IpAddr) -> Result<(Reports, Option<(String, ClaimRequest)>), ApiError> {
+    let mut fields = Fields::of_body(body)?;
+    let claim = fields.claim()?;
+    let acks = items(fields, ack)?;
+    let Some(mut fields) = claim else { return Ok((acks, None)) };
+    let queue = fields.required("queue", "the name of a queue", string)?;
+    let request = claim_fields(&mut fields, peer)?;
+    if request.max > acks.0.len() {
+        let problem =
+            "must not exceed the number of items in jobs: send a separate claim for other free slots";
+        return Err(fields.error("max", problem));
+    }
+    fields.finish()?;
+    Ok((acks, Some((queue, request))))
+}
+
+/// Reads the fields that a claim shares with the `claim` of an ack.
+fn claim_fields(fields: &mut Fields, peer: IpAddr) -> Result<ClaimRequest, ApiError> {
     let max =
         fields.optional("max", format_args!("a whole number from 1 to {MAX_JOBS_PER_CLAIM}"), |max| {
             max.as_f64().filter(|max| max.fract() == 0.0 && (1.0..=MAX_JOBS_PER_CLAIM.into()).contains(max))
@@ -35,15 +60,16 @@ pub(crate) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError>
     )?;
     let worker = worker.unwrap_or_else(|| peer.to_canonical().to_string());
     let mut request = ClaimRequest::new(worker.into(), max.map_or(1, |max| max as usize));
-    request.wait = fields.seconds("wait_seconds", Duration::ZERO..=MAX_WAIT)?.unwrap_or_default();
     request.lease = fields.seconds("lease_seconds", JobPolicy::LEASE_RANGE)?;
-    fields.finish()?;
     Ok(request)
 }
 
-/// Parses all items, so that nothing is applied if one of them is invalid.
 pub(crate) fn reports(body: &[u8], parser: ReportParser) -> Result<Reports, ApiError> {
-    let mut fields = Fields::of_body(body)?;
+    items(Fields::of_body(body)?, parser)
+}
+
+/// Parses all items, so that nothing is applied if one of them is invalid.
+fn items(mut fields: Fields, parser: ReportParser) -> Result<Reports, ApiError> {
     let items = fields.required(
         "jobs",
         format_args!("an array of at most {MAX_REPORTS} objects"),
@@ -65,7 +91,7 @@ pub(crate) fn reports(body: &[u8], parser: ReportParser) -> Result<Reports, ApiE
     items.into_iter().enumerate().map(parse_item).collect()
 }
 
-pub(crate) fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
+fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
     Ok(Report::Ack { result: fields.optional("result", "a string", string)? })
 }
 

@@ -50,6 +50,7 @@ pub(crate) struct Api {
 enum Route {
     OpenApi,
     Claim { queue: String },
+    Ack,
     Report(ReportParser),
 }
 
@@ -96,6 +97,13 @@ async fn handle(
             }
             response::jobs(&claim, received_at)
         }
+        Route::Ack => match request::acks(&body::read(body).await?, peer.ip())? {
+            ((tokens, acks), None) => response::results(&tokens, &api.dispatcher()?.report(acks).await?),
+            ((tokens, acks), Some((queue, claim))) => {
+                let (statuses, jobs) = api.dispatcher()?.ack_and_claim(acks, &queue, claim).await?;
+                response::results_and_jobs(&tokens, &statuses, &jobs, received_at)
+            }
+        },
         Route::Report(parser) => {
             let (tokens, reports) = request::reports(&body::read(body).await?, parser)?;
             response::results(&tokens, &api.dispatcher()?.report(reports).await?)
@@ -147,7 +155,7 @@ impl Api {
 fn route(method: &Method, path: &str) -> Option<Route> {
     Some(match (method, path) {
         (&Method::GET | &Method::HEAD, "/v1/openapi.json") => Route::OpenApi,
-        (&Method::POST, "/v1/jobs/ack") => Route::Report(request::ack),
+        (&Method::POST, "/v1/jobs/ack") => Route::Ack,
         (&Method::POST, "/v1/jobs/nack") => Route::Report(request::nack),
         (&Method::POST, "/v1/jobs/snooze") => Route::Report(request::snooze),
         (&Method::POST, "/v1/jobs/heartbeat") => Route::Report(request::heartbeat),

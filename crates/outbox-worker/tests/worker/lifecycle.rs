@@ -111,3 +111,18 @@ async fn workers_in_one_process_have_different_names() {
     tokio::try_join!(run(), run()).unwrap();
     assert_eq!(db.jobs().await, ["PUBLISHED 0"; 2]);
 }
+
+#[tokio::test]
+async fn the_transaction_of_an_ack_starts_the_next_job() {
+    const ACKS_IN_THE_SAME_TRANSACTION: &str =
+        "SELECT acked.payload::text FROM outbox_tasks acked, outbox_tasks running
+        WHERE acked.status = 'PUBLISHED' AND running.status = 'PROCESSING' AND acked.xmin = running.xmin";
+    let db = Db::postgres().await;
+    db.enqueue(["1", "2", "3"].map(step)).await;
+    let queue = queue().concurrency(1).handle(async |job: Job<Step>, db: Db| {
+        assert_eq!(db.texts(ACKS_IN_THE_SAME_TRANSACTION).await.len(), usize::from(job.args.0 != "1"));
+        Ok(())
+    });
+    db.worker().await.queue(queue).run_once().await.unwrap();
+    assert_eq!(db.jobs().await, ["PUBLISHED 0"; 3]);
+}

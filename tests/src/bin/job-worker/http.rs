@@ -29,19 +29,21 @@ struct ClaimedJob {
 pub(crate) async fn work(application: Application, relays: Vec<String>) {
     let path = format!("/v1/queues/{}/claim", ScriptedJob::QUEUE);
     loop {
-        let response = post(&relays, &path, json!({"worker": application.name, "wait_seconds": 1})).await;
-        for job in Vec::<ClaimedJob>::deserialize(&response["jobs"]).expect("a list of scripted jobs") {
-            run(&application, &relays, job).await;
+        let mut response = post(&relays, &path, json!({"worker": application.name, "wait_seconds": 1})).await;
+        while let Some(job) = Option::<ClaimedJob>::deserialize(&response["jobs"][0]).expect("a scripted job")
+        {
+            response = run(&application, &relays, job).await;
         }
     }
 }
 
-async fn run(application: &Application, relays: &[String], job: ClaimedJob) {
+/// Returns the response to the job's outcome, which can have the next job.
+async fn run(application: &Application, relays: &[String], job: ClaimedJob) -> Value {
     let token = job.token.as_str();
     let heartbeats = async {
         loop {
             sleep(Duration::from_secs_f64(job.lease_seconds / 3.0)).await;
-            report(relays, "heartbeat", json!({"token": token})).await;
+            report(relays, "heartbeat", json!({"jobs": [{"token": token}]})).await;
         }
     };
     let outcome = tokio::select! {
@@ -55,12 +57,19 @@ async fn run(application: &Application, relays: &[String], job: ClaimedJob) {
         }
         Outcome::Snooze => ("snooze", json!({"token": token, "delay_seconds": SNOOZE_DELAY.as_secs_f64()})),
     };
-    report(relays, route, item).await;
+    let mut body = json!({"jobs": [item]});
+    if route == "ack" {
+        body["claim"] = json!({"queue": ScriptedJob::QUEUE, "worker": application.name});
+    }
+    report(relays, route, body).await
 }
 
-async fn report(relays: &[String], route: &str, item: Value) {
-    let path = format!("/v1/jobs/{route}");
-    while post(relays, &path, json!({"jobs": [item]})).await["results"][0]["status"] == "busy" {
+async fn report(relays: &[String], route: &str, body: Value) -> Value {
+    loop {
+        let response = post(relays, &format!("/v1/jobs/{route}"), body.clone()).await;
+        if response["results"][0]["status"] != "busy" {
+            return response;
+        }
         sleep(RETRY_INTERVAL).await;
     }
 }

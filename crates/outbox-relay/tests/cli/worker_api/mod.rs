@@ -1,5 +1,6 @@
 //! Tests job queues in `outbox run`: their configuration and the HTTP API for workers.
 
+mod ack_and_claim;
 mod client;
 mod config;
 mod engine;

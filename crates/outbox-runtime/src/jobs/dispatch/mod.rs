@@ -1,13 +1,15 @@
 //! The dispatcher, which turns the requests of many workers into few database calls.
 //!
-//! It keeps no state about running jobs, so any process can take the reports on any job. It runs one claim
-//! loop per queue, two report loops and the sweeper.
+//! It keeps no state about running jobs, so any process can take the reports on any job. It runs the sweeper,
+//! report loops for heartbeats and for outcomes, and two loops per queue: one for claims, and one for acks that claim.
 
+mod claimer;
 mod claims;
-mod handout;
 mod job;
 mod maintenance;
+mod reporter;
 mod reports;
+mod request;
 mod state;
 
 use std::collections::BTreeMap;
@@ -18,33 +20,42 @@ use futures_util::future::join_all;
 use outbox_store::jobs::{JobStatus, JobToken, Report};
 use outbox_store::{JobPolicy, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use self::claimer::QueueClaimer;
 use self::claims::{ClaimLoop, Waiter};
-use self::reports::Reporter;
+use self::reporter::{AckClaim, Reporter};
+use self::reports::ReportLoop;
 use self::state::State;
 use super::policy::Policies;
 use crate::process::status::{Activity, DatabaseErrorReport};
-pub use claims::{Claim, ClaimRequest};
 pub(super) use job::HEARTBEATS_PER_LEASE;
 pub use job::{ClaimedJob, unset_empty};
 pub use maintenance::SWEEP_DELAY;
 pub use reports::RETRY_LOG_TARGET;
+pub use request::{Claim, ClaimRequest};
 pub use state::DispatchError;
 
+const RECORD_OUTCOMES: &str = "record job outcomes";
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Claims jobs and records reports, as long as its [`DispatchTasks`] run.
 pub struct Dispatcher {
     state: Arc<State>,
-    waiters: BTreeMap<String, mpsc::UnboundedSender<Waiter>>,
+    queues: BTreeMap<String, QueueLoops>,
     heartbeats: Reporter,
     outcomes: Reporter,
     stop_claims: CancellationToken,
+}
+
+struct QueueLoops {
+    waiters: mpsc::UnboundedSender<Waiter>,
+    /// The loop for acks that ask for jobs. Its writes wait for a flush, which must not delay other outcomes.
+    acks: Reporter,
 }
 
 /// The background tasks of a [`Dispatcher`]. Dropping this value aborts them.
@@ -83,21 +94,27 @@ impl Dispatcher {
             stop_claims: CancellationToken::new(),
             stop_reports: CancellationToken::new(),
         };
+        let mut start_report_loop = |doing, submissions, claimer| {
+            let report_loop = ReportLoop { state: Arc::clone(&state), doing, claimer };
+            tasks.report_loops.spawn(report_loop.run(submissions, tasks.stop_reports.clone()));
+        };
         // Heartbeats have their own loop, so that they never wait behind a slow batch of outcomes.
-        let [heartbeats, outcomes] = ["record heartbeats", "record job outcomes"].map(|doing| {
-            let (reporter, task) = Reporter::new(Arc::clone(&state), doing, tasks.stop_reports.clone());
-            tasks.report_loops.spawn(task);
+        let [heartbeats, outcomes] = ["record heartbeats", RECORD_OUTCOMES].map(|doing| {
+            let (reporter, submissions) = Reporter::channel();
+            start_report_loop(doing, submissions, None);
             reporter
         });
-        let mut waiters = BTreeMap::new();
+        let mut queues = BTreeMap::new();
         for (name, queue) in &state.queues {
-            let (sender, receiver) = mpsc::unbounded_channel();
-            let claim_loop = ClaimLoop::new(Arc::clone(&state), Arc::clone(queue), outcomes.clone());
-            tasks.claim_loops.spawn(claim_loop.run(receiver, tasks.stop_claims.clone()));
-            waiters.insert(name.clone(), sender);
+            let ((waiters, arrivals), (acks, submissions)) = (mpsc::unbounded_channel(), Reporter::channel());
+            let claimer = QueueClaimer::shared(Arc::clone(&state), Arc::clone(queue), outcomes.clone());
+            start_report_loop(RECORD_OUTCOMES, submissions, Some(Arc::clone(&claimer)));
+            let claim_loop = ClaimLoop::new(Arc::clone(&state), Arc::clone(queue), arrivals);
+            tasks.claim_loops.spawn(claim_loop.run(claimer, tasks.stop_claims.clone()));
+            queues.insert(name.clone(), QueueLoops { waiters, acks });
         }
         let stop_claims = tasks.stop_claims.clone();
-        Ok((Arc::new(Self { state, waiters, heartbeats, outcomes, stop_claims }), tasks))
+        Ok((Arc::new(Self { state, queues, heartbeats, outcomes, stop_claims }), tasks))
     }
 
     /// Returns the jobs of the first claim that finds any, or no jobs when the request's wait ends.
@@ -108,7 +125,7 @@ impl Dispatcher {
     ///
     /// Fails if the queue is not served here, the database call fails, or claiming has stopped.
     pub async fn claim(&self, queue: &str, request: ClaimRequest) -> Result<Claim, DispatchError> {
-        let waiters = self.waiters.get(queue).ok_or(DispatchError::UnknownQueue)?;
+        let waiters = &self.queues.get(queue).ok_or(DispatchError::UnknownQueue)?.waiters;
         self.state.activity.worker_seen(queue, &request.worker);
         loop {
             let handout = Waiter::enqueue(waiters, request.clone()).await?;
@@ -138,6 +155,28 @@ impl Dispatcher {
         reporter.submit(reports).await.unwrap_or(Err(DispatchError::Stopped))
     }
 
+    /// Records acks like [`Self::report`], and also returns jobs for the slots that they free, if the same transaction can
+    /// claim them. It never waits for jobs, so getting none says nothing about the queue. There are none if an ack is busy.
+    ///
+    /// # Errors
+    ///
+    /// Fails only if the acks cannot be recorded.
+    pub async fn ack_and_claim(
+        &self,
+        acks: Vec<(JobToken, Report)>,
+        queue: &str,
+        request: ClaimRequest,
+    ) -> Result<(Vec<JobStatus>, Vec<ClaimedJob>), DispatchError> {
+        self.state.activity.worker_seen(queue, &request.worker);
+        let (reply, handout) = oneshot::channel();
+        let claim = AckClaim { request, reply };
+        let reporter = self.queues.get(queue).map_or(&self.outcomes, |queue| &queue.acks);
+        let statuses =
+            reporter.submit_with(acks, Some(claim)).await.unwrap_or(Err(DispatchError::Stopped))?;
+        let Ok(handout) = handout.await else { return Ok((statuses, Vec::new())) };
+        Ok((statuses, handout.take(&self.heartbeats).await.unwrap_or_default()))
+    }
+
     /// Fails all waiting and future claims. Reports are still recorded.
     pub fn stop_claiming(&self) {
         self.stop_claims.cancel();
@@ -148,8 +187,8 @@ impl Dispatcher {
     /// Only the database knows that, because workers can also report to another process, or ack with SQL.
     pub async fn drain(&self) {
         self.stop_claiming();
-        for claim_loop in self.waiters.values() {
-            claim_loop.closed().await;
+        for queue in self.queues.values() {
+            queue.waiters.closed().await;
         }
         let mut had_jobs = false;
         loop {
@@ -189,7 +228,7 @@ impl Dispatcher {
 
     /// Returns the names of the served queues, sorted.
     pub fn queues(&self) -> impl Iterator<Item = &str> {
-        self.waiters.keys().map(String::as_str)
+        self.queues.keys().map(String::as_str)
     }
 
     /// Returns the statistics of this process's jobs.

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::blocked_threads::BlockedThreads;
-use crate::jobs::dispatch::{ClaimedJob, DispatchError, Dispatcher};
+use crate::jobs::dispatch::{ClaimRequest, ClaimedJob, DispatchError, Dispatcher};
 use crate::schedule::ScheduleError;
 
 /// How long a cancelled job may take to stop before its future is dropped.
@@ -151,4 +151,13 @@ pub(super) struct Context {
     /// Held while a job runs that is suspected to be poison. See [`outbox_store::jobs::poison`].
     pub(super) suspect_permit: Arc<Semaphore>,
     pub(super) blocked_threads: BlockedThreads,
+}
+
+impl Context {
+    /// Returns a request for up to `max` jobs that does not wait.
+    pub(super) fn claim_request(&self, queue: &QueueRunner, max: usize) -> ClaimRequest {
+        let mut request = ClaimRequest::new(Arc::clone(&self.worker), max);
+        (request.lease, request.suspect_permit) = (queue.lease, Some(Arc::clone(&self.suspect_permit)));
+        request
+    }
 }

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::jobs::{Report, poison};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
+use tracing::error;
 
 use super::context::{Context, QueueRunner, RETRY_BACKOFF, RunError};
+use super::execution::StartGuard;
 use super::supervise::{record, supervise};
-use crate::jobs::dispatch::{ClaimRequest, ClaimedJob};
+use crate::jobs::dispatch::ClaimedJob;
 use crate::process::claim_pacing::IDLE_POLL_INTERVAL;
 
 /// How long one request waits for jobs. Each new request tells operators that the worker is alive.
@@ -22,6 +24,7 @@ const ONCE_BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 /// With `once`, the number of consecutive failed claims after which the runner fails.
 const MAX_ONCE_FAILURES: u32 = 5;
 
+type AdmittedJob = (ClaimedJob, Option<OwnedSemaphorePermit>);
 type Running = JoinSet<Result<(), RunError>>;
 
 /// Runs jobs until the shutdown or, with `once`, until the queue is drained. Returns whether it ran any.
@@ -50,10 +53,7 @@ async fn fill_slots(
             flatten(joined)?;
         }
         if running.len() < queue.concurrency {
-            let mut request =
-                ClaimRequest::new(Arc::clone(&context.worker), queue.concurrency - running.len());
-            (request.lease, request.suspect_permit) =
-                (queue.lease, Some(Arc::clone(&context.suspect_permit)));
+            let mut request = context.claim_request(queue, queue.concurrency - running.len());
             if context.once {
                 (request.busy_timeout, request.waits_for_limits) = (ONCE_BUSY_TIMEOUT, true);
             } else {
@@ -100,23 +100,58 @@ async fn start(
     // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
     let mut admitted = Vec::with_capacity(jobs.len());
     for job in jobs {
-        let is_suspect = job.event.lost_count >= poison::SUSPECT_LOST_COUNT;
-        match is_suspect.then(|| Arc::clone(&context.suspect_permit).try_acquire_owned()).transpose() {
-            Ok(permit) => admitted.push((job, permit)),
-            Err(_) => {
-                record(context, job.token, Report::Snooze { delay: Some(poison::deferral()) }).await?;
-            }
-        }
+        admitted.extend(admit(context, job).await?);
     }
-    for (job, permit) in admitted {
-        let (context, queue, start_guard) =
-            (Arc::clone(context), Arc::clone(queue), start_guards.subscribe());
-        running.spawn(async move {
-            let _permit = permit;
-            supervise(&context, &queue, job, start_guard).await
-        });
+    for job in admitted {
+        let (start_guard, start_guards) = (start_guards.subscribe(), start_guards.clone());
+        running.spawn(run_slot(Arc::clone(context), Arc::clone(queue), job, start_guard, start_guards));
     }
     Ok(())
+}
+
+/// Returns a job with the permit that it needs if it is a suspect. Snoozes it instead if another suspect is running.
+async fn admit(context: &Context, job: ClaimedJob) -> Result<Option<AdmittedJob>, RunError> {
+    let is_suspect = job.event.lost_count >= poison::SUSPECT_LOST_COUNT;
+    match is_suspect.then(|| Arc::clone(&context.suspect_permit).try_acquire_owned()).transpose() {
+        Ok(permit) => Ok(Some((job, permit))),
+        Err(_) => {
+            record(context, job.token, Report::Snooze { delay: Some(poison::deferral()) }).await.map(|_| None)
+        }
+    }
+}
+
+/// Runs a job, and then each job that was claimed with the ack of the previous one.
+async fn run_slot(
+    context: Arc<Context>,
+    queue: Arc<QueueRunner>,
+    (mut job, mut permit): AdmittedJob,
+    mut start_guard: StartGuard,
+    start_guards: watch::Sender<()>,
+) -> Result<(), RunError> {
+    loop {
+        // A suspect still holds the permit during its ack, so that claim would defer the next suspect.
+        let wants_next = || permit.is_none() && start_guards.is_closed() && !context.shutdown.is_cancelled();
+        let next = supervise(&context, &queue, job, start_guard, wants_next).await?;
+        drop(permit);
+        let has_no_threads =
+            context.blocked_threads.exhaust(&context.executors) && !context.shutdown.is_cancelled();
+        if has_no_threads {
+            // The caller may need one of the blocked threads to receive the error.
+            error!(error = %RunError::ThreadsBlocked, "stopping the worker");
+            context.shutdown.cancel();
+        }
+        let admitted = match next {
+            Some(next) if context.shutdown.is_cancelled() => {
+                record(&context, next.token, Report::REQUEUE).await.map(|_| None)?
+            }
+            Some(next) => admit(&context, next).await?,
+            None => None,
+        };
+        let Some(admitted) = admitted else {
+            return if has_no_threads { Err(RunError::ThreadsBlocked) } else { Ok(()) };
+        };
+        ((job, permit), start_guard) = (admitted, start_guards.subscribe());
+    }
 }
 
 fn flatten(joined: Result<Result<(), RunError>, JoinError>) -> Result<(), RunError> {

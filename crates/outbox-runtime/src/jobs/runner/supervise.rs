@@ -6,7 +6,7 @@ use std::time::Duration;
 use outbox_store::ExponentialBackoff;
 use outbox_store::jobs::{JobStatus, JobToken, Report, summary};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tracing::{error, warn};
+use tracing::warn;
 
 use super::context::{ACK_NOT_COMMITTED, Context, JobControl, QueueRunner, RunError};
 use super::execution::{StartGuard, execute};
@@ -23,18 +23,20 @@ const REPORT_BACKOFF: ExponentialBackoff =
 /// If an outcome cannot be recorded for this long, heartbeats stop. With `once`, the runner also fails.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns the job that takes over the slot, if `wants_next` is true at the time of the ack and the ack has claimed one.
 pub(super) async fn supervise(
     context: &Context,
     queue: &QueueRunner,
     job: ClaimedJob,
     start_guard: StartGuard,
-) -> Result<(), RunError> {
+    wants_next: impl FnOnce() -> bool,
+) -> Result<Option<ClaimedJob>, RunError> {
     let (token, lease, name, id) = (job.token, job.lease, queue.name.as_str(), job.token.id);
     let mut renewed_at = job.leased_at;
     if renewed_at.elapsed() >= lease {
         // Another worker may already be running the job.
         drop(start_guard);
-        return record(context, token, Report::REQUEUE).await.map(drop);
+        return record(context, token, Report::REQUEUE).await.map(|_| None);
     }
     let control = Arc::new(JobControl::default());
     // Heartbeats continue while the job is being stopped, so that its key's next job does not start early.
@@ -53,8 +55,20 @@ pub(super) async fn supervise(
         let _ = timeout(REPORT_TIMEOUT, renew_lease(context, token, lease, &control, &mut renewed_at)).await;
         std::future::pending().await
     };
-    let status = tokio::select! {
-        status = record(context, token, report.clone()) => status?,
+    let outcome = async {
+        if matches!(report, Report::Ack { .. }) && wants_next() {
+            let request = context.claim_request(queue, 1);
+            if let Ok((statuses, mut jobs)) =
+                context.dispatcher.ack_and_claim(vec![(token, report.clone())], name, request).await
+                && statuses != [JobStatus::Busy]
+            {
+                return Ok((statuses[0], jobs.pop()));
+            }
+        }
+        record(context, token, report.clone()).await.map(|status| (status, None))
+    };
+    let (status, next) = tokio::select! {
+        outcome = outcome => outcome?,
         never = heartbeats => never,
     };
     let is_discarded = match status {
@@ -71,13 +85,7 @@ pub(super) async fn supervise(
     {
         warn!(queue = name, %id, error = summary(error), "job failed after its ack was committed; it stays completed");
     }
-    if context.blocked_threads.exhaust(&context.executors) && !context.shutdown.is_cancelled() {
-        // The caller may need one of the blocked threads to receive the error.
-        error!(error = %RunError::ThreadsBlocked, "stopping the worker");
-        context.shutdown.cancel();
-        return Err(RunError::ThreadsBlocked);
-    }
-    Ok(())
+    Ok(next)
 }
 
 /// Sends heartbeats until the lease is lost, and returns the reason.
