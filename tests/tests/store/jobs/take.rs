@@ -101,7 +101,7 @@ async fn a_limit_that_is_set_before_the_claim_has_the_queue_lock_applies() {
         let lock = "outbox_take_jobs_lock_queue_v1(text, text, boolean) RETURNS boolean";
         let gate = close_gate(h, lock, "true", "public.lock_queue($1, $2, $3)").await;
         let limit = async {
-            h.store().await.set_limits("default", QueueLimits::new(Some(1), None)).await.map(drop).unwrap()
+            h.store().await.set_limits("default", QueueLimits::new(Some(1), None)).await.map(drop).unwrap();
         };
         let JobsClaimed::Jobs(jobs) = during_claim(&mut worker, 2, gate, limit).await else {
             panic!("no jobs")
