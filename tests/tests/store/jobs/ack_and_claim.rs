@@ -59,7 +59,7 @@ async fn each_ack_starts_the_next_job() {
 #[tokio::test]
 async fn an_ack_frees_its_key_for_its_own_claim_but_no_other_key() {
     on_each_engine(async |h| {
-        let rows = [row("A", "A1"), row("B", "B1"), row("B", "B2"), row("A", "A2")];
+        let rows = [row("A", "A1"), row("B", "B1"), row("B", "B2"), row("A", "A2"), row("C", "C1")];
         let (mut worker, [a, _]) = start(h, &JobPolicy::default(), &rows).await;
         assert_eq!(labels(&worker.ack_and_claim(&[a]).await.1), ["A2"]);
     })
