@@ -1,11 +1,13 @@
 //! Tests `outbox_take_jobs_v1` beside other transactions.
 
 use std::pin::pin;
+use std::slice;
 use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::contract::{Harness, When, insert, row};
-use outbox_store::jobs::{JobsClaimed, LeaseRequest};
+use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
+use outbox_store::jobs::{JobsClaimed, LeaseRequest, SNOOZED};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
@@ -125,6 +127,38 @@ async fn a_locked_job_is_skipped_and_taken_later() {
         worker.expect(["1"]).await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn skipping_locked_jobs_does_not_start_a_second_job_of_a_key() {
+    on_each_postgres(async |h| {
+        let mut worker = worker(h, &JobPolicy::default()).await;
+        insert(h, &[row("A", "A1")]).await;
+        worker.expect(["A1"]).await;
+        let seqs = insert(h, &[keyless("1"), keyless("2"), row("A", "A2"), keyless("3")]).await;
+        let mut transaction = h.begin().await;
+        for &seq in &seqs[..2] {
+            transaction.lock_row(seq).await;
+        }
+        assert_eq!(labels(&worker.claim(1).await), ["3"]);
+        transaction.rollback().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_suspect_is_deferred_with_or_without_a_key() {
+    for suspect in [keyless("suspect"), row("A", "suspect")] {
+        on_each_postgres(async |h| {
+            let mut worker = worker(h, &JobPolicy::default()).await;
+            insert(h, slice::from_ref(&suspect)).await;
+            h.sql(&format!("UPDATE outbox_tasks SET lost_count = {SUSPECT_LOST_COUNT}")).await;
+            let claimed = worker.try_claim(1, true).await;
+            assert!(matches!(claimed, JobsClaimed::Nothing(_)), "{claimed:?}");
+            assert_eq!(h.texts("SELECT last_error FROM outbox_tasks").await, [SNOOZED]);
+        })
+        .await;
+    }
 }
 
 #[tokio::test]
