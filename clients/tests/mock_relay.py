@@ -20,6 +20,7 @@ class MockRelay:
     def __init__(self, tls=None):
         # Each request as (action, fields). Each item of a report counts as a request.
         self.requests = []
+        self.paths = set()
         # For each action, the next responses. A string is an item's status, and a number is an HTTP status.
         # The last response is repeated.
         self.responses = {}
@@ -137,6 +138,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         relay, action = self.server.relay, self.path.rsplit("/", 1)[1]
+        relay.paths.add(self.path)
         size = int(self.headers["Content-Length"])
         body = json.loads(self.rfile.read(size))
         if self.path == "/":

@@ -23,6 +23,13 @@ def test_the_options_are_sent_with_a_claim(mock, start_worker):
     assert claim == {"worker": "mailer", "lease_seconds": 7, "max": 100, "wait_seconds": 30}
 
 
+@pytest.mark.parametrize(("path", "prefix"), [("/", ""), ("/outbox", "/outbox"), ("/a%20b/c/", "/a%20b/c")])
+def test_the_path_of_the_url_is_a_prefix(mock, start_worker, path, prefix):
+    mock.add_job("succeed")
+    wait_for_requests(start_worker(mock.url + path), mock, "ack")
+    assert mock.paths == {f"{prefix}/v1/queues/mail/claim", f"{prefix}/v1/jobs/ack"}
+
+
 @pytest.mark.parametrize("response", ["cancelled", "lost", 503])
 def test_a_job_without_a_lease_is_stopped_and_reported(mock, start_worker, response):
     # Only the 503 needs the lease to end. In the other cases, an expiry would change the logged cause.
