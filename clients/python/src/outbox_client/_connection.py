@@ -1,10 +1,7 @@
 """HTTP connections to a relay.
 
-They neither follow redirects nor read proxy settings from the environment. The bearer token therefore goes
-only to the configured address.
-
-http.client opens the connections, and reads any response that is not a plain success. It does not handle the
-rest, because its code for headers would take about half of the CPU time of a worker with short jobs.
+They use http.client, which neither follows redirects nor reads proxy settings from the environment. The
+bearer token therefore goes only to the configured address.
 """
 
 import http.client
@@ -25,13 +22,6 @@ _KEEPALIVE_OPTIONS = {"TCP_KEEPIDLE": 10, "TCP_KEEPALIVE": 10, "TCP_KEEPINTVL": 
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 
-# The head of a successful response that keeps the connection open. The group is the length of its body.
-_PLAIN_HEAD = re.compile(
-    rb"HTTP/1\.1 200 OK\r\n"
-    rb"(?:content-length: (\d{1,10})\r\n|(?!content-length|transfer-encoding|connection)[^\r\n]+\r\n)+\r\n",
-    re.IGNORECASE,
-)
-
 
 class Address:
     def __init__(self, url: str) -> None:
@@ -44,12 +34,7 @@ class Address:
             )
         self.url, self.prefix = url.rstrip("/"), quote(parts.path.rstrip("/"), safe="/%")
         self._tls = ssl.create_default_context() if parts.scheme == "https" else None
-        default_port = 443 if self._tls else 80
-        self._host, self._port = parts.hostname, parts.port or default_port
-        name = (
-            f"[{self._host.partition('%')[0]}]" if ":" in self._host else self._host.encode("idna").decode()
-        )
-        self.host_header = name if self._port == default_port else f"{name}:{self._port}"
+        self._host, self._port = parts.hostname, parts.port or (443 if self._tls else 80)
 
     def connect(self, timeout: float) -> http.client.HTTPConnection:
         connection = (
@@ -73,11 +58,11 @@ class Relay:
         self.address, self.token = address, None if token is None else token.strip()
         self.has_accepted_a_request = False
         self.accepts_claim_in_ack = True
-        self.headers = "Accept-Encoding: identity\r\nContent-Type: application/json\r\n"
+        self.headers = {"Content-Type": "application/json"}
         if self.token is not None:
             if not isinstance(self.token, str) or not re.fullmatch(r"[ -~]+", self.token):
                 raise ValueError("token: must be one line of printable ASCII; pass None to send no token")
-            self.headers += f"Authorization: Bearer {self.token}\r\n"
+            self.headers["Authorization"] = f"Bearer {self.token}"
 
 
 class Connection:
@@ -91,7 +76,7 @@ class Connection:
         self._is_withdrawn = False
 
     def request(
-        self, method: str, path: str, body: bytes, timeout: float, retry_body: bytes = b""
+        self, method: str, path: str, body: bytes | None, timeout: float, retry_body: bytes | None = None
     ) -> tuple[int, str]:
         """Returns the response's status and body, or raises one of `NETWORK_ERRORS`.
 
@@ -100,16 +85,16 @@ class Connection:
         address = self._relay.address
         if address is None:
             raise ConnectionError("the engine is not running")
-        head = f"{method} {address.prefix}{path} HTTP/1.1\r\nHost: {address.host_header}\r\n"
+        path = address.prefix + path
         is_fresh = address is self._address and time.monotonic() - self._used_at < _IDLE_TIMEOUT
         if self._http and self._http.sock and is_fresh:
             # The server may have closed the connection while it was idle.
             with suppress(ConnectionError, ssl.SSLError):
-                return self._send(self._http, method, head, body, timeout)
+                return self._send(self._http, method, path, body, timeout)
             body = retry_body or body
         self.close()
         self._http, self._address = address.connect(min(timeout, REQUEST_TIMEOUT)), address
-        return self._send(self._http, method, head, body, timeout)
+        return self._send(self._http, method, path, body, timeout)
 
     def withdraw(self) -> None:
         """Ends a long poll from another thread, and fails later requests. A response still arrives."""
@@ -124,32 +109,22 @@ class Connection:
             self._http.close()
 
     def _send(
-        self, connection: http.client.HTTPConnection, method: str, head: str, body: bytes, timeout: float
+        self,
+        connection: http.client.HTTPConnection,
+        method: str,
+        path: str,
+        body: bytes | None,
+        timeout: float,
     ) -> tuple[int, str]:
         try:
             if self._is_withdrawn:
                 raise OSError("the worker is stopping")
             connection.sock.settimeout(timeout)
-            head += f"{self._relay.headers}Content-Length: {len(body)}\r\n\r\n"
-            connection.sock.sendall(head.encode() + body)
-            status, data = _read_response(connection, method)
+            connection.request(method, path, body, self._relay.headers)
+            response = connection.getresponse()
+            text = response.read().decode(errors="replace")
         except BaseException:
             connection.close()
             raise
         self._used_at = time.monotonic()
-        return status, data.decode(errors="replace")
-
-
-def _read_response(connection: http.client.HTTPConnection, method: str) -> tuple[int, bytes]:
-    with http.client.HTTPResponse(connection.sock, method=method) as response:
-        if method != "HEAD" and (head := _PLAIN_HEAD.match(response.fp.peek())) and head[1]:
-            length = int(head[1])
-            data = response.fp.read(head.end() + length)[head.end() :]
-            if len(data) < length:
-                raise http.client.IncompleteRead(data, length - len(data))
-            return 200, data
-        response.begin()
-        data = response.read()
-    if response.will_close:
-        connection.close()
-    return response.status, data
+        return response.status, text

@@ -122,7 +122,7 @@ class Engine:
 
 def _responds(connection: Connection, timeout: float) -> bool:
     try:
-        connection.request("HEAD", "/v1/openapi.json", b"", timeout)
+        connection.request("HEAD", "/v1/openapi.json", None, timeout)
     except NETWORK_ERRORS:
         return False
     return True
