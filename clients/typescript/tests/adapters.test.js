@@ -6,7 +6,7 @@ import { spawnSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { env } from "node:process";
 import { after, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 
 import { drizzle } from "drizzle-orm/better-sqlite3";
 import { defineJob, enqueue, enqueueJob, getJob, migrate, once, withSchema, Worker } from "outbox-client";
@@ -93,6 +93,21 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     if (!name.includes("postgres.js")) await Promise.allSettled(calls);
     assert.deepEqual(await enqueued(adapt(db), { schema }), []);
     assert.ok(await transaction(async (tx) => once(adapt(tx), `race ${name}`, { schema })));
+  });
+
+  test(`${name}: a rollback does not overtake a write that the driver has received`, { skip: isPostgres }, async () => {
+    await reset(adapt(db));
+    for (let round = 0; round < 30; round++) {
+      let call;
+      const write = async (tx) => {
+        call = Promise.allSettled([enqueueJob(adapt(tx), "mail", "a")]);
+        await setImmediate();
+        throw rollback;
+      };
+      await fails(() => transaction(write), rollback);
+      await call;
+    }
+    assert.deepEqual(await enqueued(adapt(db)), []);
   });
 
   test(`${name}: withSchema names the schema for every function`, { skip: !isPostgres }, async () => {

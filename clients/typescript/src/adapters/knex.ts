@@ -6,7 +6,7 @@ import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
 import { convertPlaceholders } from "./placeholders.js";
 
 interface KnexTransaction {
-  readonly client: { dialect: string };
+  readonly client: { dialect: string; driverName?: string; acquireConnection?(): Promise<{ serialize(): void }> };
   readonly isTransaction?: boolean | undefined;
   raw(sql: string, bindings?: never): PromiseLike<unknown>;
 }
@@ -17,6 +17,12 @@ export function fromKnex(tx: KnexTransaction): Executor {
   // Knex rejects the queries of a transaction that has ended.
   const inTransaction = tx.isTransaction === true;
   if (tx.client.dialect === "sqlite3") {
+    // By default, the sqlite3 driver runs a connection's statements in parallel. A ROLLBACK could overtake a write, which
+    // would then commit on its own. A transaction already has its connection, so this precedes the first write.
+    // The method of the same name in better-sqlite3 copies the whole database.
+    if (inTransaction && tx.client.driverName === "sqlite3") {
+      void tx.client.acquireConnection?.().then((connection) => connection.serialize());
+    }
     const query = (sql: string, values: Parameter[]) => raw(tx, sql, values) as Promise<Row[]>;
     const run = async (sql: string, values: Parameter[]) => {
       // With the sqlite3 driver, a raw query reports no count.
