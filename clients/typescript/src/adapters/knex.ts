@@ -19,7 +19,7 @@ export function fromKnex(tx: KnexTransaction): Executor {
   if (tx.client.dialect === "sqlite3") {
     // By default, the sqlite3 driver runs a connection's statements in parallel. A ROLLBACK could overtake a write, which
     // would then commit on its own. A transaction already has its connection, so this precedes the first write.
-    // The method of the same name in better-sqlite3 copies the whole database.
+    // better-sqlite3 also has a method `serialize`, but that one copies the whole database.
     if (inTransaction && tx.client.driverName === "sqlite3") {
       void tx.client.acquireConnection?.().then((connection) => connection.serialize());
     }
