@@ -53,14 +53,14 @@ declare
     , (43, '0043_no_deferred_blocks', false, 'outbox_queues outbox_claims outbox_blocked_keys', $outbox_sql${include migrations/postgres/0043_no_deferred_blocks.sql}$outbox_sql$)
     , (44, '0044_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
-  v_functions text := $outbox_sql${include migrations/postgres/functions/*.sql}$outbox_sql$;
+  v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
 
   v_give_up_at timestamptz := clock_timestamp() + interval '2 minutes';
   v_check_function_bodies text := current_setting('check_function_bodies');
   v_has_lock boolean; v_existing name[]; v_applied bigint[] := '{}'; v_locks text[]; v_has_functions boolean; v_names text;
 begin
   loop
-    execute $outbox_sql${include crates/outbox-postgres/src/sql/migrations_lock.sql}$outbox_sql$ into v_has_lock;
+    execute $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock.sql}$outbox_sql$ into v_has_lock;
     v_existing := array(select relname from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
       where nspname = {schema_literal} and relname in ('outbox_migrations', 'outbox_tasks'));
     if 'outbox_migrations' = any(v_existing) then
@@ -93,12 +93,12 @@ begin
   if v_has_functions then
     select string_agg(substring(definition from '[.](outbox_[a-z0-9_]+)[(]'), ' ') into v_names
     from unnest((string_to_array(v_functions, 'create or replace function '))[2 :]) definition;
-    execute replace($outbox_sql${include crates/outbox-postgres/src/sql/functions_before.sql}$outbox_sql$, '{functions}', v_names);
+    execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_before.sql}$outbox_sql$, '{functions}', v_names);
   end if;
   if v_applied = '{}' then
-    execute $outbox_sql${include crates/outbox-postgres/src/sql/migrations_table.sql}$outbox_sql$;
+    execute $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_table.sql}$outbox_sql$;
   elsif v_locks <> '{}' then
-    execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations_lock_tables.sql}$outbox_sql$, '{tables}', (
+    execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock_tables.sql}$outbox_sql$, '{tables}', (
       select string_agg(relname, ' ' order by place)
       from unnest(string_to_array(v_tables, ' ')) with ordinality as listed (relname, place) where relname = any(v_locks)));
   end if;
@@ -110,7 +110,7 @@ begin
     -- The functions are in alphabetical order, so one can call another that does not exist yet.
     perform set_config('check_function_bodies', 'off', true);
     execute v_functions;
-    execute replace(replace($outbox_sql${include crates/outbox-postgres/src/sql/functions_after.sql}$outbox_sql$,
+    execute replace(replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_after.sql}$outbox_sql$,
       '{functions}', v_names), '{tables}', v_tables);
   end if;
   perform set_config('check_function_bodies', v_check_function_bodies, true);

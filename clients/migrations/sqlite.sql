@@ -1,4 +1,4 @@
-{include crates/outbox-sqlite/src/sql/migrations_table.sql}
+{include crates/outbox-sqlite/src/sql/migrations/migrations_table.sql}
 {include migrations/sqlite/0001_outbox.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (1, 'outbox', 1);
 {include migrations/sqlite/0002_insert_guard.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (2, 'insert_guard', 0);
 {include migrations/sqlite/0003_operate.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (3, 'operate', 0);

@@ -1,16 +1,18 @@
 // Writes src/packaged-sql.ts from the templates in clients/migrations. Unlike data files, a module survives bundlers.
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { basename } from "node:path";
 import { URL } from "node:url";
 
 const root = new URL("../../", import.meta.url);
 const read = (path) => readFileSync(new URL(path, root), "utf8").replaceAll("\r\n", "\n");
 
 function include(_, path) {
-  if (!path.endsWith("/*.sql")) return read(path);
-  const directory = path.slice(0, -"*.sql".length);
-  const names = readdirSync(new URL(directory, root)).filter((name) => name.endsWith(".sql"));
-  return names.sort().map((name) => read(directory + name)).join("");
+  if (!path.endsWith("/**/*.sql")) return read(path);
+  const directory = path.slice(0, -"**/*.sql".length);
+  const files = readdirSync(new URL(directory, root), { recursive: true }).filter((file) => file.endsWith(".sql"));
+  files.sort((a, b) => (basename(a) < basename(b) ? -1 : 1));
+  return files.map((file) => read(directory + file)).join("");
 }
 
 function expand(dialect) {

@@ -49,7 +49,7 @@ pub(crate) async fn versions(
     schema: &Schema,
 ) -> Result<Vec<i64>, sqlx::Error> {
     let markers: Vec<String> = MARKERS.iter().map(|(_, marker)| (*marker).to_owned()).collect();
-    let found: Vec<String> = sqlx::query_scalar(include_str!("sql/migration_markers.sql"))
+    let found: Vec<String> = sqlx::query_scalar(include_str!("sql/migrations/migration_markers.sql"))
         .bind(schema.name())
         .bind(markers)
         .fetch_all(connection)

@@ -64,7 +64,7 @@ impl Drop for CancelOnDrop<'_> {
 
 async fn cancel(server: &Server, tag: &str) -> Result<(), StoreError> {
     let mut connection = server.connect(CANCEL_TIMEOUT).await?;
-    let sql = include_str!("sql/migrations_cancel.sql").replace("{tag}", tag);
+    let sql = include_str!("sql/migrations/migrations_cancel.sql").replace("{tag}", tag);
     let response = timeout(CANCEL_TIMEOUT, raw_sql(AssertSqlSafe(sql)).execute(&mut connection)).await;
     response.map_err(|_| timed_out("cancelling"))?.map(drop).map_err(store_error)
 }

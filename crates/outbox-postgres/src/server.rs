@@ -203,7 +203,7 @@ fn may_be_certificate_file_error(error: &sqlx::Error) -> bool {
 /// Disables `idle_session_timeout` and `transaction_timeout` for the session, and sets `tcp_user_timeout`. They are
 /// not startup parameters, because older servers and some proxies reject settings that they do not know.
 async fn set_session_timeouts(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
-    raw_sql(include_str!("sql/set_session_timeouts.sql")).execute(connection).await.map(drop)
+    raw_sql(include_str!("sql/support/set_session_timeouts.sql")).execute(connection).await.map(drop)
 }
 
 /// The server's version and state, and the settings in effect for the relay's role.
@@ -223,7 +223,7 @@ struct ServerInfo {
 async fn check(connection: &mut PgConnection) -> Result<ServerInfo, StoreError> {
     // An unprepared query needs only one round trip. It also works through a pooler that does not support
     // prepared statements. A prepared query would fail there and make the server look unsupported.
-    let row = match raw_sql(include_str!("sql/check_server.sql")).fetch_one(&mut *connection).await {
+    let row = match raw_sql(include_str!("sql/support/check_server.sql")).fetch_one(&mut *connection).await {
         Ok(row) => row,
         Err(error) => {
             // The query may have failed because the server is a different, PostgreSQL-compatible engine.

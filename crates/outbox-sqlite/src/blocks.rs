@@ -12,13 +12,15 @@ const MAX_BULK_READ_BLOCKS: usize = 64;
 
 /// Returns whether the queue has any entry in `outbox_blocked_keys`.
 pub(crate) fn exist(conn: &Connection, queue: &str) -> Result<bool, Error> {
-    Ok(conn.prepare_cached(include_str!("sql/queue_has_blocks.sql"))?.query_row([queue], |row| row.get(0))?)
+    Ok(conn
+        .prepare_cached(include_str!("sql/blocks/queue_has_blocks.sql"))?
+        .query_row([queue], |row| row.get(0))?)
 }
 
 /// Returns all of the queue's entries in `outbox_blocked_keys`, or `None` if there are more than
 /// [`MAX_BULK_READ_BLOCKS`].
 pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key, Block)>>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/blocks.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/blocks/blocks.sql"))?;
     let mut found = statement.query(params![queue, MAX_BULK_READ_BLOCKS as u64 + 1])?;
     let mut blocks = Vec::new();
     while let Some(row) = found.next()? {
@@ -31,7 +33,7 @@ pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key
 
 /// Returns the key's entry in `outbox_blocked_keys`, if there is one.
 pub(crate) fn read_one(conn: &Connection, queue: &str, key: &Key) -> Result<Option<Block>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/block_get.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/blocks/block_get.sql"))?;
     let block = statement
         .query_row(params![queue, key.aggregate_type, key.aggregate_id], |row| block(row, 0))
         .optional()?;

@@ -208,7 +208,7 @@ fn claim(
     let now = rows::now(conn)?;
     let token = rand::rng().random_range(1..=i64::MAX);
     let claimed_at = rows::date(now);
-    conn.prepare_cached(include_str!("sql/claim_insert.sql"))?.execute(params![
+    conn.prepare_cached(include_str!("sql/claim/claim_insert.sql"))?.execute(params![
         token,
         policy.name,
         relay,
@@ -223,7 +223,7 @@ fn claim(
 }
 
 fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {
-    let mut read = conn.prepare_cached(include_str!("sql/event.sql"))?;
+    let mut read = conn.prepare_cached(include_str!("sql/claim/event.sql"))?;
     let mut events = Vec::with_capacity(picked.len());
     for &(seq, is_hold) in picked {
         let mut found = read.query([seq])?;
@@ -233,7 +233,7 @@ fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -
         events.push(rows::event(row, seq, is_hold)?);
     }
     let seqs: Value = picked.iter().map(|&(seq, _)| seq).collect();
-    let marked = conn.prepare_cached(include_str!("sql/claim_rows.sql"))?.execute(params![
+    let marked = conn.prepare_cached(include_str!("sql/claim/claim_rows.sql"))?.execute(params![
         seqs.to_string(),
         token,
         now

@@ -8,7 +8,7 @@ use crate::error::Error;
 /// the counter. Sequence numbers must not be reused, because they define the delivery order and consumers may
 /// track them.
 pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Error> {
-    let sql = include_str!("sql/sequence.sql");
+    let sql = include_str!("sql/support/sequence.sql");
     let (newest, counter): (i64, i64) = conn.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?;
     Ok((counter < newest).then(|| {
         format!(
@@ -24,8 +24,9 @@ pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Err
 /// Returns an error message if required triggers are missing, for example after a table rebuild or a schema
 /// copy. Without the triggers, changed events could be stuck forever.
 pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Error> {
-    let names: Option<String> =
-        conn.prepare_cached(include_str!("sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;
+    let names: Option<String> = conn
+        .prepare_cached(include_str!("sql/support/missing_triggers.sql"))?
+        .query_row([], |row| row.get(0))?;
     Ok(names.map(|names| {
         format!(
             "cannot change events, because triggers are missing ({names}): recreate them with the statements \

@@ -19,7 +19,7 @@ pub(crate) enum Admission {
 
 /// Returns the limits of one queue, or of all queues.
 pub(crate) fn list(conn: &Connection, queue: Option<&str>) -> Result<Vec<LimitedQueue>, Error> {
-    rows::query_all(conn, include_str!("sql/limits.sql"), params![queue, rows::now(conn)?], |row| {
+    rows::query_all(conn, include_str!("sql/limits/limits.sql"), params![queue, rows::now(conn)?], |row| {
         let limits = QueueLimits::from_row([row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?]);
         Ok(LimitedQueue::new(rows::text(row, 0)?, limits, row.get(5)?))
     })
@@ -36,7 +36,7 @@ pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result
     if is_limited {
         let [max_in_flight, count, seconds, burst] = limits.to_row();
         conn.execute(
-            include_str!("sql/limits_insert.sql"),
+            include_str!("sql/limits/limits_insert.sql"),
             params![queue, max_in_flight, count, seconds, burst],
         )?;
     }
@@ -67,7 +67,7 @@ pub(crate) fn admit(conn: &Connection, queue: &str, wanted: u64) -> Result<Admis
         let max_full_in = Duration::from_secs_f64(max_spent / bucket.rate);
         if bucket_full_in > max_full_in {
             let full_at = rows::now(conn)? as f64 + max_full_in.as_secs_f64() * 1000.0;
-            conn.execute(include_str!("sql/limits_cap_bucket.sql"), params![queue, full_at])?;
+            conn.execute(include_str!("sql/limits/limits_cap_bucket.sql"), params![queue, full_at])?;
         }
         let tokens = bucket.tokens(bucket_full_in.min(max_full_in));
         let needed = bucket.min_claim.min(admitted as f64);
@@ -83,7 +83,7 @@ pub(crate) fn admit(conn: &Connection, queue: &str, wanted: u64) -> Result<Admis
 
 /// Takes `tokens` from the queue's token bucket, or returns them if negative.
 pub(crate) fn spend_tokens(conn: &Connection, queue: &str, tokens: i64) -> Result<(), Error> {
-    let mut spend = conn.prepare_cached(include_str!("sql/limits_spend.sql"))?;
+    let mut spend = conn.prepare_cached(include_str!("sql/limits/limits_spend.sql"))?;
     spend.execute(params![queue, tokens, rows::now(conn)?])?;
     Ok(())
 }

@@ -41,7 +41,7 @@ pub(crate) fn merge_duplicates(
         }
         match queue.published {
             Published::Keep => conn
-                .prepare_cached(include_str!("sql/unique_merge.sql"))?
+                .prepare_cached(include_str!("sql/claim/jobs/unique_merge.sql"))?
                 .execute(params![json_array(&duplicates), id])?,
             Published::Delete => conn
                 .prepare_cached("DELETE FROM outbox_tasks WHERE seq IN (SELECT value FROM json_each(?1))")?
@@ -57,7 +57,7 @@ pub(crate) fn merge_duplicates(
 }
 
 fn unique_jobs(conn: &Connection, seqs: &[i64]) -> Result<Vec<(i64, String)>, Error> {
-    rows::query_all(conn, include_str!("sql/unique_jobs.sql"), [json_array(seqs)], |row| {
+    rows::query_all(conn, include_str!("sql/claim/jobs/unique_jobs.sql"), [json_array(seqs)], |row| {
         Ok((row.get(0)?, rows::text(row, 1)?))
     })
 }
@@ -66,7 +66,7 @@ fn unique_jobs(conn: &Connection, seqs: &[i64]) -> Result<Vec<(i64, String)>, Er
 fn find_duplicates(conn: &Connection, seq: i64, budget: &mut WriteBudget) -> Result<(Vec<i64>, bool), Error> {
     let params = params![seq, budget.rows_left() + 1];
     let found: Vec<(i64, u64)> =
-        rows::query_all(conn, include_str!("sql/unique_duplicates.sql"), params, |row| {
+        rows::query_all(conn, include_str!("sql/claim/jobs/unique_duplicates.sql"), params, |row| {
             Ok((row.get(0)?, row.get(1)?))
         })?;
     let duplicates: Vec<_> =

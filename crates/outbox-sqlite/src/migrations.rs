@@ -103,7 +103,7 @@ const MIGRATIONS: &[Migration] = &[
     },
 ];
 
-const TABLE: &str = include_str!("sql/migrations_table.sql");
+const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");
 
 /// Returns all migrations as one script, for use with your own migration tool. Running the script, for
 /// example with `sqlite3`, has the same effect as `outbox migrate up`.
@@ -172,7 +172,7 @@ pub(crate) fn check_wal(mode: &str) -> Result<(), Error> {
 
 /// Fails if the database already has an unrelated table named `outbox_tasks`.
 pub(crate) fn reject_foreign_table(conn: &Connection) -> Result<(), Error> {
-    if conn.query_row(include_str!("sql/foreign_table.sql"), [], |row| row.get(0))? {
+    if conn.query_row(include_str!("sql/migrations/foreign_table.sql"), [], |row| row.get(0))? {
         return Err(Error::unfit(
             "the table outbox_tasks was not created by outbox (its columns differ) and was left unchanged. SQLite has no \
              equivalent of `store.postgres.schema`, so the table must be renamed before you migrate. Afterwards, \

@@ -41,7 +41,7 @@ fn step(conn: &Connection, queue: &str, is_ordered: bool, stored: StoredOrdering
     let is_first_step = stored.is_ordered != Some(is_ordered);
     let store = |unblock_after: Option<i64>, block_after: Option<(i64, i64)>| {
         let (due_at, seq) = block_after.unzip();
-        let mut statement = conn.prepare_cached(include_str!("sql/queue_set_ordered.sql"))?;
+        let mut statement = conn.prepare_cached(include_str!("sql/blocks/queue_set_ordered.sql"))?;
         statement.execute(params![queue, is_ordered, unblock_after, due_at, seq])?;
         Ok::<_, Error>(unblock_after.is_none() && block_after.is_none())
     };
@@ -50,7 +50,7 @@ fn step(conn: &Connection, queue: &str, is_ordered: bool, stored: StoredOrdering
         let Some((due_at, seq)) = after else { return Ok(true) };
         let page: Vec<(i64, i64, bool)> = rows::query_all(
             conn,
-            include_str!("sql/timed_page.sql"),
+            include_str!("sql/blocks/timed_page.sql"),
             params![queue, due_at, seq, MAX_ROWS_PER_STEP],
             |row| Ok(row.try_into()?),
         )?;
@@ -59,7 +59,7 @@ fn step(conn: &Connection, queue: &str, is_ordered: bool, stored: StoredOrdering
             store(None, page.get(MAX_ROWS_PER_STEP - 1).map(|&(due_at, seq, _)| (due_at, seq)))?;
         let retried: Value =
             page.iter().filter(|(_, _, is_retried)| *is_retried).map(|&(_, seq, _)| seq).collect();
-        conn.prepare_cached(include_str!("sql/block_retried.sql"))?.execute([retried.to_string()])?;
+        conn.prepare_cached(include_str!("sql/blocks/block_retried.sql"))?.execute([retried.to_string()])?;
         Ok(is_complete)
     } else {
         let after = if is_first_step { Some(0) } else { stored.unblock_after_rowid };
@@ -79,7 +79,7 @@ fn unblock_page(conn: &Connection, queue: &str, after_rowid: i64) -> Result<Opti
         )?
         .query_row(params![after_rowid, MAX_ROWS_PER_STEP], |row| row.get(0))
         .optional()?;
-    let mut statement = conn.prepare_cached(include_str!("sql/blocks_release.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/blocks/blocks_release.sql"))?;
     statement.execute(params![queue, after_rowid, last_rowid.unwrap_or(i64::MAX)])?;
     Ok(last_rowid)
 }

@@ -40,10 +40,10 @@ pub(crate) fn scan(
     };
     let mut positions = if from.dead_letters {
         let arguments = params![policy.name, limit, from.aggregate_type, from.aggregate_id, from.seq];
-        query_all(conn, include_str!("sql/purge_scan_failed.sql"), arguments, position)?
+        query_all(conn, include_str!("sql/sweep/purge_scan_failed.sql"), arguments, position)?
     } else {
         let arguments = params![policy.name, before, limit, from.settled_at.unwrap_or(i64::MIN), from.seq];
-        query_all(conn, include_str!("sql/purge_scan_settled.sql"), arguments, position)?
+        query_all(conn, include_str!("sql/sweep/purge_scan_settled.sql"), arguments, position)?
     };
     let seqs: Vec<i64> = positions.iter().map(|at| at.seq).collect();
     let rows_read = seqs.len() as u64;
@@ -65,7 +65,8 @@ pub(crate) fn delete(
             release_key(conn, *seq)?;
         }
     }
-    Ok(conn.prepare_cached(include_str!("sql/purge_rows.sql"))?.execute([json!(seqs).to_string()])? as u64)
+    Ok(conn.prepare_cached(include_str!("sql/sweep/purge_rows.sql"))?.execute([json!(seqs).to_string()])?
+        as u64)
 }
 
 /// Returns the time before which the rows of this scan have expired, or `None` if they never expire.
@@ -82,7 +83,7 @@ fn purgeable(
 ) -> Result<Vec<i64>, Error> {
     let (seqs, before) = (json!(seqs).to_string(), cutoff(conn, policy, scan)?);
     let arguments = params![seqs, policy.name, before, scan.dead_letters];
-    query_all(conn, include_str!("sql/purgeable.sql"), arguments, |row| Ok(row.get(0)?))
+    query_all(conn, include_str!("sql/sweep/purgeable.sql"), arguments, |row| Ok(row.get(0)?))
 }
 
 /// The numbers of the actions whose details are no longer needed.
@@ -94,7 +95,7 @@ pub(crate) struct OldActions {
 pub(crate) fn find_old_actions(conn: &Connection) -> Result<OldActions, Error> {
     let arguments = params![rows::now(conn)?, MAX_HISTORY_ROWS];
     let found: Vec<(i64, bool, bool)> =
-        query_all(conn, include_str!("sql/tidy_find_actions.sql"), arguments, |row| {
+        query_all(conn, include_str!("sql/sweep/tidy_find_actions.sql"), arguments, |row| {
             Ok((row.get(0)?, row.get(1)?, row.get(2)?))
         })?;
     Ok(OldActions {
@@ -107,20 +108,22 @@ pub(crate) fn find_old_actions(conn: &Connection) -> Result<OldActions, Error> {
 pub(crate) fn purge_history(conn: &Connection, actions: &OldActions) -> Result<bool, Error> {
     let now = rows::now(conn)?;
     conn.prepare_cached("DELETE FROM outbox_relays WHERE seen_at < ?1 - 86400000")?.execute([now])?;
-    let mut ended = query_all(conn, include_str!("sql/tidy_unfinished.sql"), [now], |row| Ok(row.get(0)?))?;
+    let mut ended =
+        query_all(conn, include_str!("sql/sweep/tidy_unfinished.sql"), [now], |row| Ok(row.get(0)?))?;
     ended.extend_from_slice(&actions.with_selection);
     let attempts = conn
-        .prepare_cached(include_str!("sql/tidy_attempts.sql"))?
+        .prepare_cached(include_str!("sql/sweep/tidy_attempts.sql"))?
         .execute(params![now, MAX_HISTORY_ROWS])?;
-    conn.prepare_cached(include_str!("sql/tidy_snoozes.sql"))?.execute(params![now, MAX_HISTORY_ROWS])?;
-    let has_events = delete_details(conn, include_str!("sql/tidy_actions.sql"), &actions.with_events)?;
+    conn.prepare_cached(include_str!("sql/sweep/tidy_snoozes.sql"))?
+        .execute(params![now, MAX_HISTORY_ROWS])?;
+    let has_events = delete_details(conn, include_str!("sql/sweep/tidy_actions.sql"), &actions.with_events)?;
     let has_selection = purge_selection(conn, &ended)?;
     Ok(has_events || has_selection || attempts == MAX_HISTORY_ROWS)
 }
 
 /// Deletes one batch of the selections of these actions, which have ended. Returns whether more may remain.
 pub(crate) fn purge_selection(conn: &Connection, actions: &[i64]) -> Result<bool, Error> {
-    delete_details(conn, include_str!("sql/tidy_selection.sql"), actions)
+    delete_details(conn, include_str!("sql/sweep/tidy_selection.sql"), actions)
 }
 
 /// Runs `sql` for each action, until it has deleted one batch of rows. Returns whether it did.

@@ -45,7 +45,7 @@ impl RetrySearch {
         // A position in the future comes from a clock that was ahead.
         let from = Some(self.from.load(Ordering::Relaxed)).filter(|&from| from <= now).unwrap_or(0);
         let ready_rows = (policy.ordering == outbox_store::Ordering::Key).then_some(limit);
-        let mut statement = conn.prepare_cached(include_str!("sql/due_retries.sql"))?;
+        let mut statement = conn.prepare_cached(include_str!("sql/claim/due_retries.sql"))?;
         let mut found = statement.query(params![policy.name, from, now, ready_rows])?;
         let (mut retries, mut next_from) = (Vec::new(), now);
         for rows_read in 1..=MAX_SEARCHED_ROWS {

@@ -9,12 +9,12 @@ use crate::error::Error;
 use crate::rows;
 
 pub(crate) fn register(conn: &Connection, name: &str) -> Result<(), Error> {
-    conn.execute(include_str!("sql/schedule_register.sql"), params![name, rows::now(conn)?])?;
+    conn.execute(include_str!("sql/schedules/schedule_register.sql"), params![name, rows::now(conn)?])?;
     Ok(())
 }
 
 pub(crate) fn read(conn: &Connection) -> Result<(OffsetDateTime, Vec<ScheduleRow>), Error> {
-    let schedules = rows::query_all(conn, include_str!("sql/schedules.sql"), [], |row| {
+    let schedules = rows::query_all(conn, include_str!("sql/schedules/schedules.sql"), [], |row| {
         Ok(ScheduleRow {
             name: rows::text(row, 0)?,
             revision: row.get(1)?,
@@ -42,7 +42,7 @@ pub(crate) fn save(
     run: Option<&NewRun>,
 ) -> Result<bool, Error> {
     let (name, id) = (&row.name, run.map(|run| run.id.to_string()));
-    let saved = conn.prepare_cached(include_str!("sql/schedule_save.sql"))?.execute(params![
+    let saved = conn.prepare_cached(include_str!("sql/schedules/schedule_save.sql"))?.execute(params![
         name,
         row.revision,
         rows::timestamp(row.created_at),
@@ -56,7 +56,7 @@ pub(crate) fn save(
     if let Some(run) = run.filter(|_| saved > 0) {
         let NewRun { queue, event_type, payload, headers, max_retries, is_manual, .. } = run;
         let (scheduled_at, now) = (rows::timestamp(run.scheduled_at), rows::now(conn)?);
-        conn.prepare_cached(include_str!("sql/schedule_enqueue.sql"))?.execute(params![
+        conn.prepare_cached(include_str!("sql/schedules/schedule_enqueue.sql"))?.execute(params![
             id,
             queue,
             name,
@@ -65,14 +65,15 @@ pub(crate) fn save(
             headers,
             max_retries
         ])?;
-        conn.prepare_cached(include_str!("sql/schedule_run_insert.sql"))?.execute(params![
+        conn.prepare_cached(include_str!("sql/schedules/schedule_run_insert.sql"))?.execute(params![
             name,
             scheduled_at,
             id,
             is_manual,
             now
         ])?;
-        conn.prepare_cached(include_str!("sql/schedule_runs_prune.sql"))?.execute(params![name, now])?;
+        conn.prepare_cached(include_str!("sql/schedules/schedule_runs_prune.sql"))?
+            .execute(params![name, now])?;
     }
     Ok(saved > 0)
 }
@@ -82,17 +83,17 @@ pub(crate) fn confirm(
     revisions: &[(String, i64)],
     until: OffsetDateTime,
 ) -> Result<(), Error> {
-    let mut confirm = conn.prepare_cached(include_str!("sql/schedule_confirm.sql"))?;
+    let mut confirm = conn.prepare_cached(include_str!("sql/schedules/schedule_confirm.sql"))?;
     for (name, revision) in revisions {
         if confirm.execute(params![name, revision, rows::timestamp(until)])? > 0 {
-            conn.prepare_cached(include_str!("sql/schedule_runs_copy.sql"))?.execute([name])?;
+            conn.prepare_cached(include_str!("sql/schedules/schedule_runs_copy.sql"))?.execute([name])?;
         }
     }
     Ok(())
 }
 
 pub(crate) fn runs(conn: &Connection, name: &str, limit: u32) -> Result<Vec<Run>, Error> {
-    rows::query_all(conn, include_str!("sql/schedule_runs.sql"), params![name, limit], |row| {
+    rows::query_all(conn, include_str!("sql/schedules/schedule_runs.sql"), params![name, limit], |row| {
         Ok(Run {
             id: rows::id(row, 0)?,
             scheduled_at: rows::date(row.get(1)?),
@@ -112,7 +113,7 @@ pub(crate) fn waiting_retry(
 ) -> Result<Option<WaitingRetry>, Error> {
     let arguments = params![name, queue, rows::now(conn)?];
     let mut found =
-        rows::query_all(conn, include_str!("sql/schedule_waiting_retry.sql"), arguments, |row| {
+        rows::query_all(conn, include_str!("sql/schedules/schedule_waiting_retry.sql"), arguments, |row| {
             Ok(WaitingRetry {
                 id: rows::id(row, 0)?,
                 retry_count: rows::count(row.get(1)?),
@@ -125,7 +126,7 @@ pub(crate) fn waiting_retry(
 
 pub(crate) fn retry_early(conn: &Connection, retry: &WaitingRetry, counts: bool) -> Result<(), Error> {
     let arguments = params![retry.id.to_string(), retry.retry_count, counts, rows::now(conn)?];
-    conn.execute(include_str!("sql/schedule_retry_early.sql"), arguments)?;
+    conn.execute(include_str!("sql/schedules/schedule_retry_early.sql"), arguments)?;
     Ok(())
 }
 

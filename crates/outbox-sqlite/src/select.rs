@@ -45,7 +45,7 @@ pub(crate) fn select(
 ) -> Result<Selection, Error> {
     let now = rows::now(conn)?;
     let (paused, is_limited, stored_ordering): (bool, bool, StoredOrdering) = conn
-        .prepare_cached(include_str!("sql/queue_state.sql"))?
+        .prepare_cached(include_str!("sql/claim/queue_state.sql"))?
         .query_row(params![policy.name, now], |row| {
             let (paused, is_limited, is_ordered, unblock_after_rowid, due_at, seq) = row.try_into()?;
             let block_after = Option::zip(due_at, seq);
@@ -62,7 +62,7 @@ pub(crate) fn select(
     if !has_ordering {
         return Ok(Selection::Nothing(Claimed::Busy));
     }
-    conn.prepare_cached(include_str!("sql/requeue_inserted.sql"))?
+    conn.prepare_cached(include_str!("sql/claim/ordered/requeue_inserted.sql"))?
         .execute(params![policy.name, policy.batch])?;
     // Read the clock again, so that the rows that were just requeued are due.
     let now = rows::now(conn)?;
@@ -143,7 +143,7 @@ fn empty_result(
 
 pub(crate) fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<Duration>, Error> {
     let due: Option<i64> = conn
-        .prepare_cached(include_str!("sql/next_due.sql"))?
+        .prepare_cached(include_str!("sql/claim/next_due.sql"))?
         .query_row(params![policy.name, now], |row| row.get(0))
         .optional()?;
     Ok(due.map(|due| Duration::from_millis(due.saturating_sub(now).max(0).cast_unsigned())))
@@ -162,7 +162,7 @@ fn select_ordered(
         ScanWindows::for_jobs(limits.scan_rows)
     } else {
         let in_claims: u64 = conn
-            .prepare_cached(include_str!("sql/rows_in_claims.sql"))?
+            .prepare_cached(include_str!("sql/claim/ordered/rows_in_claims.sql"))?
             .query_row([&policy.name], |row| row.get(0))?;
         let first = ScanWindows::first(limits.scan_rows, in_claims);
         if limits.spreads() { first.spread(limits) } else { first }
@@ -298,7 +298,7 @@ impl<'c> Scan<'c> {
     }
 
     fn read_ready(&mut self) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/ready.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("sql/claim/ordered/ready.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows])?;
         while let Some(row) = found.next()? {
             let candidate = candidate(row, CandidateKind::Ready, &mut self.keys)?;
@@ -316,7 +316,7 @@ impl<'c> Scan<'c> {
 
     fn read_due(&mut self, retries: &[Retry]) -> Result<(), Error> {
         let first_due = self.candidates.len();
-        let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("sql/claim/ordered/due.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
         // Due rows get normal priority until they fill half of the batch. The rest get low priority, so that
         // a backlog of retries cannot starve new rows.
@@ -393,7 +393,7 @@ impl<'c> Scan<'c> {
                 unread_from.filter(|&seq| parked.is_empty() && failed.is_none_or(|at| at > seq))
             {
                 self.cleared = true;
-                self.update_block_at(include_str!("sql/block_follow_from.sql"), index, seq)?;
+                self.update_block_at(include_str!("sql/blocks/block_follow_from.sql"), index, seq)?;
                 continue;
             }
             // The rows of a key that is in flight must not use up the share of the other keys.
@@ -414,11 +414,11 @@ impl<'c> Scan<'c> {
         match walk(parked, failed) {
             WalkOutcome::Unblock => {
                 self.cleared = true;
-                self.update_block(include_str!("sql/block_delete.sql"), index)?;
+                self.update_block(include_str!("sql/blocks/block_delete.sql"), index)?;
             }
             WalkOutcome::Hold(head) => {
                 self.cleared = true;
-                self.update_block_at(include_str!("sql/block_hold_at.sql"), index, head)?;
+                self.update_block_at(include_str!("sql/blocks/block_hold_at.sql"), index, head)?;
             }
             WalkOutcome::Busy => {
                 let waits = self.follower_waits(index, follow_from)?;
@@ -430,7 +430,11 @@ impl<'c> Scan<'c> {
                 // `follow_from` is where the search for this key's parked rows starts. To avoid a write on
                 // every claim, advance it only when it is a full batch behind.
                 if parked[0].seq - follow_from >= i64::from(self.policy.batch) {
-                    self.update_block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
+                    self.update_block_at(
+                        include_str!("sql/blocks/block_follow_from.sql"),
+                        index,
+                        parked[0].seq,
+                    )?;
                 }
             }
         }
@@ -463,7 +467,7 @@ impl<'c> Scan<'c> {
     }
 
     fn released_keys(&mut self) -> Result<Vec<(usize, i64)>, Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/released_keys.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("sql/claim/ordered/released_keys.sql"))?;
         let mut found =
             statement.query(params![self.policy.name, self.limits.scan_rows, self.windows.rows])?;
         let mut keys = Vec::new();
@@ -483,7 +487,7 @@ impl<'c> Scan<'c> {
         max_delayed: usize,
     ) -> Result<(Vec<ParkedRow>, Option<i64>), Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-        let mut statement = self.conn.prepare_cached(include_str!("sql/walk.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("sql/claim/ordered/walk.sql"))?;
         let mut found =
             statement.query(params![self.policy.name, aggregate_type, aggregate_id, follow_from])?;
         let (mut parked, mut skipped) = (Vec::new(), 0);
@@ -512,7 +516,7 @@ impl<'c> Scan<'c> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
         Ok(self
             .conn
-            .prepare_cached(include_str!("sql/walk_failed.sql"))?
+            .prepare_cached(include_str!("sql/claim/ordered/walk_failed.sql"))?
             .query_row(params![self.policy.name, aggregate_type, aggregate_id, follow_from], |row| row.get(0))
             .optional()?)
     }
@@ -521,7 +525,7 @@ impl<'c> Scan<'c> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
         Ok(self
             .conn
-            .prepare_cached(include_str!("sql/walk_waits.sql"))?
+            .prepare_cached(include_str!("sql/claim/ordered/walk_waits.sql"))?
             .query_row(params![self.policy.name, aggregate_type, aggregate_id, follow_from], |row| {
                 row.get(0)
             })?)
@@ -560,7 +564,7 @@ impl<'c> Scan<'c> {
             .filter(|row| self.keys.get(row.key).aggregate_type.0 != KEYLESS_JOB_TYPE.as_bytes())
             .map(|row| (row.key, row.seq))
             .collect();
-        let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("sql/claim/park.sql"))?;
         for row in self.candidates.iter().filter(|row| row.seq <= ready_end && !parked.contains(&row.seq)) {
             if !row.in_flight && first_seqs.get(&row.key).is_some_and(|&first| first < row.seq) {
                 statement.execute([row.seq, self.now])?;
@@ -570,7 +574,7 @@ impl<'c> Scan<'c> {
     }
 
     fn park(&self, park: &[usize]) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("sql/claim/park.sql"))?;
         let mut updated = HashSet::new();
         for row in park.iter().map(|&index| &self.candidates[index]) {
             statement.execute([row.seq, self.now])?;
@@ -579,10 +583,12 @@ impl<'c> Scan<'c> {
             // later row first. `park` is in seq order, so one update per key is enough.
             match self.states[row.key].block {
                 Some(block) if row.seq <= block.follow_from && updated.insert(row.key) => {
-                    self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
+                    self.update_block_at(include_str!("sql/blocks/block_lower.sql"), row.key, row.seq)?;
                 }
                 None if updated.insert(row.key) => {
-                    self.conn.prepare_cached(include_str!("sql/block_busy.sql"))?.execute([row.seq])?;
+                    self.conn
+                        .prepare_cached(include_str!("sql/blocks/block_busy.sql"))?
+                        .execute([row.seq])?;
                 }
                 _ => {}
             }
@@ -613,13 +619,14 @@ fn select_unordered(
 ) -> Result<SelectedRows, Error> {
     let mut deleted_blocks = 0;
     if blocks::exist(conn, &policy.name)? {
-        conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?.execute(params![
+        conn.prepare_cached(include_str!("sql/claim/unordered/unordered_unpark.sql"))?.execute(params![
             policy.name,
             limits.rows,
             now
         ])?;
-        deleted_blocks =
-            conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
+        deleted_blocks = conn
+            .prepare_cached(include_str!("sql/claim/unordered/unordered_unblock.sql"))?
+            .execute([&policy.name])?;
     }
     // One row more than fits shows whether more can be claimed.
     let read = |statement, params: &[&dyn ToSql], is_due| {
@@ -627,12 +634,23 @@ fn select_unordered(
         let rows = statement.query_map(params, |row| unordered_candidate(row, is_due))?;
         rows.collect::<Result<Vec<_>, _>>()
     };
-    let mut found = read(include_str!("sql/unordered_urgent.sql"), params![policy.name, limits.rows], false)?;
+    let mut found = read(
+        include_str!("sql/claim/unordered/unordered_urgent.sql"),
+        params![policy.name, limits.rows],
+        false,
+    )?;
     let mut ready_seqs: HashSet<i64> = found.iter().map(|row| row.seq).collect();
-    let ready = read(include_str!("sql/unordered_ready.sql"), params![policy.name, limits.rows + 1], false)?;
+    let ready = read(
+        include_str!("sql/claim/unordered/unordered_ready.sql"),
+        params![policy.name, limits.rows + 1],
+        false,
+    )?;
     found.extend(ready.into_iter().filter(|row| ready_seqs.insert(row.seq)));
-    let mut due =
-        read(include_str!("sql/unordered_due.sql"), params![policy.name, limits.rows + 1, now], true)?;
+    let mut due = read(
+        include_str!("sql/claim/unordered/unordered_due.sql"),
+        params![policy.name, limits.rows + 1, now],
+        true,
+    )?;
     let retry_seqs: HashSet<i64> = retries.iter().map(|retry| retry.seq).collect();
     due.retain(|row| !retry_seqs.contains(&row.seq));
     let retry_candidate = |&Retry { seq, priority, lost_count, bytes, .. }| UnorderedCandidate {

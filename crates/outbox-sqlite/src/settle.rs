@@ -54,9 +54,10 @@ pub(crate) fn settle(
         )));
     }
     if remaining > 0 {
-        conn.prepare_cached(include_str!("sql/claim_shrink.sql"))?.execute(params![token, verdicts.len()])?;
+        conn.prepare_cached(include_str!("sql/settle/claim_shrink.sql"))?
+            .execute(params![token, verdicts.len()])?;
     } else {
-        conn.prepare_cached(include_str!("sql/claim_delete.sql"))?.query_row([token], |_| Ok(()))?;
+        conn.prepare_cached(include_str!("sql/settle/claim_delete.sql"))?.query_row([token], |_| Ok(()))?;
     }
     let released = match policy.ordering {
         Ordering::Key => settle_blocks(conn, policy, token, verdicts)?,
@@ -80,7 +81,7 @@ pub(crate) fn split(
     new_token: i64,
     seqs: &[i64],
 ) -> Result<bool, Error> {
-    let split = conn.prepare_cached(include_str!("sql/claim_split.sql"))?.execute(params![
+    let split = conn.prepare_cached(include_str!("sql/settle/claim_split.sql"))?.execute(params![
         token,
         new_token,
         seqs.len()
@@ -88,9 +89,9 @@ pub(crate) fn split(
     if split == 0 {
         return Ok(false);
     }
-    conn.prepare_cached(include_str!("sql/claim_shrink.sql"))?.execute(params![token, seqs.len()])?;
+    conn.prepare_cached(include_str!("sql/settle/claim_shrink.sql"))?.execute(params![token, seqs.len()])?;
     let now = rows::now(conn)?;
-    let mut reassign = conn.prepare_cached(include_str!("sql/row_to_claim.sql"))?;
+    let mut reassign = conn.prepare_cached(include_str!("sql/settle/row_to_claim.sql"))?;
     for seq in seqs {
         if policy.ordering == Ordering::Key {
             block_key(conn, *seq, token, AWAITING_RESPONSE)?;
@@ -142,13 +143,13 @@ fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v st
 /// If row `seq` is blocking its key, unblocks the key and returns true. Must be called before the row is
 /// deleted.
 pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<bool, Error> {
-    Ok(conn.prepare_cached(include_str!("sql/block_release.sql"))?.execute([seq])? > 0)
+    Ok(conn.prepare_cached(include_str!("sql/blocks/block_release.sql"))?.execute([seq])? > 0)
 }
 
 /// Blocks the key of row `seq`, so that the key's later rows wait for that row. Does nothing if a manual
 /// update has removed the row from the claim.
 pub(crate) fn block_key(conn: &Connection, seq: i64, token: i64, reason: &str) -> Result<(), Error> {
-    conn.prepare_cached(include_str!("sql/block_hold.sql"))?.execute(params![seq, reason, token])?;
+    conn.prepare_cached(include_str!("sql/blocks/block_hold.sql"))?.execute(params![seq, reason, token])?;
     Ok(())
 }
 
@@ -160,10 +161,10 @@ fn settle_rows(
 ) -> Result<(), Error> {
     let now = rows::now(conn)?;
     let mut receipts = Map::new();
-    let mut delete = conn.prepare_cached(include_str!("sql/settle_delete.sql"))?;
-    let mut retry = conn.prepare_cached(include_str!("sql/settle_retry.sql"))?;
-    let mut fail = conn.prepare_cached(include_str!("sql/settle_fail.sql"))?;
-    let mut release = conn.prepare_cached(include_str!("sql/settle_release.sql"))?;
+    let mut delete = conn.prepare_cached(include_str!("sql/settle/settle_delete.sql"))?;
+    let mut retry = conn.prepare_cached(include_str!("sql/settle/settle_retry.sql"))?;
+    let mut fail = conn.prepare_cached(include_str!("sql/settle/settle_fail.sql"))?;
+    let mut release = conn.prepare_cached(include_str!("sql/settle/settle_release.sql"))?;
     // A row may have been deleted or requeued manually since the claim. The UPDATE for such a row has no
     // effect, and the other rows are settled as usual.
     for RowVerdict { seq, verdict } in verdicts {
@@ -190,7 +191,7 @@ fn settle_rows(
         };
     }
     if !receipts.is_empty() {
-        let mut keep = conn.prepare_cached(include_str!("sql/settle_keep.sql"))?;
+        let mut keep = conn.prepare_cached(include_str!("sql/settle/settle_keep.sql"))?;
         keep.execute(params![Value::Object(receipts).to_string(), token, now])?;
     }
     Ok(())
@@ -198,7 +199,7 @@ fn settle_rows(
 
 /// Returns the `last_error` of each of these events that was snoozed.
 pub(crate) fn snooze_errors(conn: &Connection, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/snooze_error.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/settle/snooze_error.sql"))?;
     let mut errors = HashMap::new();
     for id in ids {
         let error = statement.query_row([id.to_string()], |row| row.get(0)).optional()?;

@@ -22,7 +22,7 @@ pub(crate) fn stats(conn: &Connection) -> Result<Vec<QueueStats>, Error> {
 
 /// Returns the names of all queues that are registered or have undelivered rows.
 pub(crate) fn queues(conn: &Connection) -> Result<Vec<RawText>, Error> {
-    let mut next = conn.prepare_cached(include_str!("sql/stats_next_queue.sql"))?;
+    let mut next = conn.prepare_cached(include_str!("sql/status/stats_next_queue.sql"))?;
     let mut queues = Vec::new();
     let mut queue = RawText(Vec::new());
     loop {
@@ -38,7 +38,7 @@ pub(crate) fn queues(conn: &Connection) -> Result<Vec<RawText>, Error> {
 }
 
 fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/stats_queue.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/status/stats_queue.sql"))?;
     Ok(statement.query_row(params![queue, MAX_COUNT, MAX_BLOCKED_KEY_LOOKUPS], |row| {
         let (ready, parked, processing): (u64, u64, u64) = (row.get(0)?, row.get(1)?, row.get(2)?);
         let (oldest, now): (Option<i64>, i64) = (row.get(5)?, row.get(8)?);
@@ -60,7 +60,7 @@ fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> 
 /// Returns an alarm for each queue that has snoozed events or overdue claims. An event is snoozed if it was
 /// postponed without counting an attempt. A claim is overdue if its lease expired more than `overdue` ago.
 pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAlarm>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/alarms.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/compat/alarms.sql"))?;
     let mut found = statement.query(params![rows::milliseconds(overdue), SINK_IS_DOWN, SNOOZED])?;
     let mut alarms = Vec::new();
     while let Some(row) = found.next()? {

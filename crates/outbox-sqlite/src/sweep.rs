@@ -31,14 +31,17 @@ pub(crate) struct LostRows {
 /// Returns the tokens of the claims that were leased while the clock was ahead. They would keep a crashed process's rows
 /// until the clock has caught up.
 pub(crate) fn find_future_claims(conn: &Connection, queue: &str) -> Result<Vec<i64>, Error> {
-    rows::query_all(conn, include_str!("sql/future_claims.sql"), params![queue, rows::now(conn)?], |row| {
-        Ok(row.get(0)?)
-    })
+    rows::query_all(
+        conn,
+        include_str!("sql/sweep/future_claims.sql"),
+        params![queue, rows::now(conn)?],
+        |row| Ok(row.get(0)?),
+    )
 }
 
 pub(crate) fn restart_leases(conn: &Connection, tokens: &[i64]) -> Result<(), Error> {
     let (now, mut restart) =
-        (rows::now(conn)?, conn.prepare_cached(include_str!("sql/claim_restart_lease.sql"))?);
+        (rows::now(conn)?, conn.prepare_cached(include_str!("sql/sweep/claim_restart_lease.sql"))?);
     for token in tokens {
         restart.execute([*token, now])?;
     }
@@ -63,7 +66,7 @@ pub(crate) fn sweep(
         return Ok(None);
     };
     let claimed: Option<u64> = conn
-        .prepare_cached(include_str!("sql/claim_delete.sql"))?
+        .prepare_cached(include_str!("sql/settle/claim_delete.sql"))?
         .query_row([expired.token], |row| row.get(0))
         .optional()?;
     debug_assert_eq!(claimed, Some(expired.task_count));
@@ -87,7 +90,7 @@ pub(crate) fn sweep(
             swept.failed = Some(SweptRow { id: row.id, event_type: row.event_type, lost_count });
             continue;
         }
-        conn.prepare_cached(include_str!("sql/settle_release.sql"))?.execute(params![
+        conn.prepare_cached(include_str!("sql/settle/settle_release.sql"))?.execute(params![
             row.seq,
             expired.token,
             now,
@@ -102,7 +105,7 @@ pub(crate) fn sweep(
 
 fn expired(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<ExpiredClaim>, Error> {
     Ok(conn
-        .prepare_cached(include_str!("sql/expired_claim.sql"))?
+        .prepare_cached(include_str!("sql/sweep/expired_claim.sql"))?
         .query_row(params![policy.name, now], |row| {
             Ok(ExpiredClaim {
                 token: row.get(0)?,
@@ -142,7 +145,7 @@ fn lost_seqs(
     let mut seqs: Vec<i64> = Vec::new();
     let left = |found: usize| expired.task_count.saturating_sub(found as u64);
     if let (Some(from), Some(to)) = (expired.seq_from, expired.seq_to) {
-        let mut statement = conn.prepare_cached(include_str!("sql/lost_ready.sql"))?;
+        let mut statement = conn.prepare_cached(include_str!("sql/sweep/lost_ready.sql"))?;
         for seq in statement.query_map(params![queue, from, to, expired.token, left(0)], |row| row.get(0))? {
             seqs.push(seq?);
         }
@@ -150,11 +153,13 @@ fn lost_seqs(
     let limit = left(seqs.len());
     let due_between = |from: i64, to: i64, limit: u64| {
         let arguments = params![queue, from, to, expired.token, limit];
-        rows::query_all(conn, include_str!("sql/lost_due.sql"), arguments, |row| Ok(row.get::<_, i64>(0)?))
+        rows::query_all(conn, include_str!("sql/sweep/lost_due.sql"), arguments, |row| {
+            Ok(row.get::<_, i64>(0)?)
+        })
     };
     seqs.extend(due_between(i64::MIN, now, limit)?);
     let limit = left(seqs.len());
-    let mut statement = conn.prepare_cached(include_str!("sql/lost_followers.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/sweep/lost_followers.sql"))?;
     for seq in statement.query_map(params![queue, expired.token, limit], |row| row.get(0))? {
         seqs.push(seq?);
     }
@@ -166,7 +171,7 @@ fn lost_seqs(
 
 /// Reads a row, unless it has left the claim.
 fn lost_row(conn: &Connection, seq: i64, token: i64) -> Result<Option<LostRow>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/lost_row.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/sweep/lost_row.sql"))?;
     let mut found = statement.query([seq, token])?;
     let Some(row) = found.next()? else { return Ok(None) };
     Ok(Some(LostRow {
@@ -190,7 +195,7 @@ fn dead_letter(
     } else if policy.ordering == Ordering::Key {
         release_key(conn, row.seq)?;
     }
-    conn.prepare_cached(include_str!("sql/settle_fail.sql"))?.execute(params![
+    conn.prepare_cached(include_str!("sql/settle/settle_fail.sql"))?.execute(params![
         row.seq,
         token,
         now,
@@ -220,7 +225,7 @@ pub(crate) fn scan_orphans(
     let OrphansFrom { step, aggregate_type, aggregate_id, seq } = from;
     let (mut parked, mut ready);
     let mut found = if *step == 0 {
-        parked = conn.prepare_cached(include_str!("sql/orphans_parked.sql"))?;
+        parked = conn.prepare_cached(include_str!("sql/sweep/orphans_parked.sql"))?;
         parked.query(params![
             policy.name,
             untouched_since,
@@ -230,7 +235,7 @@ pub(crate) fn scan_orphans(
             seq
         ])?
     } else {
-        ready = conn.prepare_cached(include_str!("sql/orphans_ready.sql"))?;
+        ready = conn.prepare_cached(include_str!("sql/sweep/orphans_ready.sql"))?;
         ready.query(params![policy.name, untouched_since, ORPHAN_SCAN_ROWS, seq])?
     };
     let (mut orphans, mut read) = (Vec::new(), 0);
@@ -257,10 +262,10 @@ pub(crate) fn recover_orphans(
 ) -> Result<u64, Error> {
     let now = rows::now(conn)?;
     let untouched_since = now.saturating_sub(rows::milliseconds(policy.lease));
-    let mut statement = conn.prepare_cached(include_str!("sql/orphan_recover.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("sql/sweep/orphan_recover.sql"))?;
     let mut recovered = 0;
     for Orphan { seq, token } in orphans {
-        conn.prepare_cached(include_str!("sql/orphan_settle.sql"))?.execute([seq])?;
+        conn.prepare_cached(include_str!("sql/sweep/orphan_settle.sql"))?.execute([seq])?;
         recovered += statement.execute(params![seq, token, now, untouched_since])? as u64;
     }
     Ok(recovered)
@@ -270,13 +275,13 @@ pub(crate) fn recover_orphans(
 /// waiting for a dead letter. Returns the rowids of their blocks.
 pub(crate) fn find_headless(conn: &Connection, policy: &QueuePolicy) -> Result<Vec<i64>, Error> {
     let arguments = params![policy.name, !policy.failed_blocks_key()];
-    rows::query_all(conn, include_str!("sql/blocks_headless.sql"), arguments, |row| Ok(row.get(0)?))
+    rows::query_all(conn, include_str!("sql/blocks/blocks_headless.sql"), arguments, |row| Ok(row.get(0)?))
 }
 
 /// Releases those of the blocks that [`find_headless`] would still find.
 pub(crate) fn release_headless(conn: &Connection, policy: &QueuePolicy, blocks: &[i64]) -> Result<(), Error> {
     let blocks = serde_json::json!(blocks).to_string();
-    let mut release = conn.prepare_cached(include_str!("sql/block_release_headless.sql"))?;
+    let mut release = conn.prepare_cached(include_str!("sql/blocks/block_release_headless.sql"))?;
     release.execute(params![policy.name, !policy.failed_blocks_key(), blocks])?;
     Ok(())
 }

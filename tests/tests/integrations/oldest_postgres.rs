@@ -8,7 +8,7 @@ use processed_events::{ProcessedEvents, SeqGuard};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, SqlSafeStr};
 
 /// A condition that the store inserts into several statements.
-const JOB_BLOCKS_KEY: &str = include_str!("../../../crates/outbox-postgres/src/sql/job_blocks_key.sql");
+const JOB_BLOCKS_KEY: &str = include_str!("../../../crates/outbox-postgres/src/sql/jobs/job_blocks_key.sql");
 
 /// Catches incompatible SQL that the contract tests miss, because they do not run every statement and some
 /// SQL errors are only logged. No PostgreSQL version can prepare templates or scripts, so the test checks

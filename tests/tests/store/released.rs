@@ -20,11 +20,17 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Returns the entries of a directory, sorted by name.
-fn files(directory: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(root().join(directory)).expect(directory);
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect(directory).path()).collect();
-    files.sort();
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(root().join(directory)).expect("directory");
+    entries.map(|entry| entry.expect("entry").path()).collect()
+}
+
+/// Returns the SQL files in a directory and its folders, sorted by file name.
+fn sql_files(directory: &Path) -> Vec<PathBuf> {
+    let expand = |path: PathBuf| if path.is_dir() { sql_files(&path) } else { vec![path] };
+    let mut files: Vec<PathBuf> = entries(directory).into_iter().flat_map(expand).collect();
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "sql"));
+    files.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
     files
 }
 
@@ -51,7 +57,9 @@ fn released() -> Vec<(String, String)> {
 fn released_migrations_are_listed_and_unchanged() {
     let released = released();
     let paths = released.iter().filter(|(_, name)| !name.contains(" at "));
-    for file in MIGRATIONS.iter().flat_map(|directory| files(directory)).filter(|path| path.is_file()) {
+    for file in
+        MIGRATIONS.iter().flat_map(|directory| entries(Path::new(directory))).filter(|path| path.is_file())
+    {
         let listed = paths.clone().any(|(_, path)| root().join(path) == file);
         assert!(listed, "{} is not listed in migrations/released.txt", file.display());
     }
@@ -67,7 +75,7 @@ fn released_migrations_are_listed_and_unchanged() {
 #[test]
 fn functions_that_have_changed_come_with_a_migration() {
     const DIRECTORY: &str = "migrations/postgres/functions";
-    let files: Vec<String> = files(DIRECTORY).iter().map(|path| read(path)).collect();
+    let files: Vec<String> = sql_files(Path::new(DIRECTORY)).iter().map(|path| read(path)).collect();
     let released = released();
     let (checksum, version) = released
         .iter()

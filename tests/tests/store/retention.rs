@@ -140,13 +140,13 @@ async fn sqlite_statements_do_not_read_the_rows_outside_their_batch() {
     let (ten_rows, last_seq) = ("[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]", 2 * PROTECTED_ROWS - 30);
     let (key_type, key_id) = ("4F72646572", "70726F746563746564"); // "Order" and "protected"
     let statements: [(_, &[&dyn ToSql]); 7] = [
-        (statement!("purge_scan_settled"), params!["default", i64::MAX, 10, 1, last_seq]),
-        (statement!("purge_scan_failed"), params!["default", 10, key_type, key_id, last_seq]),
-        (statement!("purgeable"), params![ten_rows, "default", i64::MAX, false]),
-        (statement!("purge_rows"), params![ten_rows]),
-        (statement!("block_release_headless"), params!["default", true, ten_rows]),
-        (statement!("tidy_actions"), params![1, 10]),
-        (statement!("tidy_selection"), params![1, 10]),
+        (statement!("sweep/purge_scan_settled"), params!["default", i64::MAX, 10, 1, last_seq]),
+        (statement!("sweep/purge_scan_failed"), params!["default", 10, key_type, key_id, last_seq]),
+        (statement!("sweep/purgeable"), params![ten_rows, "default", i64::MAX, false]),
+        (statement!("sweep/purge_rows"), params![ten_rows]),
+        (statement!("blocks/block_release_headless"), params!["default", true, ten_rows]),
+        (statement!("sweep/tidy_actions"), params![1, 10]),
+        (statement!("sweep/tidy_selection"), params![1, 10]),
     ];
     let db = rusqlite::Connection::open(h.path()).expect("open");
     for ((name, sql), arguments) in statements {

@@ -22,7 +22,7 @@ def load() -> dict[str, Script]:
 def _expand(root: Path, dialect: str) -> Script:
     def include(match: re.Match[str]) -> str:
         # If nothing matches, reading the pattern as a path reports the missing file.
-        paths = sorted(root.glob(match[1])) or [root / match[1]]
+        paths = sorted(root.glob(match[1]), key=lambda path: path.name) or [root / match[1]]
         return "".join(path.read_text("utf-8") for path in paths)
 
     script = []

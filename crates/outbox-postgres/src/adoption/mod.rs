@@ -100,7 +100,8 @@ impl Adopter {
         for (column, expression) in &mapping.columns {
             let values =
                 [("expression", expression.as_str()), ("table", &source.name), ("alias", &source.alias)];
-            let found = transaction.value(&fill(include_str!("../sql/adoption_type.sql"), &values)).await;
+            let found =
+                transaction.value(&fill(include_str!("../sql/adoption/adoption_type.sql"), &values)).await;
             types.insert(*column, found.map_err(in_option(&format!("--map {column}")))?.unwrap_or_default());
         }
         transaction.end("rollback").await?;
@@ -196,7 +197,9 @@ impl AdoptionStore for Adopter {
         for (condition, order) in mapping.sample_conditions().zip(orders) {
             let values =
                 [("table", name.as_str()), ("condition", &condition), ("order", order), ("locking", locking)];
-            sample = transaction.value(&fill(include_str!("../sql/adoption_sample.sql"), &values)).await?;
+            sample = transaction
+                .value(&fill(include_str!("../sql/adoption/adoption_sample.sql"), &values))
+                .await?;
             if sample.is_some() {
                 break;
             }
@@ -237,7 +240,7 @@ impl AdoptionStore for Adopter {
         let insert = script.insert(ImportAs::Pending, &rows);
         let mut transaction = self.begin().await?;
         let rows = transaction
-            .rows(&fill(include_str!("../sql/adoption_sample_events.sql"), &[("insert", &insert)]))
+            .rows(&fill(include_str!("../sql/adoption/adoption_sample_events.sql"), &[("insert", &insert)]))
             .await?;
         transaction.end("rollback").await?;
         read(&rows, |row| Ok((row.try_get("queue")?, read_event(row)?.1)))

@@ -7,7 +7,7 @@ use outbox_store::adoption::{Counts, ImportAs, Insert, MIN_UNIX_MILLIS, Mapping,
 use crate::sql::Schema;
 
 /// The settings of every transaction that evaluates a mapping.
-pub(super) const SETTINGS: &str = include_str!("../sql/adoption_settings.sql");
+pub(super) const SETTINGS: &str = include_str!("../sql/adoption/adoption_settings.sql");
 
 /// The quoted names that statements need in order to refer to a source table.
 pub(super) struct Source {
@@ -47,7 +47,10 @@ impl<'a> Script<'a> {
         let mut statements = vec![
             // Rows must not change state between the statements, or one that becomes a dead letter would be missed.
             (Counts::Nothing, format!("lock table {table} in exclusive mode")),
-            (Counts::Nothing, block(&self.render(include_str!("../sql/adoption_record_table.sql"), &[]))),
+            (
+                Counts::Nothing,
+                block(&self.render(include_str!("../sql/adoption/adoption_record_table.sql"), &[])),
+            ),
         ];
         let adoptions = self.render("{schema}.outbox_adoptions", &[]);
         let is_first_run = format!("not exists (select from {adoptions} a where a.source = {source})");
@@ -86,8 +89,10 @@ impl<'a> Script<'a> {
                 dollar_quoted(&self.function_body())
             ),
             format!("revoke all on function {function}() from public"),
-            block(&self.render(include_str!("../sql/adoption_trigger.sql"), &[names, timing].concat())),
-            self.render(include_str!("../sql/adoption_record.sql"), &[&names[..], &record].concat()),
+            block(
+                &self.render(include_str!("../sql/adoption/adoption_trigger.sql"), &[names, timing].concat()),
+            ),
+            self.render(include_str!("../sql/adoption/adoption_record.sql"), &[&names[..], &record].concat()),
         ];
         statements.extend(rest.map(|sql| (Counts::Nothing, sql)));
         statements
@@ -98,8 +103,10 @@ impl<'a> Script<'a> {
         let statements = self.statements().into_iter().map(|(_, sql)| sql);
         let statements: Vec<String> =
             [SETTINGS.trim_end().to_owned()].into_iter().chain(statements).collect();
-        let body =
-            fill(include_str!("../sql/adoption_script.sql"), &[("statements", &statements.join(";\n\n"))]);
+        let body = fill(
+            include_str!("../sql/adoption/adoption_script.sql"),
+            &[("statements", &statements.join(";\n\n"))],
+        );
         format!("do {};\n", dollar_quoted(&body))
     }
 
@@ -118,7 +125,7 @@ impl<'a> Script<'a> {
     pub(super) fn insert(&self, state: ImportAs, rows: &str) -> String {
         let insert = Insert::new(state, &self.columns, "now()");
         self.render(
-            include_str!("../sql/adoption_insert.sql"),
+            include_str!("../sql/adoption/adoption_insert.sql"),
             &[("columns", &insert.columns()), ("values", &insert.values()), ("rows", rows)],
         )
     }
@@ -128,7 +135,7 @@ impl<'a> Script<'a> {
         // The type json has no equality operator.
         let same = |left: &str, right: &str| format!("{left}::text is not distinct from {right}::text");
         self.render(
-            include_str!("../sql/adoption_insert_with_ids.sql"),
+            include_str!("../sql/adoption/adoption_insert_with_ids.sql"),
             &[
                 ("columns", &insert.columns()),
                 (
@@ -151,12 +158,12 @@ impl<'a> Script<'a> {
             forward.extend(self.mapping.retire(table, is_new_row).map(|sql| format!("\n{sql};")));
             let pending = self.mapping.pending.as_deref().unwrap_or("true");
             let values = [("pending", pending), ("is_new_row", is_new_row), ("forward", &forward)];
-            self.render(include_str!("../sql/adoption_forward_at_commit.sql"), &values)
+            self.render(include_str!("../sql/adoption/adoption_forward_at_commit.sql"), &values)
         } else {
             self.copy_new_row(&format!("(select new.*) as {}", self.source.alias))
         };
         let values = [("version", TRIGGER_VERSION), ("source", &literal(table)), ("forward", &forward)];
-        self.render(include_str!("../sql/adoption_function.sql"), &values)
+        self.render(include_str!("../sql/adoption/adoption_function.sql"), &values)
     }
 
     /// Returns the statements with which the trigger copies `row`, which is the text after `FROM`.
@@ -167,7 +174,7 @@ impl<'a> Script<'a> {
         }
         let with_ids = self.insert_with_ids(ImportAs::Pending, row, "");
         fill(
-            include_str!("../sql/adoption_copy_new.sql"),
+            include_str!("../sql/adoption/adoption_copy_new.sql"),
             &[("insert", &insert), ("insert_with_ids", &with_ids)],
         )
     }
@@ -207,7 +214,9 @@ pub(super) fn convert(column: &'static str, value: &str, from: &str) -> (&'stati
     };
     match (column, from) {
         ("payload", "json" | "jsonb") => (column, format!("{value}::json")),
-        ("headers", _) => (column, fill(include_str!("../sql/adoption_headers.sql"), &[("value", value)])),
+        ("headers", _) => {
+            (column, fill(include_str!("../sql/adoption/adoption_headers.sql"), &[("value", value)]))
+        }
         ("payload" | "payload_bytes", "bytea") => ("payload_bytes", value.to_owned()),
         ("payload" | "payload_bytes", _) => ("payload_bytes", format!("convert_to({value}::text, 'UTF8')")),
         ("id", _) => (column, format!("{value}::uuid")),

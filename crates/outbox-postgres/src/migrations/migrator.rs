@@ -82,7 +82,7 @@ impl Migrator {
         let mut reported = Instant::now();
         loop {
             self.bounded(self.execute(connection, "begin")).await?;
-            if self.value(connection, include_str!("../sql/migrations_lock.sql")).await? {
+            if self.value(connection, include_str!("../sql/migrations/migrations_lock.sql")).await? {
                 return Ok(());
             }
             // If the other process's index build has seen this attempt's snapshot, it waits for this transaction to end.
@@ -144,7 +144,7 @@ impl Migrator {
         self.bounded(self.execute(lock_holder, KEEP_OPEN)).await?;
         let mut builder = self.server.connect(Duration::ZERO).await?;
         let guard = self.cancellations.guard(&self.server);
-        let find_blockers = include_str!("../sql/index_blockers.sql").replace("{tag}", &guard.tag);
+        let find_blockers = include_str!("../sql/migrations/index_blockers.sql").replace("{tag}", &guard.tag);
         for sql in [index.drop_sql(), index.sql.to_owned()] {
             let sql = format!("{}\n{sql}", guard.tag);
             let mut statement = pin!(self.execute(&mut builder, &sql));

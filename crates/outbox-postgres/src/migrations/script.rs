@@ -9,7 +9,7 @@ use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newes
 use crate::sql::Schema;
 
 /// Creates the schema and the `outbox_migrations` table, unless they exist.
-pub(super) const CREATE_MIGRATIONS_TABLE: &str = include_str!("../sql/migrations_table.sql");
+pub(super) const CREATE_MIGRATIONS_TABLE: &str = include_str!("../sql/migrations/migrations_table.sql");
 
 /// Returns all migrations as one SQL script for use with other migration tools.
 ///
@@ -54,8 +54,9 @@ pub(super) fn standalone(pending: &[&Migration]) -> String {
     let (transactional, indexes) = split(pending);
     let mut script = format!("begin;\n{}\ncommit;\n", transaction_body(&transactional));
     for (migration, index) in indexes {
-        let record =
-            index.fill(include_str!("../sql/index_record.sql")).replace("{record}", &record(migration));
+        let record = index
+            .fill(include_str!("../sql/migrations/index_record.sql"))
+            .replace("{record}", &record(migration));
         let _ = write!(script, "\n-- {}\n{}{}\n{record}", migration.name, index.drop_sql(), index.sql);
     }
     script
@@ -85,7 +86,7 @@ pub(super) fn transaction_body(pending: &[&Migration]) -> String {
     let has_functions = pending.iter().any(|migration| matches!(migration.change, Change::Functions));
     let mut script = String::new();
     if has_functions {
-        script += &with_names(include_str!("../sql/functions_before.sql"));
+        script += &with_names(include_str!("../sql/migrations/functions_before.sql"));
     }
     if is_installation(pending) {
         script += CREATE_MIGRATIONS_TABLE;
@@ -102,8 +103,10 @@ pub(super) fn transaction_body(pending: &[&Migration]) -> String {
         script += &record(migration);
     }
     if has_functions {
-        let after = with_names(include_str!("../sql/functions_after.sql"));
-        let _ = write!(script, "\n{}\n{after}", FUNCTIONS.join("\n"));
+        // The functions are in alphabetical order, so one can call another that does not exist yet.
+        let _ =
+            write!(script, "\nset check_function_bodies = off;\n{FUNCTIONS}reset check_function_bodies;\n");
+        script += &with_names(include_str!("../sql/migrations/functions_after.sql"));
     }
     script
 }
@@ -114,13 +117,13 @@ fn lock_tables(pending: &[&Migration]) -> String {
     if tables.is_empty() {
         return String::new();
     }
-    include_str!("../sql/migrations_lock_tables.sql").replace("{tables}", &tables.join(" "))
+    include_str!("../sql/migrations/migrations_lock_tables.sql").replace("{tables}", &tables.join(" "))
 }
 
 /// Replaces the placeholders in `sql` with the names of the outbox's tables and functions. Exact names are
 /// used because a pattern could also match an application's functions.
 fn with_names(sql: &str) -> String {
-    let definitions = FUNCTIONS.iter().flat_map(|file| file.split("create or replace function ").skip(1));
+    let definitions = FUNCTIONS.split("create or replace function ").skip(1);
     let names: Vec<&str> = definitions.filter_map(|text| text.split(['.', '(']).nth(1)).collect();
     sql.replace("{functions}", &names.join(" ")).replace("{tables}", &TABLES.join(" "))
 }
@@ -135,16 +138,16 @@ pub(super) fn record(migration: &Migration) -> String {
 
 impl Index {
     pub(super) fn is_valid_sql(&self) -> String {
-        include_str!("../sql/index_is_valid.sql").replace("{index}", self.name)
+        include_str!("../sql/migrations/index_is_valid.sql").replace("{index}", self.name)
     }
 
     pub(super) fn drop_sql(&self) -> String {
-        self.fill(include_str!("../sql/index_drop.sql"))
+        self.fill(include_str!("../sql/migrations/index_drop.sql"))
     }
 
     fn in_transaction_sql(&self) -> String {
         let create = self.sql.replace("index concurrently", "index");
-        self.fill(include_str!("../sql/index_in_transaction.sql")).replace("{create}", &create)
+        self.fill(include_str!("../sql/migrations/index_in_transaction.sql")).replace("{create}", &create)
     }
 
     fn fill(&self, sql: &str) -> String {

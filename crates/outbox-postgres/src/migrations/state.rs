@@ -31,7 +31,7 @@ pub(super) struct Exists {
 
 /// Checks which tables exist. Fails if `outbox_tasks` is an unrelated table that the application created.
 pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Result<Exists, sqlx::Error> {
-    let query = sqlx::query_as(include_str!("../sql/migrations_exist.sql")).bind(schema.name());
+    let query = sqlx::query_as(include_str!("../sql/migrations/migrations_exist.sql")).bind(schema.name());
     let (migrations_table, tasks_table, is_foreign) = query.fetch_one(connection).await?;
     if is_foreign {
         let text = schema.render(
@@ -50,6 +50,6 @@ pub(super) async fn applied(
     connection: &mut PgConnection,
     schema: &Schema,
 ) -> Result<Vec<(i64, bool)>, sqlx::Error> {
-    let sql = schema.render(include_str!("../sql/migrations_applied.sql"));
+    let sql = schema.render(include_str!("../sql/migrations/migrations_applied.sql"));
     sqlx::query_as(AssertSqlSafe(sql)).fetch_all(connection).await
 }

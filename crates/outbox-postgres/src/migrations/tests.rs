@@ -119,7 +119,8 @@ async fn migrations_declare_their_locks_and_avoid_blocking_index_builds() {
             Change::Functions => {}
         }
     }
-    assert_eq!(database.violations(&FUNCTIONS.concat(), &[]).await, [""; 0]);
+    database.run("set check_function_bodies = off").await.unwrap();
+    assert_eq!(database.violations(FUNCTIONS, &[]).await, [""; 0]);
 
     for (sql, expected) in [
         ("create index plain on outbox_tasks (event_type)", "builds plain"),

@@ -14,7 +14,7 @@ pub(crate) fn open(conn: &Connection, action: &NewAction, runner: i64) -> Result
     let interval_us = interval.map(|interval| i64::try_from(interval.as_micros()).unwrap_or(i64::MAX));
     let lease_until = rows::after(rows::now(conn)?, ACTION_LEASE);
     let arguments = params![who, what, filter, command, total, skipped, interval_us, runner, lease_until];
-    conn.prepare_cached(include_str!("../sql/action_open.sql"))?.execute(arguments)?;
+    conn.prepare_cached(include_str!("../sql/actions/action_open.sql"))?.execute(arguments)?;
     Ok(conn.last_insert_rowid())
 }
 
@@ -27,11 +27,11 @@ pub(crate) fn add_events(
 ) -> Result<bool, Error> {
     let json = serde_json::json!(ids).to_string();
     let first: Option<i64> = conn
-        .prepare_cached(include_str!("../sql/action_grow.sql"))?
+        .prepare_cached(include_str!("../sql/actions/action_grow.sql"))?
         .query_row(params![lease.no, lease.runner, ids.len(), json], |row| row.get(0))
         .optional()?;
     let Some(first) = first else { return Ok(false) };
-    conn.prepare_cached(include_str!("../sql/action_select.sql"))?.execute(params![
+    conn.prepare_cached(include_str!("../sql/actions/action_select.sql"))?.execute(params![
         lease.no,
         first,
         json,
@@ -50,7 +50,7 @@ pub(crate) fn apply_next(
 ) -> Result<Option<(u64, u64)>, Error> {
     let next = query_all(
         conn,
-        include_str!("../sql/action_next.sql"),
+        include_str!("../sql/actions/action_next.sql"),
         [lease.no, lease.runner, limit.into()],
         |row| {
             let name = rows::text(row, 1)?;
@@ -64,7 +64,7 @@ pub(crate) fn apply_next(
     let changed = change_events(conn, change, &ids, Some(lease.no))?;
     conn.prepare_cached("UPDATE outbox_actions SET processed = processed + ?2 WHERE no = ?1")?
         .execute(params![lease.no, ids.len()])?;
-    conn.prepare_cached(include_str!("../sql/action_unselect.sql"))?.execute([lease.no])?;
+    conn.prepare_cached(include_str!("../sql/actions/action_unselect.sql"))?.execute([lease.no])?;
     Ok(Some((ids.len() as u64, changed)))
 }
 
@@ -72,16 +72,17 @@ pub(crate) fn apply_next(
 /// ends the action, the caller deletes the selection, which may be too large for one transaction.
 pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdate) -> Result<bool, Error> {
     let (now, state) = (rows::now(conn)?, update.state());
-    let is_updated = conn.prepare_cached(include_str!("../sql/action_set_state.sql"))?.execute(params![
-        lease.no,
-        update.needs_lease().then_some(lease.runner),
-        update.keeps_selection().then_some(lease.runner),
-        state.name(),
-        update.error(),
-        if state == ActionState::Running { rows::after(now, ACTION_LEASE) } else { now },
-    ])? > 0;
+    let is_updated =
+        conn.prepare_cached(include_str!("../sql/actions/action_set_state.sql"))?.execute(params![
+            lease.no,
+            update.needs_lease().then_some(lease.runner),
+            update.keeps_selection().then_some(lease.runner),
+            state.name(),
+            update.error(),
+            if state == ActionState::Running { rows::after(now, ACTION_LEASE) } else { now },
+        ])? > 0;
     if is_updated {
-        conn.prepare_cached(include_str!("../sql/action_hold_queues.sql"))?.execute([lease.no])?;
+        conn.prepare_cached(include_str!("../sql/actions/action_hold_queues.sql"))?.execute([lease.no])?;
     }
     Ok(is_updated)
 }

@@ -25,7 +25,7 @@ pub(crate) fn list(
 ) -> Result<Vec<Action>, Error> {
     query_all(
         conn,
-        include_str!("../sql/actions.sql"),
+        include_str!("../sql/actions/actions.sql"),
         params![newest, command, limit, rows::now(conn)?],
         |row| {
             let (who, what, filter) = (rows::text(row, 2)?, rows::text(row, 3)?, rows::text(row, 4)?);
@@ -43,14 +43,14 @@ pub(crate) fn list(
 
 /// Returns the deliveries that an event had before it was replayed, oldest first.
 pub(crate) fn deliveries(conn: &Connection, id: Uuid) -> Result<Vec<Delivery>, Error> {
-    query_all(conn, include_str!("../sql/event_deliveries.sql"), [id.to_string()], |row| {
+    query_all(conn, include_str!("../sql/status/event_deliveries.sql"), [id.to_string()], |row| {
         Ok(Delivery::new(rows::date(row.get(0)?), rows::optional_text(row, 1)?))
     })
 }
 
 /// Returns the id and the original queue of each event that the action changed.
 pub(crate) fn events_of(conn: &Connection, action: i64) -> Result<Vec<(Uuid, String)>, Error> {
-    query_all(conn, include_str!("../sql/action_events.sql"), [action], |row| {
+    query_all(conn, include_str!("../sql/actions/action_events.sql"), [action], |row| {
         Ok((rows::id(row, 0)?, rows::text(row, 1)?))
     })
 }

@@ -34,7 +34,7 @@ pub(crate) fn change_events(
         return Err(Error::unfit(problem));
     }
     let now = rows::now(conn)?;
-    let mut register = conn.prepare_cached(include_str!("../sql/queue_register.sql"))?;
+    let mut register = conn.prepare_cached(include_str!("../sql/claim/queue_register.sql"))?;
     if let Some(to) = change.to() {
         register.execute([to])?;
     }
@@ -59,31 +59,33 @@ pub(crate) fn change_events(
                 params![seq, now],
             ),
             (Change::Replay, EventState::Delivered) => {
-                (include_str!("../sql/change_replay.sql"), params![seq, replay_id])
+                (include_str!("../sql/actions/change_replay.sql"), params![seq, replay_id])
             }
             (Change::Discard, EventState::Failed) => {
-                (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, DISCARDED])
+                (include_str!("../sql/actions/change_cancel_or_discard.sql"), params![seq, now, DISCARDED])
             }
             _ if cancels && delivered_at.is_some() => {
-                (include_str!("../sql/change_cancel_replay.sql"), params![seq, delivered_at, receipt])
+                (include_str!("../sql/actions/change_cancel_replay.sql"), params![seq, delivered_at, receipt])
             }
             _ if cancels => {
-                (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, CANCELLED])
+                (include_str!("../sql/actions/change_cancel_or_discard.sql"), params![seq, now, CANCELLED])
             }
             (Change::Restore, EventState::Discarded) if is_cancelled => {
-                (include_str!("../sql/change_restore_cancelled.sql"), params![seq])
+                (include_str!("../sql/actions/change_restore_cancelled.sql"), params![seq])
             }
             (Change::Restore, EventState::Discarded) => {
-                (include_str!("../sql/change_restore_discarded.sql"), params![seq, now])
+                (include_str!("../sql/actions/change_restore_discarded.sql"), params![seq, now])
             }
-            (Change::Copy, EventState::Delivered) => (include_str!("../sql/change_copy.sql"), params![seq]),
+            (Change::Copy, EventState::Delivered) => {
+                (include_str!("../sql/actions/change_copy.sql"), params![seq])
+            }
             (Change::Move { to }, EventState::Waiting | EventState::Failed) if *to != queue => {
                 ("UPDATE outbox_tasks SET queue = ?3, updated_at = ?2 WHERE seq = ?1", params![seq, now, *to])
             }
             _ => continue,
         };
         if let Some(action) = action {
-            conn.prepare_cached(include_str!("../sql/action_add_event.sql"))?.execute(params![
+            conn.prepare_cached(include_str!("../sql/actions/action_add_event.sql"))?.execute(params![
                 action,
                 seq,
                 *change == Change::Replay
@@ -104,7 +106,7 @@ pub(crate) fn change_events(
 }
 
 fn target(conn: &Connection, id: &Uuid, now: i64) -> Result<Option<Target>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("../sql/change_row.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/actions/change_row.sql"))?;
     let mut found = statement.query(params![id.to_string(), now])?;
     let Some(row) = found.next()? else { return Ok(None) };
     Ok(Some(Target {

@@ -14,10 +14,10 @@ pub(crate) fn failed(
     limit: u32,
 ) -> Result<Vec<FailedEvent>, Error> {
     let (statement, argument) = match selection {
-        Selection::All => (include_str!("../sql/failed_all.sql"), None),
-        Selection::Queue(queue) => (include_str!("../sql/failed_queue.sql"), Some(queue.clone())),
+        Selection::All => (include_str!("../sql/status/failed_all.sql"), None),
+        Selection::Queue(queue) => (include_str!("../sql/status/failed_queue.sql"), Some(queue.clone())),
         Selection::Ids(ids) => {
-            (include_str!("../sql/failed_ids.sql"), Some(serde_json::json!(ids).to_string()))
+            (include_str!("../sql/status/failed_ids.sql"), Some(serde_json::json!(ids).to_string()))
         }
     };
     let mut statement = conn.prepare_cached(statement)?;

@@ -19,7 +19,7 @@ const MAX_WAITING: u64 = 100_000;
 /// Returns the oldest unfinished work of a queue.
 pub(crate) fn outstanding(conn: &Connection, queue: &str) -> Result<OutstandingWork, Error> {
     let arguments = params![queue, OutstandingWork::MAX_ROWS, rows::now(conn)?, SNOOZED];
-    let rows = query_all(conn, include_str!("../sql/outstanding.sql"), arguments, |row| {
+    let rows = query_all(conn, include_str!("../sql/status/outstanding.sql"), arguments, |row| {
         Ok((rows::text(row, 0)?, outstanding_row(row)?))
     })?;
     Ok(OutstandingWork::from_rows(rows))
@@ -36,7 +36,7 @@ pub(super) fn outstanding_row(row: &rusqlite::Row<'_>) -> Result<OutstandingRow,
 /// Returns up to `limit` blocked keys, starting with those that need operator action.
 pub(crate) fn blocked_keys(conn: &Connection, limit: u32) -> Result<Vec<BlockedKey>, Error> {
     let arguments = [i64::from(limit), rows::now(conn)?];
-    let found = query_all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {
+    let found = query_all(conn, include_str!("../sql/status/blocked_keys.sql"), arguments, |row| {
         let key = (rows::text(row, 1)?, rows::text(row, 2)?);
         let mut blocked = BlockedKey::new(rows::text(row, 0)?, key, duration(row, 3)?);
         blocked.reason = rows::optional_text(row, 4)?.map(|error| error.lines().take(1).collect());
@@ -48,7 +48,7 @@ pub(crate) fn blocked_keys(conn: &Connection, limit: u32) -> Result<Vec<BlockedK
         Ok((blocked, [raw(0)?, raw(1)?, raw(2)?], row.get::<_, i64>(9)?))
     })?;
     let cap = (MAX_WAITING / found.len().max(1) as u64).min(MAX_WAITING_PER_KEY);
-    let mut count = conn.prepare_cached(include_str!("../sql/blocked_key_waiting.sql"))?;
+    let mut count = conn.prepare_cached(include_str!("../sql/status/blocked_key_waiting.sql"))?;
     let mut keys = Vec::with_capacity(found.len());
     for (mut blocked, [queue, kind, id], after) in found {
         blocked.waiting = count.query_row(params![queue, kind, id, after, cap], |row| row.get(0))?;
@@ -62,7 +62,7 @@ pub(crate) fn blocked_keys(conn: &Connection, limit: u32) -> Result<Vec<BlockedK
 pub(crate) fn postponed(conn: &Connection, window: u32) -> Result<Vec<PostponedEvents>, Error> {
     let (now, mut groups) = (rows::now(conn)?, Vec::new());
     for queue in queues(conn)? {
-        let sql = include_str!("../sql/postponed.sql");
+        let sql = include_str!("../sql/status/postponed.sql");
         groups.extend(query_all(conn, sql, params![queue, window, now], |row| {
             let mut group = PostponedEvents::default();
             group.queue = String::from_utf8_lossy(&queue.0).into_owned();
@@ -80,7 +80,7 @@ pub(crate) fn postponed(conn: &Connection, window: u32) -> Result<Vec<PostponedE
 /// Returns the open claims, grouped by queue and relay.
 pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<OpenClaims>, Error> {
     let arguments = [rows::milliseconds(overdue), rows::now(conn)?];
-    query_all(conn, include_str!("../sql/open_claims.sql"), arguments, |row| {
+    query_all(conn, include_str!("../sql/status/open_claims.sql"), arguments, |row| {
         let mut claims = OpenClaims::default();
         (claims.queue, claims.relay) = (rows::text(row, 0)?, rows::text(row, 1)?);
         (claims.events, claims.overdue, claims.expires_in) = (row.get(2)?, row.get(3)?, duration(row, 4)?);

@@ -55,7 +55,7 @@ fn search<T>(
 ) -> Result<(Vec<T>, bool), Error> {
     let (mut found, mut is_complete) = (Vec::new(), true);
     if !filter.ids.is_empty() {
-        let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
+        let mut statement = conn.prepare_cached(include_str!("../sql/status/event_history.sql"))?;
         for id in &filter.ids {
             let mut rows = statement.query([id.to_string()])?;
             if let Some(row) = rows.next()?
@@ -75,7 +75,7 @@ fn search<T>(
         Some(queue) => vec![RawText(queue.clone().into_bytes())],
         None => queues(conn)?,
     };
-    let mut statement = conn.prepare_cached(include_str!("../sql/find_events.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/status/find_events.sql"))?;
     for queue in &queues {
         for kind in filter.kinds() {
             let mut rows = statement.query(params![
@@ -133,7 +133,7 @@ fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
 
 /// Counts a queue's events in each phase, scanning at most `window` rows for each.
 pub(crate) fn phase_counts(conn: &Connection, queue: &str, window: u32) -> Result<Vec<PhaseCount>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("../sql/phase_counts.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/status/phase_counts.sql"))?;
     Ok(statement.query_row(params![queue, window, rows::now(conn)?], |row| {
         PhaseCount::read_all(|column| Ok((row.get(column)?, row.get(column + 1)?)))
     })?)
@@ -145,7 +145,7 @@ pub(crate) fn payloads(
     ids: &[Uuid],
     max_bytes: u32,
 ) -> Result<HashMap<Uuid, StoredPayload>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("../sql/payload.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/status/payload.sql"))?;
     let mut payloads = HashMap::new();
     for id in ids {
         let mut found = statement.query(params![id.to_string(), max_bytes])?;
@@ -161,7 +161,7 @@ pub(crate) fn payloads(
 
 /// Returns an event with its payload, claim, failed attempts and operator actions.
 pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/status/event_history.sql"))?;
     let mut found = statement.query([id.to_string()])?;
     let Some(row) = found.next()? else { return Ok(None) };
     let mut history = EventHistory::new(stored_event(row)?, rows::payload(row, 17)?);

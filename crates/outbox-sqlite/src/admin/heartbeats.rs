@@ -11,7 +11,7 @@ use crate::rows::{self, query_all, timestamp};
 /// Stores a relay's heartbeat, replacing its previous one.
 pub(crate) fn record(conn: &Connection, relay: RelayHeartbeat) -> Result<(), Error> {
     let (now, started_at) = (rows::now(conn)?, timestamp(relay.started_at));
-    conn.prepare_cached(include_str!("../sql/relay_heartbeat.sql"))?.execute(params![
+    conn.prepare_cached(include_str!("../sql/status/relay_heartbeat.sql"))?.execute(params![
         relay.relay,
         relay.version.unwrap_or_default(),
         relay.host,
@@ -25,7 +25,7 @@ pub(crate) fn record(conn: &Connection, relay: RelayHeartbeat) -> Result<(), Err
 
 /// Returns the relays that hold a claim or sent a heartbeat in the last day.
 pub(crate) fn list(conn: &Connection) -> Result<Vec<RelayHeartbeat>, Error> {
-    query_all(conn, include_str!("../sql/relays.sql"), [rows::now(conn)?], |row| {
+    query_all(conn, include_str!("../sql/status/relays.sql"), [rows::now(conn)?], |row| {
         let started_at = rows::date(row.get(3)?);
         let mut heartbeat = RelayHeartbeat::new(rows::text(row, 0)?, rows::text(row, 2)?, started_at);
         heartbeat.version = rows::optional_text(row, 1)?;

@@ -28,14 +28,14 @@ fn of_queue(conn: &Connection, queue: &JobQueue) -> Result<JobQueueStats, Error>
         now,
         max_per_key
     ];
-    conn.prepare_cached(include_str!("../sql/job_stats.sql"))?.query_row(arguments, |row| {
+    conn.prepare_cached(include_str!("../sql/status/job_stats.sql"))?.query_row(arguments, |row| {
         (stats.last_attempt, stats.priority_ignored) = (row.get(0)?, row.get(1)?);
         let age = |since: i64| Duration::from_millis(now.saturating_sub(since).max(0).cast_unsigned());
         stats.due_for = row.get::<_, Option<i64>>(2)?.map(age);
         Ok(())
     })?;
     if let Some(max) = max_per_key {
-        let sql = include_str!("../sql/job_limited_keys.sql");
+        let sql = include_str!("../sql/status/job_limited_keys.sql");
         stats.limited_keys = query_all(conn, sql, params![queue.name, max, now], outstanding_row)?;
     }
     Ok(stats)
@@ -48,7 +48,7 @@ pub(super) fn runs(
     job: Option<Uuid>,
 ) -> Result<Vec<(Uuid, String, JobRun)>, Error> {
     let arguments = params![queue, job.map(|id| id.to_string()), JobQueueStats::MAX_ROWS, rows::now(conn)?];
-    query_all(conn, include_str!("../sql/job_runs.sql"), arguments, |row| {
+    query_all(conn, include_str!("../sql/status/job_runs.sql"), arguments, |row| {
         let mut run = JobRun::default();
         run.worker = rows::text(row, 2)?;
         run.running_for = Duration::from_millis(row.get(3)?);

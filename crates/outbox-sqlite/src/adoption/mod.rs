@@ -31,7 +31,7 @@ pub(crate) fn candidate_tables(conn: &Connection) -> Result<Vec<SourceTable>, Er
 
 /// Returns the name of each table, and whether it is a regular one.
 fn tables(conn: &Connection, name: Option<&str>) -> Result<Vec<(String, bool)>, Error> {
-    query_all(conn, include_str!("../sql/adoption_tables.sql"), [name], |row| Ok(row.try_into()?))
+    query_all(conn, include_str!("../sql/adoption/adoption_tables.sql"), [name], |row| Ok(row.try_into()?))
 }
 
 fn describe(conn: &Connection, name: String) -> Result<SourceTable, Error> {
@@ -42,7 +42,7 @@ fn describe(conn: &Connection, name: String) -> Result<SourceTable, Error> {
     let mut table = SourceTable::new(name.clone(), columns);
     table.is_sqlite = true;
     table.not_null.extend(names(r#"SELECT lower(name) FROM pragma_table_xinfo(?1) WHERE "notnull""#)?);
-    table.unique.extend(names(include_str!("../sql/adoption_unique_columns.sql"))?);
+    table.unique.extend(names(include_str!("../sql/adoption/adoption_unique_columns.sql"))?);
     table.partial_unique_indexes =
         names(r#"SELECT name FROM pragma_index_list(?1) WHERE "unique" AND partial ORDER BY name"#)?;
     (table.checks, table.insertion_order) = (checks, has_rowid.then(|| "_rowid_".to_owned()));
@@ -51,7 +51,7 @@ fn describe(conn: &Connection, name: String) -> Result<SourceTable, Error> {
 
 /// Returns whether the table has a rowid, and its `CHECK` constraints.
 fn definition(conn: &Connection, table: &str) -> Result<(bool, String), Error> {
-    Ok(conn.query_row(include_str!("../sql/adoption_table.sql"), [table], |row| row.try_into())?)
+    Ok(conn.query_row(include_str!("../sql/adoption/adoption_table.sql"), [table], |row| row.try_into())?)
 }
 
 fn script<'a>(conn: &Connection, table: &'a str, mapping: &'a Mapping) -> Result<Script<'a>, Error> {
@@ -145,8 +145,9 @@ pub(crate) fn sample_events(
     let sql = "SELECT seq, queue FROM outbox_tasks ORDER BY seq DESC LIMIT ?1";
     let mut events = Vec::new();
     for (seq, queue) in query_all(conn, sql, [count], |row| Ok((row.get(0)?, rows::text(row, 1)?)))? {
-        let found =
-            query_all(conn, include_str!("../sql/event.sql"), [seq], |row| rows::event(row, seq, false))?;
+        let found = query_all(conn, include_str!("../sql/claim/event.sql"), [seq], |row| {
+            rows::event(row, seq, false)
+        })?;
         events.extend(found.into_iter().map(|event| (queue.clone(), event)));
     }
     conn.execute_batch("ROLLBACK TO sample")?;
@@ -191,7 +192,7 @@ pub(crate) fn list(conn: &Connection) -> Result<Vec<Adoption>, Error> {
     if tables(conn, Some("outbox_adoptions"))?.is_empty() {
         return Ok(Vec::new());
     }
-    query_all(conn, include_str!("../sql/adoptions.sql"), [TRIGGER_VERSION], |row| {
+    query_all(conn, include_str!("../sql/adoption/adoptions.sql"), [TRIGGER_VERSION], |row| {
         let mut adoption = Adoption::new(row.try_into()?);
         adoption.is_outdated = row.get(6)?;
         Ok(adoption)

@@ -42,7 +42,7 @@ impl<'a> Script<'a> {
         let Mapping { pending, failed, options, .. } = self.mapping;
         let source = literal(self.name);
         let mut statements =
-            vec![(Counts::Nothing, fill(include_str!("../sql/adoption_record_table.sql"), &[]))];
+            vec![(Counts::Nothing, fill(include_str!("../sql/adoption/adoption_record_table.sql"), &[]))];
         // Marking the backlog must not fire the triggers of an earlier run.
         statements.extend(drop_triggers(self.name).map(|sql| (Counts::Nothing, sql)));
         let is_first_run =
@@ -60,7 +60,7 @@ impl<'a> Script<'a> {
         let pending = pending.as_deref().map_or("NULL".to_owned(), literal);
         let record =
             [("source", &*source), ("options", &literal(options)), ("pending", &pending), ("now", NOW)];
-        let record = fill(include_str!("../sql/adoption_record.sql"), &record);
+        let record = fill(include_str!("../sql/adoption/adoption_record.sql"), &record);
         statements.extend(self.triggers().into_iter().chain([record]).map(|sql| (Counts::Nothing, sql)));
         statements
     }
@@ -85,7 +85,7 @@ impl<'a> Script<'a> {
                 ("version", TRIGGER_VERSION),
                 ("statements", statements),
             ];
-            fill(include_str!("../sql/adoption_insert_trigger.sql"), &values)
+            fill(include_str!("../sql/adoption/adoption_insert_trigger.sql"), &values)
         };
         let deletes = self.mapping.pending.is_some() && self.mapping.mark.is_none();
         if !self.mapping.replaces_poller() || deletes {
@@ -94,7 +94,7 @@ impl<'a> Script<'a> {
 
         let (source, new_key, old_key) = (literal(self.name), self.link_key("NEW"), self.link_key("OLD"));
         let link = [("source", &*source), ("new_key", &new_key), ("mark", &mark)];
-        let mark_and_activate = fill(include_str!("../sql/adoption_mark_linked.sql"), &link);
+        let mark_and_activate = fill(include_str!("../sql/adoption/adoption_mark_linked.sql"), &link);
         let expired_before = format!("{NOW} - {LINK_LIFETIME_MILLIS}");
         let link =
             [&link[..], &[("expired_before", &*expired_before), ("mark_and_activate", &mark_and_activate)]]
@@ -112,12 +112,15 @@ impl<'a> Script<'a> {
             ("insert", &self.insert(&event().with("seq", &linked_seq), &is_new_row)),
         ];
         vec![
-            fill(include_str!("../sql/adoption_links_table.sql"), &[]),
+            fill(include_str!("../sql/adoption/adoption_links_table.sql"), &[]),
             on_insert(&fill(
-                include_str!("../sql/adoption_link_new.sql"),
+                include_str!("../sql/adoption/adoption_link_new.sql"),
                 &[&link[..], &[("insert", &*insert)]].concat(),
             )),
-            fill(include_str!("../sql/adoption_update_trigger.sql"), &[&link[..], &on_update].concat()),
+            fill(
+                include_str!("../sql/adoption/adoption_update_trigger.sql"),
+                &[&link[..], &on_update].concat(),
+            ),
         ]
     }
 
@@ -159,14 +162,14 @@ impl<'a> Script<'a> {
         let (columns, table) = (insert.columns(), identifier(self.name));
         let values =
             [("columns", &*columns), ("values", &insert.values()), ("table", &table), ("rows", rows)];
-        fill(include_str!("../sql/adoption_insert.sql"), &values)
+        fill(include_str!("../sql/adoption/adoption_insert.sql"), &values)
     }
 
     /// `is_repeated` is the condition that an earlier one of the rows has the same id.
     fn insert_with_ids(&self, insert: &Insert<'_>, values: &str, rows: &str, is_repeated: &str) -> String {
-        let id = fill(include_str!("../sql/adoption_id.sql"), &[("is_repeated", is_repeated)]);
+        let id = fill(include_str!("../sql/adoption/adoption_id.sql"), &[("is_repeated", is_repeated)]);
         fill(
-            include_str!("../sql/adoption_insert_with_ids.sql"),
+            include_str!("../sql/adoption/adoption_insert_with_ids.sql"),
             &[
                 ("columns", &insert.columns()),
                 ("aliases", &insert.aliases(&id)),
@@ -205,7 +208,7 @@ pub(super) fn convert(column: &'static str, value: &str) -> (&'static str, Strin
         // An unreadable time is left for `outbox_tasks` to reject, because NULL would deliver the event early.
         "available_at" => with(&format!("coalesce({millis}, v)"), value),
         "created_at" => with(&format!("coalesce({millis}, {NOW})"), value),
-        "headers" => fill(include_str!("../sql/adoption_headers.sql"), &[("value", value)]),
+        "headers" => fill(include_str!("../sql/adoption/adoption_headers.sql"), &[("value", value)]),
         "max_retries" => value.to_owned(),
         "priority" => format!("max(-32768, min(coalesce({value}, 0), 32767))"),
         _ => format!("CAST({value} AS TEXT)"),

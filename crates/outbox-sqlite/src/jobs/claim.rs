@@ -111,8 +111,8 @@ fn lease(
 ) -> Result<Vec<LeasedJob>, Error> {
     let (now, keep) = (rows::now(conn)?, queue.published == Published::Keep);
     let first_token: i64 = rand::random_range(1..1 << 62);
-    let mut read = conn.prepare_cached(include_str!("../sql/event.sql"))?;
-    let mut insert_claim = conn.prepare_cached(include_str!("../sql/job_claim_insert.sql"))?;
+    let mut read = conn.prepare_cached(include_str!("../sql/claim/event.sql"))?;
+    let mut insert_claim = conn.prepare_cached(include_str!("../sql/claim/jobs/job_claim_insert.sql"))?;
     let mut jobs = Vec::with_capacity(seqs.len());
     for ((&seq, request), token) in seqs.iter().zip(requests).zip(first_token..) {
         let mut found = read.query([seq])?;
@@ -138,7 +138,7 @@ fn lease(
         jobs.push(LeasedJob::new(event, token, (rows::date(now) - due_at).try_into().unwrap_or_default()));
     }
     let tokens = [first_token, first_token + jobs.len() as i64 - 1];
-    conn.prepare_cached(include_str!("../sql/jobs_lease.sql"))?.execute(tokens)?;
-    conn.prepare_cached(include_str!("../sql/jobs_block_keys.sql"))?.execute(tokens)?;
+    conn.prepare_cached(include_str!("../sql/claim/jobs/jobs_lease.sql"))?.execute(tokens)?;
+    conn.prepare_cached(include_str!("../sql/claim/jobs/jobs_block_keys.sql"))?.execute(tokens)?;
     Ok(jobs)
 }

@@ -33,11 +33,14 @@ pub(crate) fn replace(
         return Ok(PolicyChange::Outdated);
     }
     if policy.is_some_and(|policy| policy.changes_ordering(expected))
-        && conn.query_row(include_str!("../sql/jobs_are_running.sql"), [queue], |row| row.get(0))?
+        && conn.query_row(include_str!("../sql/jobs/jobs_are_running.sql"), [queue], |row| row.get(0))?
     {
         return Ok(PolicyChange::JobsRunning);
     }
-    conn.execute(include_str!("../sql/job_policy_set.sql"), params![queue, policy.map(JobPolicy::to_json)])?;
+    conn.execute(
+        include_str!("../sql/jobs/job_policy_set.sql"),
+        params![queue, policy.map(JobPolicy::to_json)],
+    )?;
     if policy.is_some_and(|policy| policy.max_in_flight_per_key.is_some()) {
         // Keys can still be blocked from a time when the queue was ordered. Only unblocked keys take turns.
         conn.execute(

@@ -57,7 +57,7 @@ fn record_one(
     let id = token.id.to_string();
     let mut found = rows::query_all(
         conn,
-        include_str!("../sql/job_read.sql"),
+        include_str!("../sql/jobs/job_read.sql"),
         params![token.claim, id, now],
         read_claim,
     )?;
@@ -89,7 +89,7 @@ fn record_one(
             if claim.keep {
                 ended.receipts.insert(claim.seq.to_string(), report.text().into());
             } else {
-                conn.prepare_cached(include_str!("../sql/settle_delete.sql"))?
+                conn.prepare_cached(include_str!("../sql/settle/settle_delete.sql"))?
                     .execute([claim.seq, token.claim])?;
             }
         }
@@ -118,7 +118,7 @@ fn settle_job(conn: &Connection, policy: &QueuePolicy, claim: i64, mut job: RowV
     match &mut job.verdict {
         Verdict::Hold { error, .. } => {
             let (message, reason) = error.split_once(DETAILS_SEPARATOR).unzip();
-            conn.prepare_cached(include_str!("../sql/snooze_record.sql"))?.execute(params![
+            conn.prepare_cached(include_str!("../sql/jobs/snooze_record.sql"))?.execute(params![
                 job.seq,
                 rows::now(conn)?,
                 reason,
@@ -148,8 +148,8 @@ impl Ended {
         }
         let (receipts, claims) =
             (Value::Object(self.receipts).to_string(), Value::from_iter(self.claims).to_string());
-        conn.prepare_cached(include_str!("../sql/jobs_ack.sql"))?.execute(params![receipts, now])?;
-        conn.prepare_cached(include_str!("../sql/jobs_unblock_keys.sql"))?.execute([&claims])?;
+        conn.prepare_cached(include_str!("../sql/jobs/jobs_ack.sql"))?.execute(params![receipts, now])?;
+        conn.prepare_cached(include_str!("../sql/jobs/jobs_unblock_keys.sql"))?.execute([&claims])?;
         conn.prepare_cached("DELETE FROM outbox_claims WHERE token IN (SELECT value FROM json_each(?1))")?
             .execute([&claims])?;
         Ok(())
@@ -161,7 +161,12 @@ pub(crate) fn has_sql_acks(conn: &Connection, queue: &str) -> Result<bool, Error
 }
 
 pub(crate) fn take_sql_acks(conn: &Connection, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, Error> {
-    rows::query_all(conn, include_str!("../sql/jobs_take_acked.sql"), params![queue, limit], read_finished)
+    rows::query_all(
+        conn,
+        include_str!("../sql/jobs/jobs_take_acked.sql"),
+        params![queue, limit],
+        read_finished,
+    )
 }
 
 fn read_claim(row: &Row<'_>) -> Result<JobClaim, Error> {

@@ -137,7 +137,8 @@ impl Scan<'_> {
     /// Returns the next `wanted` keys with a free slot and a parked job, and the keys before them that have no parked job.
     fn next_keys(&mut self, wanted: u64, max_per_key: u64) -> Result<(Vec<ListedKey>, Vec<usize>), Error> {
         let (mut next, mut empty) = (Vec::new(), Vec::new());
-        let mut statement = self.conn.prepare_cached(include_str!("../sql/per_key_turns.sql"))?;
+        let mut statement =
+            self.conn.prepare_cached(include_str!("../sql/claim/unordered/per_key_turns.sql"))?;
         let mut found = statement.query([self.queue])?;
         while (next.len() as u64) < wanted
             && (empty.len() as u64) < MAX_WINDOW
@@ -158,7 +159,7 @@ impl Scan<'_> {
     fn parked(&self, key: usize, from_seq: i64, limit: u64) -> Result<Vec<Candidate>, Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(key);
         let params = params![self.queue, aggregate_type, aggregate_id, from_seq, limit];
-        rows::query_all(self.conn, include_str!("../sql/per_key_parked.sql"), params, |row| {
+        rows::query_all(self.conn, include_str!("../sql/claim/unordered/per_key_parked.sql"), params, |row| {
             let (seq, bytes) = row.try_into()?;
             Ok(Candidate { seq, key: Some(key), kind: CandidateKind::Follower, urgency: 0, bytes })
         })
@@ -179,12 +180,21 @@ impl Scan<'_> {
         candidates: &mut Vec<Candidate>,
     ) -> Result<bool, Error> {
         let (queue, now) = (self.queue, self.now);
-        let mut due =
-            self.read(include_str!("../sql/unordered_due.sql"), (queue, window, now), CandidateKind::Due)?;
-        let urgent =
-            self.read(include_str!("../sql/unordered_urgent.sql"), (queue, window), CandidateKind::Ready)?;
-        let mut ready =
-            self.read(include_str!("../sql/unordered_ready.sql"), (queue, window), CandidateKind::Ready)?;
+        let mut due = self.read(
+            include_str!("../sql/claim/unordered/unordered_due.sql"),
+            (queue, window, now),
+            CandidateKind::Due,
+        )?;
+        let urgent = self.read(
+            include_str!("../sql/claim/unordered/unordered_urgent.sql"),
+            (queue, window),
+            CandidateKind::Ready,
+        )?;
+        let mut ready = self.read(
+            include_str!("../sql/claim/unordered/unordered_ready.sql"),
+            (queue, window),
+            CandidateKind::Ready,
+        )?;
         let is_full = due.len().max(ready.len()) as u64 == window;
         ready.retain(|job| job.urgency == 0);
         due.retain(|job| retries.iter().all(|retry| retry.seq != job.seq));
@@ -244,7 +254,7 @@ impl Scan<'_> {
     }
 
     fn park(&self, jobs: &[Candidate]) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("../sql/park.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("../sql/claim/park.sql"))?;
         let (mut budget, mut listed) = (WriteBudget::new(MAX_WINDOW), HashSet::new());
         for job in jobs.iter().take_while(|job| budget.spend(job.bytes)) {
             statement.execute([job.seq, self.now])?;
@@ -258,7 +268,8 @@ impl Scan<'_> {
     fn list(&self, key: usize, from_seq: i64, round: Option<Round>) -> Result<(), Error> {
         let (round_from, round_to) = round.map(|round| (round.from, round.to)).unzip();
         let Key { aggregate_type, aggregate_id } = self.keys.get(key);
-        let mut statement = self.conn.prepare_cached(include_str!("../sql/per_key_list.sql"))?;
+        let mut statement =
+            self.conn.prepare_cached(include_str!("../sql/claim/unordered/per_key_list.sql"))?;
         statement.execute(params![
             self.queue,
             aggregate_type,
@@ -273,7 +284,7 @@ impl Scan<'_> {
 
     fn unlist(&self, key: usize) -> Result<(), Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(key);
-        let mut statement = self.conn.prepare_cached(include_str!("../sql/block_delete.sql"))?;
+        let mut statement = self.conn.prepare_cached(include_str!("../sql/blocks/block_delete.sql"))?;
         statement.execute(params![self.queue, aggregate_type, aggregate_id])?;
         Ok(())
     }

@@ -158,7 +158,7 @@ impl Store for SqliteStore {
         let queues: Vec<String> = queues.iter().map(ToString::to_string).collect();
         self.write(move |conn| {
             for queue in &queues {
-                conn.prepare_cached(include_str!("../sql/queue_register.sql"))?.execute([queue])?;
+                conn.prepare_cached(include_str!("../sql/claim/queue_register.sql"))?.execute([queue])?;
             }
             Ok(())
         })
@@ -287,7 +287,7 @@ impl Store for SqliteStore {
     async fn set_paused(&self, queue: &str, paused: bool) -> Result<(), StoreError> {
         let queue = queue.to_owned();
         self.write(move |conn| {
-            conn.prepare_cached(include_str!("../sql/queue_pause.sql"))?
+            conn.prepare_cached(include_str!("../sql/actions/queue_pause.sql"))?
                 .execute(rusqlite::params![queue, paused])?;
             Ok(())
         })

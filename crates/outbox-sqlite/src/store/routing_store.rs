@@ -39,7 +39,7 @@ impl RoutingStore for SqliteStore {
             .map(|chunk| chunk.iter().map(to_json).collect::<Value>().to_string())
             .collect();
         let insert = move |conn: &Transaction<'_>| {
-            let mut statement = conn.prepare_cached(include_str!("../sql/copy_insert.sql"))?;
+            let mut statement = conn.prepare_cached(include_str!("../sql/routing/copy_insert.sql"))?;
             for chunk in &chunks {
                 statement.execute([chunk])?;
             }
@@ -60,7 +60,7 @@ impl RoutingStore for SqliteStore {
         queue: &str,
         tenants: Vec<String>,
     ) -> Result<Vec<Subscription>, StoreError> {
-        let (sql, queue) = (include_str!("../sql/endpoint_subscriptions.sql"), queue.to_owned());
+        let (sql, queue) = (include_str!("../sql/routing/endpoint_subscriptions.sql"), queue.to_owned());
         self.read(move |conn| {
             let mut found = Vec::new();
             for tenant in &tenants {
@@ -81,7 +81,7 @@ impl RoutingStore for SqliteStore {
         self.read(move |conn| {
             let mut found = Vec::new();
             for id in &ids {
-                found.extend(query_all(conn, include_str!("../sql/endpoint.sql"), [id], |row| {
+                found.extend(query_all(conn, include_str!("../sql/routing/endpoint.sql"), [id], |row| {
                     Ok(Endpoint { health: health(row)?, url: text(row, 7)?, secret: text(row, 8)? })
                 })?);
             }
@@ -99,7 +99,7 @@ impl RoutingStore for SqliteStore {
             return Ok(Vec::new());
         }
         self.write(move |conn| {
-            let mut statement = conn.prepare_cached(include_str!("../sql/endpoint_record.sql"))?;
+            let mut statement = conn.prepare_cached(include_str!("../sql/routing/endpoint_record.sql"))?;
             let (now, mut disabled) = (rows::now(conn)?, Vec::new());
             for EndpointResult { id, error } in results {
                 let values = params![id, error, now, disable_after.map(rows::milliseconds)];
@@ -120,7 +120,7 @@ impl RoutingStore for SqliteStore {
         let EndpointFilter { id, queue, tenant, state } = filter.clone();
         self.read(move |conn| {
             let values = params![id, queue, tenant, state.map(EndpointState::name), limit];
-            query_all(conn, include_str!("../sql/endpoint_health.sql"), values, health)
+            query_all(conn, include_str!("../sql/routing/endpoint_health.sql"), values, health)
         })
         .await
     }
@@ -139,7 +139,8 @@ impl RoutingStore for SqliteStore {
                 disabled: count(3)?,
             })
         };
-        self.read(move |conn| query_all(conn, include_str!("../sql/endpoint_counts.sql"), [], counts)).await
+        self.read(move |conn| query_all(conn, include_str!("../sql/routing/endpoint_counts.sql"), [], counts))
+            .await
     }
 }
 
