@@ -30,6 +30,7 @@ pub mod proxy;
 pub mod run_log;
 pub mod schedules;
 pub mod scripted_job;
+pub mod sql_files;
 pub mod sqlite_shell;
 pub mod stall;
 mod test_databases;

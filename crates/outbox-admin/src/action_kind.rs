@@ -3,7 +3,7 @@
 //! The matches here have no wildcard, so that a new kind does not compile until it is classified.
 
 use outbox_runtime::jobs::policy::POLICY_ACTION;
-use outbox_runtime::process::status::stalls::Survey;
+use outbox_runtime::stalls::Survey;
 use outbox_store::{Action, Change, ChangeKind, EventState};
 
 use crate::command_line::CommandLine;

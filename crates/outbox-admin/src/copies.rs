@@ -14,8 +14,8 @@ use uuid::Uuid;
 use crate::access::admin;
 use crate::format::number;
 use crate::input::filter::state_label;
-use crate::input::hints::quoted;
 use crate::status::view::{View, with_timeout};
+use outbox_runtime::hints::quoted;
 
 pub const HEADINGS: [&str; 4] = ["COPIES IN QUEUE", "ENDPOINT", "STATE", "ID"];
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use outbox_runtime::process::status::{RelayView, SinkReport};
+use outbox_runtime::status::{RelayView, SinkReport};
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{Store, StoreError};
 use serde_json::{Value, json};

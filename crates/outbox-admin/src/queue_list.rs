@@ -1,6 +1,6 @@
 //! The list of queues in `outbox status`, as a table and as JSON.
 
-use outbox_runtime::process::status::{MINUTES, WORKERS_SINK};
+use outbox_runtime::status::{MINUTES, WORKERS_SINK};
 use outbox_store::QueueStats;
 use serde_json::json;
 use time::OffsetDateTime;

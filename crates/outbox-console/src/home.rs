@@ -8,7 +8,7 @@ use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::verdict::{QueueState, Verdict};
-use outbox_runtime::process::status::{MINUTES, WORKERS_SINK};
+use outbox_runtime::status::{MINUTES, WORKERS_SINK};
 use outbox_store::QueueStats;
 use serde::Serialize;
 

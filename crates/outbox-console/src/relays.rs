@@ -6,7 +6,7 @@ use minijinja::context;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, latency};
 use outbox_admin::status::view::View;
-use outbox_runtime::process::status::{RelayState, RelayView};
+use outbox_runtime::status::{RelayState, RelayView};
 use serde::Serialize;
 use time::OffsetDateTime;
 

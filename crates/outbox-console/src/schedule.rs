@@ -12,9 +12,9 @@ use outbox_admin::status::schedule_runs::recent_runs;
 use outbox_admin::status::view::View;
 use outbox_admin::why::reason::Severity;
 use outbox_admin::why::schedule::reasons_of;
-use outbox_runtime::process::status::{ScheduleState, ScheduleView};
 use outbox_runtime::schedule::StoredSchedule;
 use outbox_runtime::schedule::control::ControlError;
+use outbox_runtime::status::{ScheduleState, ScheduleView};
 
 use super::confirm::{Params, bad_request};
 use super::fields::url;

@@ -3,7 +3,7 @@
 use minijinja::{Value, context};
 use outbox_admin::format::number;
 use outbox_admin::status::view::View;
-use outbox_runtime::process::status::MINUTES;
+use outbox_runtime::status::MINUTES;
 use time::OffsetDateTime;
 
 /// The number of minutes between the labels of the time axis, and in a row of the chart's table.

@@ -9,15 +9,15 @@ use outbox_store::{Address, Database, Store, StoreError};
 use serde::{Deserialize, Serialize};
 use sqlx::Connection;
 
+use crate::connection::password::PasswordCache;
+use crate::connection::pool_size::ConnectionLimits;
+use crate::connection::server::Server;
+use crate::connection::url;
 use crate::error::store_error;
 use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
 use crate::options::PostgresOptions;
-use crate::password::PasswordCache;
-use crate::pool_size::ConnectionLimits;
-use crate::server::Server;
 use crate::sql::Schema;
 use crate::store::PostgresStore;
-use crate::url;
 
 /// The `[store.postgres]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -7,28 +7,29 @@ use sqlx::postgres::PgRow;
 
 use crate::error::store_error;
 use crate::migrations::TRIGGERS;
-use crate::shared::Inner;
+use crate::shared::Shared;
 
 /// Returns a message for each missing privilege, and for each table whose rows are hidden by row-level
 /// security. Each message includes the SQL that fixes the problem. A read-only role needs no write privileges.
-pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let query = inner.query(&inner.statements.missing_privileges).bind(inner.schema.name().to_owned());
-    let query = query.bind(is_read_only(inner).await?);
-    let mut found = texts(&inner.rows(&inner.slow, query).await?)?;
-    found.extend(hidden_tables(inner).await?);
+pub(crate) async fn missing_privileges(shared: &Shared) -> Result<Vec<String>, StoreError> {
+    let query = shared.query(&shared.statements.missing_privileges).bind(shared.schema.name().to_owned());
+    let query = query.bind(is_read_only(shared).await?);
+    let mut found = texts(&shared.rows(&shared.slow, query).await?)?;
+    found.extend(hidden_tables(shared).await?);
     Ok(found)
 }
 
 /// Returns whether the role can read the outbox tables, but not write to any of them.
-pub(crate) async fn is_read_only(inner: &Inner) -> Result<bool, StoreError> {
-    let query = inner.query(&inner.statements.is_read_only).bind(inner.schema.name().to_owned());
-    inner.boolean(&inner.slow, query).await
+pub(crate) async fn is_read_only(shared: &Shared) -> Result<bool, StoreError> {
+    let query = shared.query(&shared.statements.is_read_only).bind(shared.schema.name().to_owned());
+    shared.boolean(&shared.slow, query).await
 }
 
 /// Returns warnings about a setup that works, but can lose events.
-pub(crate) async fn setup_warnings(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let holds = |sql| inner.boolean(&inner.slow, inner.query(sql));
-    if !(holds(&inner.statements.has_citus).await? && holds(&inner.statements.is_citus_coordinator).await?) {
+pub(crate) async fn setup_warnings(shared: &Shared) -> Result<Vec<String>, StoreError> {
+    let holds = |sql| shared.boolean(&shared.slow, shared.query(sql));
+    if !(holds(&shared.statements.has_citus).await? && holds(&shared.statements.is_citus_coordinator).await?)
+    {
         return Ok(Vec::new());
     }
     let warning = "The outbox is on a Citus coordinator. If a transaction writes to one worker node, its rows can commit \
@@ -39,21 +40,21 @@ pub(crate) async fn setup_warnings(inner: &Inner) -> Result<Vec<String>, StoreEr
 
 /// Returns problems with the triggers and the sequence. Requires a fully migrated schema and the relay's
 /// privileges.
-pub(crate) async fn schema_problems(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let query = inner.query(&inner.statements.schema_problems).bind(TRIGGERS);
-    texts(&inner.rows(&inner.slow, query).await?)
+pub(crate) async fn schema_problems(shared: &Shared) -> Result<Vec<String>, StoreError> {
+    let query = shared.query(&shared.statements.schema_problems).bind(TRIGGERS);
+    texts(&shared.rows(&shared.slow, query).await?)
 }
 
 /// Returns an error if row-level security hides all rows of an outbox table from the role.
-pub(crate) async fn require_visible_tables(inner: &Inner) -> Result<(), StoreError> {
-    match hidden_tables(inner).await?.into_iter().next() {
+pub(crate) async fn require_visible_tables(shared: &Shared) -> Result<(), StoreError> {
+    match hidden_tables(shared).await?.into_iter().next() {
         Some(hidden) => Err(StoreError::Unfit(hidden)),
         None => Ok(()),
     }
 }
 
-async fn hidden_tables(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let query = inner.query(&inner.statements.hidden_tables).bind(inner.schema.name().to_owned());
+async fn hidden_tables(shared: &Shared) -> Result<Vec<String>, StoreError> {
+    let query = shared.query(&shared.statements.hidden_tables).bind(shared.schema.name().to_owned());
     let describe = |row: &PgRow| {
         let (table, role): (String, String) = (row.try_get(0)?, row.try_get(1)?);
         Ok(format!(
@@ -61,7 +62,13 @@ async fn hidden_tables(inner: &Inner) -> Result<Vec<String>, StoreError> {
              BYPASSRLS, or CREATE POLICY outbox_relay ON {table} TO {role} USING (true) WITH CHECK (true)"
         ))
     };
-    inner.rows(&inner.slow, query).await?.iter().map(describe).collect::<Result<_, _>>().map_err(store_error)
+    shared
+        .rows(&shared.slow, query)
+        .await?
+        .iter()
+        .map(describe)
+        .collect::<Result<_, _>>()
+        .map_err(store_error)
 }
 
 fn texts(rows: &[PgRow]) -> Result<Vec<String>, StoreError> {

@@ -4,8 +4,6 @@ use outbox_store::{Refused, StoreError};
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
-use crate::certificates;
-
 /// The advice added to errors that indicate a connection pooler.
 const POOLER_HINT: &str = "the relay appears to be behind a connection pooler: set store.postgres.pooler \
      = \"transaction\" and enable max_prepared_statements in the pooler (PgBouncer 1.21 or newer). See \
@@ -130,13 +128,49 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
     }
 }
 
+/// Fragments of certificate errors from rustls and PostgreSQL, each with the suggested fix.
+const TLS_HINTS: [(&[&str], &str); 4] = [
+    (
+        &["UnsupportedCertVersion"],
+        "the server has an X.509 version 1 certificate, such as the one that Citus generates, and the relay \
+         supports only version 3: replace the server's certificate, or add sslmode=disable to the URL if the \
+         network is trusted",
+    ),
+    (
+        &["UnknownIssuer"],
+        "set sslrootcert=FILE in the URL to the certificate authority (CA) that signed the server's \
+         certificate",
+    ),
+    (
+        &["alert: CertificateExpired", "alert: CertificateRevoked"],
+        "the server rejected the relay's client certificate: renew the file given as sslcert in the URL",
+    ),
+    (
+        &[
+            "alert: BadCertificate",
+            "alert: CertificateRequired",
+            "alert: UnknownCA",
+            "valid client certificate",
+        ],
+        "the server requires a trusted client certificate: add sslcert=FILE&sslkey=FILE to the URL",
+    ),
+];
+
+/// Returns the suggested fix for a TLS error, if there is one.
+fn tls_hint(error: &str) -> Option<&'static str> {
+    TLS_HINTS
+        .iter()
+        .find(|(fragments, _)| fragments.iter().any(|fragment| error.contains(fragment)))
+        .map(|(_, hint)| *hint)
+}
+
 /// Converts an error from opening a connection, adding advice for TLS, pooler and authentication problems.
 pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     let text = match &error {
         sqlx::Error::Database(database) => database.message().to_owned(),
         other => other.to_string(),
     };
-    if let Some(hint) = certificates::hint(&text) {
+    if let Some(hint) = tls_hint(&text) {
         return Refused(format!("{text}; {hint}")).into();
     }
     let sqlx::Error::Database(database) = &error else { return store_error(error) };

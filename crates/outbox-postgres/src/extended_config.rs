@@ -8,8 +8,8 @@ use outbox_schema::{Enqueued, NewEvent};
 use outbox_store::{Address, Database, Store, StoreError};
 
 use crate::config::Config;
-use crate::password::PasswordCache;
-use crate::pool_size::ConnectionLimits;
+use crate::connection::password::PasswordCache;
+use crate::connection::pool_size::ConnectionLimits;
 
 /// A [`Config`] with further settings. This is public only so that the relay can implement them.
 #[must_use]

@@ -6,40 +6,27 @@
 //! `docs/internals/claim-protocol.md` describes the protocol.
 
 mod admin;
-mod adopt_schema;
 mod adoption;
-mod cancel;
-mod certificates;
 mod claim;
 mod config;
+mod connection;
 mod diagnostics;
 mod encoding;
 mod error;
 mod event;
 mod extended_config;
-mod idle_connections;
-mod idle_poller;
 mod jobs;
 mod limits;
 mod migrations;
 mod options;
-mod password;
-mod pool;
-mod pool_size;
-mod read_claim;
 mod routing;
-mod safety_scan;
-mod scan_cursor;
 mod schedules;
-mod server;
 mod settle;
 mod shared;
 mod sql;
 mod stats;
 mod store;
 mod sweep;
-mod url;
-mod wake_up;
 mod wire;
 
 pub use config::{Config, Pooler, WakeUp};

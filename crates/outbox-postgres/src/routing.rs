@@ -11,7 +11,7 @@ use outbox_store::routing::{
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
-use crate::shared::{Inner, PgQuery};
+use crate::shared::{PgQuery, Shared};
 use crate::wire::{big_count, millis, optional_time, read};
 
 /// Keeps a statement well within the timeout of the pool for short statements.
@@ -21,7 +21,7 @@ const MISSING_TABLE: &str = "the table outbox_endpoints does not exist; as the o
     SELECT {schema}.outbox_create_endpoints();";
 
 #[async_trait]
-impl RoutingStore for Inner {
+impl RoutingStore for Shared {
     async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError> {
         fn column<'c, T>(copies: &'c [NewCopy], value: impl Fn(&'c NewCopy) -> T) -> Vec<T> {
             copies.iter().map(value).collect()
@@ -115,7 +115,7 @@ impl RoutingStore for Inner {
     }
 }
 
-impl Inner {
+impl Shared {
     /// Runs a query on `outbox_endpoints`, and adds the fix to the errors of a missing table or privilege.
     async fn endpoint_rows(&self, query: PgQuery) -> Result<Vec<PgRow>, StoreError> {
         let problem = match self.rows(&self.quick, query).await {

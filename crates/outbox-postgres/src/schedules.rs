@@ -8,11 +8,11 @@ use sqlx::postgres::PgRow;
 use time::OffsetDateTime;
 
 use crate::error::store_error;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::{count, optional_time, read, time_at};
 
 #[async_trait]
-impl ScheduleStore for Inner {
+impl ScheduleStore for Shared {
     async fn register_schedule(&self, name: &str) -> Result<(), StoreError> {
         self.rows(&self.quick, self.query(&self.statements.schedule_register).bind(name)).await.map(drop)
     }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::encoding::to_ascii;
 use crate::error::store_error;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::{Tid, millis};
 
 /// The maximum number of attempts to settle a claim. The statement is retried if another transaction has
@@ -112,7 +112,7 @@ fn storable_text(text: &str) -> String {
     storable(text, MAX_TEXT_BYTES).into_owned()
 }
 
-impl Inner {
+impl Shared {
     /// Stores the verdicts of a claim. Rows are addressed by the location that the claim returned. If another
     /// transaction has moved a row, the rows are looked up by id and the statement is retried.
     ///

@@ -11,11 +11,10 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row, SqlStr};
 use tokio::time::timeout;
 
+use crate::connection::pool::Pool;
 use crate::encoding::{to_ascii, with_escaping};
 use crate::error::store_error;
-use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
-use crate::wake_up::Waker;
 
 /// How long an entry in [`ScanStarts`] stays valid. The statistics query assumes that there are no ready rows
 /// below the entry's `seq`, but a late commit can add some.
@@ -24,15 +23,13 @@ const MAX_SCAN_START_AGE: Duration = Duration::from_secs(5);
 pub(crate) type PgQuery = Query<'static, Postgres, PgArguments>;
 
 /// The connection pools, statements and settings of one store.
-pub(crate) struct Inner {
+pub(crate) struct Shared {
     pub(crate) statements: Statements,
     pub(crate) relay: String,
     /// The pool for short statements, such as those that claim or settle a batch.
     pub(crate) quick: Arc<Pool>,
     /// The pool for full scans, sweeps, statistics and operator commands. It has a longer timeout.
     pub(crate) slow: Arc<Pool>,
-    /// `None` if notifications are disabled or the relay is behind a pooler.
-    pub(crate) wake_up: Option<Arc<Waker>>,
     pub(crate) safety_scan: Duration,
     pub(crate) scan_starts: ScanStarts,
     pub(crate) schema: Schema,
@@ -79,7 +76,7 @@ impl ScanStarts {
     }
 }
 
-impl Inner {
+impl Shared {
     /// Returns how many times a connection to the server was lost.
     pub(crate) fn disconnects(&self) -> u64 {
         self.quick.disconnects() + self.slow.disconnects()

@@ -8,14 +8,14 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 
 use crate::diagnostics;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::{big_count, millis, read};
 
 /// The statistics query counts at most this many rows per queue and state, because counting 200,000 rows can
 /// take seconds.
 const COUNT_LIMIT: i64 = 10_000;
 
-impl Inner {
+impl Shared {
     /// Returns the statistics of every queue, including queues that have rows but are not registered.
     pub(crate) async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
         // Row-level security can make the outbox look empty. This method runs often enough to detect that

@@ -21,17 +21,17 @@ use uuid::Uuid;
 
 use crate::adoption::Adopter;
 use crate::claim::PostgresClaimer;
-use crate::idle_poller::IdlePoller;
+use crate::claim::idle_poller::IdlePoller;
+use crate::claim::wake_up::Waker;
+use crate::connection::password::PasswordCache;
+use crate::connection::pool::Pool;
+use crate::connection::pool_size::ConnectionLimits;
+use crate::connection::server::Server;
 use crate::jobs::Jobs;
 use crate::migrations::{self, Migrator};
 use crate::options::PostgresOptions;
-use crate::password::PasswordCache;
-use crate::pool::Pool;
-use crate::pool_size::ConnectionLimits;
-use crate::server::Server;
-use crate::shared::{Inner, ScanStarts};
+use crate::shared::{ScanStarts, Shared};
 use crate::sql::{Schema, Statements};
-use crate::wake_up::Waker;
 use crate::{diagnostics, limits};
 
 /// The timeout of slow statements, as a multiple of the regular statement timeout.
@@ -42,7 +42,7 @@ const SLOW_TIMEOUT_FACTOR: u32 = 10;
 /// [`Store::stats`] counts at most 10,000 rows per queue and state. A larger backlog of ready rows is
 /// estimated from their `seq` values.
 pub struct PostgresStore {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) shared: Arc<Shared>,
     idle_poller: Arc<IdlePoller>,
     jobs: Jobs,
     migrator: Migrator,
@@ -98,14 +98,13 @@ impl PostgresStore {
         let statements = Statements::new(&schema);
         let limits = ConnectionLimits::with_quick(options.max_connections);
         let server = Arc::new(Server::new(options.clone(), url).with_password(password));
-        let wake_up = (options.wake_up && !options.behind_pooler).then(|| {
+        let waker = (options.wake_up && !options.behind_pooler).then(|| {
             let (lock, unlock) = (statements.wake_up_lock.clone(), statements.wake_up_unlock.clone());
             Arc::new(Waker::new(Arc::clone(&server), lock, unlock))
         });
         let migrator = Migrator::new(Arc::clone(&server), schema.clone(), slow_timeout);
-        let inner = Inner {
+        let shared = Shared {
             statements,
-            wake_up,
             quick: Pool::quick(Arc::clone(&server), limits.quick, quick_timeout),
             slow: Pool::slow(Arc::clone(&server), limits.slow, slow_timeout),
             relay: options.relay,
@@ -113,21 +112,21 @@ impl PostgresStore {
             scan_starts: ScanStarts::default(),
             schema,
         };
-        let inner = Arc::new(inner);
-        let idle_poller = Arc::new(IdlePoller::new(Arc::clone(&inner)));
-        let jobs = Jobs { inner: Arc::clone(&inner), idle_poller: Arc::clone(&idle_poller) };
-        let adopter = Adopter::new(Arc::clone(&inner), Arc::clone(&server));
-        Ok(Self { inner, idle_poller, jobs, migrator, adopter, server })
+        let shared = Arc::new(shared);
+        let idle_poller = Arc::new(IdlePoller::new(Arc::clone(&shared), waker));
+        let jobs = Jobs { shared: Arc::clone(&shared), idle_poller: Arc::clone(&idle_poller) };
+        let adopter = Adopter::new(Arc::clone(&shared), Arc::clone(&server));
+        Ok(Self { shared, idle_poller, jobs, migrator, adopter, server })
     }
 }
 
 #[async_trait]
 impl Store for PostgresStore {
     async fn schema_state(&self) -> Result<SchemaState, StoreError> {
-        let inner = &self.inner;
-        let mut pooled = inner.quick.acquire().await?;
-        let state = migrations::state(pooled.connection(), &inner.schema);
-        let response = timeout(inner.quick.deadline(), state).await;
+        let shared = &self.shared;
+        let mut pooled = shared.quick.acquire().await?;
+        let state = migrations::state(pooled.connection(), &shared.schema);
+        let response = timeout(shared.quick.deadline(), state).await;
         pooled.finish(response)
     }
 
@@ -137,11 +136,11 @@ impl Store for PostgresStore {
     }
 
     async fn register_queues(&self, queues: &[&str]) -> Result<(), StoreError> {
-        self.inner.register_queues(queues).await
+        self.shared.register_queues(queues).await
     }
 
     fn claimer(&self, policy: Arc<QueuePolicy>) -> Box<dyn Claimer> {
-        Box::new(PostgresClaimer::new(Arc::clone(&self.inner), Arc::clone(&self.idle_poller), policy))
+        Box::new(PostgresClaimer::new(Arc::clone(&self.shared), Arc::clone(&self.idle_poller), policy))
     }
 
     async fn settle(
@@ -150,7 +149,7 @@ impl Store for PostgresStore {
         claim: &Claim,
         verdicts: &[Verdict],
     ) -> Result<Settled, StoreError> {
-        self.inner.settle(policy, claim, verdicts, 0).await
+        self.shared.settle(policy, claim, verdicts, 0).await
     }
 
     async fn settle_part(
@@ -160,11 +159,11 @@ impl Store for PostgresStore {
         verdicts: &[Verdict],
         remaining: usize,
     ) -> Result<Settled, StoreError> {
-        self.inner.settle(policy, part, verdicts, remaining).await
+        self.shared.settle(policy, part, verdicts, remaining).await
     }
 
     async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
-        self.inner.snooze_errors(ids).await
+        self.shared.snooze_errors(ids).await
     }
 
     async fn split(
@@ -173,11 +172,11 @@ impl Store for PostgresStore {
         claim: &Claim,
         apart: &[bool],
     ) -> Result<Option<(Claim, Claim)>, StoreError> {
-        self.inner.split(policy, claim, apart).await
+        self.shared.split(policy, claim, apart).await
     }
 
     async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError> {
-        self.inner.sweep(policy).await
+        self.shared.sweep(policy).await
     }
 
     async fn recover_orphans(&self, policy: &QueuePolicy) -> Result<u64, StoreError> {
@@ -189,11 +188,11 @@ impl Store for PostgresStore {
         policy: &QueuePolicy,
         from: &OrphansFrom,
     ) -> Result<(u64, Option<OrphansFrom>), StoreError> {
-        self.inner.recover_some_orphans(policy, from).await
+        self.shared.recover_some_orphans(policy, from).await
     }
 
     async fn purge(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError> {
-        self.inner.purge(policy, limit).await
+        self.shared.purge(policy, limit).await
     }
 
     async fn purge_batch(
@@ -202,7 +201,7 @@ impl Store for PostgresStore {
         from: &PurgeCursor,
         limit: u32,
     ) -> Result<PurgeBatch, StoreError> {
-        self.inner.purge_batch(policy, from, limit).await
+        self.shared.purge_batch(policy, from, limit).await
     }
 
     async fn checkpoint(&self) -> Result<Option<WalCheckpoint>, StoreError> {
@@ -210,45 +209,45 @@ impl Store for PostgresStore {
     }
 
     async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
-        self.inner.stats().await
+        self.shared.stats().await
     }
 
     async fn set_paused(&self, queue: &str, paused: bool) -> Result<(), StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.set_paused).bind(queue).bind(paused);
-        inner.rows(&inner.slow, query).await.map(|_| ())
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.set_paused).bind(queue).bind(paused);
+        shared.rows(&shared.slow, query).await.map(|_| ())
     }
 
     async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
-        limits::set(&self.inner, queue, limits).await
+        limits::set(&self.shared, queue, limits).await
     }
 
     async fn return_tokens(&self, queue: &str, unsent: u32) -> Result<bool, StoreError> {
-        limits::return_tokens(&self.inner, queue, unsent).await
+        limits::return_tokens(&self.shared, queue, unsent).await
     }
 
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
-        self.inner.failed(selection, limit).await
+        self.shared.failed(selection, limit).await
     }
 
     async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
-        self.inner.change_failed(selection, &Change::Retry).await
+        self.shared.change_failed(selection, &Change::Retry).await
     }
 
     async fn discard_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
-        self.inner.change_failed(selection, &Change::Discard).await
+        self.shared.change_failed(selection, &Change::Discard).await
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
-        let mut found = diagnostics::missing_privileges(&self.inner).await?;
+        let mut found = diagnostics::missing_privileges(&self.shared).await?;
         if found.is_empty() && matches!(self.schema_state().await?, SchemaState::Current { .. }) {
-            found = diagnostics::schema_problems(&self.inner).await?;
+            found = diagnostics::schema_problems(&self.shared).await?;
         }
         Ok(found)
     }
 
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        self.inner.alarms(overdue).await
+        self.shared.alarms(overdue).await
     }
 
     fn operate(&self) -> Option<&dyn AdminStore> {
@@ -260,11 +259,11 @@ impl Store for PostgresStore {
     }
 
     fn schedules(&self) -> Option<&dyn ScheduleStore> {
-        Some(&*self.inner)
+        Some(&*self.shared)
     }
 
     fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
-        Ok(&*self.inner)
+        Ok(&*self.shared)
     }
 
     fn adoptions(&self) -> Option<&dyn AdoptionStore> {
@@ -277,19 +276,19 @@ impl Store for PostgresStore {
     }
 
     async fn ping(&self) -> Result<(), StoreError> {
-        let mut pooled = self.inner.quick.acquire().await?;
-        let response = timeout(self.inner.quick.deadline(), pooled.connection().ping()).await;
+        let mut pooled = self.shared.quick.acquire().await?;
+        let response = timeout(self.shared.quick.deadline(), pooled.connection().ping()).await;
         pooled.finish(response)
     }
 
     fn longest_call(&self) -> Duration {
-        self.inner.slow.longest_call()
+        self.shared.slow.longest_call()
     }
 
     async fn close(&self) {
         self.migrator.close().await;
         self.adopter.close().await;
-        self.inner.quick.close().await;
-        self.inner.slow.close().await;
+        self.shared.quick.close().await;
+        self.shared.slow.close().await;
     }
 }

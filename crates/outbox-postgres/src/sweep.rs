@@ -7,13 +7,13 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::{Timestamp, big_count, count, millis, read};
 
 /// How many rows one statement checks for orphans. A batch of this size takes about 0.1 s.
 const ORPHAN_BATCH_SIZE: i32 = 10_000;
 
-impl Inner {
+impl Shared {
     /// Recovers the events of one expired claim. Returns `None` if no claim of the queue has expired.
     pub(crate) async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError> {
         let query = self

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outbox_runtime::process::database_errors::DatabaseErrors;
-use outbox_runtime::process::rejected_tokens::RejectedTokens;
-use outbox_runtime::process::status::DatabaseErrorReport;
+use outbox_runtime::status::DatabaseErrorReport;
+use outbox_runtime::status::rejected_tokens::RejectedTokens;
 use outbox_sinks::ErrorKind;
 use outbox_store::StoreError;
 use serde::Serialize;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
-use outbox_runtime::process::status::REMOVED;
-pub(crate) use outbox_runtime::process::status::store_up;
+use outbox_runtime::process::REMOVED;
+pub(crate) use outbox_runtime::process::store_up;
 use outbox_sinks::classify::FailureClass;
 
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,6 @@
 //! The fields of an event that filters and destination templates can use, and the errors that both report.
 
-use outbox_admin::input::hints::closest;
+use outbox_runtime::hints::closest;
 use outbox_store::Event;
 use serde::Serialize;
 

@@ -105,7 +105,7 @@ impl FanOut {
 #[async_trait]
 impl Sink for FanOut {
     fn kind(&self) -> &'static str {
-        outbox_runtime::process::status::SinkReport::FAN_OUT
+        outbox_runtime::status::SinkReport::FAN_OUT
     }
 
     fn needs_destination(&self) -> bool {

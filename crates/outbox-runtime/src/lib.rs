@@ -8,11 +8,15 @@
     reason = "this crate is internal"
 )]
 
+pub mod hints;
 #[cfg(feature = "http-server")]
 pub mod http_server;
 pub mod jobs;
+pub mod log_limit;
 pub mod process;
 pub mod routing;
 pub mod schedule;
 pub mod settings;
+pub mod stalls;
+pub mod status;
 pub mod trace_context;

@@ -8,13 +8,12 @@ use outbox_schema::{EnqueueError, Enqueued, NewEvent};
 use outbox_store::{Address, Database, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
-use crate::connection;
 use crate::error::Error;
 use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
 use crate::options::{SqliteOptions, Synchronous};
 use crate::store::SqliteStore;
-use crate::url;
 use crate::writer::spawn;
+use crate::{connection, url};
 
 /// The `[store.sqlite]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -5,8 +5,8 @@
 //! with synchronous calls. rusqlite can also read rows without copying each value. rusqlite and sqlx link the
 //! same SQLite library, so an application can use both crates.
 //!
-//! `claim`, `settle`, `sweep` and `jobs` implement the delivery protocol. `select` reads a claim's candidates,
-//! and `claim_plan` or `per_key` chooses among them. `admin`, `stats` and `diagnostics` serve operator commands and
+//! `claim`, `settle`, `sweep` and `jobs` implement the delivery protocol. In `claim`, `select` reads the candidates,
+//! and `plan` or `per_key` chooses among them. `admin`, `stats` and `diagnostics` serve operator commands and
 //! monitoring. All of the store's write transactions go through `writer`.
 //!
 //! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
@@ -14,34 +14,25 @@
 
 mod admin;
 mod adoption;
-mod blocks;
 mod checkpoint;
 mod claim;
-mod claim_plan;
 mod config;
 mod connection;
 mod diagnostics;
 mod error;
 mod file_identity;
 mod jobs;
-mod keys;
 mod limits;
-mod merge;
 mod migrations;
 mod options;
-mod ordering;
-mod per_key;
 mod retention;
-mod retries;
 mod rows;
 mod schedules;
-mod select;
 mod settle;
 mod shared;
 mod stats;
 mod store;
 mod sweep;
-mod turns;
 mod url;
 mod wal;
 mod watch;

@@ -7,7 +7,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use crate::blocks;
+use crate::claim::blocks;
 use crate::error::Error;
 use crate::rows;
 

@@ -6,8 +6,8 @@ use outbox_store::jobs::SNOOZED;
 use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN};
 use rusqlite::{Connection, params};
 
+use crate::claim::keys::RawText;
 use crate::error::Error;
-use crate::keys::RawText;
 use crate::rows;
 
 /// The cap on each row count that is read for [`QueueStats`].

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use outbox_admin::input::hints::suggestion;
+use outbox_runtime::hints::suggestion;
 use serde_json::{Map, Value};
 
 use crate::error::ApiError;

@@ -12,5 +12,5 @@ mod routes;
 mod server;
 
 pub use auth::BearerTokens;
-pub use routes::Backend;
+pub use routes::ApiState;
 pub use server::WorkerApi;

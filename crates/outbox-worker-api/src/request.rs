@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use outbox_runtime::jobs::dispatch::ClaimRequest;
-use outbox_store::jobs::{JobToken, Report};
+use outbox_store::jobs::{JobReport, JobToken};
 use outbox_store::{JobPolicy, RetryPolicy};
 use serde_json::Value;
 
@@ -17,10 +17,10 @@ const MAX_WORKER_NAME_BYTES: usize = 128;
 const MAX_REPORTS: usize = 1000;
 
 /// Reads the fields that an item of `jobs` has in addition to its token.
-pub(crate) type ReportParser = fn(&mut Fields) -> Result<Report, ApiError>;
+pub(crate) type ReportParser = fn(&mut Fields) -> Result<JobReport, ApiError>;
 
 /// The tokens as the client wrote them, and the reports in the same order.
-type Reports = (Vec<String>, Vec<(JobToken, Report)>);
+type Reports = (Vec<String>, Vec<(JobToken, JobReport)>);
 
 pub(crate) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError> {
     let mut fields = Fields::of_body(body)?;
@@ -91,26 +91,26 @@ fn items(mut fields: Fields, parser: ReportParser) -> Result<Reports, ApiError> 
     items.into_iter().enumerate().map(parse_item).collect()
 }
 
-fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
-    Ok(Report::Ack { result: fields.optional("result", "a string", string)? })
+fn ack(fields: &mut Fields) -> Result<JobReport, ApiError> {
+    Ok(JobReport::Ack { result: fields.optional("result", "a string", string)? })
 }
 
-pub(crate) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
-    Ok(Report::Nack {
+pub(crate) fn nack(fields: &mut Fields) -> Result<JobReport, ApiError> {
+    Ok(JobReport::Nack {
         error: fields.required("error", "a string that describes the failure", string)?,
         permanent: flag(fields, "permanent")?,
         delay: delay(fields)?,
     })
 }
 
-pub(crate) fn snooze(fields: &mut Fields) -> Result<Report, ApiError> {
+pub(crate) fn snooze(fields: &mut Fields) -> Result<JobReport, ApiError> {
     let (delay, reason) = (delay(fields)?, fields.optional("reason", "a string", string)?);
     // The default must stay false, because released clients send a plain snooze for suspected poison jobs.
-    Ok(Report::snooze(delay, &reason.unwrap_or_default(), flag(fields, "reset_lost_count")?))
+    Ok(JobReport::snooze(delay, &reason.unwrap_or_default(), flag(fields, "reset_lost_count")?))
 }
 
-pub(crate) fn heartbeat(_: &mut Fields) -> Result<Report, ApiError> {
-    Ok(Report::Heartbeat)
+pub(crate) fn heartbeat(_: &mut Fields) -> Result<JobReport, ApiError> {
+    Ok(JobReport::Heartbeat)
 }
 
 fn flag(fields: &mut Fields, name: &'static str) -> Result<bool, ApiError> {

@@ -8,11 +8,11 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use axum::response::{IntoResponse, Response};
-use outbox_admin::input::hints::quoted;
+use outbox_runtime::hints::quoted;
 use outbox_runtime::http_server::{ClaimSlots, body};
 use outbox_runtime::jobs::dispatch::{DispatchError, Dispatcher};
-use outbox_runtime::process::rejected_tokens::RejectedTokens;
-use outbox_store::jobs::Report;
+use outbox_runtime::status::rejected_tokens::RejectedTokens;
+use outbox_store::jobs::JobReport;
 use outbox_store::percent_decoded;
 use tokio::sync::{Semaphore, SemaphorePermit, SetOnce};
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ const MAX_OTHER_REQUESTS: usize = 1000;
 
 /// Connects the API to a relay. The API starts first, because the relay may have to wait for the database.
 #[derive(Default)]
-pub struct Backend {
+pub struct ApiState {
     /// Empty until the relay has declared its job queues.
     pub dispatcher: Arc<SetOnce<Arc<Dispatcher>>>,
     /// The requests that a graceful shutdown waits for before it stops the dispatcher.
@@ -42,7 +42,7 @@ pub struct Backend {
 
 pub(crate) struct Api {
     pub(crate) tokens: Option<BearerTokens>,
-    relay: Backend,
+    relay: ApiState,
     claim_slots: ClaimSlots,
     other_slots: Semaphore,
 }
@@ -51,7 +51,7 @@ enum Route {
     OpenApi,
     Claim { queue: String },
     Ack,
-    Report(ReportParser),
+    JobReport(ReportParser),
 }
 
 /// One handler serves every path, so that all errors have the API's format.
@@ -87,7 +87,7 @@ async fn handle(
             // The token may have been removed while the claim was waiting. If the requeue fails, the leases expire.
             if let Err(error) = api.authorize(&head.headers, peer.ip()) {
                 let _ = dispatcher
-                    .report(claim.jobs.iter().map(|job| (job.token, Report::REQUEUE)).collect())
+                    .report(claim.jobs.iter().map(|job| (job.token, JobReport::REQUEUE)).collect())
                     .await;
                 return Err(error);
             }
@@ -104,7 +104,7 @@ async fn handle(
                 response::results_and_jobs(&tokens, &statuses, &jobs, received_at)
             }
         },
-        Route::Report(parser) => {
+        Route::JobReport(parser) => {
             let (tokens, reports) = request::reports(&body::read(body).await?, parser)?;
             response::results(&tokens, &api.dispatcher()?.report(reports).await?)
         }
@@ -113,7 +113,7 @@ async fn handle(
 }
 
 impl Api {
-    pub(crate) fn new(tokens: Option<BearerTokens>, relay: Backend, claim_slots: ClaimSlots) -> Self {
+    pub(crate) fn new(tokens: Option<BearerTokens>, relay: ApiState, claim_slots: ClaimSlots) -> Self {
         let other_slots = Semaphore::new(MAX_OTHER_REQUESTS);
         Self { tokens, relay, claim_slots, other_slots }
     }
@@ -156,9 +156,9 @@ fn route(method: &Method, path: &str) -> Option<Route> {
     Some(match (method, path) {
         (&Method::GET | &Method::HEAD, "/v1/openapi.json") => Route::OpenApi,
         (&Method::POST, "/v1/jobs/ack") => Route::Ack,
-        (&Method::POST, "/v1/jobs/nack") => Route::Report(request::nack),
-        (&Method::POST, "/v1/jobs/snooze") => Route::Report(request::snooze),
-        (&Method::POST, "/v1/jobs/heartbeat") => Route::Report(request::heartbeat),
+        (&Method::POST, "/v1/jobs/nack") => Route::JobReport(request::nack),
+        (&Method::POST, "/v1/jobs/snooze") => Route::JobReport(request::snooze),
+        (&Method::POST, "/v1/jobs/heartbeat") => Route::JobReport(request::heartbeat),
         (&Method::POST, _) => Route::Claim {
             queue: percent_decoded(path.strip_prefix("/v1/queues/")?.strip_suffix("/claim")?)?,
         },
@@ -181,7 +181,7 @@ mod tests {
     fn waiting_claims_are_limited_and_block_neither_reports_nor_other_queues() {
         let claim_slots = ClaimSlots::new(&Limits::worker_api(), ["a/ä", "mail"].map(str::to_owned).iter());
         let api =
-            Api { tokens: None, relay: Backend::default(), claim_slots, other_slots: Semaphore::new(1) };
+            Api { tokens: None, relay: ApiState::default(), claim_slots, other_slots: Semaphore::new(1) };
         let admit =
             |path| api.admit(&Request::post(path).body(()).unwrap().into_parts().0, [127, 0, 0, 1].into());
         let busy = "/v1/queues/a%2F%C3%A4/claim";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use outbox_runtime::http_server::{self, ClaimSlots, Limits};
-use outbox_runtime::process::rejected_tokens::RejectedTokens;
+use outbox_runtime::status::rejected_tokens::RejectedTokens;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::info;
 
 use crate::auth::BearerTokens;
-use crate::routes::{self, Api, Backend};
+use crate::routes::{self, Api, ApiState};
 
 /// How long clients have to read their last responses after the relay has stopped.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl WorkerApi {
     /// Fails if the listener has no address.
     pub fn start<'a>(
         (listener, tokens): (TcpListener, Option<BearerTokens>),
-        relay: Backend,
+        relay: ApiState,
         queues: impl ExactSizeIterator<Item = &'a String>,
         on_token_check: impl Fn(Option<String>) + Send + 'static,
         shutdown: CancellationToken,

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use outbox_runtime::jobs::dispatch::ClaimedJob;
 use outbox_runtime::jobs::runner::{ACK_NOT_COMMITTED, Executor};
 use outbox_schema::JobArgs;
-use outbox_store::jobs::Report;
+use outbox_store::jobs::JobReport;
 use serde::de::DeserializeOwned;
 use tracing::Instrument;
 
@@ -69,7 +69,7 @@ impl<S: Clone + Send + Sync + 'static> Handlers<S> {
     }
 }
 
-async fn finish(started: Result<HandlerFuture, String>, run: Arc<Run>) -> Report {
+async fn finish(started: Result<HandlerFuture, String>, run: Arc<Run>) -> JobReport {
     // A job that cannot be started is retried, because a newer worker may be able to run it.
     let result = async { started?.await }.await;
     #[cfg(feature = "opentelemetry")]
@@ -77,7 +77,7 @@ async fn finish(started: Result<HandlerFuture, String>, run: Arc<Run>) -> Report
     match result {
         // Only the database knows whether the ack was committed. If it was, this nack has no effect.
         Ok(()) if run.ack_attempted() => JobError::from(ACK_NOT_COMMITTED).report(),
-        Ok(()) => Report::Ack { result: None },
+        Ok(()) => JobReport::Ack { result: None },
         Err(error) => error.report(),
     }
 }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-use outbox_store::jobs::{DETAILS_SEPARATOR, Report, SNOOZED};
+use outbox_store::jobs::{DETAILS_SEPARATOR, JobReport, SNOOZED};
 
 /// The line with which `anyhow` introduces a backtrace.
 const BACKTRACE_HEADING: &str = "\nStack backtrace:\n";
@@ -88,17 +88,17 @@ impl JobError {
         Some(self.cause.as_deref()?)
     }
 
-    pub(crate) fn report(&self) -> Report {
-        let Some(cause) = self.source() else { return Report::RequestedSnooze { delay: self.delay() } };
+    pub(crate) fn report(&self) -> JobReport {
+        let Some(cause) = self.source() else { return JobReport::RequestedSnooze { delay: self.delay() } };
         let mut error = self.to_string();
         if self.is_snooze() {
-            return Report::snooze(self.delay(), &error, true);
+            return JobReport::snooze(self.delay(), &error, true);
         }
         // Only `Debug` exposes a backtrace on stable Rust. The rest of that text is left out, because it may contain data.
         if let Some((_, backtrace)) = format!("{cause:?}").split_once(BACKTRACE_HEADING) {
             error = format!("{error}{DETAILS_SEPARATOR}{BACKTRACE_HEADING}{backtrace}");
         }
-        Report::Nack { error, permanent: self.is_permanent(), delay: self.delay() }
+        JobReport::Nack { error, permanent: self.is_permanent(), delay: self.delay() }
     }
 }
 

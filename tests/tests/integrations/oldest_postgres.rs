@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use outbox_tests::postgres::{Options, Postgres, shared};
+use outbox_tests::sql_files::sql_files;
 use processed_events::{ProcessedEvents, SeqGuard};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, SqlSafeStr};
 
@@ -39,15 +40,15 @@ async fn preparable(server: &Postgres) -> Vec<String> {
         ("processed-events", "processed_seqs"),
     ] {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../crates/{package}/src/sql"));
-        for file in fs::read_dir(directory).unwrap().map(Result::unwrap) {
-            let sql = fs::read_to_string(file.path()).unwrap();
+        for file in sql_files(&directory) {
+            let sql = fs::read_to_string(&file).unwrap();
             let sql = sql
                 .replace("{job_blocks_key}", JOB_BLOCKS_KEY)
                 .replace("{schema}", "public")
                 .replace("{schema_literal}", "'public'")
                 .replace("{table}", table);
             if db.prepare(AssertSqlSafe(sql).into_sql_str()).await.is_ok() {
-                names.push(file.file_name().to_string_lossy().into_owned());
+                names.push(file.file_name().unwrap().to_string_lossy().into_owned());
             }
         }
     }

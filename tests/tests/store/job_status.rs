@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::contract::{NewRow, When, insert, row};
-use outbox_store::jobs::{JobStatus, JobsClaimed, LeaseRequest, LeasedJob, Report};
+use outbox_store::jobs::{JobReport, JobStatus, JobsClaimed, LeaseRequest, LeasedJob};
 use outbox_store::{
     AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, OutstandingRow, OutstandingWork,
     Phase, RelayHeartbeat, Store,
@@ -41,7 +41,7 @@ impl Queue {
         panic!("no job became claimable");
     }
 
-    async fn report(&self, job: &LeasedJob, report: Report) {
+    async fn report(&self, job: &LeasedJob, report: JobReport) {
         let replies = self.0.jobs().unwrap().report(&[(job.token, report)]).await.unwrap();
         assert_eq!(replies[0].status, JobStatus::Ok);
     }
@@ -68,8 +68,8 @@ impl Queue {
     }
 }
 
-fn nack(permanent: bool) -> Report {
-    Report::Nack { error: "no".to_owned(), permanent, delay: Some(HOUR) }
+fn nack(permanent: bool) -> JobReport {
+    JobReport::Nack { error: "no".to_owned(), permanent, delay: Some(HOUR) }
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn running_and_snoozed_jobs_are_healthy_until_a_lease_expires() {
 
         let first = queue.claim("one").await.event.id;
         queue.claim("one").await;
-        queue.report(&queue.claim("two").await, Report::Snooze { delay: Some(HOUR) }).await;
+        queue.report(&queue.claim("two").await, JobReport::Snooze { delay: Some(HOUR) }).await;
         let stats = queue.0.stats().await.unwrap().remove(0);
         assert_eq!((stats.pending, stats.processing, stats.oldest_pending_age), (6, 2, None));
         assert_eq!(queue.blocked_keys().await, 0);
@@ -119,7 +119,7 @@ async fn a_job_is_not_due_while_it_waits_for_its_key() {
         queue.claim("one").await;
         assert_eq!(queue.stats().await.due_for, None);
 
-        queue.report(&first, Report::Ack { result: None }).await;
+        queue.report(&first, JobReport::Ack { result: None }).await;
         assert_eq!((queue.stats().await.due_for.is_some(), queue.blocked_keys().await), (true, 0));
         queue.report(&queue.claim("one").await, nack(true)).await;
         assert_eq!((queue.stats().await.due_for, queue.blocked_keys().await), (None, 1));
@@ -134,7 +134,7 @@ async fn counts_searches_and_rows_agree_on_each_phase() {
         queue.claim("one").await;
         // The next claim parks this job.
         insert(&*harness, &[row("a", "behind")]).await;
-        for report in [nack(false), Report::Snooze { delay: Some(HOUR) }, nack(true)] {
+        for report in [nack(false), JobReport::Snooze { delay: Some(HOUR) }, nack(true)] {
             queue.report(&queue.claim("one").await, report).await;
         }
         let later = |label, when| row(label, label).when(when);
@@ -228,7 +228,7 @@ async fn the_oldest_work_of_each_kind_is_found() {
         assert!(age.is_some(), "the jobs behind a running job are not waiting");
         queue.report(&jobs[1], nack(true)).await;
         queue.report(&jobs[2], nack(false)).await;
-        queue.report(&jobs[3], Report::Snooze { delay: Some(HOUR) }).await;
+        queue.report(&jobs[3], JobReport::Snooze { delay: Some(HOUR) }).await;
         let found = work().await;
         assert_eq!((found.since_delivery, found.two_failures_within), (None, None));
         assert_eq!(
@@ -239,7 +239,7 @@ async fn the_oldest_work_of_each_kind_is_found() {
         assert_eq!(blockers[0].as_ref().map(|row| row.count), Some(2));
         assert_eq!(blockers.map(key), ["running", "failed", "retried", "retried"]);
 
-        queue.report(&jobs[4], Report::Ack { result: None }).await;
+        queue.report(&jobs[4], JobReport::Ack { result: None }).await;
         queue.report(&last, nack(false)).await;
         harness.sql("update outbox_snoozes set count = 2").await;
         harness.forget_claims().await;

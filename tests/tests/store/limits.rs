@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use outbox_store::contract::{Harness, Relay, insert, labels, published, retry, row};
-use outbox_store::jobs::{JobsClaimed, Report};
+use outbox_store::jobs::{JobReport, JobsClaimed};
 use outbox_store::limits::{MAX_RATE_BURST, QueueLimits};
 use outbox_store::{Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
@@ -58,7 +58,7 @@ async fn a_job_keeps_its_slot_after_its_lease_was_renewed() {
             // Only the renewal keeps these leases from being swept.
             h.sql("UPDATE outbox_claims SET lease_until = claimed_at").await;
             for job in &jobs {
-                worker.report(job.token, Report::Heartbeat).await;
+                worker.report(job.token, JobReport::Heartbeat).await;
             }
             assert!(!worker.sweep().await, "{ordering:?}");
             assert_eq!(worker.claim(5).await.len(), 0, "{ordering:?}");

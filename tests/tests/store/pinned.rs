@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::jobs::Report;
+use outbox_store::jobs::JobReport;
 use outbox_store::{Claimed, Claimer, Event, JobPolicy, Published, QueuePolicy, Settled, Store, Verdict};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::Postgres;
@@ -114,8 +114,11 @@ async fn run_jobs(url: &str, count: i32) {
     for _ in 0..count / 20 {
         insert_jobs(&mut producer, 20).await;
         while let jobs @ [_, ..] = &worker.claim(5).await[..] {
-            let retry =
-                || Report::Nack { error: "nack".to_owned(), permanent: false, delay: Some(Duration::ZERO) };
+            let retry = || JobReport::Nack {
+                error: "nack".to_owned(),
+                permanent: false,
+                delay: Some(Duration::ZERO),
+            };
             let fails = |event: &Event| event.seq % 10 == 0 && event.retry_count == 0;
             let reports = jobs.iter().map(|job| (job.token, if fails(&job.event) { retry() } else { ACK }));
             worker.jobs().report(&reports.collect::<Vec<_>>()).await.expect("report");

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use outbox_postgres::migrations_sql_after;
+use outbox_tests::sql_files::sql_files;
 use sha2::{Digest, Sha256};
 
 const MIGRATIONS: [&str; 4] = [
@@ -20,18 +21,9 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-fn entries(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(root().join(directory)).expect("directory");
-    entries.map(|entry| entry.expect("entry").path()).collect()
-}
-
-/// Returns the SQL files in a directory and its folders, sorted by file name.
-fn sql_files(directory: &Path) -> Vec<PathBuf> {
-    let expand = |path: PathBuf| if path.is_dir() { sql_files(&path) } else { vec![path] };
-    let mut files: Vec<PathBuf> = entries(directory).into_iter().flat_map(expand).collect();
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "sql"));
-    files.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
-    files
+fn entries(directory: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(root().join(directory)).expect(directory);
+    entries.map(|entry| entry.expect(directory).path()).collect()
 }
 
 fn read(path: &Path) -> String {
@@ -57,9 +49,7 @@ fn released() -> Vec<(String, String)> {
 fn released_migrations_are_listed_and_unchanged() {
     let released = released();
     let paths = released.iter().filter(|(_, name)| !name.contains(" at "));
-    for file in
-        MIGRATIONS.iter().flat_map(|directory| entries(Path::new(directory))).filter(|path| path.is_file())
-    {
+    for file in MIGRATIONS.iter().flat_map(|directory| entries(directory)).filter(|path| path.is_file()) {
         let listed = paths.clone().any(|(_, path)| root().join(path) == file);
         assert!(listed, "{} is not listed in migrations/released.txt", file.display());
     }
@@ -75,7 +65,7 @@ fn released_migrations_are_listed_and_unchanged() {
 #[test]
 fn functions_that_have_changed_come_with_a_migration() {
     const DIRECTORY: &str = "migrations/postgres/functions";
-    let files: Vec<String> = sql_files(Path::new(DIRECTORY)).iter().map(|path| read(path)).collect();
+    let files: Vec<String> = sql_files(&root().join(DIRECTORY)).iter().map(|path| read(path)).collect();
     let released = released();
     let (checksum, version) = released
         .iter()

@@ -7,7 +7,7 @@ use outbox_store::adoption::{COLUMNS, Mapping, SourceTable};
 
 use super::presets::Preset;
 use crate::command_line::{CommandLine, decode_arguments, shell};
-use crate::input::hints::suggestion;
+use outbox_runtime::hints::suggestion;
 
 const MAPPING_HEADING: &str = "Mapping";
 

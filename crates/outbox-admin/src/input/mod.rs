@@ -1,6 +1,5 @@
-//! Parses what operators type, and suggests corrections.
+//! Parses what operators type.
 
 pub mod filter;
-pub mod hints;
 pub mod status;
 pub mod typed_time;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_runtime::process::status::JobsReport;
+use outbox_runtime::status::JobsReport;
 use outbox_store::JobQueueStats;
 use time::OffsetDateTime;
 
 use crate::format::since;
-use outbox_runtime::process::status::RelayView;
+use outbox_runtime::status::RelayView;
 
 /// The status of one job queue.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 
 use crate::format::{counted, duration, timestamp};
-use outbox_runtime::process::status::{ScheduleState, ScheduleView};
+use outbox_runtime::status::{ScheduleState, ScheduleView};
 
 pub const SCHEDULE_HEADINGS: [&str; 8] =
     ["Schedule", "Cron", "Time zone", "Queue", "Last run", "Last completed", "Next", "State"];

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_runtime::process::status::stalls::{Caller, Subjects, Survey, Symptom};
 use outbox_runtime::process::timeout_while_running;
 use outbox_runtime::schedule::ScheduleSummary;
+use outbox_runtime::stalls::{Caller, Subjects, Survey, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
@@ -17,7 +17,7 @@ use time::OffsetDateTime;
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use crate::action_kind::ActionKind;
 use crate::format::since;
-use outbox_runtime::process::status::RelayView;
+use outbox_runtime::status::RelayView;
 
 /// Maximum number of events scanned per queue when a search cannot use an index.
 pub const SEARCH_WINDOW: u32 = 100_000;

@@ -2,7 +2,7 @@
 //!
 //! The matches on [`ReasonCode`] have no wildcard, so that a new code does not compile until it is classified.
 
-use outbox_runtime::process::status::stalls::Symptom;
+use outbox_runtime::stalls::Symptom;
 use serde::Serialize;
 
 /// The kind of a problem. Its serialized name is stable across releases, and has a section in

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use outbox_runtime::process::status::EndpointSummary;
-use outbox_runtime::process::status::stalls::Symptom;
+use outbox_runtime::stalls::Symptom;
+use outbox_runtime::status::EndpointSummary;
 use outbox_store::routing::{ENDPOINT_KEY_PREFIX, EndpointHealth, EndpointState};
 use outbox_store::{
     ChangeKind, EventState, INVALID_CONFIGURATION, QueueStats, SINK_IS_DOWN, StoredEvent, storable,

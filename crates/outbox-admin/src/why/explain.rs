@@ -1,6 +1,6 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
-use outbox_runtime::process::status::SinkReport;
+use outbox_runtime::status::SinkReport;
 use outbox_store::{
     AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError,
     StoredEvent,

@@ -1,6 +1,6 @@
 //! Diagnoses relays that bypass a queue's fan-out or endpoints, and explains events that were fanned out.
 
-use outbox_runtime::process::status::SinkReport;
+use outbox_runtime::status::SinkReport;
 use outbox_store::QueueStats;
 
 use super::code::ReasonCode;

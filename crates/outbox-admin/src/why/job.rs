@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_runtime::process::status::RelayView;
+use outbox_runtime::status::RelayView;
 use outbox_store::QueueStats;
 use uuid::Uuid;
 

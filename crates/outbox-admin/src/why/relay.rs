@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outbox_runtime::process::database_errors::{CLAIMING, SETTLING};
-use outbox_runtime::process::status::DatabaseErrorReport;
+use outbox_runtime::status::DatabaseErrorReport;
 use outbox_store::QueueStats;
 
 use super::code::ReasonCode;
@@ -13,7 +13,7 @@ use super::reason::{Reason, Remedy, Severity};
 use crate::command_line::CommandLine;
 use crate::format::{counted, counted_waiting, duration, events, events_waiting, sentence};
 use crate::status::view::View;
-use outbox_runtime::process::status::{RelayState, RelayView};
+use outbox_runtime::status::{RelayState, RelayView};
 
 /// A relay that was shut down or never started is only a notice until events have waited for this long. This
 /// allows time for a restart.

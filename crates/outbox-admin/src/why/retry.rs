@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use outbox_runtime::process::status::stalls::Symptom;
+use outbox_runtime::stalls::Symptom;
 use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
 

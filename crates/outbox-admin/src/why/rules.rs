@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
-use outbox_runtime::process::status::stalls::Symptom;
+use outbox_runtime::stalls::Symptom;
 use outbox_store::QueueStats;
 
 use super::action::{running_cancel, unfinished_actions};

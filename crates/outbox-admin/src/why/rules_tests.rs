@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use outbox_runtime::process::status::stalls::{Stall, Symptom};
-use outbox_runtime::process::status::{
-    DatabaseErrorReport, EndpointSummary, JobsReport, RelayReport, SinkReport,
-};
+use outbox_runtime::stalls::{Stall, Symptom};
+use outbox_runtime::status::{DatabaseErrorReport, EndpointSummary, JobsReport, RelayReport, SinkReport};
 use outbox_store::routing::EndpointHealth;
 use outbox_store::{
     Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, OutstandingRow,
@@ -22,7 +20,7 @@ use crate::why::reason::merge_repeated;
 use crate::why::relay::similar_queue;
 use crate::why::retry::RETRY_THRESHOLD;
 use crate::why::verdict::{QueueState, Verdict};
-use outbox_runtime::process::status::RelayView;
+use outbox_runtime::status::RelayView;
 
 fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));

@@ -10,8 +10,8 @@ use super::relay::similar_queue;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, since, timestamp};
 use crate::status::view::View;
-use outbox_runtime::process::status::stalls::Symptom;
-use outbox_runtime::process::status::{RelayView, ScheduleProcess, ScheduleState, ScheduleView};
+use outbox_runtime::stalls::Symptom;
+use outbox_runtime::status::{RelayView, ScheduleProcess, ScheduleState, ScheduleView};
 
 /// How long a step of the clock is reported after a schedule has recovered from it.
 const REWIND_NOTICE_TIME: Duration = Duration::from_mins(10);

@@ -1,6 +1,6 @@
 //! Diagnoses sink outages from the relays' heartbeats.
 
-use outbox_runtime::process::status::SinkReport;
+use outbox_runtime::status::SinkReport;
 use outbox_sinks::ErrorKind;
 use outbox_sinks::error_kind_name;
 use outbox_store::{QueueStats, SINK_IS_DOWN};
@@ -10,7 +10,7 @@ use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
 use crate::format::{duration, events_waiting, sentence};
 use crate::status::view::View;
-use outbox_runtime::process::status::RelayView;
+use outbox_runtime::status::RelayView;
 
 /// Lowercase fragments of sink errors that indicate an authentication failure. They apply only to the
 /// heartbeats of older relays, which have no error kind.

@@ -1,6 +1,6 @@
 //! Makes sure that every stall is reported, whether or not a rule has found its cause.
 
-use outbox_runtime::process::status::stalls::{Stall, Symptom};
+use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::OutstandingRow;
 

@@ -3,8 +3,8 @@
 use outbox_store::Store;
 
 use crate::command_line::CommandLine;
-use crate::input::hints::closest;
 use crate::status::view::{Configured, with_timeout};
+use outbox_runtime::hints::closest;
 
 /// A likely mistake in the choice of a worker's queue.
 pub enum QueueWarning {

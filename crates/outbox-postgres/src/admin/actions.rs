@@ -16,9 +16,9 @@ use crate::wire::{big_count, optional_time, read, time_at};
 #[async_trait]
 impl ActionStore for PostgresStore {
     async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError> {
-        let inner = &self.inner;
-        let query = inner
-            .query(&inner.statements.action_open)
+        let shared = &self.shared;
+        let query = shared
+            .query(&shared.statements.action_open)
             .bind(action.who.clone())
             .bind(action.what.clone())
             .bind(action.filter.clone())
@@ -28,7 +28,7 @@ impl ActionStore for PostgresStore {
             .bind(action.interval.map(|interval| bigint(interval.as_micros())))
             .bind(runner)
             .bind(bigint(ACTION_LEASE.as_millis()));
-        Ok(inner.count(&inner.slow, query).await?.cast_signed())
+        Ok(shared.count(&shared.slow, query).await?.cast_signed())
     }
 
     async fn add_events(
@@ -37,44 +37,44 @@ impl ActionStore for PostgresStore {
         ids: &[Uuid],
         change: &Change,
     ) -> Result<bool, StoreError> {
-        let inner = &self.inner;
-        let query = inner
-            .query(&inner.statements.action_add_events)
+        let shared = &self.shared;
+        let query = shared
+            .query(&shared.statements.action_add_events)
             .bind(lease.no)
             .bind(lease.runner)
             .bind(bigint(ACTION_LEASE.as_millis()))
             .bind(ids.to_vec())
             .bind(change.name())
             .bind(change.to().map(str::to_owned));
-        inner.boolean(&inner.slow, query).await
+        shared.boolean(&shared.slow, query).await
     }
 
     async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError> {
-        let inner = &self.inner;
+        let shared = &self.shared;
         let limit = i32::try_from(limit).unwrap_or(i32::MAX);
         let query =
-            inner.query(&inner.statements.action_apply_next).bind(lease.no).bind(lease.runner).bind(limit);
+            shared.query(&shared.statements.action_apply_next).bind(lease.no).bind(lease.runner).bind(limit);
         let counts = |row: &PgRow| Ok((big_count(row, "processed")?, big_count(row, "changed")?));
-        Ok(read(&inner.rows(&inner.slow, query).await?, counts)?.pop())
+        Ok(read(&shared.rows(&shared.slow, query).await?, counts)?.pop())
     }
 
     async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError> {
-        let inner = &self.inner;
-        let query = inner
-            .query(&inner.statements.action_set_state)
+        let shared = &self.shared;
+        let query = shared
+            .query(&shared.statements.action_set_state)
             .bind(lease.no)
             .bind(update.needs_lease().then_some(lease.runner))
             .bind(update.keeps_selection().then_some(lease.runner))
             .bind(update.state().name())
-            .bind(update.error().map(|error| inner.storable(error)))
+            .bind(update.error().map(|error| shared.storable(error)))
             .bind(bigint(ACTION_LEASE.as_millis()));
-        inner.boolean(&inner.slow, query).await
+        shared.boolean(&shared.slow, query).await
     }
 
     async fn remaining_events(&self, no: i64) -> Result<Vec<(Uuid, Option<String>)>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.action_remaining).bind(no);
-        read(&inner.rows(&inner.slow, query).await?, |row| Ok((row.try_get(0)?, row.try_get(1)?)))
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_remaining).bind(no);
+        read(&shared.rows(&shared.slow, query).await?, |row| Ok((row.try_get(0)?, row.try_get(1)?)))
     }
 
     async fn find_actions(
@@ -83,13 +83,13 @@ impl ActionStore for PostgresStore {
         command: Option<&str>,
         limit: u32,
     ) -> Result<Vec<Action>, StoreError> {
-        let inner = &self.inner;
-        let query = inner
-            .query(&inner.statements.actions)
+        let shared = &self.shared;
+        let query = shared
+            .query(&shared.statements.actions)
             .bind(newest)
             .bind(command.map(str::to_owned))
             .bind(i64::from(limit));
-        read(&inner.rows(&inner.slow, query).await?, read_action)
+        read(&shared.rows(&shared.slow, query).await?, read_action)
     }
 }
 

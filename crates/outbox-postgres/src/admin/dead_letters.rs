@@ -9,7 +9,7 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row};
 use uuid::Uuid;
 
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::{count, read, time_at};
 
 /// The number of rows changed per transaction. Claims on the affected queues wait for each transaction.
@@ -27,7 +27,7 @@ fn selection_arguments(selection: &Selection) -> (Option<&[Uuid]>, Option<&str>)
     }
 }
 
-impl Inner {
+impl Shared {
     /// Returns up to `limit` of the selected dead letters, most recent failure first.
     pub(crate) async fn failed(
         &self,

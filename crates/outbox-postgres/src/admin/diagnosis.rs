@@ -11,7 +11,7 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 
 use super::seconds;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::{big_count, count, millis, read};
 
 /// The number of rows of each kind, per queue, that are inspected for row locks.
@@ -21,9 +21,9 @@ const ROW_LOCK_WINDOW: i64 = 1000;
 /// it could be a relay's claim.
 const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
 
-pub(super) async fn outstanding(inner: &Inner, queue: &str) -> Result<OutstandingWork, StoreError> {
-    let query = inner.query(&inner.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
-    let rows = inner.rows(&inner.slow, query.bind(inner.scan_starts.of(queue)).bind(SNOOZED)).await?;
+pub(super) async fn outstanding(shared: &Shared, queue: &str) -> Result<OutstandingWork, StoreError> {
+    let query = shared.query(&shared.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
+    let rows = shared.rows(&shared.slow, query.bind(shared.scan_starts.of(queue)).bind(SNOOZED)).await?;
     Ok(OutstandingWork::from_rows(read(&rows, |row| Ok((row.try_get("kind")?, outstanding_row(row)?)))?))
 }
 
@@ -35,9 +35,9 @@ pub(super) fn outstanding_row(row: &sqlx::postgres::PgRow) -> sqlx::Result<Outst
     Ok(found)
 }
 
-pub(super) async fn blocked_keys(inner: &Inner, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
-    let query = inner.query(&inner.statements.blocked_keys).bind(i64::from(limit));
-    read(&inner.rows(&inner.slow, query).await?, |row| {
+pub(super) async fn blocked_keys(shared: &Shared, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
+    let query = shared.query(&shared.statements.blocked_keys).bind(i64::from(limit));
+    read(&shared.rows(&shared.slow, query).await?, |row| {
         let key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
         let mut blocked = BlockedKey::new(row.try_get("queue")?, key, seconds(row, "held_for")?);
         blocked.reason = row.try_get("reason")?;
@@ -51,9 +51,9 @@ pub(super) async fn blocked_keys(inner: &Inner, limit: u32) -> Result<Vec<Blocke
     })
 }
 
-pub(super) async fn postponed(inner: &Inner, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
-    let query = inner.query(&inner.statements.postponed).bind(i64::from(window));
-    read(&inner.rows(&inner.slow, query).await?, |row| {
+pub(super) async fn postponed(shared: &Shared, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
+    let query = shared.query(&shared.statements.postponed).bind(i64::from(window));
+    read(&shared.rows(&shared.slow, query).await?, |row| {
         let mut group = PostponedEvents::default();
         (group.queue, group.error) = (row.try_get("queue")?, row.try_get("error")?);
         (group.destination, group.is_snoozed) = (row.try_get("destination")?, row.try_get("is_snoozed")?);
@@ -64,9 +64,9 @@ pub(super) async fn postponed(inner: &Inner, window: u32) -> Result<Vec<Postpone
     })
 }
 
-pub(super) async fn open_claims(inner: &Inner, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
-    let query = inner.query(&inner.statements.open_claims).bind(millis(overdue));
-    read(&inner.rows(&inner.slow, query).await?, |row| {
+pub(super) async fn open_claims(shared: &Shared, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
+    let query = shared.query(&shared.statements.open_claims).bind(millis(overdue));
+    read(&shared.rows(&shared.slow, query).await?, |row| {
         let mut claims = OpenClaims::default();
         (claims.queue, claims.relay) = (row.try_get("queue")?, row.try_get("relay")?);
         (claims.events, claims.overdue) = (big_count(row, "events")?, big_count(row, "overdue")?);
@@ -75,13 +75,15 @@ pub(super) async fn open_claims(inner: &Inner, overdue: Duration) -> Result<Vec<
     })
 }
 
-pub(super) async fn held_queues(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    read(&inner.rows(&inner.slow, inner.query(&inner.statements.held_queues)).await?, |row| row.try_get(0))
+pub(super) async fn held_queues(shared: &Shared) -> Result<Vec<String>, StoreError> {
+    read(&shared.rows(&shared.slow, shared.query(&shared.statements.held_queues)).await?, |row| {
+        row.try_get(0)
+    })
 }
 
-pub(super) async fn sessions(inner: &Inner) -> Result<Vec<Session>, StoreError> {
-    let query = inner.query(&inner.statements.sessions).bind(inner.schema.name().to_owned());
-    read(&inner.rows(&inner.slow, query).await?, |row| {
+pub(super) async fn sessions(shared: &Shared) -> Result<Vec<Session>, StoreError> {
+    let query = shared.query(&shared.statements.sessions).bind(shared.schema.name().to_owned());
+    read(&shared.rows(&shared.slow, query).await?, |row| {
         let mut session = read_session(row)?;
         session.locks_table = row.try_get("locks_table")?;
         session.blocks_reads = row.try_get("blocks_reads")?;
@@ -90,20 +92,20 @@ pub(super) async fn sessions(inner: &Inner) -> Result<Vec<Session>, StoreError> 
     })
 }
 
-pub(super) async fn row_locks(inner: &Inner) -> Result<Vec<RowLock>, StoreError> {
-    let mut locks = sample_row_locks(inner).await?;
+pub(super) async fn row_locks(shared: &Shared) -> Result<Vec<RowLock>, StoreError> {
+    let mut locks = sample_row_locks(shared).await?;
     if locks.iter().any(|(_, lock)| lock.session.is_hidden) {
         tokio::time::sleep(HIDDEN_LOCK_DELAY).await;
-        let later = sample_row_locks(inner).await?;
+        let later = sample_row_locks(shared).await?;
         locks.retain(|(transaction, _)| later.iter().any(|(other, _)| other == transaction));
     }
     Ok(locks.into_iter().map(|(_, lock)| lock).collect())
 }
 
 /// Returns the current row locks, each with the id of its transaction.
-async fn sample_row_locks(inner: &Inner) -> Result<Vec<(String, RowLock)>, StoreError> {
-    let query = inner.query(&inner.statements.row_locks).bind(ROW_LOCK_WINDOW);
-    read(&inner.rows(&inner.slow, query).await?, |row| {
+async fn sample_row_locks(shared: &Shared) -> Result<Vec<(String, RowLock)>, StoreError> {
+    let query = shared.query(&shared.statements.row_locks).bind(ROW_LOCK_WINDOW);
+    read(&shared.rows(&shared.slow, query).await?, |row| {
         let mut lock = RowLock::new(row.try_get("queue")?, read_session(row)?);
         lock.events = row.try_get::<Option<i64>, _>("events")?.map(i64::cast_unsigned);
         Ok((row.try_get("xid")?, lock))

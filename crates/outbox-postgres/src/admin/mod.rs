@@ -28,7 +28,7 @@ use uuid::Uuid;
 use crate::encoding::ESCAPED_PREFIX;
 use crate::error::store_error;
 use crate::limits;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::store::PostgresStore;
 use crate::wire::{big_count, bytes_at, count, optional_time, read, time_at};
 
@@ -41,9 +41,9 @@ impl AdminStore for PostgresStore {
         if filter.is_for_jobs() {
             return find_jobs(self, filter, window, limit).await;
         }
-        let inner = &self.inner;
+        let shared = &self.shared;
         if !filter.ids.is_empty() {
-            let mut events = by_id(inner, &filter.ids).await?;
+            let mut events = by_id(shared, &filter.ids).await?;
             events.retain(|event| filter.fits(event));
             return Ok(FoundEvents::of(events, limit, true));
         }
@@ -52,12 +52,12 @@ impl AdminStore for PostgresStore {
         }
         // Fetch one extra row to detect whether there are more results.
         let limit_plus_one = i64::from(limit) + 1;
-        let bind = |statement| search(inner, statement, filter, i64::from(window), limit_plus_one);
+        let bind = |statement| search(shared, statement, filter, i64::from(window), limit_plus_one);
         let query = match filter.phase {
-            Some(_) => bind(&inner.statements.find_in_phase).bind(false),
-            None => bind(&inner.statements.find_events),
+            Some(_) => bind(&shared.statements.find_in_phase).bind(false),
+            None => bind(&shared.statements.find_events),
         };
-        let rows = inner.rows(&inner.slow, query).await?;
+        let rows = shared.rows(&shared.slow, query).await?;
         let found = read(&rows, |row| {
             let event = match row.try_get::<Option<Uuid>, _>("id")? {
                 Some(_) => Some(read_stored(row)?),
@@ -74,31 +74,32 @@ impl AdminStore for PostgresStore {
         if filter.is_for_jobs() {
             return find_job_ids(self, filter).await;
         }
-        let inner = &self.inner;
+        let shared = &self.shared;
         if !filter.ids.is_empty() {
-            let events = by_id(inner, &filter.ids).await?;
+            let events = by_id(shared, &filter.ids).await?;
             return Ok(events.into_iter().filter(|event| filter.fits(event)).map(|event| event.id).collect());
         }
         if matches_nothing(filter) {
             return Ok(Vec::new());
         }
         if filter.phase.is_some() {
-            let query = search(inner, &inner.statements.find_in_phase, filter, NO_LIMIT, NO_LIMIT).bind(true);
+            let query =
+                search(shared, &shared.statements.find_in_phase, filter, NO_LIMIT, NO_LIMIT).bind(true);
             let mut found: Vec<(Option<i64>, Option<Uuid>)> =
-                read(&inner.rows(&inner.slow, query).await?, |row| {
+                read(&shared.rows(&shared.slow, query).await?, |row| {
                     Ok((row.try_get("match_seq")?, row.try_get("match_id")?))
                 })?;
             found.sort_unstable();
             return Ok(found.into_iter().filter_map(|(_, id)| id).collect());
         }
-        let query = search(inner, &inner.statements.find_ids, filter, NO_LIMIT, NO_LIMIT);
-        read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))
+        let query = search(shared, &shared.statements.find_ids, filter, NO_LIMIT, NO_LIMIT);
+        read(&shared.rows(&shared.slow, query).await?, |row| row.try_get(0))
     }
 
     async fn phase_counts(&self, queue: &str, window: u32) -> Result<Vec<PhaseCount>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.phase_counts).bind(queue).bind(i64::from(window));
-        let mut counts = read(&inner.rows(&inner.slow, query).await?, |row| {
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.phase_counts).bind(queue).bind(i64::from(window));
+        let mut counts = read(&shared.rows(&shared.slow, query).await?, |row| {
             PhaseCount::read_all(|column| Ok((row.try_get(column)?, row.try_get(column + 1)?)))
         })?;
         Ok(counts.pop().unwrap_or_default())
@@ -109,9 +110,9 @@ impl AdminStore for PostgresStore {
         ids: &[Uuid],
         max_bytes: u32,
     ) -> Result<HashMap<Uuid, StoredPayload>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.payloads).bind(ids).bind(i64::from(max_bytes));
-        let payloads: Vec<(Uuid, StoredPayload)> = read(&inner.rows(&inner.slow, query).await?, |row| {
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.payloads).bind(ids).bind(i64::from(max_bytes));
+        let payloads: Vec<(Uuid, StoredPayload)> = read(&shared.rows(&shared.slow, query).await?, |row| {
             let payload = match bytes_at(row, "payload")?.or(bytes_at(row, "payload_bytes")?) {
                 Some(bytes) => StoredPayload::Bytes(bytes.to_vec()),
                 None => StoredPayload::TooLarge(big_count(row, "size")?),
@@ -122,46 +123,46 @@ impl AdminStore for PostgresStore {
     }
 
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
-        let inner = &self.inner;
-        let rows = inner.rows(&inner.slow, inner.query(&inner.statements.event_history).bind(id)).await?;
+        let shared = &self.shared;
+        let rows = shared.rows(&shared.slow, shared.query(&shared.statements.event_history).bind(id)).await?;
         let Some(mut history) = read(&rows, read_history)?.pop() else { return Ok(None) };
-        let query = inner
-            .query(&inner.statements.event_attempts)
+        let query = shared
+            .query(&shared.statements.event_attempts)
             .bind(history.event.seq)
             .bind(micros(Some(history.event.created_at)));
-        history.tries = read(&inner.rows(&inner.slow, query).await?, |row| {
+        history.tries = read(&shared.rows(&shared.slow, query).await?, |row| {
             Ok(EventTry { at: time_at(row, "at")?, error: row.try_get("error")? })
         })?;
         if history.event.last_error.as_deref() == Some(SNOOZED) {
-            let query = inner.query(&inner.statements.event_snoozes).bind(history.event.seq);
-            let rows = inner.rows(&inner.slow, query).await?;
+            let query = shared.query(&shared.statements.event_snoozes).bind(history.event.seq);
+            let rows = shared.rows(&shared.slow, query).await?;
             let mut snoozes = read(&rows, |row| Ok((big_count(row, "count")?, row.try_get("reason")?)))?;
             (history.snooze_count, history.snooze_reason) = snoozes.pop().unwrap_or_default();
         }
-        let query = inner.query(&inner.statements.event_actions).bind(id);
-        history.actions = read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?;
+        let query = shared.query(&shared.statements.event_actions).bind(id);
+        history.actions = read(&shared.rows(&shared.slow, query).await?, |row| row.try_get(0))?;
         if !history.actions.is_empty() {
-            let query = inner.query(&inner.statements.event_deliveries).bind(id);
-            history.deliveries = read(&inner.rows(&inner.slow, query).await?, |row| {
+            let query = shared.query(&shared.statements.event_deliveries).bind(id);
+            history.deliveries = read(&shared.rows(&shared.slow, query).await?, |row| {
                 Ok(Delivery::new(time_at(row, "delivered_at")?, row.try_get("receipt")?))
             })?;
         }
         if history.claim.is_some() {
             history.run =
-                job_stats::runs(inner, &history.event.queue, Some(id)).await?.pop().map(|(.., run)| run);
+                job_stats::runs(shared, &history.event.queue, Some(id)).await?.pop().map(|(.., run)| run);
         }
         Ok(Some(history))
     }
 
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError> {
-        let inner = &self.inner;
-        inner.count(&inner.slow, inner.change(ids, change, action)).await
+        let shared = &self.shared;
+        shared.count(&shared.slow, shared.change(ids, change, action)).await
     }
 
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.action_begin).bind(who).bind(what).bind(filter);
-        let rows = inner.rows(&inner.slow, query).await?;
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_begin).bind(who).bind(what).bind(filter);
+        let rows = shared.rows(&shared.slow, query).await?;
         rows.first().map_or(Ok(0), |row| row.try_get(0)).map_err(store_error)
     }
 
@@ -174,34 +175,34 @@ impl AdminStore for PostgresStore {
     }
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.action_events).bind(action);
-        read(&inner.rows(&inner.slow, query).await?, |row| Ok((row.try_get(0)?, row.try_get(1)?)))
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_events).bind(action);
+        read(&shared.rows(&shared.slow, query).await?, |row| Ok((row.try_get(0)?, row.try_get(1)?)))
     }
 
     async fn undone(&self, action: i64) -> Result<bool, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.action_undone).bind(action);
-        Ok(!inner.rows(&inner.slow, query).await?.is_empty())
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_undone).bind(action);
+        Ok(!shared.rows(&shared.slow, query).await?.is_empty())
     }
 
     async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
-        let inner = &self.inner;
-        let query = inner
-            .query(&inner.statements.relay_heartbeat)
+        let shared = &self.shared;
+        let query = shared
+            .query(&shared.statements.relay_heartbeat)
             .bind(relay.relay.clone())
             .bind(relay.version.clone().unwrap_or_default())
             .bind(relay.host.clone())
             .bind(micros(Some(relay.started_at)))
             .bind(relay.has_stopped)
             // The report is JSON, and may quote errors with characters that the database's encoding lacks.
-            .bind(inner.storable(&relay.report));
-        inner.rows(&inner.quick, query).await.map(|_| ())
+            .bind(shared.storable(&relay.report));
+        shared.rows(&shared.quick, query).await.map(|_| ())
     }
 
     async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
-        let inner = &self.inner;
-        read(&inner.rows(&inner.slow, inner.query(&inner.statements.relays)).await?, |row| {
+        let shared = &self.shared;
+        read(&shared.rows(&shared.slow, shared.query(&shared.statements.relays)).await?, |row| {
             let mut heartbeat =
                 RelayHeartbeat::new(row.try_get("relay")?, row.try_get("host")?, time_at(row, "started_at")?);
             heartbeat.version = row.try_get("version")?;
@@ -213,68 +214,68 @@ impl AdminStore for PostgresStore {
     }
 
     async fn forget_queue(&self, queue: &str) -> Result<bool, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.queue_forget).bind(queue);
-        Ok(!inner.rows(&inner.slow, query).await?.is_empty())
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.queue_forget).bind(queue);
+        Ok(!shared.rows(&shared.slow, query).await?.is_empty())
     }
 
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
-        diagnosis::blocked_keys(&self.inner, limit).await
+        diagnosis::blocked_keys(&self.shared, limit).await
     }
 
     async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError> {
-        limits::list(&self.inner).await
+        limits::list(&self.shared).await
     }
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
         let mut stats = Vec::new();
         if let Some(jobs) = self.jobs() {
             for queue in jobs.job_queues().await? {
-                stats.push(job_stats::of_queue(&self.inner, &queue).await?);
+                stats.push(job_stats::of_queue(&self.shared, &queue).await?);
             }
         }
         Ok(stats)
     }
 
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
-        diagnosis::sessions(&self.inner).await
+        diagnosis::sessions(&self.shared).await
     }
 
     async fn row_locks(&self) -> Result<Vec<RowLock>, StoreError> {
-        diagnosis::row_locks(&self.inner).await
+        diagnosis::row_locks(&self.shared).await
     }
 
     async fn postponed(&self, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
-        diagnosis::postponed(&self.inner, window).await
+        diagnosis::postponed(&self.shared, window).await
     }
 
     async fn outstanding(&self, queue: &str) -> Result<OutstandingWork, StoreError> {
-        diagnosis::outstanding(&self.inner, queue).await
+        diagnosis::outstanding(&self.shared, queue).await
     }
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
-        diagnosis::open_claims(&self.inner, overdue).await
+        diagnosis::open_claims(&self.shared, overdue).await
     }
 
     async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
-        diagnosis::held_queues(&self.inner).await
+        diagnosis::held_queues(&self.shared).await
     }
 
     async fn is_read_only(&self) -> Result<bool, StoreError> {
-        crate::diagnostics::is_read_only(&self.inner).await
+        crate::diagnostics::is_read_only(&self.shared).await
     }
 
     async fn setup_warnings(&self) -> Result<Vec<String>, StoreError> {
-        crate::diagnostics::setup_warnings(&self.inner).await
+        crate::diagnostics::setup_warnings(&self.shared).await
     }
 
     async fn advance_seq(&self, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
-        seq_counter::advance(&self.inner, advance).await
+        seq_counter::advance(&self.shared, advance).await
     }
 
     async fn tidy(&self) -> Result<bool, StoreError> {
-        let inner = &self.inner;
-        inner.boolean(&inner.slow, inner.query(&inner.statements.tidy)).await
+        let shared = &self.shared;
+        shared.boolean(&shared.slow, shared.query(&shared.statements.tidy)).await
     }
 }
 
@@ -287,7 +288,7 @@ fn matches_nothing(filter: &EventFilter) -> bool {
 
 /// Binds a filter and its limits to one of the search statements.
 fn search(
-    inner: &Inner,
+    shared: &Shared,
     statement: &SqlStr,
     filter: &EventFilter,
     window: i64,
@@ -299,7 +300,7 @@ fn search(
     let statuses: Vec<&str> =
         EventState::ALL.into_iter().filter(|state| filter.wants(*state)).map(EventState::status).collect();
     let (key_type, key_id) = filter.key_parts().unwrap_or_default();
-    inner
+    shared
         .query(statement)
         .bind(filter.queue.clone())
         .bind(names)
@@ -318,9 +319,9 @@ fn search(
         .bind(filter.before.map(|(_, seq)| seq))
 }
 
-async fn by_id(inner: &Inner, ids: &[Uuid]) -> Result<Vec<StoredEvent>, StoreError> {
-    let query = inner.query(&inner.statements.events_by_id).bind(ids);
-    read(&inner.rows(&inner.slow, query).await?, read_stored)
+async fn by_id(shared: &Shared, ids: &[Uuid]) -> Result<Vec<StoredEvent>, StoreError> {
+    let query = shared.query(&shared.statements.events_by_id).bind(ids);
+    read(&shared.rows(&shared.slow, query).await?, read_stored)
 }
 
 fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {

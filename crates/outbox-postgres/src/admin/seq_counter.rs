@@ -7,7 +7,7 @@ use sqlx::{Connection, Row};
 use tokio::time::{sleep, timeout};
 
 use crate::error::store_error;
-use crate::shared::Inner;
+use crate::shared::Shared;
 
 const MAX_LOCK_ATTEMPTS: u32 = 20;
 
@@ -15,14 +15,14 @@ const MAX_LOCK_ATTEMPTS: u32 = 20;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Advances the sequence, and returns its old and new values.
-pub(super) async fn advance(inner: &Inner, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
-    require_privileges(inner).await?;
-    inner.rows(&inner.slow, inner.query(&inner.statements.seq_advance_counters)).await?;
+pub(super) async fn advance(shared: &Shared, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
+    require_privileges(shared).await?;
+    shared.rows(&shared.slow, shared.query(&shared.statements.seq_advance_counters)).await?;
     // This scans the table, so it runs before the lock. Rows that are inserted meanwhile are covered by the sequence.
     let highest_seq =
-        inner.count(&inner.slow, inner.query(&inner.statements.seq_highest)).await?.cast_signed();
+        shared.count(&shared.slow, shared.query(&shared.statements.seq_highest)).await?.cast_signed();
     for _ in 0..MAX_LOCK_ATTEMPTS {
-        match advance_under_lock(inner, advance, highest_seq).await {
+        match advance_under_lock(shared, advance, highest_seq).await {
             Err(StoreError::Conflict(_)) => sleep(LOCK_RETRY_INTERVAL).await,
             result => return result,
         }
@@ -34,8 +34,8 @@ pub(super) async fn advance(inner: &Inner, advance: SeqAdvance) -> Result<(i64, 
     ))
 }
 
-async fn require_privileges(inner: &Inner) -> Result<(), StoreError> {
-    let rows = inner.rows(&inner.slow, inner.query(&inner.statements.seq_missing_privileges)).await?;
+async fn require_privileges(shared: &Shared) -> Result<(), StoreError> {
+    let rows = shared.rows(&shared.slow, shared.query(&shared.statements.seq_missing_privileges)).await?;
     let grants: Option<String> = rows.first().map_or(Ok(None), |row| row.try_get(0)).map_err(store_error)?;
     grants.map_or(Ok(()), |grants| {
         Err(StoreError::Unfit(format!(
@@ -45,22 +45,22 @@ async fn require_privileges(inner: &Inner) -> Result<(), StoreError> {
 }
 
 async fn advance_under_lock(
-    inner: &Inner,
+    shared: &Shared,
     advance: SeqAdvance,
     highest_seq: i64,
 ) -> Result<(i64, i64), StoreError> {
-    let mut pooled = inner.slow.acquire().await?;
+    let mut pooled = shared.slow.acquire().await?;
     let (deadline, connection) = (pooled.deadline(), pooled.connection());
     let transaction = async {
         let mut tx = connection.begin().await?;
-        inner.query(&inner.statements.seq_lock).execute(&mut *tx).await?;
+        shared.query(&shared.statements.seq_lock).execute(&mut *tx).await?;
         let counter: i64 =
-            inner.query(&inner.statements.seq_counter).fetch_one(&mut *tx).await?.try_get(0)?;
+            shared.query(&shared.statements.seq_counter).fetch_one(&mut *tx).await?.try_get(0)?;
         let target = advance.target(counter, highest_seq);
         if let Ok(target) = target
             && target > counter
         {
-            inner.query(&inner.statements.seq_set).bind(target).execute(&mut *tx).await?;
+            shared.query(&shared.statements.seq_set).bind(target).execute(&mut *tx).await?;
         }
         tx.commit().await?;
         Ok(target.map(|target| (counter, target)))

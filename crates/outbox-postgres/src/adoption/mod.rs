@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep};
 
 use self::script::{Script, Source, convert};
 use self::session::Transaction;
-use crate::cancel::Cancellations;
+use crate::connection::cancel::Cancellations;
+use crate::connection::server::Server;
 use crate::error::store_error;
 use crate::event::read_event;
-use crate::server::Server;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::read;
 
 /// How long to keep trying to lock the source table. Each attempt waits for one second.
@@ -33,14 +33,14 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Adopts tables.
 pub(crate) struct Adopter {
-    inner: Arc<Inner>,
+    shared: Arc<Shared>,
     server: Arc<Server>,
     cancellations: Cancellations,
 }
 
 impl Adopter {
-    pub(crate) fn new(inner: Arc<Inner>, server: Arc<Server>) -> Self {
-        Self { inner, server, cancellations: Cancellations::default() }
+    pub(crate) fn new(shared: Arc<Shared>, server: Arc<Server>) -> Self {
+        Self { shared, server, cancellations: Cancellations::default() }
     }
 
     /// Waits until the server has been asked to cancel the statements of any interrupted adoption.
@@ -49,16 +49,16 @@ impl Adopter {
     }
 
     async fn begin(&self) -> Result<Transaction<'_>, StoreError> {
-        let connection = self.server.connect(self.inner.quick.deadline()).await?;
+        let connection = self.server.connect(self.shared.quick.deadline()).await?;
         Transaction::begin(connection, self.cancellations.guard(&self.server)).await
     }
 
     async fn tables(&self, name: Option<&str>) -> Result<Vec<PgRow>, StoreError> {
-        let inner = &self.inner;
-        inner
+        let shared = &self.shared;
+        shared
             .rows(
-                &inner.slow,
-                inner.query(&inner.statements.adoption_tables).bind(name).bind(inner.schema.name()),
+                &shared.slow,
+                shared.query(&shared.statements.adoption_tables).bind(name).bind(shared.schema.name()),
             )
             .await
     }
@@ -105,7 +105,7 @@ impl Adopter {
             types.insert(*column, found.map_err(in_option(&format!("--map {column}")))?.unwrap_or_default());
         }
         transaction.end("rollback").await?;
-        Ok(Script::new(&self.inner.schema, source, mapping, &types))
+        Ok(Script::new(&self.shared.schema, source, mapping, &types))
     }
 
     /// Runs statements in a transaction, and starts over if they cannot get a lock on `table`. `waits_for_readers`
@@ -123,10 +123,11 @@ impl Adopter {
             if !matches!(result, Err(StoreError::Conflict(_))) {
                 return result;
             }
-            let inner = &self.inner;
-            let query = inner.query(&inner.statements.adoption_blockers).bind(table).bind(waits_for_readers);
+            let shared = &self.shared;
+            let query =
+                shared.query(&shared.statements.adoption_blockers).bind(table).bind(waits_for_readers);
             let blockers: Option<String> =
-                read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?.pop().flatten();
+                read(&shared.rows(&shared.slow, query).await?, |row| row.try_get(0))?.pop().flatten();
             let blockers = blockers.unwrap_or_else(|| "other transactions".to_owned());
             if Instant::now() >= give_up_at {
                 let advice = "end these transactions or stop the old poller, and try again";
@@ -161,7 +162,7 @@ impl Adopter {
 #[async_trait]
 impl AdoptionStore for Adopter {
     fn tasks_table(&self) -> String {
-        self.inner.schema.render("{schema}.outbox_tasks")
+        self.shared.schema.render("{schema}.outbox_tasks")
     }
 
     async fn source_table(&self, name: &str) -> Result<SourceTable, StoreError> {
@@ -259,18 +260,19 @@ impl AdoptionStore for Adopter {
     }
 
     async fn undo_adoption(&self, table: &str) -> Result<(), StoreError> {
-        let statements = script::undo(&self.inner.schema, table).map(|sql| (Counts::Nothing, sql));
+        let statements = script::undo(&self.shared.schema, table).map(|sql| (Counts::Nothing, sql));
         self.commit_with_lock(table, &statements, true).await.map(drop)
     }
 
     async fn adoptions(&self) -> Result<Vec<Adoption>, StoreError> {
-        let inner = &self.inner;
-        let exists = inner.query(&inner.statements.adoptions_exist).bind(inner.schema.name().to_owned());
-        if !inner.boolean(&inner.slow, exists).await? {
+        let shared = &self.shared;
+        let exists = shared.query(&shared.statements.adoptions_exist).bind(shared.schema.name().to_owned());
+        if !shared.boolean(&shared.slow, exists).await? {
             return Ok(Vec::new());
         }
-        let rows =
-            inner.rows(&inner.slow, inner.query(&inner.statements.adoptions).bind(TRIGGER_VERSION)).await?;
+        let rows = shared
+            .rows(&shared.slow, shared.query(&shared.statements.adoptions).bind(TRIGGER_VERSION))
+            .await?;
         read(&rows, |row| {
             let mut adoption = Adoption::new(FromRow::from_row(row)?);
             adoption.is_outdated = row.try_get("is_outdated")?;

@@ -5,7 +5,7 @@ use sqlx::postgres::{PgDatabaseError, PgRow};
 use sqlx::{AssertSqlSafe, PgConnection, Postgres, Row, raw_sql};
 
 use super::script::SETTINGS;
-use crate::cancel::CancelOnDrop;
+use crate::connection::cancel::CancelOnDrop;
 use crate::error::store_error;
 
 /// A stalled client must not keep the application's table locked. A large backlog may take long to copy.

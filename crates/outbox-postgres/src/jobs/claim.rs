@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::jobs::{
-    JobClaimer, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report, SNOOZED, poison,
+    JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, SNOOZED, poison,
 };
 use outbox_store::{Claimed, Claimer, Event, Ordering, Published, StoreError};
 use sqlx::postgres::PgRow;
@@ -17,11 +17,11 @@ use tracing::debug;
 
 use super::report;
 use super::take_backoff::TakeBackoff;
+use crate::claim::read_claim;
 use crate::claim::{ClaimResponse, PostgresClaimer};
 use crate::encoding::reject_escaped;
 use crate::error::store_error;
 use crate::event::read_event;
-use crate::read_claim;
 use crate::shared::PgQuery;
 use crate::wire::{millis, read, time_at};
 
@@ -53,16 +53,16 @@ impl JobClaimer for PostgresJobClaimer {
 
     async fn ack_and_claim(
         &mut self,
-        acks: &[(JobToken, Report)],
+        acks: &[(JobToken, JobReport)],
         requests: &[LeaseRequest],
         _defer_suspects: bool,
     ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
         // The statement does not convert the texts of acks for other encodings.
-        if !self.expects_jobs || !self.can_take() || !self.claimer.inner.quick.is_utf8() {
+        if !self.expects_jobs || !self.can_take() || !self.claimer.shared.quick.is_utf8() {
             return Ok(None);
         }
         let response = self.take(acks, requests).await?;
-        let replies = report::finish_acks(&self.claimer.inner, acks, &response.outcome).await?;
+        let replies = report::finish_acks(&self.claimer.shared, acks, &response.outcome).await?;
         let jobs = match self.read_taken(response).await {
             Ok(JobsClaimed::Jobs(jobs)) => jobs,
             Ok(_) => Vec::new(),
@@ -90,12 +90,12 @@ impl PostgresJobClaimer {
 
     async fn take(
         &mut self,
-        acks: &[(JobToken, Report)],
+        acks: &[(JobToken, JobReport)],
         requests: &[LeaseRequest],
     ) -> Result<ClaimResponse, StoreError> {
         let (ids, claims): (Vec<_>, Vec<_>) = acks.iter().map(|(token, _)| (token.id, token.claim)).unzip();
         let results: Vec<_> = acks.iter().map(|(_, report)| report.text()).collect();
-        let sql = self.claimer.inner.statements.take_jobs.clone();
+        let sql = self.claimer.shared.statements.take_jobs.clone();
         let response = self.run(sql, requests, |query| query.bind(ids).bind(claims).bind(results)).await;
         let response =
             response.and_then(|response| response.ok_or_else(|| store_error(sqlx::Error::RowNotFound)));
@@ -123,7 +123,7 @@ impl PostgresJobClaimer {
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
         self.backoff.record_general_claim();
-        let response = self.run(self.claimer.inner.statements.claim_jobs.clone(), requests, |query| {
+        let response = self.run(self.claimer.shared.statements.claim_jobs.clone(), requests, |query| {
             query
                 .bind(defer_suspects.then_some(i64::from(poison::SUSPECT_LOST_COUNT)))
                 .bind(millis(poison::deferral()))
@@ -148,9 +148,9 @@ impl PostgresJobClaimer {
         requests: &[LeaseRequest],
         bind: impl FnOnce(PgQuery) -> PgQuery,
     ) -> Result<Option<ClaimResponse>, StoreError> {
-        let (inner, policy) = (&self.claimer.inner, &self.claimer.policy);
+        let (shared, policy) = (&self.claimer.shared, &self.claimer.policy);
         let (is_ordered, keep) = (policy.ordering == Ordering::Key, policy.published == Published::Keep);
-        let workers: Vec<_> = requests.iter().map(|request| inner.storable(&request.worker)).collect();
+        let workers: Vec<_> = requests.iter().map(|request| shared.storable(&request.worker)).collect();
         let leases: Vec<_> = requests.iter().map(|request| millis(request.lease)).collect();
         let batch = u32::try_from(requests.len()).unwrap_or(u32::MAX);
         let response = self.claimer.run(sql, batch, false, |query| {
@@ -173,7 +173,7 @@ impl PostgresJobClaimer {
         tokens: &[i64],
         waited: impl Fn(i64, &Event) -> Option<Duration>,
     ) -> Result<JobsClaimed, StoreError> {
-        let rows = read_claim::jobs(&self.claimer.inner, &self.claimer.policy, tokens).await?;
+        let rows = read_claim::jobs(&self.claimer.shared, &self.claimer.policy, tokens).await?;
         self.decode(&rows.unwrap_or_default(), waited)
     }
 
@@ -185,7 +185,7 @@ impl PostgresJobClaimer {
     ) -> Result<JobsClaimed, StoreError> {
         let mut jobs = read(rows, |row| {
             let (_, mut event) = read_event(row)?;
-            if !self.claimer.inner.quick.is_utf8() {
+            if !self.claimer.shared.quick.is_utf8() {
                 reject_escaped(&mut event);
             }
             let token = row.try_get("job_token")?;

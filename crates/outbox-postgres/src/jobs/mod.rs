@@ -8,27 +8,27 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outbox_store::jobs::{
-    FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
+    FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, PolicyChange, Reply,
 };
 use outbox_store::{JobPolicy, StoreError};
 use sqlx::Row;
 
 use crate::claim::PostgresClaimer;
-use crate::idle_poller::IdlePoller;
+use crate::claim::idle_poller::IdlePoller;
 use crate::limits;
-use crate::shared::Inner;
+use crate::shared::Shared;
 use crate::wire::read;
 
 pub(crate) struct Jobs {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) idle_poller: Arc<IdlePoller>,
 }
 
 #[async_trait]
 impl JobStore for Jobs {
     async fn job_queues(&self) -> Result<Vec<JobQueue>, StoreError> {
-        let inner = &self.inner;
-        let rows = inner.rows(&inner.quick, inner.query(&inner.statements.job_queues)).await?;
+        let shared = &self.shared;
+        let rows = shared.rows(&shared.quick, shared.query(&shared.statements.job_queues)).await?;
         read(&rows, |row| Ok(JobQueue::new(row.try_get(0)?, row.try_get(1)?)))
     }
 
@@ -38,16 +38,16 @@ impl JobStore for Jobs {
         expected: Option<&str>,
         policy: Option<&JobPolicy>,
     ) -> Result<PolicyChange, StoreError> {
-        let inner = &self.inner;
-        inner.register_queues(&[queue]).await?;
-        let query = inner
-            .query(&inner.statements.job_policy_replace)
+        let shared = &self.shared;
+        shared.register_queues(&[queue]).await?;
+        let query = shared
+            .query(&shared.statements.job_policy_replace)
             .bind(queue)
             .bind(expected)
             .bind(policy.map(JobPolicy::to_json))
             .bind(policy.is_some_and(|policy| policy.changes_ordering(expected)));
         let query = limits::bind(query, policy.map(JobPolicy::limits).unwrap_or_default());
-        let rows = inner.rows(&inner.quick, query).await?;
+        let rows = shared.rows(&shared.quick, query).await?;
         Ok(match read(&rows, |row| Ok((row.try_get("running")?, row.try_get("replaced")?)))?[..] {
             [(true, _)] => PolicyChange::JobsRunning,
             [(_, true)] => PolicyChange::Applied,
@@ -59,22 +59,22 @@ impl JobStore for Jobs {
         let policy = queue.policy()?;
         let has_limit_per_key = policy.max_in_flight_per_key.is_some();
         let policy = Arc::new(policy.for_queue(&queue.name));
-        let claimer = PostgresClaimer::new(Arc::clone(&self.inner), Arc::clone(&self.idle_poller), policy);
+        let claimer = PostgresClaimer::new(Arc::clone(&self.shared), Arc::clone(&self.idle_poller), policy);
         Ok(Box::new(claim::PostgresJobClaimer::new(claimer, queue.policy_json.clone(), has_limit_per_key)))
     }
 
-    async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {
-        report::record(&self.inner, reports).await
+    async fn report(&self, reports: &[(JobToken, JobReport)]) -> Result<Vec<Reply>, StoreError> {
+        report::record(&self.shared, reports).await
     }
 
     async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, StoreError> {
-        let inner = &self.inner;
+        let shared = &self.shared;
         let limit = i32::try_from(limit).unwrap_or(i32::MAX);
-        let query = inner.query(&inner.statements.jobs_take_acked).bind(queue).bind(limit);
-        read(&inner.rows(&inner.quick, query).await?, report::read_finished)
+        let query = shared.query(&shared.statements.jobs_take_acked).bind(queue).bind(limit);
+        read(&shared.rows(&shared.quick, query).await?, report::read_finished)
     }
 
     fn quoted_schema(&self) -> Option<String> {
-        Some(self.inner.schema.render("{schema}"))
+        Some(self.shared.schema.render("{schema}"))
     }
 }

@@ -3,18 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_store::jobs::{FinishedJob, JobQueue, JobStatus, JobToken, Reply, Report};
+use outbox_store::jobs::{FinishedJob, JobQueue, JobReport, JobStatus, JobToken, Reply};
 use outbox_store::{JobPolicy, Ordering, StoreError, Verdict};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 
 use crate::encoding::to_ascii;
 use crate::error::{decode_error, store_error};
-use crate::shared::{Inner, PgQuery};
+use crate::shared::{PgQuery, Shared};
 use crate::wire::{millis, read};
 
-pub(super) async fn record(inner: &Inner, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {
-    let mut batch = Batch { inner, reports, replies: vec![None; reports.len()] };
+pub(super) async fn record(
+    shared: &Shared,
+    reports: &[(JobToken, JobReport)],
+) -> Result<Vec<Reply>, StoreError> {
+    let mut batch = Batch { shared, reports, replies: vec![None; reports.len()] };
     batch.heartbeat().await?;
     batch.ack().await?;
     batch.finish().await
@@ -22,11 +25,11 @@ pub(super) async fn record(inner: &Inner, reports: &[(JobToken, Report)]) -> Res
 
 /// Returns the replies to the acks of `take_jobs.sql`, given its outcome row.
 pub(super) async fn finish_acks(
-    inner: &Inner,
-    acks: &[(JobToken, Report)],
+    shared: &Shared,
+    acks: &[(JobToken, JobReport)],
     outcome: &PgRow,
 ) -> Result<Vec<Reply>, StoreError> {
-    let mut batch = Batch { inner, reports: acks, replies: vec![None; acks.len()] };
+    let mut batch = Batch { shared, reports: acks, replies: vec![None; acks.len()] };
     for (n, job) in read_taken_acks(outcome).map_err(store_error)? {
         batch.replies[n as usize - 1] = Some(job.into());
     }
@@ -35,8 +38,8 @@ pub(super) async fn finish_acks(
 
 /// The reports of one call, and the replies that are known so far.
 struct Batch<'a> {
-    inner: &'a Inner,
-    reports: &'a [(JobToken, Report)],
+    shared: &'a Shared,
+    reports: &'a [(JobToken, JobReport)],
     replies: Vec<Option<Reply>>,
 }
 
@@ -55,7 +58,7 @@ impl Batch<'_> {
     }
 
     /// Returns the indices of the matching reports that have no reply yet, or `None` if there are none.
-    fn unanswered(&self, matches: impl Fn(&Report) -> bool) -> Option<Vec<usize>> {
+    fn unanswered(&self, matches: impl Fn(&JobReport) -> bool) -> Option<Vec<usize>> {
         let is_wanted = |&index: &usize| self.replies[index].is_none() && matches(&self.reports[index].1);
         let indices: Vec<_> = (0..self.reports.len()).filter(is_wanted).collect();
         (!indices.is_empty()).then_some(indices)
@@ -65,7 +68,7 @@ impl Batch<'_> {
     fn query(&self, sql: &SqlStr, indices: &[usize]) -> PgQuery {
         let tokens = indices.iter().map(|&index| self.reports[index].0);
         let (ids, claims): (Vec<_>, Vec<_>) = tokens.map(|token| (token.id, token.claim)).unzip();
-        self.inner.query(sql).bind(ids).bind(claims)
+        self.shared.query(sql).bind(ids).bind(claims)
     }
 
     /// Runs a query whose last parameter is the texts of the given reports.
@@ -74,21 +77,21 @@ impl Batch<'_> {
         query: impl Fn() -> PgQuery,
         mut texts: Vec<Option<String>>,
     ) -> Result<Vec<PgRow>, StoreError> {
-        let pool = &self.inner.quick;
-        match self.inner.rows(pool, query().bind(&texts)).await {
+        let pool = &self.shared.quick;
+        match self.shared.rows(pool, query().bind(&texts)).await {
             // A text may have characters that the database's encoding lacks.
             Err(StoreError::Failed(_)) if !pool.is_utf8() => {
                 texts.iter_mut().flatten().for_each(|text| *text = to_ascii(text));
-                self.inner.rows(pool, query().bind(&texts)).await
+                self.shared.rows(pool, query().bind(&texts)).await
             }
             result => result,
         }
     }
 
     async fn heartbeat(&mut self) -> Result<(), StoreError> {
-        let Some(indices) = self.unanswered(|report| *report == Report::Heartbeat) else { return Ok(()) };
-        let query = self.query(&self.inner.statements.jobs_heartbeat, &indices);
-        let rows = self.inner.rows(&self.inner.quick, query).await?;
+        let Some(indices) = self.unanswered(|report| *report == JobReport::Heartbeat) else { return Ok(()) };
+        let query = self.query(&self.shared.statements.jobs_heartbeat, &indices);
+        let rows = self.shared.rows(&self.shared.quick, query).await?;
         for (index, status) in indices.into_iter().zip(read(&rows, read_status)?) {
             self.replies[index] = Some(status.into());
         }
@@ -96,12 +99,12 @@ impl Batch<'_> {
     }
 
     async fn ack(&mut self) -> Result<(), StoreError> {
-        let Some(indices) = self.unanswered(|report| matches!(report, Report::Ack { .. })) else {
+        let Some(indices) = self.unanswered(|report| matches!(report, JobReport::Ack { .. })) else {
             return Ok(());
         };
         let results = indices.iter().map(|&index| self.reports[index].1.text()).collect();
         let rows =
-            self.run_with_texts(|| self.query(&self.inner.statements.jobs_ack, &indices), results).await?;
+            self.run_with_texts(|| self.query(&self.shared.statements.jobs_ack, &indices), results).await?;
         for (n, job) in read(&rows, read_acked)?.into_iter().flatten() {
             self.replies[indices[n as usize - 1]] = Some(job.into());
         }
@@ -112,8 +115,8 @@ impl Batch<'_> {
     async fn settle_rest(&mut self) -> Result<(), StoreError> {
         let Some(indices) = self.unanswered(|_| true) else { return Ok(()) };
         let rows = self
-            .inner
-            .rows(&self.inner.quick, self.query(&self.inner.statements.jobs_read, &indices))
+            .shared
+            .rows(&self.shared.quick, self.query(&self.shared.statements.jobs_read, &indices))
             .await?;
         let jobs = read(&rows, |row| {
             let max_retries =
@@ -159,7 +162,7 @@ impl Batch<'_> {
         }
         let resets: Vec<_> = indices.iter().map(|&index| self.reports[index].1.resets_lost_count()).collect();
         let query = || {
-            self.query(&self.inner.statements.jobs_settle, &indices)
+            self.query(&self.shared.statements.jobs_settle, &indices)
                 .bind(policy.ordering == Ordering::Key)
                 .bind(policy.for_queue(queue).failed_blocks_key())
                 .bind(&kinds)

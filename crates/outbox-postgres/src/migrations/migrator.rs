@@ -8,12 +8,12 @@ use outbox_store::StoreError;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Postgres, Row, raw_sql};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::infer_applied;
 use super::list::{Index, MIGRATIONS, Migration};
 use super::{script, state};
-use crate::adopt_schema;
-use crate::cancel::Cancellations;
+use crate::connection::cancel::Cancellations;
+use crate::connection::server::Server;
 use crate::error::{store_error, timed_out};
-use crate::server::Server;
 use crate::sql::Schema;
 
 /// Time between attempts to take the migration lock while another process holds it.
@@ -108,7 +108,7 @@ impl Migrator {
         }
         let applied = state::applied(connection, &self.schema).await?;
         let copied = if applied.is_empty() && exists.tasks_table {
-            adopt_schema::versions(connection, &self.schema).await?
+            infer_applied::versions(connection, &self.schema).await?
         } else {
             Vec::new()
         };

@@ -1,5 +1,6 @@
 //! Defines, applies and prints the schema migrations. `migrations/README.md` explains how to add one.
 
+mod infer_applied;
 mod list;
 mod migrator;
 mod script;

@@ -7,12 +7,13 @@ use outbox_store::StoreError;
 use outbox_tests::postgres::{Options, Postgres, shared, until_true};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
+use super::infer_applied;
 use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES};
 use super::migrator::Migrator;
 use super::script;
-use crate::server::Server;
+use crate::PostgresOptions;
+use crate::connection::server::Server;
 use crate::sql::Schema;
-use crate::{PostgresOptions, adopt_schema};
 
 #[test]
 fn versions_are_consecutive() {
@@ -23,7 +24,7 @@ fn versions_are_consecutive() {
 #[test]
 fn every_sql_migration_has_a_marker() {
     let versions = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
-    assert!(versions.eq(adopt_schema::MARKERS.iter().map(|(version, _)| *version)));
+    assert!(versions.eq(infer_applied::MARKERS.iter().map(|(version, _)| *version)));
 }
 
 const WITH_INDEX: &[Migration] = &[

@@ -2,12 +2,12 @@
 
 use anyhow::anyhow;
 use outbox_admin::format::{counted, number};
-use outbox_admin::input::hints::suggestion;
 use outbox_admin::status::job_json::{queue_json, worker_json};
 use outbox_admin::status::job_queue::JobQueueView;
 use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
 use outbox_admin::status::view::View;
 use outbox_admin::why::job::work_command;
+use outbox_runtime::hints::suggestion;
 
 use super::database;
 use super::failure::Failure;

@@ -2,8 +2,8 @@
 
 use outbox_admin::access::{admin, unless_blocked};
 use outbox_admin::format::{duration, number, timestamp};
-use outbox_runtime::process::status::WORKERS_SINK;
-use outbox_runtime::process::status::{RelayState, RelayView};
+use outbox_runtime::status::WORKERS_SINK;
+use outbox_runtime::status::{RelayState, RelayView};
 use serde_json::json;
 
 use super::database;

@@ -72,12 +72,12 @@ pub(super) async fn run(
     let on_token_check = move |error| health.set_worker_api(error);
     let worker_api = worker_api
         .map(|bound| {
-            WorkerApi::start(bound, relay.worker_backend(), queues, on_token_check, shutdown.clone())
+            WorkerApi::start(bound, relay.worker_api_state(), queues, on_token_check, shutdown.clone())
         })
         .transpose()?;
     let is_replaceable = owner.is_some() && settings.store.database.may_come_up();
     if let (Some(Owner { on_ready, .. }), Some(WorkerApi { address, .. })) = (owner, &worker_api) {
-        let (dispatcher, address) = (relay.worker_backend().dispatcher, *address);
+        let (dispatcher, address) = (relay.worker_api_state().dispatcher, *address);
         tokio::spawn(async move {
             dispatcher.wait().await;
             on_ready(address);

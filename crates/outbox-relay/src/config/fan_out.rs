@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use outbox_admin::input::hints::closest;
 use outbox_routing::{FanOutSettings, FanOutTarget, Filter, deleting_job_queue};
+use outbox_runtime::hints::closest;
 use outbox_store::{OnFailed, Ordering, Published};
 
 use super::format::{FileConfig, FilterText, OnUnmatched, QueueOptions};

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use figment::error::{Error, Kind as ErrorKind};
 use figment::value::Value;
-use outbox_admin::input::hints::{closest, quoted, suggestion};
+use outbox_runtime::hints::{closest, quoted, suggestion};
 use outbox_sinks::secret;
 use serde::de::DeserializeOwned;
 

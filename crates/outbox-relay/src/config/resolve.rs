@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
-use outbox_admin::input::hints::{closest, quoted, suggestion};
 use outbox_admin::status::view::Configured;
+use outbox_runtime::hints::{closest, quoted, suggestion};
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_runtime::settings::{
     alert_time_problems, backoff_problems, burst_problem, host_and_pid, name_problem, per_key_problem,

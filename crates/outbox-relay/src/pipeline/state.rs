@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use outbox_runtime::jobs::dispatch::Dispatcher;
-use outbox_runtime::process::status::Polled;
+use outbox_runtime::process::Polled;
 use outbox_store::Store;
 use outbox_tracing::Tracer;
 use parking_lot::Mutex;

@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::connection::{self, IdleTimer};
 use super::limits::Limits;
-use crate::process::log_limit::LogLimit;
+use crate::log_limit::LogLimit;
 
 /// A connection is not closed for a newer one until it has been idle this long, so that its request can arrive.
 const MIN_IDLE_TIME: Duration = Duration::from_millis(100);

@@ -5,7 +5,7 @@ use outbox_store::limits::QueueLimits;
 use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
 use tracing::info;
 
-use crate::process::status::{self, Consumer};
+use crate::status::{self, Consumer};
 
 /// The name that the audit log uses for a change of policy or limits.
 pub const POLICY_ACTION: &str = "policy";
@@ -50,7 +50,11 @@ impl<'a> Policies<'a> {
     }
 
     /// Returns the queue's stored policy. If it has none, `fallback` is stored first.
-    pub(super) async fn adopt(&self, queue: &str, fallback: &JobPolicy) -> Result<JobQueue, StoreError> {
+    pub(super) async fn read_or_store(
+        &self,
+        queue: &str,
+        fallback: &JobPolicy,
+    ) -> Result<JobQueue, StoreError> {
         loop {
             if let Some(stored) = self.stored(queue).await? {
                 return stored.policy().map(|_| stored);

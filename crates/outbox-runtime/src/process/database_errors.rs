@@ -6,7 +6,7 @@ use std::time::Duration;
 use outbox_store::{StoreError, storable};
 use tokio::time::Instant;
 
-use super::status::DatabaseErrorReport;
+use crate::status::DatabaseErrorReport;
 
 /// The name that heartbeats store for a failing claim.
 pub const CLAIMING: &str = "claiming";

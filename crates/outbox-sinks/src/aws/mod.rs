@@ -12,7 +12,7 @@ mod errors;
 mod message;
 mod publish;
 mod region;
-mod schedule;
+mod request_groups;
 mod service;
 #[cfg(feature = "sns")]
 pub(crate) mod sns;
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use self::config::Options;
 use self::connection::Connection;
 use self::region::SinkRegion;
-use self::schedule::MAX_ENTRIES;
+use self::request_groups::MAX_ENTRIES;
 use self::service::Service;
 use crate::answer::answers;
 use crate::reload::Reloading;

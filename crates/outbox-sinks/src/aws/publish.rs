@@ -11,7 +11,7 @@ use super::Aws;
 use super::connection::Connection;
 use super::errors::Failure;
 use super::message::Entry;
-use super::schedule::{Request, Schedule};
+use super::request_groups::{Request, RequestGroups};
 use super::service::{EntryResult, Service};
 use crate::batch::destination;
 use crate::error::Unsendable;
@@ -34,25 +34,25 @@ struct Response {
 impl<S: Service> Aws<S> {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let connection = self.connection.get();
-        let mut schedule = Schedule::new(batch, progress.is_ordered());
+        let mut groups = RequestGroups::new(batch, progress.is_ordered());
         let mut in_flight = FuturesUnordered::new();
         let (mut used_slots, mut is_unavailable) = (0, false);
         loop {
             while used_slots < self.concurrency
                 && !is_unavailable
                 && !progress.is_over()
-                && let Some(request) = schedule.next(self.max_message_bytes, |message| self.encode(message))
+                && let Some(request) = groups.next(self.max_message_bytes, |message| self.encode(message))
             {
                 let connection = &*connection;
                 used_slots += self.slots(&request);
                 in_flight.push(async move { (self.send(connection, &request, progress).await, request) });
             }
-            let Some((response, request)) = in_flight.next().await else { return schedule.into_reports() };
+            let Some((response, request)) = in_flight.next().await else { return groups.into_reports() };
             used_slots -= self.slots(&request);
             let Some(Response { sent, result }) = response else { continue };
             let kind = result.as_ref().err().map(Failure::kind);
             if matches!(kind, Some(ErrorKind::Message | ErrorKind::Content)) && request.entries.len() > 1 {
-                schedule.isolate(request);
+                groups.isolate(request);
                 continue;
             }
             let (scope, subject) = if matches!(kind, Some(ErrorKind::Sink | ErrorKind::Authentication)) {
@@ -68,7 +68,7 @@ impl<S: Service> Aws<S> {
                 } else {
                     progress.failed(&batch[index], &report);
                 }
-                schedule.record(index, report);
+                groups.record(index, report);
             }
         }
     }

@@ -14,7 +14,7 @@ mod message;
 mod partition;
 mod properties;
 mod publish;
-mod schedule;
+mod send_order;
 
 use std::borrow::Cow;
 use std::collections::HashMap;

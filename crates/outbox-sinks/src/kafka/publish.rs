@@ -6,7 +6,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::{Event, PooledProducer};
-use super::schedule::{ProducerErrors, Schedule, fatal_send_error};
+use super::send_order::{ProducerErrors, SendOrder, fatal_send_error};
 use super::{Kafka, Topic, check};
 use crate::{ErrorKind, Message, Progress, Report};
 
@@ -20,35 +20,35 @@ const UNKNOWN_TOPIC_GRACE_PERIOD: Duration = Duration::from_secs(2);
 impl Kafka {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let began = Instant::now();
-        let mut schedule = Schedule::new(batch, self.records.clone(), began);
+        let mut order = SendOrder::new(batch, self.records.clone(), began);
         let left = progress.deadline().saturating_duration_since(began);
         let Some(first) = batch.first().filter(|_| !progress.is_over()) else {
-            return schedule.reports(&ProducerErrors::default());
+            return order.reports(&ProducerErrors::default());
         };
         let mut producer = match self.pool.checkout(first.queue, left) {
             Ok(producer) => producer,
             Err(error) => {
-                schedule.refuse_all(&error.into());
-                return schedule.reports(&ProducerErrors::default());
+                order.refuse_all(&error.into());
+                return order.reports(&ProducerErrors::default());
             }
         };
         let end = producer.end(progress.deadline());
-        self.look_up_topics(&mut schedule, &mut producer, end).await;
-        let fatal = send(&mut schedule, &mut producer, progress, end).await;
-        self.mark_stale_topics(&schedule);
+        self.look_up_topics(&mut order, &mut producer, end).await;
+        let fatal = send(&mut order, &mut producer, progress, end).await;
+        self.mark_stale_topics(&order);
         let connect_failed = producer.connect_failed_since(began);
-        schedule.reports(&ProducerErrors { fatal, last_error: producer.last_error(), connect_failed })
+        order.reports(&ProducerErrors { fatal, last_error: producer.last_error(), connect_failed })
     }
 
     /// Looks up topics that are uncached or stale, so that messages for a missing topic fail early instead of
     /// timing out.
     async fn look_up_topics(
         &self,
-        schedule: &mut Schedule<'_>,
+        order: &mut SendOrder<'_>,
         producer: &mut PooledProducer<'_>,
         end: Instant,
     ) {
-        for topic in schedule.topics() {
+        for topic in order.topics() {
             let known = self.topics().get(topic).copied();
             if known.is_some_and(|known| !known.is_stale) {
                 continue;
@@ -69,15 +69,15 @@ impl Kafka {
                     if send_error.about == ErrorKind::Place {
                         self.topics().remove(topic);
                     }
-                    schedule.refuse_topic(topic, &send_error);
+                    order.refuse_topic(topic, &send_error);
                 }
             }
         }
     }
 
-    fn mark_stale_topics(&self, schedule: &Schedule<'_>) {
+    fn mark_stale_topics(&self, order: &SendOrder<'_>) {
         let mut topics = self.topics();
-        for topic in schedule.stale_topics() {
+        for topic in order.stale_topics() {
             if let Some(topic) = topics.get_mut(topic) {
                 topic.is_stale = true;
             }
@@ -89,20 +89,20 @@ impl Kafka {
 ///
 /// No message is in flight when this function returns. Returns the producer's fatal error, if any.
 async fn send(
-    schedule: &mut Schedule<'_>,
+    order: &mut SendOrder<'_>,
     producer: &mut PooledProducer<'_>,
     progress: &Progress,
     end: Instant,
 ) -> Option<String> {
     loop {
-        let in_time = enqueue_ready(schedule, producer, progress, end);
+        let in_time = enqueue_ready(order, producer, progress, end);
         if in_time && producer.outstanding() == 0 {
             return None;
         }
         let event = if in_time { timeout_at(end, producer.event()).await.ok() } else { None };
         let fatal = match event {
             Some(Event::Report(report)) => {
-                if let Some((index, report)) = schedule.report(report) {
+                if let Some((index, report)) = order.report(report) {
                     progress.accepted(index, report);
                 }
                 None
@@ -110,13 +110,13 @@ async fn send(
             Some(Event::AuthFailed(_)) => None,
             Some(Event::Fatal(error)) => Some(error),
             None => {
-                purge(schedule, producer).await;
+                purge(order, producer).await;
                 return None;
             }
         };
         if fatal.is_some() {
             producer.retire();
-            purge(schedule, producer).await;
+            purge(order, producer).await;
             return fatal;
         }
     }
@@ -124,7 +124,7 @@ async fn send(
 
 /// Enqueues the messages that are ready to send. Returns `false` if the deadline has passed.
 fn enqueue_ready(
-    schedule: &mut Schedule<'_>,
+    order: &mut SendOrder<'_>,
     producer: &mut PooledProducer<'_>,
     progress: &Progress,
     end: Instant,
@@ -138,16 +138,16 @@ fn enqueue_ready(
             // Stop sending, but keep waiting for messages that are in flight.
             return true;
         }
-        let Some((index, topic, message)) = schedule.next() else { return true };
-        match producer.send(index, topic, &schedule.records.key(message), message) {
-            Ok(()) => schedule.sent(index, now),
+        let Some((index, topic, message)) = order.next() else { return true };
+        match producer.send(index, topic, &order.records.key(message), message) {
+            Ok(()) => order.sent(index, now),
             Err(Code::QueueFull) if producer.outstanding() > 0 => {
-                schedule.requeue(index);
+                order.requeue(index);
                 return true;
             }
             Err(Code::Fatal) => {
                 producer.retire();
-                schedule.reject(index, fatal_send_error(&producer.fatal()));
+                order.reject(index, fatal_send_error(&producer.fatal()));
             }
             Err(code) => {
                 // Any error other than an oversized message suggests that the producer is unusable or has
@@ -155,7 +155,7 @@ fn enqueue_ready(
                 if code != Code::MessageSizeTooLarge {
                     producer.retire();
                 }
-                schedule.enqueue_failed(index, code);
+                order.enqueue_failed(index, code);
             }
         }
     }
@@ -163,7 +163,7 @@ fn enqueue_ready(
 
 /// Removes unacknowledged messages from the producer and waits for their delivery reports. If left in the
 /// producer, these messages could reach the broker after a later batch.
-async fn purge(schedule: &mut Schedule<'_>, producer: &mut PooledProducer<'_>) {
+async fn purge(order: &mut SendOrder<'_>, producer: &mut PooledProducer<'_>) {
     if producer.outstanding() == 0 {
         return;
     }
@@ -172,11 +172,11 @@ async fn purge(schedule: &mut Schedule<'_>, producer: &mut PooledProducer<'_>) {
     while producer.outstanding() > 0 {
         match timeout_at(end, producer.event()).await {
             Ok(Event::Report(report)) => {
-                schedule.report(report);
+                order.report(report);
             }
             Ok(_) => {}
             Err(_) => break,
         }
     }
-    schedule.time_out_pending();
+    order.time_out_pending();
 }

@@ -7,8 +7,8 @@ use outbox_store::{BlockedKey, EventState, OpenClaims, OutstandingRow, Outstandi
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 
+use crate::claim::keys::RawText;
 use crate::error::Error;
-use crate::keys::RawText;
 use crate::rows::{self, query_all};
 use crate::stats::queues;
 

@@ -12,8 +12,8 @@ use rusqlite::{Connection, Row, params};
 use uuid::Uuid;
 
 use super::job_stats;
+use crate::claim::keys::RawText;
 use crate::error::Error;
-use crate::keys::RawText;
 use crate::rows::{self, INFINITY, optional_date, query_all, timestamp};
 use crate::stats::queues;
 

@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::jobs::{JobClaimer, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report, poison};
+use outbox_store::jobs::{
+    JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
+};
 use outbox_store::{Claimed, Claimer, Ordering, Published, QueuePolicy, StoreError};
 use rusqlite::{Connection, params};
 
 use super::{policy, report};
 use crate::claim::SqliteClaimer;
-use crate::claim_plan::BatchLimits;
+use crate::claim::merge::merge_duplicates;
+use crate::claim::plan::BatchLimits;
+use crate::claim::select::{Selection, select};
 use crate::error::Error;
-use crate::merge::merge_duplicates;
 use crate::rows;
-use crate::select::{Selection, select};
 
 pub(crate) struct SqliteJobClaimer {
     pub(crate) claimer: SqliteClaimer,
@@ -37,7 +39,7 @@ impl JobClaimer for SqliteJobClaimer {
 
     async fn ack_and_claim(
         &mut self,
-        acks: &[(JobToken, Report)],
+        acks: &[(JobToken, JobReport)],
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
@@ -57,7 +59,7 @@ impl SqliteJobClaimer {
     /// Records the acks, if any, and claims jobs in one write transaction.
     async fn run(
         &mut self,
-        acks: &[(JobToken, Report)],
+        acks: &[(JobToken, JobReport)],
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<(Vec<Reply>, JobsClaimed), StoreError> {
@@ -82,7 +84,7 @@ impl SqliteJobClaimer {
             if defer_suspects {
                 let suspects = jobs.extract_if(.., |job| job.event.lost_count >= poison::SUSPECT_LOST_COUNT);
                 let snoozes =
-                    suspects.map(|job| (job.token, Report::Snooze { delay: Some(poison::deferral()) }));
+                    suspects.map(|job| (job.token, JobReport::Snooze { delay: Some(poison::deferral()) }));
                 report::record(conn, &snoozes.collect::<Vec<_>>())?;
             }
             Ok((replies, jobs.into(), has_more))

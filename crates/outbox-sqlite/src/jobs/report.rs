@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outbox_store::jobs::{
-    DETAILS_SEPARATOR, FinishedJob, JobQueue, JobStatus, JobToken, Reply, Report, SNOOZED,
+    DETAILS_SEPARATOR, FinishedJob, JobQueue, JobReport, JobStatus, JobToken, Reply, SNOOZED,
 };
 use outbox_store::{QueuePolicy, Verdict};
 use rusqlite::{Connection, Row, params};
@@ -34,7 +34,7 @@ struct Ended {
     receipts: Map<String, Value>,
 }
 
-pub(crate) fn record(conn: &Connection, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, Error> {
+pub(crate) fn record(conn: &Connection, reports: &[(JobToken, JobReport)]) -> Result<Vec<Reply>, Error> {
     let (now, mut ended) = (rows::now(conn)?, Ended::default());
     let mut replies = Vec::with_capacity(reports.len());
     for (token, report) in reports {
@@ -50,7 +50,7 @@ pub(crate) fn record(conn: &Connection, reports: &[(JobToken, Report)]) -> Resul
 fn record_one(
     conn: &Connection,
     token: JobToken,
-    report: &Report,
+    report: &JobReport,
     now: i64,
     ended: &mut Ended,
 ) -> Result<Reply, Error> {
@@ -62,7 +62,7 @@ fn record_one(
         read_claim,
     )?;
     let Some(mut claim) = found.pop() else {
-        let is_repeated_ack = matches!(report, Report::Ack { .. })
+        let is_repeated_ack = matches!(report, JobReport::Ack { .. })
             && conn
                 .prepare_cached(
                     "SELECT 1 FROM outbox_tasks WHERE id = ?2 AND claim_token = -?1 AND status = 'PUBLISHED'",
@@ -71,20 +71,20 @@ fn record_one(
         return Ok(if is_repeated_ack { JobStatus::Ok } else { JobStatus::Lost }.into());
     };
     if claim.is_cancelled {
-        if *report != Report::Heartbeat {
+        if *report != JobReport::Heartbeat {
             ended.claims.insert(token.claim);
         }
         return Ok(JobStatus::Cancelled.into());
     }
     match report {
-        Report::Heartbeat => {
+        JobReport::Heartbeat => {
             conn.prepare_cached("UPDATE outbox_claims SET lease_until = ?2 WHERE token = ?1")?
                 .execute([token.claim, claim.renewed_until])?;
             conn.prepare_cached("UPDATE outbox_tasks SET available_at = ?2 WHERE seq = ?1")?
                 .execute([claim.seq, claim.renewed_until])?;
             return Ok(JobStatus::Ok.into());
         }
-        Report::Ack { .. } => {
+        JobReport::Ack { .. } => {
             ended.claims.insert(token.claim);
             if claim.keep {
                 ended.receipts.insert(claim.seq.to_string(), report.text().into());

@@ -14,7 +14,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outbox_store::adoption::AdoptionStore;
 use outbox_store::jobs::{
-    FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
+    FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, PolicyChange, Reply,
 };
 use outbox_store::limits::{LimitedQueue, QueueLimits};
 use outbox_store::routing::RoutingStore;
@@ -413,9 +413,9 @@ impl JobStore for SqliteStore {
         }))
     }
 
-    async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {
+    async fn report(&self, reports: &[(JobToken, JobReport)]) -> Result<Vec<Reply>, StoreError> {
         let reports = reports.to_vec();
-        let has_heartbeat = reports.iter().any(|(_, report)| *report == Report::Heartbeat);
+        let has_heartbeat = reports.iter().any(|(_, report)| *report == JobReport::Heartbeat);
         let record = move |conn: &Transaction<'_>| jobs::report::record(conn, &reports);
         if has_heartbeat {
             // A worker on another machine relies on its new lease even if this one loses power.

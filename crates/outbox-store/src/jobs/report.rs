@@ -12,7 +12,7 @@ pub const SNOOZED: &str = "snoozed by the worker";
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Report {
+pub enum JobReport {
     /// The job is still running. Its lease restarts.
     Heartbeat,
     /// The job has succeeded.
@@ -37,21 +37,21 @@ pub enum Report {
     /// A snooze that the job itself has requested. It also resets `lost_count`, because the job has run without crashing
     /// its worker.
     RequestedSnooze {
-        /// The same as for [`Report::Snooze`].
+        /// The same as for [`JobReport::Snooze`].
         delay: Option<Duration>,
     },
-    /// A snooze with a reason. Create it with [`Report::snooze`].
+    /// A snooze with a reason. Create it with [`JobReport::snooze`].
     SnoozeWithReason {
-        /// The same as for [`Report::Snooze`].
+        /// The same as for [`JobReport::Snooze`].
         delay: Option<Duration>,
         /// One line of text to store in the job's history.
         reason: String,
-        /// Whether this is a [`Report::RequestedSnooze`] in other respects.
+        /// Whether this is a [`JobReport::RequestedSnooze`] in other respects.
         is_requested: bool,
     },
 }
 
-impl Report {
+impl JobReport {
     /// Returns the job to its queue without a delay.
     pub const REQUEUE: Self = Self::Snooze { delay: Some(Duration::ZERO) };
 
@@ -190,7 +190,7 @@ impl FinishedJob {
     }
 }
 
-/// The store's reply to a [`Report`].
+/// The store's reply to a [`JobReport`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reply {

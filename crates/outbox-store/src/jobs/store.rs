@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::lease::{JobsClaimed, LeaseRequest, LeasedJob};
 use super::policy::{JobPolicy, JobQueue, PolicyChange};
-use super::report::{FinishedJob, Reply, Report};
+use super::report::{FinishedJob, JobReport, Reply};
 use super::token::JobToken;
 use crate::StoreError;
 
@@ -37,7 +37,7 @@ pub trait JobStore: Send + Sync {
     ///
     /// The reports are independent. If several name the same token, only one of them ends the run. After an
     /// error, some reports may have been recorded, and it is safe to send all of them again.
-    async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError>;
+    async fn report(&self, reports: &[(JobToken, JobReport)]) -> Result<Vec<Reply>, StoreError>;
 
     /// Removes and returns up to `limit` records of jobs that were acked with `outbox_ack`. The records only
     /// feed statistics.
@@ -71,7 +71,7 @@ pub trait JobClaimer: Send {
     /// After `None`, nothing has changed. After `None` or an error, report the acks on their own.
     async fn ack_and_claim(
         &mut self,
-        _acks: &[(JobToken, Report)],
+        _acks: &[(JobToken, JobReport)],
         _requests: &[LeaseRequest],
         _defer_suspects: bool,
     ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use outbox_store::contract::{Relay, published};
-use outbox_store::jobs::{JobToken, JobsClaimed, Report};
+use outbox_store::jobs::{JobReport, JobToken, JobsClaimed};
 use outbox_store::{Claimed, Event, QueuePolicy, Verdict};
 
 use super::database::Database;
@@ -169,7 +169,7 @@ impl<'a> Queue<'a> {
                 }
                 for job in &jobs {
                     match report(outcome(&job.event), job.event.seq) {
-                        Report::Ack { .. } if self.kind.consumer == Consumer::AckingWorker => {
+                        JobReport::Ack { .. } if self.kind.consumer == Consumer::AckingWorker => {
                             self.unacked = Some(job.token);
                         }
                         report => worker.report(job.token, report).await,
@@ -198,8 +198,8 @@ fn verdict(outcome: Outcome) -> Verdict {
     }
 }
 
-fn report(outcome: Outcome, seq: i64) -> Report {
-    let nack = |delay| Report::Nack { error: "failed".to_owned(), permanent: false, delay: Some(delay) };
+fn report(outcome: Outcome, seq: i64) -> JobReport {
+    let nack = |delay| JobReport::Nack { error: "failed".to_owned(), permanent: false, delay: Some(delay) };
     match outcome {
         Outcome::Done => ACK,
         Outcome::Again if seq % 2 == 0 => REQUEUE,

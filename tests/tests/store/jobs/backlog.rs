@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use outbox_store::contract::{When, insert, row};
-use outbox_store::jobs::{JobsClaimed, Report};
+use outbox_store::jobs::{JobReport, JobsClaimed};
 use outbox_store::{Claimed, JobPolicy, OnFailed, Ordering};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
@@ -187,7 +187,7 @@ async fn a_job_that_is_always_due_does_not_starve_a_single_slot() {
                 let job = worker.claim(1).await.remove(0);
                 let snoozes = job.event.aggregate_id == "A";
                 completed += u32::from(!snoozes);
-                worker.report(job.token, if snoozes { Report::REQUEUE } else { ACK }).await;
+                worker.report(job.token, if snoozes { JobReport::REQUEUE } else { ACK }).await;
             }
             assert!(completed >= 5, "{completed} jobs completed with {ordering:?}");
         })

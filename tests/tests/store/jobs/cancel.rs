@@ -1,7 +1,7 @@
 //! Tests cancelling a running job.
 
 use outbox_store::contract::{Harness, insert, row};
-use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_store::{Change, JobPolicy};
 use outbox_tests::harness::SqlHarness;
 
@@ -23,7 +23,7 @@ async fn a_cancelled_job_holds_its_key_and_slot_until_its_worker_reports() {
         let [a, b] = worker.expect(["A1", "B1"]).await;
         assert_eq!(change(&worker, Change::Cancel, &[a]).await, 0);
         assert_eq!(change(&worker, Change::CancelRunning, &[a]).await, 1);
-        assert_eq!(worker.try_report(a, Report::Heartbeat).await, JobStatus::Cancelled);
+        assert_eq!(worker.try_report(a, JobReport::Heartbeat).await, JobStatus::Cancelled);
         assert!(h.begin_ack(&a.to_string()).await.is_err());
         worker.expect([]).await;
         let stats = &worker.store.stats().await.unwrap()[0];

@@ -1,7 +1,7 @@
 //! Tests which jobs a claim returns, and the leases that they get.
 
 use outbox_store::contract::{When, insert, row};
-use outbox_store::jobs::{JobsClaimed, LeaseRequest, Report};
+use outbox_store::jobs::{JobReport, JobsClaimed, LeaseRequest};
 
 use super::worker::{ACK, HOUR, REQUEUE, Worker};
 use crate::engines::on_each_engine;
@@ -49,7 +49,7 @@ async fn each_request_gets_its_own_worker_name_and_lease() {
         assert_leases().await;
         h.expire_claims().await;
         for job in &jobs {
-            worker.report(job.token, Report::Heartbeat).await;
+            worker.report(job.token, JobReport::Heartbeat).await;
         }
         assert_leases().await;
     })

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::jobs::Report;
+use outbox_store::jobs::JobReport;
 use outbox_store::{JobPolicy, Ordering, Store};
 use outbox_tests::postgres::{Options, Postgres, until_true};
 use rustix::process::{Pid, Signal, kill_process};
@@ -80,7 +80,7 @@ async fn claims_and_heartbeats_survive_a_crash() {
     let worker = Worker::declare(db.store().await, "default", &JobPolicy::default()).await;
     db.run("UPDATE outbox_claims SET lease_until = now()").await;
     db.stop_background_flushes().await;
-    worker.report(token, Report::Heartbeat).await;
+    worker.report(token, JobReport::Heartbeat).await;
     assert_eq!(db.leases_after_crash().await, 1, "the heartbeat was undone");
 
     db.stop_background_flushes().await;

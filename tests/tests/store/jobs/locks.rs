@@ -1,7 +1,7 @@
 //! Tests that claims, reports and sweeps do not wait for an application's locks on PostgreSQL.
 
 use outbox_store::contract::{Harness, insert, row};
-use outbox_store::jobs::{JobStatus, Report};
+use outbox_store::jobs::{JobReport, JobStatus};
 use outbox_tests::harness::SqlHarness;
 
 use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};
@@ -16,7 +16,7 @@ async fn an_open_ack_makes_only_its_own_job_busy() {
         h.expire_claims().await;
         let transaction = h.begin_ack(&a.to_string()).await.unwrap();
         assert!(!worker.sweep().await);
-        for report in [Report::Heartbeat, ACK, nack(false), SNOOZE, REQUEUE] {
+        for report in [JobReport::Heartbeat, ACK, nack(false), SNOOZE, REQUEUE] {
             assert_eq!(worker.try_report(a, report).await, JobStatus::Busy);
         }
         insert(h, &[row("B", "B1")]).await;
@@ -38,7 +38,7 @@ async fn a_locked_row_accepts_only_heartbeats() {
         let mut transaction = h.begin().await;
         transaction.lock_row(seqs[0]).await;
         h.expire_claims().await;
-        worker.report(token, Report::Heartbeat).await;
+        worker.report(token, JobReport::Heartbeat).await;
         assert!(!worker.sweep().await);
         for report in [ACK, nack(false), nack(true), SNOOZE, REQUEUE] {
             assert_eq!(worker.try_report(token, report).await, JobStatus::Busy);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use outbox_postgres::{PostgresOptions, PostgresStore, migrations_sql};
 use outbox_store::JobPolicy;
 use outbox_store::contract::{Harness, insert, row};
-use outbox_store::jobs::{JobsClaimed, LeaseRequest, Report};
+use outbox_store::jobs::{JobReport, JobsClaimed, LeaseRequest};
 use outbox_tests::harness::SqlHarness;
 use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
@@ -103,7 +103,7 @@ async fn outbox_ack_fails_if_the_lease_changed_since_the_snapshot() {
             let mut worker = Worker::new(h).await;
             let [a, b] = worker.expect(["A1", "B1"]).await;
             let db = &mut PgConnection::connect(h.url()).await.unwrap();
-            for (token, report) in [(a, Report::Heartbeat), (b, SNOOZE)] {
+            for (token, report) in [(a, JobReport::Heartbeat), (b, SNOOZE)] {
                 run(db, begin).await;
                 worker.report(token, report).await;
                 assert_eq!(error_code(db, &format!("SELECT outbox_ack('{token}')")).await, "40001");
@@ -132,7 +132,7 @@ async fn the_documented_relay_role_can_run_jobs() {
         assert_eq!(worker.jobs().job_queues().await.unwrap().len(), 1);
 
         insert(h, &["A1", "A2", "A3"].map(|label| row("A", label))).await;
-        for report in [Report::Heartbeat, nack(false), SNOOZE, REQUEUE, ACK] {
+        for report in [JobReport::Heartbeat, nack(false), SNOOZE, REQUEUE, ACK] {
             let [token] = worker.expect(["A1"]).await;
             worker.report(token, report).await;
             h.expire_claims().await;
@@ -168,9 +168,9 @@ async fn a_latin1_database_stores_other_characters_escaped() {
     run(db, "SELECT outbox_enqueue('Café', 'é', '1', 'résumé') FROM generate_series(1, 3)").await;
     let mut worker = connect_worker(&url, "public").await;
     for report in [
-        Report::Ack { result: Some("é".to_owned()) },
-        Report::Ack { result: Some("1 €".to_owned()) },
-        Report::Nack { error: "2 €".to_owned(), permanent: false, delay: None },
+        JobReport::Ack { result: Some("é".to_owned()) },
+        JobReport::Ack { result: Some("1 €".to_owned()) },
+        JobReport::Nack { error: "2 €".to_owned(), permanent: false, delay: None },
     ] {
         let claimed = worker.claimer.claim_jobs(&[LeaseRequest::new("€".into(), HOUR)], false).await;
         let Ok(JobsClaimed::Jobs(jobs)) = claimed else { panic!("expected a job, got {claimed:?}") };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outbox_store::contract::{insert, row};
-use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};
@@ -15,13 +15,13 @@ async fn only_an_ack_can_be_repeated_and_it_changes_nothing() {
         insert(h, &[row("A", "A1"), row("B", "B1")]).await;
         let mut worker = Worker::new(h).await;
         let [a, b] = worker.expect(["A1", "B1"]).await;
-        worker.report(a, Report::Ack { result: Some("first".to_owned()) }).await;
+        worker.report(a, JobReport::Ack { result: Some("first".to_owned()) }).await;
         h.begin_ack(&b.to_string()).await.unwrap().commit().await;
         let rows = h.rows().await;
         assert_eq!((rows[0].receipt.as_deref(), &rows[0].last_error), (Some("first"), &None));
         for token in [a, b] {
-            worker.report(token, Report::Ack { result: Some("second".to_owned()) }).await;
-            for report in [Report::Heartbeat, nack(false), nack(true), SNOOZE, REQUEUE] {
+            worker.report(token, JobReport::Ack { result: Some("second".to_owned()) }).await;
+            for report in [JobReport::Heartbeat, nack(false), nack(true), SNOOZE, REQUEUE] {
                 assert_eq!(worker.try_report(token, report).await, JobStatus::Lost);
             }
         }
@@ -40,7 +40,7 @@ async fn only_a_requested_snooze_resets_lost_count_and_it_keeps_the_attempts() {
         }
         let mut worker = Worker::new(h).await;
         let tokens = worker.expect(["A", "B", "C", "D", "E"]).await;
-        let [later, now] = [None, Some(Duration::ZERO)].map(|delay| Report::RequestedSnooze { delay });
+        let [later, now] = [None, Some(Duration::ZERO)].map(|delay| JobReport::RequestedSnooze { delay });
         let reports = tokens.into_iter().zip([SNOOZE, later.clone(), REQUEUE, now, nack(false)]);
         worker.jobs().report(&reports.collect::<Vec<_>>()).await.unwrap();
         assert_eq!(worker.try_report(tokens[0], later).await, JobStatus::Lost);
@@ -55,12 +55,12 @@ async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
     on_each_engine(async |h| {
         insert(h, &[row("A", "A1")]).await;
         let (mut worker, trace) = (Worker::new(h).await, "mailbox\nis full\u{c}  at send");
-        let (nack, snoozed) = (Report::nack(trace.to_owned(), false), "snoozed by the worker");
+        let (nack, snoozed) = (JobReport::nack(trace.to_owned(), false), "snoozed by the worker");
         for (report, last_error, snoozes, reason) in [
             (SNOOZE, snoozed, 1, None),
             (nack, "mailbox\nis full", 0, None),
             (SNOOZE, snoozed, 1, None),
-            (Report::snooze(None, "server is down\n  at send", false), snoozed, 2, Some("server is down")),
+            (JobReport::snooze(None, "server is down\n  at send", false), snoozed, 2, Some("server is down")),
             (REQUEUE, snoozed, 2, Some("server is down")),
         ] {
             let [token] = worker.expect(["A1"]).await;
@@ -87,7 +87,7 @@ async fn a_deleted_job_blocks_its_key_until_the_worker_reports() {
             let seqs = insert(h, &[row("A", "A1"), row("A", "A2")]).await;
             let [deleted] = worker.expect(["A1"]).await;
             h.delete_row(seqs[0]).await;
-            assert_eq!(worker.try_report(deleted, Report::Heartbeat).await, JobStatus::Cancelled);
+            assert_eq!(worker.try_report(deleted, JobReport::Heartbeat).await, JobStatus::Cancelled);
             worker.expect([]).await;
             assert_eq!(worker.try_report(deleted, report).await, JobStatus::Cancelled);
             let [next] = worker.expect(["A2"]).await;

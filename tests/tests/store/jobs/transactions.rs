@@ -1,7 +1,7 @@
 //! Tests how `outbox_ack` interacts with the application's other transactions on PostgreSQL.
 
 use outbox_store::contract::{Harness, NewRow, insert, row};
-use outbox_store::jobs::Report;
+use outbox_store::jobs::JobReport;
 use outbox_store::{JobPolicy, Published};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use sqlx::{Connection, PgConnection};
@@ -40,7 +40,7 @@ async fn serializable_transactions_that_ack_different_jobs_all_commit() {
                 let keyless = NewRow { aggregate_type: "outbox-job".to_owned(), ..row("C", "C") };
                 insert(h, &[row("A", "A"), row("B", "B"), keyless]).await;
                 let tokens = worker.expect(["A", "B", "C"]).await;
-                worker.report(tokens[1], Report::Heartbeat).await;
+                worker.report(tokens[1], JobReport::Heartbeat).await;
                 let mut sessions = Vec::new();
                 for token in tokens {
                     let mut session = connect(h).await;
@@ -69,7 +69,7 @@ async fn outbox_ack_waits_for_a_locked_row_that_missed_a_heartbeat() {
         let [token] = worker.expect(["A1"]).await;
         let mut transaction = h.begin().await;
         transaction.lock_row(seqs[0]).await;
-        worker.report(token, Report::Heartbeat).await;
+        worker.report(token, JobReport::Heartbeat).await;
         let ack = format!("SELECT outbox_ack('{token}')");
         tokio::join!(h.sql(&ack), async {
             until_a_session_waits(h).await;

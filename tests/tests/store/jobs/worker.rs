@@ -6,19 +6,20 @@ use std::time::Duration;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::contract::{Harness, NewRow, row};
 use outbox_store::jobs::{
-    JobClaimer, JobQueue, JobStatus, JobStore, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report,
+    JobClaimer, JobQueue, JobReport, JobStatus, JobStore, JobToken, JobsClaimed, LeaseRequest, LeasedJob,
+    Reply,
 };
 use outbox_store::{Claimed, JobPolicy, QueuePolicy, Store, StoreError};
 
 pub(crate) const HOUR: Duration = Duration::from_hours(1);
-pub(crate) const ACK: Report = Report::Ack { result: None };
-pub(crate) const SNOOZE: Report = Report::Snooze { delay: Some(HOUR) };
-pub(crate) const REQUEUE: Report = Report::Snooze { delay: Some(Duration::ZERO) };
+pub(crate) const ACK: JobReport = JobReport::Ack { result: None };
+pub(crate) const SNOOZE: JobReport = JobReport::Snooze { delay: Some(HOUR) };
+pub(crate) const REQUEUE: JobReport = JobReport::Snooze { delay: Some(Duration::ZERO) };
 /// How many claims in a row may be busy before the test fails.
 pub(crate) const MAX_BUSY_CLAIMS: usize = 1000;
 
-pub(crate) fn nack(permanent: bool) -> Report {
-    Report::Nack { error: "nack".to_owned(), permanent, delay: Some(HOUR) }
+pub(crate) fn nack(permanent: bool) -> JobReport {
+    JobReport::Nack { error: "nack".to_owned(), permanent, delay: Some(HOUR) }
 }
 
 /// Creates a job without a key.
@@ -115,12 +116,12 @@ impl Worker {
         }
     }
 
-    pub(crate) async fn try_report(&self, token: JobToken, report: Report) -> JobStatus {
+    pub(crate) async fn try_report(&self, token: JobToken, report: JobReport) -> JobStatus {
         self.jobs().report(&[(token, report)]).await.expect("report")[0].status
     }
 
     /// Sends a report and asserts that it was recorded.
-    pub(crate) async fn report(&self, token: JobToken, report: Report) {
+    pub(crate) async fn report(&self, token: JobToken, report: JobReport) {
         assert_eq!(self.try_report(token, report).await, JobStatus::Ok);
     }
 

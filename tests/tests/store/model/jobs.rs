@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outbox_store::contract::{Available, Row, When, Writer};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
-use outbox_store::jobs::{JobStatus, JobToken, JobsClaimed, LeasedJob, Reply, Report, SNOOZED};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken, JobsClaimed, LeasedJob, Reply, SNOOZED};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
 use rand::Rng;
@@ -262,12 +262,12 @@ impl JobCase<'_> {
         for _ in 0..[1, 1, 2, 5][self.case.rng.random_range(0..4)] {
             let report = match self.case.rng.random_range(0..14) {
                 0..4 => ACK,
-                4..7 => Report::Heartbeat,
+                4..7 => JobReport::Heartbeat,
                 7 | 8 => nack(false),
                 9 => nack(true),
                 10 => SNOOZE,
-                11 => Report::RequestedSnooze { delay: Some(HOUR) },
-                12 => Report::RequestedSnooze { delay: Some(Duration::ZERO) },
+                11 => JobReport::RequestedSnooze { delay: Some(HOUR) },
+                12 => JobReport::RequestedSnooze { delay: Some(Duration::ZERO) },
                 _ => REQUEUE,
             };
             reports.extend(self.pick_token().map(|token| (token, report)));
@@ -276,7 +276,7 @@ impl JobCase<'_> {
     }
 
     /// Sends a batch of reports through any store, and checks the replies.
-    async fn report(&mut self, reports: &[(JobToken, Report)]) {
+    async fn report(&mut self, reports: &[(JobToken, JobReport)]) {
         let jobs = self.workers.choose(&mut self.case.rng).expect("there are workers").jobs();
         let summary: Vec<_> = reports.iter().map(|(token, report)| (token.claim, report)).collect();
         self.case.log_step(format!("reports {summary:?}"));
@@ -284,12 +284,12 @@ impl JobCase<'_> {
         self.check_replies(reports, replies);
     }
 
-    fn check_replies(&mut self, reports: &[(JobToken, Report)], replies: Vec<Reply>) {
+    fn check_replies(&mut self, reports: &[(JobToken, JobReport)], replies: Vec<Reply>) {
         assert_eq!(replies.len(), reports.len());
         // A store may apply a batch in any order. The replies reveal which report ended each lease.
         let mut applied: Vec<_> = reports.iter().zip(replies).collect();
         applied.sort_by_key(|((_, report), reply)| match report {
-            Report::Heartbeat if reply.status != JobStatus::Lost => 0,
+            JobReport::Heartbeat if reply.status != JobStatus::Lost => 0,
             _ if reply.finished.is_some() || reply.status == JobStatus::Cancelled => 1,
             _ => 2,
         });

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use outbox_store::contract::{published, release, retry};
-use outbox_store::jobs::{JobOutcome, JobStatus, JobToken, LeasedJob, Report};
+use outbox_store::jobs::{JobOutcome, JobReport, JobStatus, JobToken, LeasedJob};
 use outbox_store::{OnFailed, Ordering, QueuePolicy, Verdict};
 
 use super::reference::{Entry, KEYLESS_PREFIX, Reference, State};
@@ -96,26 +96,26 @@ impl Leases {
         &mut self,
         model: &mut Reference,
         token: JobToken,
-        report: &Report,
+        report: &JobReport,
     ) -> (JobStatus, Option<(JobOutcome, i64)>) {
         let Some(index) = self.active.iter().position(|lease| lease.token == token) else {
-            let is_repeated = matches!(report, Report::Ack { .. }) && self.acked.contains_key(&token);
+            let is_repeated = matches!(report, JobReport::Ack { .. }) && self.acked.contains_key(&token);
             return (if is_repeated { JobStatus::Ok } else { JobStatus::Lost }, None);
         };
         let (seq, is_running) = (self.active[index].seq, self.running(model, token).is_some());
         let status = if is_running { JobStatus::Ok } else { JobStatus::Cancelled };
         let attempt = model.rows[&seq].retry_count + 1;
         let (verdict, outcome) = match report {
-            Report::Heartbeat => {
+            JobReport::Heartbeat => {
                 self.active[index].expired &= !is_running;
                 return (status, None);
             }
-            Report::Ack { .. } => (published(), JobOutcome::Ack),
-            Report::Nack { permanent: false, .. } if attempt <= self.policy.max_retries.into() => {
+            JobReport::Ack { .. } => (published(), JobOutcome::Ack),
+            JobReport::Nack { permanent: false, .. } if attempt <= self.policy.max_retries.into() => {
                 (retry(), JobOutcome::Nack)
             }
-            Report::Nack { .. } => (Verdict::Failed { error: String::new() }, JobOutcome::Failed),
-            Report::Snooze { delay } | Report::RequestedSnooze { delay }
+            JobReport::Nack { .. } => (Verdict::Failed { error: String::new() }, JobOutcome::Failed),
+            JobReport::Snooze { delay } | JobReport::RequestedSnooze { delay }
                 if *delay == Some(Duration::ZERO) =>
             {
                 (release(), JobOutcome::Snooze)
@@ -124,7 +124,7 @@ impl Leases {
         };
         self.active.remove(index);
         model.settled(token.claim, &[verdict]);
-        if is_running && matches!(report, Report::RequestedSnooze { .. }) {
+        if is_running && matches!(report, JobReport::RequestedSnooze { .. }) {
             model.entry(seq).lost_count = 0;
         }
         if is_running && model.rows[&seq].state == State::Published {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_runtime::process::status::DurationHistogram;
+use outbox_runtime::status::DurationHistogram;
 use tokio::time::Instant;
 
 /// How often the histogram is rotated. Percentiles use the current and the previous period, so they cover the

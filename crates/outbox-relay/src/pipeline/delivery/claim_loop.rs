@@ -9,7 +9,7 @@ use outbox_runtime::process::claim_pacing::{
     ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL,
 };
 use outbox_runtime::process::database_errors::CLAIMING;
-use outbox_runtime::process::status::SinkReport;
+use outbox_runtime::status::SinkReport;
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_runtime::process::status::{HEARTBEAT_INTERVAL, HeartbeatWriter};
-use outbox_runtime::process::status::{QueueReport, RelayReport, SinkReport};
+use outbox_runtime::process::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
+use outbox_runtime::status::{QueueReport, RelayReport, SinkReport};
 use outbox_sinks::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;

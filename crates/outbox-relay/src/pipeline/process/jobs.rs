@@ -7,7 +7,7 @@ use outbox_runtime::jobs::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use outbox_runtime::jobs::policy::Policies;
 use outbox_store::StoreError;
 use outbox_sweeper::SweeperSettings;
-use outbox_worker_api::Backend;
+use outbox_worker_api::ApiState;
 use tokio_util::sync::CancellationToken;
 
 use super::relay::Relay;
@@ -15,8 +15,8 @@ use super::relay::Relay;
 pub(super) const NAME: &str = "job dispatcher";
 
 impl Relay {
-    pub(crate) fn worker_backend(&self) -> Backend {
-        Backend {
+    pub(crate) fn worker_api_state(&self) -> ApiState {
+        ApiState {
             dispatcher: Arc::clone(&self.shared.dispatcher),
             requests: self.worker_requests.clone(),
             rejected_tokens: Arc::clone(&self.shared.health.rejected_tokens),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_runtime::process::status::{Gauges, POLL_INTERVAL};
+use outbox_runtime::process::{Gauges, POLL_INTERVAL};
 use outbox_store::QueueStats;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
@@ -115,7 +115,7 @@ impl UnservedQueues {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use outbox_runtime::process::status::without_removed_series;
+    use outbox_runtime::process::without_removed_series;
 
     use super::*;
 

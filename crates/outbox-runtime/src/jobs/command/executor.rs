@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use outbox_store::jobs::{DETAILS_SEPARATOR, MAX_DETAIL_BYTES, Report};
+use outbox_store::jobs::{DETAILS_SEPARATOR, JobReport, MAX_DETAIL_BYTES};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::io::AsyncWriteExt;
@@ -94,7 +94,12 @@ impl CommandExecutor {
     }
 
     /// Runs a job. Dropping the future kills its processes. Cancels `shutdown` if the program stays unusable.
-    pub async fn run(&self, job: &ClaimedJob, control: &JobControl, shutdown: &CancellationToken) -> Report {
+    pub async fn run(
+        &self,
+        job: &ClaimedJob,
+        control: &JobControl,
+        shutdown: &CancellationToken,
+    ) -> JobReport {
         if self.stdout.is_full() || self.stderr.is_full() {
             tokio::select! {
                 _ = join(self.stdout.wait_for_room(), self.stderr.wait_for_room()) => {}
@@ -102,7 +107,7 @@ impl CommandExecutor {
                 () = sleep(self.output_wait) => warn!("jobs are waiting because the worker's output is not being read"),
             }
             // The next claim restarts the job's timeout, so a slow reader does not use up its attempts.
-            return Report::REQUEUE;
+            return JobReport::REQUEUE;
         }
         let version = match self.program.check() {
             Ok(version) => version,
@@ -131,7 +136,7 @@ impl CommandExecutor {
         is_unchanged: bool,
         control: &JobControl,
         shutdown: &CancellationToken,
-    ) -> Report {
+    ) -> JobReport {
         // The job has not started, so its timeout must not fail the attempt.
         control.set_finished();
         let pause = self.outage.lock().record_failure(error, is_unchanged);
@@ -142,7 +147,7 @@ impl CommandExecutor {
                 shutdown.cancel();
             }
         }
-        Report::REQUEUE
+        JobReport::REQUEUE
     }
 
     /// Queues one of this process's log lines for standard error, without blocking.
@@ -175,7 +180,7 @@ impl CommandExecutor {
         session: Session<'_>,
         Pipes { mut stdin, stdout, stderr }: Pipes,
         version: Version,
-    ) -> Report {
+    ) -> JobReport {
         let (mut stdout, mut stderr) =
             (Capture::new(stdout, &self.stdout), Capture::new(stderr, &self.stderr));
         let input = async move {
@@ -197,10 +202,10 @@ impl CommandExecutor {
             Ok(status) if self.was_interrupted(job, status, version) => {
                 let (queue, id) = (&*job.queue, job.event.id);
                 warn!(queue, %id, "a command failed while being replaced; requeuing the job");
-                Report::REQUEUE
+                JobReport::REQUEUE
             }
             Ok(status) => exit_report(status, result.text(), &errors.text(&self.secrets)),
-            Err(error) => Report::nack(format!("cannot read the command's exit status: {error}"), false),
+            Err(error) => JobReport::nack(format!("cannot read the command's exit status: {error}"), false),
         }
     }
 
@@ -263,11 +268,11 @@ async fn wait(job: &ClaimedJob, control: &JobControl, mut session: Session<'_>) 
 }
 
 /// Returns the report for a job whose command did not start, or `None` if the program itself is unusable.
-fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<Report> {
+fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<JobReport> {
     let cause = match Errno::from_io_error(error) {
         Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE | Errno::INTR) => {
             warn!(queue = &*job.queue, id = %job.event.id, %error, "cannot start the command; snoozing the job");
-            return Some(Report::Snooze { delay: Some(SPAWN_RETRY_DELAY) });
+            return Some(JobReport::Snooze { delay: Some(SPAWN_RETRY_DELAY) });
         }
         Some(Errno::TOOBIG) => "the job's headers, type or key are too large for environment variables",
         None if error.kind() == io::ErrorKind::InvalidInput => {
@@ -275,13 +280,13 @@ fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<Report> {
         }
         _ => return None,
     };
-    Some(Report::nack(format!("cannot start the command: {cause}; move that data to the payload"), true))
+    Some(JobReport::nack(format!("cannot start the command: {cause}; move that data to the payload"), true))
 }
 
-fn exit_report(status: ExitStatus, result: Option<String>, stderr: &str) -> Report {
+fn exit_report(status: ExitStatus, result: Option<String>, stderr: &str) -> JobReport {
     let (ending, cause) = match status.code() {
-        Some(0) => return Report::Ack { result },
-        Some(EXIT_SNOOZE) => return Report::snooze(None, &cause(stderr).unwrap_or_default(), true),
+        Some(0) => return JobReport::Ack { result },
+        Some(EXIT_SNOOZE) => return JobReport::snooze(None, &cause(stderr).unwrap_or_default(), true),
         Some(code) => (format!("exit status {code}"), cause(stderr)),
         // The last line before a signal is usually unrelated to it.
         None => (format!("killed by signal {}", status.signal().unwrap_or_default()), traced_cause(stderr)),
@@ -290,7 +295,7 @@ fn exit_report(status: ExitStatus, result: Option<String>, stderr: &str) -> Repo
     if cause.unwrap_or_default() != stderr.trim() {
         error = format!("{error}{DETAILS_SEPARATOR}{}", last_lines(stderr));
     }
-    Report::nack(error, status.code() == Some(EXIT_PERMANENT))
+    JobReport::nack(error, status.code() == Some(EXIT_PERMANENT))
 }
 
 /// Returns as many lines from the end as the store keeps.

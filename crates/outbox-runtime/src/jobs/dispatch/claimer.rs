@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use outbox_store::jobs::{JobClaimer, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, Report, poison};
+use outbox_store::jobs::{
+    JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
+};
 use outbox_store::{JobPolicy, StoreError};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -53,7 +55,7 @@ impl QueueClaimer {
     /// See [`JobClaimer::ack_and_claim`].
     pub(super) async fn ack_and_claim(
         &mut self,
-        acks: &[(JobToken, Report)],
+        acks: &[(JobToken, JobReport)],
         requests: &[&ClaimRequest],
     ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
         let (claimer, leases) = self.start(requests)?;
@@ -101,7 +103,10 @@ impl QueueClaimer {
             job.event.lost_count >= poison::SUSPECT_LOST_COUNT && std::mem::replace(&mut has_suspect, true)
         });
         for job in surplus {
-            drop(self.reporter.submit(vec![(job.token, Report::Snooze { delay: Some(poison::deferral()) })]));
+            drop(
+                self.reporter
+                    .submit(vec![(job.token, JobReport::Snooze { delay: Some(poison::deferral()) })]),
+            );
         }
     }
 
@@ -113,7 +118,7 @@ impl QueueClaimer {
         let headers = match read_headers(&event) {
             Ok(headers) => headers,
             Err(error) => {
-                drop(self.reporter.submit(vec![(token, Report::nack(error, true))]));
+                drop(self.reporter.submit(vec![(token, JobReport::nack(error, true))]));
                 return None;
             }
         };

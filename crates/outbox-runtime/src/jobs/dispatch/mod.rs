@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_store::{JobPolicy, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
 use tokio::sync::{mpsc, oneshot};
@@ -32,7 +32,7 @@ use self::reporter::{AckClaim, Reporter};
 use self::reports::ReportLoop;
 use self::state::State;
 use super::policy::Policies;
-use crate::process::status::{Activity, DatabaseErrorReport};
+use crate::status::{Activity, DatabaseErrorReport};
 pub(super) use job::HEARTBEATS_PER_LEASE;
 pub use job::{ClaimedJob, unset_empty};
 pub use maintenance::SWEEP_DELAY;
@@ -83,7 +83,7 @@ impl Dispatcher {
         for (name, policy) in queues {
             stored.push(match policy {
                 Some(policy) => policies.declare(name, policy).await?,
-                None => policies.adopt(name, &JobPolicy::default()).await?,
+                None => policies.read_or_store(name, &JobPolicy::default()).await?,
             });
         }
         let state = Arc::new(State::new(store, process, stored)?);
@@ -149,8 +149,8 @@ impl Dispatcher {
     /// # Errors
     ///
     /// Fails if the database call fails or the dispatcher has stopped. It is safe to send the reports again.
-    pub async fn report(&self, reports: Vec<(JobToken, Report)>) -> Result<Vec<JobStatus>, DispatchError> {
-        let only_heartbeats = reports.iter().all(|(_, report)| *report == Report::Heartbeat);
+    pub async fn report(&self, reports: Vec<(JobToken, JobReport)>) -> Result<Vec<JobStatus>, DispatchError> {
+        let only_heartbeats = reports.iter().all(|(_, report)| *report == JobReport::Heartbeat);
         let reporter = if only_heartbeats { &self.heartbeats } else { &self.outcomes };
         reporter.submit(reports).await.unwrap_or(Err(DispatchError::Stopped))
     }
@@ -163,7 +163,7 @@ impl Dispatcher {
     /// Fails only if the acks cannot be recorded.
     pub async fn ack_and_claim(
         &self,
-        acks: Vec<(JobToken, Report)>,
+        acks: Vec<(JobToken, JobReport)>,
         queue: &str,
         request: ClaimRequest,
     ) -> Result<(Vec<JobStatus>, Vec<ClaimedJob>), DispatchError> {

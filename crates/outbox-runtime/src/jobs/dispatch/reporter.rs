@@ -1,6 +1,6 @@
 //! The channel to a report loop, and the claimed jobs that use it to requeue themselves.
 
-use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -11,7 +11,7 @@ use super::state::DispatchError;
 type Statuses = Result<Vec<JobStatus>, DispatchError>;
 
 pub(super) struct Submission {
-    pub(super) reports: Vec<(JobToken, Report)>,
+    pub(super) reports: Vec<(JobToken, JobReport)>,
     pub(super) reply: oneshot::Sender<Statuses>,
     /// Set only if all reports are acks.
     pub(super) claim: Option<AckClaim>,
@@ -34,13 +34,13 @@ impl Reporter {
     }
 
     /// Submits reports. They are written even if you drop the returned receiver.
-    pub(super) fn submit(&self, reports: Vec<(JobToken, Report)>) -> oneshot::Receiver<Statuses> {
+    pub(super) fn submit(&self, reports: Vec<(JobToken, JobReport)>) -> oneshot::Receiver<Statuses> {
         self.submit_with(reports, None)
     }
 
     pub(super) fn submit_with(
         &self,
-        reports: Vec<(JobToken, Report)>,
+        reports: Vec<(JobToken, JobReport)>,
         claim: Option<AckClaim>,
     ) -> oneshot::Receiver<Statuses> {
         let (reply, statuses) = oneshot::channel();
@@ -67,7 +67,7 @@ impl Handout {
             return Ok(std::mem::take(&mut self.jobs));
         }
         let sent_at = Instant::now();
-        let reports = self.jobs.iter().map(|job| (job.token, Report::Heartbeat)).collect();
+        let reports = self.jobs.iter().map(|job| (job.token, JobReport::Heartbeat)).collect();
         let mut statuses = heartbeats.submit(reports).await.map_err(|_| DispatchError::Stopped)??.into_iter();
         let renewed = self.jobs.extract_if(.., |_| statuses.next() == Some(JobStatus::Ok));
         Ok(renewed.map(|job| ClaimedJob { leased_at: sent_at, ..job }).collect())
@@ -77,7 +77,7 @@ impl Handout {
 impl Drop for Handout {
     fn drop(&mut self) {
         if !self.jobs.is_empty() {
-            let requeue = |job: &ClaimedJob| (job.token, Report::REQUEUE);
+            let requeue = |job: &ClaimedJob| (job.token, JobReport::REQUEUE);
             drop(self.reporter.submit(self.jobs.iter().map(requeue).collect()));
         }
     }

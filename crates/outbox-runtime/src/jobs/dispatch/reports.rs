@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use outbox_store::StoreError;
-use outbox_store::jobs::{FinishedJob, JobOutcome, JobStatus, JobToken, Reply, Report, summary};
+use outbox_store::jobs::{FinishedJob, JobOutcome, JobReport, JobStatus, JobToken, Reply, summary};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -77,7 +77,7 @@ async fn write_with_claim(state: &State, claimer: &mut QueueClaimer, batch: &mut
     answer(std::mem::take(batch), &Vec::from_iter(observe_all(state, &acks, replies)));
 }
 
-fn all_reports(batch: &[Submission]) -> Vec<(JobToken, Report)> {
+fn all_reports(batch: &[Submission]) -> Vec<(JobToken, JobReport)> {
     batch.iter().flat_map(|submission| submission.reports.iter().cloned()).collect()
 }
 
@@ -96,7 +96,7 @@ async fn write(state: &State, doing: &'static str, batch: Vec<Submission>) {
             Err(error) => {
                 state.record_result(SETTLING, "", Some(&error));
                 // A locked SQLite file keeps workers from renewing their leases, just as an outage does.
-                if matches!((&error, &part[0].1), (StoreError::Conflict(_), Report::Heartbeat)) {
+                if matches!((&error, &part[0].1), (StoreError::Conflict(_), JobReport::Heartbeat)) {
                     state.store_is_up.send_replace(false);
                 }
                 results.extend(std::iter::repeat_n(Err(state.failed(doing, &error)), part.len()));
@@ -116,7 +116,7 @@ fn answer(batch: Vec<Submission>, mut results: &[Result<JobStatus, DispatchError
 /// Takes note of a successful write, and returns the result of each report.
 fn observe_all(
     state: &State,
-    reports: &[(JobToken, Report)],
+    reports: &[(JobToken, JobReport)],
     replies: Vec<Reply>,
 ) -> impl Iterator<Item = Result<JobStatus, DispatchError>> {
     state.record_result(SETTLING, "", None);
@@ -127,7 +127,7 @@ fn observe_all(
 }
 
 /// Updates the log and the statistics for a reply, and wakes the claim loops that it may concern.
-fn observe(state: &State, (token, report): &(JobToken, Report), reply: Reply) -> JobStatus {
+fn observe(state: &State, (token, report): &(JobToken, JobReport), reply: Reply) -> JobStatus {
     if let Some(job) = &reply.finished {
         let text = report.text().filter(|_| job.outcome != JobOutcome::Ack);
         let error = text.as_deref().map(summary);
@@ -136,7 +136,7 @@ fn observe(state: &State, (token, report): &(JobToken, Report), reply: Reply) ->
         if let Some(queue) = state.queues.get(&job.queue) {
             queue.run_ended.notify_one();
         }
-    } else if reply.status != JobStatus::Busy && *report != Report::Heartbeat {
+    } else if reply.status != JobStatus::Busy && *report != JobReport::Heartbeat {
         // The job was cancelled or acked with SQL, so its key may be free. The reply does not name the queue.
         state.queues.values().for_each(|queue| queue.run_ended.notify_one());
     }

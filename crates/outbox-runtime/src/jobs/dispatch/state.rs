@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 
 use crate::jobs::policy::{Policies, job_store};
 use crate::process::database_errors::DatabaseErrors;
-use crate::process::status::Activity;
+use crate::status::Activity;
 
 /// The minimum time between two warnings about the same failing operation.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -93,7 +93,8 @@ impl State {
     /// Reads a queue's policy again. If it has been deleted, the last known policy is written back.
     pub(super) async fn refresh_policy(&self, queue: &Queue) -> Result<(), StoreError> {
         let (known, fallback) = queue.policy.lock().clone();
-        let stored = Policies::new(self.store.as_ref(), &self.process).adopt(&queue.name, &fallback).await?;
+        let stored =
+            Policies::new(self.store.as_ref(), &self.process).read_or_store(&queue.name, &fallback).await?;
         if stored != known {
             info!(queue = &*queue.name, policy = %stored.policy_json, "job queue has a new policy");
             let policy = stored.policy()?;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use outbox_store::jobs::Report;
+use outbox_store::jobs::JobReport;
 use outbox_store::{ExponentialBackoff, JobPolicy, StoreError};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -23,7 +23,7 @@ pub(super) const RETRY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
 /// Runs one job and returns its ack, nack or snooze. A panic counts as a nack.
-pub type Executor = Arc<dyn Fn(ClaimedJob, Arc<JobControl>) -> BoxFuture<'static, Report> + Send + Sync>;
+pub type Executor = Arc<dyn Fn(ClaimedJob, Arc<JobControl>) -> BoxFuture<'static, JobReport> + Send + Sync>;
 
 /// Called on the runner's thread after each of the process's heartbeats. It gets the longest time until the next call,
 /// and the database's error if the heartbeat has failed, or if claims or reports keep failing.

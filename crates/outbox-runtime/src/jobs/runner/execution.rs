@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use outbox_store::jobs::{DETAILS_SEPARATOR, Report};
+use outbox_store::jobs::{DETAILS_SEPARATOR, JobReport};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinError;
 use tokio::time::{sleep, timeout};
@@ -33,7 +33,7 @@ pub(super) async fn execute(
     job: ClaimedJob,
     control: &Arc<JobControl>,
     start_guard: StartGuard,
-) -> Report {
+) -> JobReport {
     let (name, id) = (queue.name.as_str(), job.token.id);
     let start_timeout = MIN_START_TIMEOUT.max(job.lease / START_TIMEOUT_DIVISOR);
     let (mut execution, mut started) = Execution::spawn(context, queue, job, control, start_guard);
@@ -48,7 +48,7 @@ pub(super) async fn execute(
         }
     };
     if !has_started {
-        return Report::REQUEUE;
+        return JobReport::REQUEUE;
     }
     let time_limit = queue.timeout.unwrap_or(Duration::MAX);
     let has_timed_out = tokio::select! {
@@ -73,12 +73,12 @@ pub(super) async fn execute(
     if has_timed_out {
         timed_out(time_limit, joined.and_then(Result::ok))
     } else {
-        joined.map_or(Report::REQUEUE, |joined| outcome(control, joined))
+        joined.map_or(JobReport::REQUEUE, |joined| outcome(control, joined))
     }
 }
 
 struct Execution {
-    task: AbortOnDropHandle<Report>,
+    task: AbortOnDropHandle<JobReport>,
     /// Tells an executor that blocks a thread from one that is waiting for a thread.
     is_on_thread: Arc<AtomicBool>,
 }
@@ -96,7 +96,7 @@ impl Execution {
         let (start, started) = oneshot::channel();
         let mut run = Box::pin(async move {
             drop(start_guard);
-            if start.send(()).is_ok() { executor(job, control).await } else { Report::REQUEUE }
+            if start.send(()).is_ok() { executor(job, control).await } else { JobReport::REQUEUE }
         });
         let is_on_thread = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_on_thread);
@@ -110,7 +110,7 @@ impl Execution {
     }
 
     /// Waits for a cancelled executor, and then aborts it. Returns `None` if it still has not ended.
-    async fn stop(&mut self) -> Option<Result<Report, JoinError>> {
+    async fn stop(&mut self) -> Option<Result<JobReport, JoinError>> {
         if let Ok(joined) = timeout(STOP_TIMEOUT, &mut self.task).await {
             return Some(joined);
         }
@@ -127,25 +127,25 @@ fn started_in_time(started: &mut oneshot::Receiver<()>) -> bool {
 
 /// An executor that has seen its cancellation may have skipped work, so only the reports of others count. The database
 /// rejects such a report if the job is no longer leased.
-fn outcome(control: &JobControl, joined: Result<Report, JoinError>) -> Report {
-    if control.has_seen_cancellation() { Report::REQUEUE } else { joined.unwrap_or_else(interrupted) }
+fn outcome(control: &JobControl, joined: Result<JobReport, JoinError>) -> JobReport {
+    if control.has_seen_cancellation() { JobReport::REQUEUE } else { joined.unwrap_or_else(interrupted) }
 }
 
-fn timed_out(time_limit: Duration, own_report: Option<Report>) -> Report {
+fn timed_out(time_limit: Duration, own_report: Option<JobReport>) -> JobReport {
     let error = format!("timed out after {}", humantime::format_duration(time_limit));
     match own_report {
         // The output of a job that has timed out often shows where it was stuck.
-        Some(Report::Nack { error: own, .. }) => {
-            Report::nack(format!("{error}{DETAILS_SEPARATOR}{own}"), false)
+        Some(JobReport::Nack { error: own, .. }) => {
+            JobReport::nack(format!("{error}{DETAILS_SEPARATOR}{own}"), false)
         }
-        _ => Report::nack(error, false),
+        _ => JobReport::nack(error, false),
     }
 }
 
 /// Returns the report for an executor that has panicked or been aborted, or whose runtime has shut down.
-fn interrupted(error: JoinError) -> Report {
-    let Ok(panic) = error.try_into_panic() else { return Report::REQUEUE };
+fn interrupted(error: JoinError) -> JobReport {
+    let Ok(panic) = error.try_into_panic() else { return JobReport::REQUEUE };
     let message =
         panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-    Report::nack(format!("the handler panicked: {}", message.unwrap_or("no message")), false)
+    JobReport::nack(format!("the handler panicked: {}", message.unwrap_or("no message")), false)
 }

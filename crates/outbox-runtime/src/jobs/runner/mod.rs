@@ -25,7 +25,7 @@ use tracing::{info, warn};
 use self::blocked_threads::BlockedThreads;
 use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
-use crate::process::{database_replaced, status};
+use crate::process::{HEARTBEAT_INTERVAL, database_replaced, run_worker_loops};
 use crate::schedule::{Scheduler, ValidSchedule, source_id};
 pub use context::{ACK_NOT_COMMITTED, Executor, HealthObserver, JobControl, QueueRunner, RunError};
 
@@ -152,12 +152,12 @@ impl Runner {
             if error.is_none() {
                 dispatcher.write_succeeded();
             }
-            let allowance = (status::HEARTBEAT_INTERVAL + store.longest_call()) * 2;
+            let allowance = (HEARTBEAT_INTERVAL + store.longest_call()) * 2;
             (self.on_heartbeat)(allowance, error.map(str::to_owned).or_else(|| dispatcher.database_error()));
         };
         let (activity, schedules) = (dispatcher.activity(), &self.schedules);
         let errors = || dispatcher.database_errors();
-        let status = status::publish(
+        let status = run_worker_loops(
             store.as_ref(),
             &self.name,
             activity,

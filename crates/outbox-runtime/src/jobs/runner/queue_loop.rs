@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::jobs::{Report, poison};
+use outbox_store::jobs::{JobReport, poison};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
@@ -114,9 +114,9 @@ async fn admit(context: &Context, job: ClaimedJob) -> Result<Option<AdmittedJob>
     let is_suspect = job.event.lost_count >= poison::SUSPECT_LOST_COUNT;
     match is_suspect.then(|| Arc::clone(&context.suspect_permit).try_acquire_owned()).transpose() {
         Ok(permit) => Ok(Some((job, permit))),
-        Err(_) => {
-            record(context, job.token, Report::Snooze { delay: Some(poison::deferral()) }).await.map(|_| None)
-        }
+        Err(_) => record(context, job.token, JobReport::Snooze { delay: Some(poison::deferral()) })
+            .await
+            .map(|_| None),
     }
 }
 
@@ -142,7 +142,7 @@ async fn run_slot(
         }
         let admitted = match next {
             Some(next) if context.shutdown.is_cancelled() => {
-                record(&context, next.token, Report::REQUEUE).await.map(|_| None)?
+                record(&context, next.token, JobReport::REQUEUE).await.map(|_| None)?
             }
             Some(next) => admit(&context, next).await?,
             None => None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::ExponentialBackoff;
-use outbox_store::jobs::{JobStatus, JobToken, Report, summary};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken, summary};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
@@ -36,7 +36,7 @@ pub(super) async fn supervise(
     if renewed_at.elapsed() >= lease {
         // Another worker may already be running the job.
         drop(start_guard);
-        return record(context, token, Report::REQUEUE).await.map(|_| None);
+        return record(context, token, JobReport::REQUEUE).await.map(|_| None);
     }
     let control = Arc::new(JobControl::default());
     // Heartbeats continue while the job is being stopped, so that its key's next job does not start early.
@@ -56,7 +56,7 @@ pub(super) async fn supervise(
         std::future::pending().await
     };
     let outcome = async {
-        if matches!(report, Report::Ack { .. }) && wants_next() {
+        if matches!(report, JobReport::Ack { .. }) && wants_next() {
             let request = context.claim_request(queue, 1);
             if let Ok((statuses, mut jobs)) =
                 context.dispatcher.ack_and_claim(vec![(token, report.clone())], name, request).await
@@ -80,7 +80,7 @@ pub(super) async fn supervise(
     if is_discarded && !control.cancel.is_cancelled() {
         warn!(queue = name, %id, "job finished after losing its lease; its outcome was not recorded");
     }
-    if let (JobStatus::Lost, false, Report::Nack { error, .. }) = (status, is_discarded, &report)
+    if let (JobStatus::Lost, false, JobReport::Nack { error, .. }) = (status, is_discarded, &report)
         && error != ACK_NOT_COMMITTED
     {
         warn!(queue = name, %id, error = summary(error), "job failed after its ack was committed; it stays completed");
@@ -101,7 +101,7 @@ async fn renew_lease(
     loop {
         sleep(delay).await;
         let (sent_at, expires_at) = (Instant::now(), *renewed_at + lease);
-        let heartbeat = context.dispatcher.report(vec![(token, Report::Heartbeat)]);
+        let heartbeat = context.dispatcher.report(vec![(token, JobReport::Heartbeat)]);
         // After this process was suspended, the lease may have expired without being swept. Try once more.
         let deadline = if sent_at < expires_at { expires_at } else { sent_at + HEARTBEAT_RETRY_INTERVAL };
         let status = timeout_at(deadline, heartbeat).await.ok().and_then(|statuses| statuses.ok()?.pop());
@@ -126,7 +126,7 @@ async fn renew_lease(
 pub(super) async fn record(
     context: &Context,
     token: JobToken,
-    report: Report,
+    report: JobReport,
 ) -> Result<JobStatus, RunError> {
     let (started_at, mut failures) = (Instant::now(), 0_u32);
     while !context.once || started_at.elapsed() < REPORT_TIMEOUT {

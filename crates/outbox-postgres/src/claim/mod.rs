@@ -1,0 +1,510 @@
+//! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
+//!
+//! The database function `outbox_claim_v3` selects the rows. `docs/internals/postgres-claim.md` explains its stages.
+
+pub(crate) mod idle_poller;
+pub(crate) mod read_claim;
+mod safety_scan;
+mod scan_cursor;
+pub(crate) mod wake_up;
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Ordering, QueuePolicy, StoreError};
+use sqlx::postgres::PgRow;
+use sqlx::{Row, SqlStr};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use self::idle_poller::{IdlePoller, IdleQueue};
+use self::safety_scan::SafetyScanTimer;
+use self::scan_cursor::ScanCursor;
+use self::wake_up::{Role, Sleeper};
+use crate::connection::pool::PooledConnection;
+use crate::encoding::reject_escaped;
+use crate::error::{decode_error, store_error};
+use crate::event::read_event;
+use crate::shared::{PgQuery, Shared};
+use crate::wire::{self, Timestamp, millis};
+
+/// The initial delay before polling again after a claim finds no rows. The delay doubles each time, up to
+/// [`MAX_POLL_INTERVAL`].
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The longest wait between claims while a claimer is polling.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Once the poll interval reaches this value, the claimer tries to stop polling and sleep until it is woken.
+const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
+
+/// The range of the random delay between attempts to take a wake-up lock that another relay holds. The
+/// attempt is repeated because the other relay may have stopped without a handover.
+const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
+
+/// After this many claims return rows with no empty claim in between, the queue counts as busy and
+/// notifications are turned off.
+const CLAIMS_BEFORE_DISARM: u32 = 3;
+
+/// The kinds of row that take turns to go first. `outbox_claim_v3` describes them.
+const TURNS: [&str; 6] = ["due", "follower", READY_TURN, "retry", "follower", READY_TURN];
+const READY_TURN: &str = "ready";
+
+/// Claims batches from one queue and keeps the queue's scan cursor between claims.
+pub(crate) struct PostgresClaimer {
+    pub(crate) shared: Arc<Shared>,
+    idle_poller: Arc<IdlePoller>,
+    pub(crate) policy: Arc<QueuePolicy>,
+    cursor: ScanCursor,
+    /// The next claim's index in [`TURNS`].
+    turn: usize,
+    /// How many connections the store had lost when the scan cursor was last reset. If the store loses
+    /// another one, the cursor must be reset again.
+    disconnects: u64,
+    safety_scan: SafetyScanTimer,
+    /// The background task that checks whether the scan cursor has skipped any rows. `None` if no check is in
+    /// progress.
+    look_back_task: Option<JoinHandle<Result<LookBackResult, StoreError>>>,
+    /// Whether a safety scan failure has been logged since the last successful scan.
+    scan_failure_logged: bool,
+    /// The duration of the next wait while polling.
+    poll_interval: Duration,
+    /// The number of claims that returned rows since the last empty claim.
+    nonempty_claims: u32,
+    /// `None` if notifications are disabled.
+    sleeper: Option<Sleeper>,
+    /// When to try for the wake-up lock again, after finding that another relay holds it.
+    retry_arm_at: Instant,
+    /// The queue's registration with the idle poller. The registration ends when a claim next queries the
+    /// database.
+    idle: Option<Arc<IdleQueue>>,
+    /// Whether the idle poller considered the queue empty when the last wait ended. If so, the next claim can
+    /// skip the database.
+    known_empty: bool,
+    /// Whether the last claim found the queue empty. If rows were in flight, they may be requeued at any time.
+    was_empty: bool,
+    /// See [`Claimer::limit_wait`].
+    limit_wait: Option<Duration>,
+}
+
+/// The result of a claim statement.
+pub(crate) struct ClaimResponse {
+    /// Why nothing was claimed, or `None` if rows were claimed.
+    pub(crate) nothing: Option<Claimed>,
+    pub(crate) token: i64,
+    pub(crate) outcome: PgRow,
+    /// The claimed events, if they were small enough to be returned with the outcome.
+    pub(crate) events: Vec<PgRow>,
+    sent_at: Instant,
+}
+
+impl PostgresClaimer {
+    pub(crate) fn new(shared: Arc<Shared>, idle_poller: Arc<IdlePoller>, policy: Arc<QueuePolicy>) -> Self {
+        let sleeper = idle_poller.waker.as_ref().map(|waker| Sleeper::new(Arc::clone(waker), &policy.name));
+        Self {
+            safety_scan: SafetyScanTimer::new(shared.safety_scan),
+            shared,
+            idle_poller,
+            policy,
+            cursor: ScanCursor::empty(),
+            turn: 0,
+            disconnects: 0,
+            look_back_task: None,
+            scan_failure_logged: false,
+            poll_interval: MIN_POLL_INTERVAL,
+            nonempty_claims: 0,
+            sleeper,
+            retry_arm_at: Instant::now(),
+            idle: None,
+            known_empty: false,
+            was_empty: false,
+            limit_wait: None,
+        }
+    }
+
+    /// Returns whether the next claim can start at the cursor, instead of having to check the rows before it.
+    pub(crate) fn can_resume(&self) -> bool {
+        self.cursor.from > 0 && self.disconnects == self.shared.disconnects() && !self.safety_scan.is_due()
+    }
+
+    /// Runs a claim statement for up to `batch` rows, and advances the cursor. `bind` adds the parameters that
+    /// follow those of `claim.sql`. Returns `None` if the statement returned no outcome.
+    pub(crate) async fn run(
+        &mut self,
+        sql: SqlStr,
+        batch: u32,
+        prefers_new: bool,
+        bind: impl FnOnce(PgQuery) -> PgQuery,
+    ) -> Result<Option<ClaimResponse>, StoreError> {
+        self.idle = None;
+        if let Some(sleeper) = &self.sleeper {
+            sleeper.start_claim();
+        }
+        // The token is random, because a counter could repeat after a failover.
+        let token = rand::random_range(1..1_i64 << 62);
+        let turn = if prefers_new { READY_TURN } else { TURNS[self.turn] };
+        let full = self.is_safety_scan().await;
+        let shared = Arc::clone(&self.shared);
+        let sent = async {
+            let mut pooled = self.connection(&shared, full).await?;
+            let sent_at = Instant::now();
+            let query = shared.for_encoding(bind(self.query(sql, token, batch, full).bind(turn)))?;
+            let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
+            Ok((pooled.finish(response)?, sent_at))
+        };
+        let (rows, sent_at) = sent.await.inspect_err(|error| {
+            // A conflict rolls the claim back cleanly. After any other error, the state of the database is
+            // unknown, so scan from the beginning next time.
+            if !matches!(error, StoreError::Conflict(_)) {
+                self.cursor = ScanCursor::empty();
+            }
+        })?;
+        let mut rows = rows.into_iter();
+        let Some(outcome) = rows.next() else { return Ok(None) };
+        if matches!(outcome.try_get("outcome"), Ok("Unknown")) {
+            // The queue's row was deleted while the relay was running, for example by `TRUNCATE`.
+            tracing::warn!(queue = self.policy.name, "queue is no longer registered; registering it again");
+            shared.register_queues(&[&self.policy.name]).await?;
+        }
+        let nothing = self.apply_outcome(&outcome, full, sent_at.elapsed()).map_err(store_error)?;
+        Ok(Some(ClaimResponse { nothing, token, outcome, events: rows.collect(), sent_at }))
+    }
+
+    /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
+    ///
+    /// The server may have crashed and lost delivery results that were not yet flushed to disk. The affected
+    /// rows would then be unsettled again, and the old cursor would skip them.
+    async fn connection<'a>(
+        &mut self,
+        shared: &'a Shared,
+        full: bool,
+    ) -> Result<PooledConnection<'a>, StoreError> {
+        loop {
+            if self.disconnects != shared.disconnects() {
+                self.disconnects = shared.disconnects();
+                self.cursor = ScanCursor::empty();
+            }
+            // A scan from the beginning can be slow. With the regular timeout, it might never succeed.
+            let from_beginning = full || self.cursor.from == 0;
+            let pooled = if from_beginning { &shared.slow } else { &shared.quick }.acquire().await?;
+            if self.disconnects == shared.disconnects() {
+                return Ok(pooled);
+            }
+        }
+    }
+
+    /// Returns the initial number of ready rows to scan: one batch, plus the estimated number of unclaimable
+    /// rows that the scan must read past.
+    fn window(&self, batch: i32) -> i32 {
+        i32::try_from(self.cursor.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
+    }
+
+    fn query(&self, sql: SqlStr, token: i64, batch: u32, full: bool) -> PgQuery {
+        let policy = &self.policy;
+        let batch = row_count(batch);
+        sqlx::query(sql)
+            .bind(&policy.name)
+            .bind(token)
+            .bind(&self.shared.relay)
+            .bind(millis(policy.lease))
+            .bind(batch)
+            .bind(i64::try_from(policy.batch_bytes).unwrap_or(i64::MAX))
+            .bind(full)
+            .bind(self.cursor.from)
+            .bind(&self.cursor.due_from)
+            .bind(&self.cursor.watch)
+            .bind(&self.cursor.watch_from)
+            .bind(&self.cursor.watch_due_from)
+            .bind(self.cursor.block_from)
+            .bind(policy.failed_blocks_key())
+            .bind(self.window(batch))
+            .bind(&self.cursor.epoch)
+            .bind(&self.cursor.retry_from)
+    }
+
+    /// Updates the cursor and the polling state from a claim's outcome row. Returns why nothing was claimed, or
+    /// `None` if rows were claimed.
+    fn apply_outcome(
+        &mut self,
+        outcome: &PgRow,
+        full: bool,
+        elapsed: Duration,
+    ) -> Result<Option<Claimed>, sqlx::Error> {
+        let number =
+            |column| outcome.try_get::<Option<i64>, _>(column).map(|n| n.map(|n| n.max(0).cast_unsigned()));
+        if let Some(cursor) = self.cursor.next(outcome)? {
+            if full {
+                self.record_scan(elapsed);
+            }
+            self.cursor = cursor;
+            self.shared.scan_starts.record(&self.policy.name, self.cursor.from);
+        }
+        if let Some(rows @ 1..) = number("missed")? {
+            tracing::error!(
+                queue = self.policy.name,
+                rows,
+                "safety scan found events that regular claims had missed"
+            );
+            metrics::counter!("outbox_scan_misses_total", "queue" => self.policy.name.clone())
+                .increment(rows);
+        }
+        let outcome_name = outcome.try_get("outcome")?;
+        let next_due = number("next_due_us")?.map(Duration::from_micros);
+        self.was_empty = outcome_name == "Empty";
+        self.limit_wait = next_due.filter(|_| outcome_name == "Held");
+        match outcome_name {
+            "Rows" => {
+                self.turn = (self.turn + 1) % TURNS.len();
+                self.stay_awake(outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(true));
+                Ok(None)
+            }
+            "Empty" => {
+                self.sleep_if_armed();
+                Ok(Some(Claimed::Empty { next_due }))
+            }
+            "Busy" | "Declined" | "Unknown" => Ok(Some(Claimed::Busy)),
+            "Held" => {
+                self.sleep_if_armed();
+                Ok(Some(Claimed::Held))
+            }
+            "Paused" => Ok(Some(Claimed::Paused)),
+            other => {
+                Err(decode_error(format!("the claim function returned an unexpected outcome: {other:?}")))
+            }
+        }
+    }
+
+    /// Returns whether the next claim should ignore the cursor and scan from the first row.
+    ///
+    /// In an ordered queue, a scan from the first row would hold the queue lock and delay all other claims. A
+    /// background task therefore first checks, without the lock, whether the cursor has skipped any rows.
+    async fn is_safety_scan(&mut self) -> bool {
+        if let Some(result) = self.look_back_task.take_if(|task| task.is_finished()) {
+            let result = match result.await {
+                Ok(Ok(result)) => result,
+                Ok(Err(error)) => {
+                    self.record_scan_failure(&error);
+                    return false;
+                }
+                Err(_) => return false,
+            };
+            if !result.found {
+                self.record_scan(result.elapsed);
+            }
+            return result.found;
+        }
+        let is_due = self.safety_scan.is_due() && self.look_back_task.is_none();
+        if !is_due || self.policy.ordering == Ordering::None || self.cursor.from == 0 {
+            return is_due;
+        }
+        let (shared, queue) = (Arc::clone(&self.shared), self.policy.name.clone());
+        let (from, due_from) = (self.cursor.from, self.cursor.due_from.clone());
+        self.look_back_task = Some(tokio::spawn(look_back(shared, queue, from, due_from)));
+        false
+    }
+
+    /// Reschedules a failed safety scan. The first failure is logged, because any missed rows stay
+    /// undelivered until a scan succeeds.
+    fn record_scan_failure(&mut self, error: &StoreError) {
+        self.safety_scan.restart_after_failure();
+        if !std::mem::replace(&mut self.scan_failure_logged, true) {
+            tracing::warn!(
+                queue = self.policy.name,
+                %error,
+                "safety scan failed; retrying at the next interval"
+            );
+        }
+    }
+
+    fn record_scan(&mut self, elapsed: Duration) {
+        self.scan_failure_logged = false;
+        self.safety_scan.restart_after_scan(elapsed);
+        metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
+    }
+
+    /// Updates the polling state after a claim has found nothing. Polling is pointless if notifications are on.
+    fn sleep_if_armed(&mut self) {
+        self.nonempty_claims = 0;
+        if self.sleeper.as_ref().is_some_and(|sleeper| sleeper.role() == Role::Armed) {
+            self.poll_interval = self.poll_interval.max(SLEEP_THRESHOLD);
+        }
+    }
+
+    /// Updates the polling state after a claim has returned rows. Turns notifications off if the queue stays
+    /// busy, because notifying a busy relay would only slow producers down.
+    fn stay_awake(&mut self, may_have_more: bool) {
+        self.poll_interval = MIN_POLL_INTERVAL;
+        self.nonempty_claims = self.nonempty_claims.saturating_add(1);
+        match &self.sleeper {
+            Some(sleeper) if self.nonempty_claims >= CLAIMS_BEFORE_DISARM => sleeper.disarm(),
+            Some(sleeper) => sleeper.record_rows(may_have_more),
+            None => {}
+        }
+    }
+}
+
+#[async_trait]
+impl Claimer for PostgresClaimer {
+    async fn claim(&mut self) -> Result<Claimed, StoreError> {
+        self.claim_within(ClaimLimits::of(&self.policy)).await
+    }
+
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
+        if std::mem::take(&mut self.known_empty)
+            && self.disconnects == self.shared.disconnects()
+            && !self.safety_scan.is_due()
+        {
+            return Ok(Claimed::Empty { next_due: None });
+        }
+        let response = match self.policy.ordering {
+            Ordering::Key => {
+                let bind =
+                    |query: PgQuery| query.bind(row_count(limits.rows)).bind(row_count(limits.rows_per_key));
+                self.run(self.shared.statements.claim.clone(), self.policy.batch, limits.prefers_new, bind)
+                    .await?
+            }
+            Ordering::None => {
+                self.run(
+                    self.shared.statements.claim_unordered.clone(),
+                    limits.rows,
+                    limits.prefers_new,
+                    |query| query,
+                )
+                .await?
+            }
+        };
+        let mut response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
+        if let Some(reason) = response.nothing {
+            return Ok(reason);
+        }
+        if let Some(count) =
+            response.outcome.try_get::<Option<i64>, _>("unread_count").map_err(store_error)?
+        {
+            let read = read_claim::events(
+                &self.shared,
+                &self.policy,
+                response.token,
+                count as usize,
+                &response.outcome,
+            );
+            let Some(events) = read.await? else { return Ok(Claimed::Busy) };
+            response.events = events;
+        }
+        let mut claim = decode_claim(response, self.policy.ordering).map_err(store_error)?;
+        if !self.shared.quick.is_utf8() {
+            claim.events.iter_mut().for_each(reject_escaped);
+        }
+        Ok(Claimed::Rows(claim))
+    }
+
+    async fn wait(&mut self, at_most: Duration) {
+        self.known_empty = false;
+        if self.poll_interval >= SLEEP_THRESHOLD {
+            match self.prepare_to_sleep(at_most).await {
+                // Claim once more, to find rows that were committed before notifications began.
+                SleepDecision::ClaimFirst => return,
+                SleepDecision::Sleep => return self.wait_while_idle(at_most).await,
+                SleepDecision::KeepPolling => {}
+            }
+        }
+        tokio::time::sleep(self.poll_interval.min(at_most)).await;
+        self.poll_interval = (self.poll_interval * 2).min(MAX_POLL_INTERVAL);
+    }
+
+    fn limit_wait(&self) -> Option<Duration> {
+        self.limit_wait
+    }
+}
+
+/// Converts a row limit to an argument that the claim functions can multiply without overflow.
+fn row_count(rows: u32) -> i32 {
+    i32::try_from(rows.max(1)).unwrap_or(i32::MAX).min(i32::MAX / 64)
+}
+
+/// Whether an idle claimer can stop polling and sleep until it is woken.
+enum SleepDecision {
+    Sleep,
+    /// Notifications have only just been enabled, so one more claim is needed before sleeping.
+    ClaimFirst,
+    /// The claimer must keep polling. Either an open producer transaction will commit without sending a
+    /// notification, or the listener is not connected.
+    KeepPolling,
+}
+
+impl PostgresClaimer {
+    async fn prepare_to_sleep(&mut self, at_most: Duration) -> SleepDecision {
+        let Some(sleeper) = &self.sleeper else { return SleepDecision::Sleep };
+        match sleeper.role() {
+            Role::Armed => return SleepDecision::Sleep,
+            Role::Standby if Instant::now() < self.retry_arm_at => return SleepDecision::Sleep,
+            Role::Standby | Role::Polling => {}
+        }
+        self.retry_arm_at = Instant::now() + rand::random_range(ARM_RETRY_INTERVAL);
+        match timeout(at_most, sleeper.arm()).await {
+            Ok(Role::Armed) => SleepDecision::ClaimFirst,
+            Ok(Role::Standby) => SleepDecision::Sleep,
+            Ok(Role::Polling) | Err(_) => SleepDecision::KeepPolling,
+        }
+    }
+
+    /// Waits until a notification or the idle poller reports that the queue may have rows, or until `at_most`
+    /// has elapsed.
+    async fn wait_while_idle(&mut self, at_most: Duration) {
+        let idle = self.idle.get_or_insert_with(|| {
+            self.idle_poller.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
+        });
+        let woken = async {
+            match &self.sleeper {
+                Some(sleeper) => sleeper.woken().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = woken => {}
+            () = idle.may_have_rows() => {}
+            () = tokio::time::sleep(at_most) => self.known_empty = self.was_empty && idle.is_empty(),
+        }
+    }
+}
+
+/// The result of checking whether the scan cursor has skipped any claimable rows.
+struct LookBackResult {
+    found: bool,
+    elapsed: Duration,
+}
+
+async fn look_back(
+    shared: Arc<Shared>,
+    queue: String,
+    from: i64,
+    due_from: Timestamp,
+) -> Result<LookBackResult, StoreError> {
+    let query = sqlx::query(shared.statements.look_back.clone()).bind(queue).bind(from).bind(due_from);
+    let mut pooled = shared.slow.acquire().await?;
+    // Start timing only now, because connecting can take longer than the scan.
+    let started_at = Instant::now();
+    let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
+    let rows = pooled.finish(response)?;
+    let found = rows.first().is_some_and(|row| row.try_get(0).unwrap_or(false));
+    Ok(LookBackResult { found, elapsed: started_at.elapsed() })
+}
+
+fn decode_claim(response: ClaimResponse, ordering: Ordering) -> Result<Claim, sqlx::Error> {
+    let ClaimResponse { token, outcome, events, sent_at, .. } = response;
+    // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
+    let mut events = events.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
+    // Sort on the client, because sorting on the server would copy every payload again.
+    let has_priorities = ordering == Ordering::None;
+    events
+        .sort_unstable_by_key(|(priority, event)| (Reverse(has_priorities.then_some(*priority)), event.seq));
+    Ok(Claim {
+        token,
+        events: events.into_iter().map(|(_, event)| event).collect(),
+        claimed_at: wire::time_at(&outcome, "made_at")?,
+        sent_at,
+        more: outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(false),
+        block_from: outcome.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
+    })
+}

@@ -1,0 +1,10 @@
+//! Opens, pools and cancels connections to the server.
+
+pub(crate) mod cancel;
+mod certificates;
+pub(crate) mod idle_connections;
+pub(crate) mod password;
+pub(crate) mod pool;
+pub(crate) mod pool_size;
+pub(crate) mod server;
+pub(crate) mod url;

@@ -1,0 +1,96 @@
+//! Writes a process's heartbeats to `outbox_relays`, and purges expired history.
+
+use std::time::Duration;
+
+use outbox_store::{RelayHeartbeat, Store, StoreError};
+use time::OffsetDateTime;
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+use crate::log_limit::LogLimit;
+use crate::status::RelayReport;
+
+/// The time between regular heartbeats.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A transient error, such as a lost connection, is logged once heartbeats have failed for this long.
+const TRANSIENT_ERROR_THRESHOLD: Duration = Duration::from_secs(5);
+
+const PURGE_INTERVAL: Duration = Duration::from_mins(10);
+const MAX_PURGE_BATCHES: u32 = 20;
+
+/// Sends the heartbeats of one relay or worker process. Failures are logged, and do not stop the process.
+pub struct HeartbeatWriter {
+    heartbeat: RelayHeartbeat,
+    purged_at: Option<Instant>,
+    /// When heartbeats began to fail, and the latest error.
+    failure: Option<(Instant, String)>,
+    log: LogLimit,
+}
+
+impl HeartbeatWriter {
+    /// Creates the writer for a process that has just started.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let mut heartbeat = RelayHeartbeat::new(name.to_owned(), host, OffsetDateTime::now_utc());
+        heartbeat.version = Some(env!("CARGO_PKG_VERSION").to_owned());
+        Self { heartbeat, purged_at: None, failure: None, log: LogLimit::default() }
+    }
+
+    /// Sends a heartbeat.
+    pub async fn send(&mut self, store: &dyn Store, report: &RelayReport) {
+        let Some(admin) = store.operate() else { return };
+        self.heartbeat.report = serde_json::to_string(report).unwrap_or_default();
+        match admin.tell(&self.heartbeat).await {
+            Ok(()) => {
+                self.failure = None;
+                if self.log.reset() {
+                    info!("the relay heartbeat is being written again");
+                }
+            }
+            Err(error) => self.failed(&error),
+        }
+    }
+
+    /// Returns the error of the latest heartbeat, if it failed.
+    #[must_use]
+    pub fn error(&self) -> Option<&str> {
+        self.failure.as_ref().map(|(_, error)| error.as_str())
+    }
+
+    /// No other loop can be relied on to log the error, because an idle process writes nothing but heartbeats.
+    fn failed(&mut self, error: &StoreError) {
+        let since = self.failure.take().map_or_else(Instant::now, |(since, _)| since);
+        self.failure = Some((since, error.to_string()));
+        let is_transient = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
+        if (!is_transient || since.elapsed() >= TRANSIENT_ERROR_THRESHOLD) && self.log.is_due() {
+            let failing_seconds = since.elapsed().as_secs();
+            warn!(%error, failing_seconds, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
+        } else {
+            debug!(%error, "cannot write the relay heartbeat");
+        }
+    }
+
+    /// Sends a heartbeat that marks the process as stopped.
+    pub async fn send_final(mut self, store: &dyn Store, report: &RelayReport) {
+        self.heartbeat.has_stopped = true;
+        self.send(store, report).await;
+    }
+
+    /// Deletes expired audit log entries, attempt history and heartbeats, unless it has done so recently.
+    pub async fn purge_history_if_due(&mut self, store: &dyn Store) {
+        let Some(admin) = store.operate() else { return };
+        if self.purged_at.is_some_and(|at| at.elapsed() < PURGE_INTERVAL) {
+            return;
+        }
+        self.purged_at = Some(Instant::now());
+        for _ in 0..MAX_PURGE_BATCHES {
+            match admin.tidy().await {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => return debug!(%error, "cannot purge expired history"),
+            }
+        }
+    }
+}

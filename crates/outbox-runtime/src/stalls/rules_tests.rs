@@ -1,0 +1,308 @@
+//! Tests each symptom against the healthy situation that is most like it.
+
+use std::time::Duration;
+
+use outbox_store::duration::FOREVER;
+use outbox_store::routing::EndpointHealth;
+use outbox_store::{
+    JobPolicy, JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RelayHeartbeat,
+};
+use time::OffsetDateTime;
+
+use super::endpoints::{EndpointProgress, outage};
+use super::progress::{AlertLimits, QueueProgress};
+use super::rules::{Symptom, of_queue};
+use crate::status::{EndpointSummary, RelayView};
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+fn row(age: u64) -> Option<OutstandingRow> {
+    let mut row = OutstandingRow::default();
+    (row.age, row.count, row.seq) = (seconds(age), 1, 7);
+    Some(row)
+}
+
+/// Returns a job queue whose last job completed `idle` seconds ago.
+fn queue(idle: u64, change: impl FnOnce(&mut QueueProgress)) -> QueueProgress {
+    let mut progress =
+        QueueProgress { has_jobs: true, since_success: Some(seconds(idle)), ..QueueProgress::default() };
+    change(&mut progress);
+    progress
+}
+
+fn symptoms(progress: &QueueProgress) -> Vec<Symptom> {
+    of_queue("mail", progress, Duration::MAX).into_iter().map(|stall| stall.symptom).collect()
+}
+
+#[track_caller]
+fn assert_only_first_has(symptom: Symptom, stalled: &QueueProgress, healthy: &[QueueProgress]) {
+    assert_eq!(symptoms(stalled), [symptom]);
+    for progress in healthy {
+        assert_eq!(symptoms(progress), [], "{progress:?}");
+    }
+}
+
+#[test]
+fn work_stalls_only_if_it_is_old_and_nothing_has_completed() {
+    let waiting = |age, idle| queue(idle, |queue| queue.work.ready = row(age));
+    assert_only_first_has(Symptom::Waiting, &waiting(300, 300), &[waiting(299, 9000), waiting(9000, 299)]);
+    let unreported = |age| QueueProgress { unreported: seconds(10), since_success: None, ..waiting(age, 0) };
+    assert_only_first_has(Symptom::Waiting, &unreported(310), &[unreported(309)]);
+    assert_eq!(symptoms(&queue(300, |queue| queue.work.due = row(300))), [Symptom::Waiting]);
+    assert_eq!(symptoms(&queue(300, |queue| queue.work.unblocked = row(300))), [Symptom::Waiting]);
+}
+
+#[test]
+fn a_job_that_has_just_started_ends_a_stall_only_if_its_worker_is_new() {
+    let running = |since_start| {
+        queue(9000, |queue| {
+            (queue.work.ready, queue.longest_run, queue.since_start) =
+                (row(9000), row(5), seconds(since_start));
+        })
+    };
+    assert_only_first_has(Symptom::Waiting, &running(300), &[running(299)]);
+}
+
+#[test]
+fn a_series_of_dead_letters_is_a_stall_but_a_burst_is_not() {
+    let failed =
+        |first, last, idle| queue(idle, |queue| queue.dead_letters = vec![(seconds(first), seconds(last))]);
+    assert_only_first_has(
+        Symptom::DeadLetters,
+        &failed(20, 5, 30),
+        &[failed(20, 6, 30), failed(20, 5, 29), failed(90, 60, 40)],
+    );
+}
+
+#[test]
+fn a_backlog_may_wait_for_its_rate_limit_but_not_for_longer() {
+    let limited = |idle| {
+        queue(idle, |queue| {
+            (queue.is_at_rate_limit, queue.token_interval) = (true, seconds(3600));
+            (queue.work.ready, queue.limits.waiting) = (row(90_000), Some(seconds(60)));
+        })
+    };
+    assert_only_first_has(Symptom::Waiting, &limited(3660), &[limited(3659)]);
+}
+
+#[test]
+fn a_moving_backlog_is_reported_only_beyond_the_queues_own_limit() {
+    let backlog = |age, waiting: Option<u64>| {
+        queue(1, |queue| (queue.work.ready, queue.limits.waiting) = (row(age), waiting.map(seconds)))
+    };
+    assert_only_first_has(
+        Symptom::Behind,
+        &backlog(60, Some(60)),
+        &[backlog(59, Some(60)), backlog(9000, None)],
+    );
+}
+
+#[test]
+fn a_long_job_is_reported_once_it_holds_up_others_or_exceeds_its_limit() {
+    let running =
+        |time, running| queue(time, |queue| (queue.longest_run, queue.limits.running) = (row(time), running));
+    assert_only_first_has(
+        Symptom::Running,
+        &running(6 * 3600, None),
+        &[running(7200, None), running(90_000, Some(FOREVER))],
+    );
+    let blocking = |limit| {
+        let mut progress = running(600, limit);
+        progress.work.running_blocker = row(600);
+        progress
+    };
+    assert_only_first_has(Symptom::KeyBehindRun, &blocking(None), &[blocking(Some(seconds(3600)))]);
+    assert_eq!(symptoms(&blocking(Some(FOREVER))), [Symptom::KeyBehindRun]);
+}
+
+#[test]
+fn a_queue_is_failing_from_its_second_failure_until_its_next_success() {
+    let failing = |age, period: Option<u64>, idle| {
+        queue(idle, |queue| {
+            (queue.work.retried, queue.work.two_failures_within) = (row(age), period.map(seconds));
+        })
+    };
+    let healthy = [
+        failing(14, Some(14), 9000),
+        failing(600, None, 9000),
+        failing(600, Some(5), 29),
+        failing(600, Some(90), 60),
+    ];
+    assert_only_first_has(Symptom::Failing, &failing(15, Some(15), 30), &healthy);
+    assert_eq!(
+        symptoms(&failing(9000, Some(8000), 9001)),
+        [Symptom::Failing],
+        "a long backoff ended the report"
+    );
+}
+
+#[test]
+fn jobs_may_snooze_for_longer_while_others_complete() {
+    let snoozed = |age, idle| {
+        queue(idle, |queue| (queue.work.snoozed, queue.work.snoozed_again) = (row(age), row(age)))
+    };
+    assert_only_first_has(Symptom::Snoozing, &snoozed(300, 300), &[snoozed(299, 300)]);
+    assert_only_first_has(Symptom::Snoozing, &snoozed(3600, 1), &[snoozed(3599, 1)]);
+}
+
+#[test]
+fn the_time_of_a_pause_does_not_count() {
+    let progress = queue(9000, |queue| {
+        (queue.work.ready, queue.work.failed_blocker, queue.work.snoozed) = (row(9000), row(9000), row(9000));
+    });
+    let stalls = |enabled_for| of_queue("mail", &progress, seconds(enabled_for)).len();
+    assert_eq!([0, 299, 300].map(stalls), [0, 0, 3]);
+}
+
+fn process(silent_for: u64, report: serde_json::Value) -> RelayView {
+    let mut heartbeat = RelayHeartbeat::new("relay".to_owned(), String::new(), OffsetDateTime::UNIX_EPOCH);
+    (heartbeat.version, heartbeat.silent_for) = (Some("1".to_owned()), seconds(silent_for));
+    RelayView { heartbeat, report: serde_json::from_value(report).unwrap() }
+}
+
+#[test]
+fn heartbeats_show_successes_whose_rows_were_deleted() {
+    let since_success = |published, silent_for, report: &serde_json::Value| {
+        let (mut work, mut policy) = (OutstandingWork::default(), JobPolicy::default());
+        (work.since_delivery, policy.published) = (Some(seconds(9000)), published);
+        let jobs = JobQueueStats::new("mail".to_owned(), Some(policy), Vec::new());
+        let processes = [process(silent_for, serde_json::json!({"queues": {"mail": report}}))];
+        let stats = QueueStats { queue: "mail".to_owned(), ..QueueStats::default() };
+        let progress =
+            QueueProgress::new(&stats, work, Some(&jobs), None, &processes, OffsetDateTime::UNIX_EPOCH);
+        progress.since_success.unwrap().as_secs()
+    };
+    let current = serde_json::json!({"idle_seconds": 20});
+    let released = serde_json::json!({"delivered": 5, "minutes": [[5, 0, 0, 0], [0, 0, 0, 0], [0, 0, 0, 0]]});
+    assert_eq!(since_success(Published::Delete, 5, &current), 20);
+    assert_eq!(since_success(Published::Delete, 100, &current), 120);
+    assert_eq!(since_success(Published::Delete, 5, &released), 60);
+    assert_eq!(since_success(Published::Keep, 5, &current), 9000);
+}
+
+#[test]
+fn a_row_is_skipped_if_it_stays_first_while_others_are_delivered() {
+    let watched = |seq: i64, delivered: u64| {
+        let report = serde_json::json!({
+            "queues": {"mail": {"minutes": [[delivered, 0, 0, 0]]}},
+            "observations": {"first_rows": {"mail": {"seq": seq, "seen_at": 0}}},
+        });
+        queue(1, |queue| {
+            queue.work.ready = row(9000);
+            queue.watch_first_row("mail", &[process(1, report)], OffsetDateTime::UNIX_EPOCH + seconds(300));
+        })
+    };
+    let limited = QueueProgress { is_at_rate_limit: true, ..watched(7, 10) };
+    assert_only_first_has(Symptom::Skipped, &watched(7, 10), &[watched(6, 10), watched(7, 9), limited]);
+}
+
+#[test]
+fn a_longer_run_limit_also_extends_the_default_wait() {
+    assert_eq!(AlertLimits { waiting: None, running: Some(FOREVER) }.own_wait(), None);
+    let waiting = |longest_run| {
+        queue(600, |queue| {
+            (queue.work.ready, queue.longest_run, queue.limits.running) =
+                (row(600), longest_run, Some(seconds(900)));
+        })
+    };
+    assert_only_first_has(Symptom::Waiting, &waiting(None), &[waiting(row(600))]);
+    let max_wait = |waiting: Option<u64>, running| {
+        AlertLimits { waiting: waiting.map(seconds), running: Some(seconds(running)) }.max_wait()
+    };
+    assert_eq!(
+        [max_wait(None, 60), max_wait(None, 900), max_wait(Some(10), 900)],
+        [300, 900, 10].map(seconds)
+    );
+}
+
+/// Returns a queue whose only deliveries have been waiting for a dead endpoint for hours.
+fn with_dead_endpoint(change: impl FnOnce(&mut QueueProgress, &mut EndpointProgress)) -> QueueProgress {
+    queue(90_000, |queue| {
+        let mut delivery = row(9000);
+        delivery.as_mut().unwrap().key.0 = "endpoint:a".to_owned();
+        (queue.has_jobs, queue.has_work, queue.since_start) = (false, true, seconds(90_000));
+        (queue.work.other_blocker, queue.work.snoozed) = (delivery.clone(), delivery.clone());
+        (queue.work.retried, queue.work.two_failures_within) = (delivery, Some(seconds(60)));
+        queue.dead_letters = vec![(seconds(9000), seconds(5))];
+        let mut endpoints = EndpointProgress::default();
+        change(queue, &mut endpoints);
+        queue.endpoints = Some(endpoints);
+    })
+}
+
+#[test]
+fn deliveries_may_wait_for_their_endpoints_but_not_for_the_relay() {
+    use Symptom::*;
+    let (dead, all) = (with_dead_endpoint(|_, _| ()), [KeyBlocked, Failing, DeadLetters, Snoozing]);
+    assert_eq!(symptoms(&dead), []);
+    assert_eq!(symptoms(&QueueProgress { endpoints: None, ..dead }), all);
+    assert_eq!(symptoms(&with_dead_endpoint(|_, endpoints| endpoints.is_sink_down = true)), all);
+    for (progress, expected) in [
+        (with_dead_endpoint(|queue, _| queue.work.due = row(300)), Waiting),
+        (with_dead_endpoint(|queue, _| queue.work.ready = row(300)), Waiting),
+        (with_dead_endpoint(|queue, _| queue.work.unblocked = row(300)), Waiting),
+        (with_dead_endpoint(|queue, _| queue.work.stranded = row(300)), Stranded),
+        (with_dead_endpoint(|queue, _| queue.work.failed_blocker = row(300)), KeyBehindFailure),
+        (with_dead_endpoint(|queue, _| queue.work.snoozed = row(300)), Snoozing),
+        (with_dead_endpoint(|_, endpoints| endpoints.has_other_dead_letters = true), DeadLetters),
+    ] {
+        assert_eq!(symptoms(&progress), [expected]);
+    }
+}
+
+#[test]
+fn the_deliveries_of_a_recovered_endpoint_are_no_backlog() {
+    let moving = |due, unblocked| {
+        with_dead_endpoint(|queue, _| {
+            (queue.since_success, queue.limits.waiting) = (Some(seconds(1)), Some(seconds(60)));
+            (queue.work.due, queue.work.unblocked) = (row(due), row(unblocked));
+        })
+    };
+    assert_only_first_has(Symptom::Behind, &moving(60, 1), &[moving(1, 9000)]);
+}
+
+#[test]
+fn an_outage_of_many_endpoints_is_a_stall_until_one_succeeds() {
+    let down = |outage, idle, has_work| {
+        with_dead_endpoint(|queue, endpoints| {
+            (queue.since_success, queue.has_work, queue.dead_letters) =
+                (Some(seconds(idle)), has_work, vec![]);
+            endpoints.summary = Some(EndpointSummary { outage_seconds: Some(outage), ..Default::default() });
+        })
+    };
+    let healthy = [down(14, 30, true), down(9000, 29, true), down(9000, 9000, false)];
+    assert_only_first_has(Symptom::EndpointOutage, &down(15, 30, true), &healthy);
+}
+
+#[test]
+fn an_outage_needs_new_failures_of_several_tenants() {
+    let now = OffsetDateTime::UNIX_EPOCH;
+    // Each letter is the tenant of an endpoint. The first has been failing for 100 seconds, the next for 99, and so on.
+    let outage_of = |tenants: &str, healthy, idle, has_new_events: bool| {
+        let endpoint = |(tenant, younger): (char, u64)| EndpointHealth {
+            id: younger.to_string(),
+            queue: "mail".to_owned(),
+            tenant: tenant.to_string(),
+            event_types: None,
+            disabled_at: None,
+            failing_since: Some(now - seconds(100 - younger)),
+            last_error: None,
+        };
+        let failing: Vec<_> = tenants.chars().zip(0..).map(endpoint).collect();
+        let ids = failing.iter().filter(|_| has_new_events).map(|endpoint| endpoint.id.as_str());
+        outage(&failing, &ids.collect(), healthy, seconds(idle), now).map(|time| time.as_secs())
+    };
+    assert_eq!(outage_of("abcdef", 900, 200, true), Some(96));
+    assert_eq!(outage_of("abcdef", 900, 99, true), None, "two were failing before the latest success");
+    assert_eq!(
+        outage_of("abcdef", 900, 200, false),
+        None,
+        "they timed out after the rest of a burst had succeeded"
+    );
+    assert_eq!(outage_of("abcdef", 5, 200, false), Some(96));
+    assert_eq!(outage_of("aaaaabcd", 900, 200, true), None);
+    assert_eq!(outage_of("abc", 0, 50, true), Some(98));
+    assert_eq!(outage_of("aab", 0, 200, true), None);
+}

@@ -1,0 +1,161 @@
+//! Loads the evidence about all queues, schedules and adopted tables, and applies the rules to it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outbox_store::limits::LimitedQueue;
+use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store, StoreError};
+use time::OffsetDateTime;
+
+use super::endpoints::{EndpointProgress, EndpointReader};
+use super::progress::{AlertLimits, QueueProgress};
+use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall};
+use super::tables::{self, Caller, StalledTable};
+use crate::schedule::{ScheduleSummary, Snapshot};
+use crate::status::{Observations, RelayView, ScheduleView, SinkReport};
+
+/// The number of audit log entries that are searched for the end of a pause.
+const MAX_SEARCHED_ACTIONS: u32 = 1000;
+
+/// What the caller has already read.
+pub struct Subjects<'a> {
+    pub queues: &'a [QueueStats],
+    pub jobs: &'a [JobQueueStats],
+    pub processes: &'a [RelayView],
+    /// The schedules of the caller's configuration. Those of running processes are always included.
+    pub schedules: &'a BTreeMap<String, ScheduleSummary>,
+}
+
+/// The progress of the whole outbox, and the work that has stalled.
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub queues: BTreeMap<String, QueueProgress>,
+    pub limits: Vec<LimitedQueue>,
+    /// The schedules that are in use.
+    pub schedules: Vec<ScheduleView>,
+    pub stalls: Vec<Stall>,
+    pub tables: Vec<StalledTable>,
+    /// The part of the next heartbeat that later surveys build on.
+    pub observations: Observations,
+}
+
+impl Survey {
+    /// The names that the audit log uses for the start and the end of a pause.
+    pub const PAUSE_ACTION: &str = "pause";
+    pub const RESUME_ACTION: &str = "resume";
+
+    /// Reads the evidence, and finds the stalls.
+    pub async fn take(store: &dyn Store, subjects: Subjects<'_>, caller: Caller) -> Result<Self, StoreError> {
+        let (mut survey, mut now) = (Self::default(), OffsetDateTime::now_utc());
+        let Some(admin) = store.operate() else { return Ok(survey) };
+        let Subjects { queues, jobs, processes, schedules } = subjects;
+        survey.limits = admin.limits().await?;
+        if let Some(stored) = store.schedules() {
+            let snapshot = Snapshot::read(stored).await?;
+            (now, survey.schedules) = (snapshot.now, ScheduleView::all(schedules, processes, &snapshot));
+            survey.schedules.retain(ScheduleView::is_in_use);
+        }
+        let mut endpoints = EndpointReader { store, admin, processes, now, counts: None };
+        for stats @ QueueStats { queue, pending, processing, paused, .. } in queues {
+            let has_endpoints = RelayView::sink_kind(processes, queue) == Some(SinkReport::ENDPOINTS);
+            let has_work = pending + processing > 0 && !paused;
+            let work = if has_work { admin.outstanding(queue).await? } else { OutstandingWork::default() };
+            let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
+            let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
+            let mut progress = QueueProgress::new(stats, work, jobs, limited, processes, now);
+            if has_endpoints {
+                let idle = progress.since_success.unwrap_or(Duration::MAX);
+                let mut found =
+                    endpoints.read(stats, (idle >= MIN_TIME_WITHOUT_SUCCESS).then_some(idle)).await?;
+                survey.observations.endpoints.extend(found.summary.map(|summary| (queue.clone(), summary)));
+                if found.summary.is_none() && caller == Caller::Operator {
+                    let mut live = processes.iter().filter(|process| process.is_alive());
+                    found.summary =
+                        live.find_map(|process| process.report.observations.endpoints.get(queue)).copied();
+                }
+                progress.endpoints = Some(found);
+            }
+            let first_row = progress.watch_first_row(queue, processes, now);
+            survey.observations.first_rows.extend(first_row.map(|row| (queue.clone(), row)));
+            survey.queues.insert(queue.clone(), progress);
+        }
+        let paused = queues.iter().filter(|queue| queue.paused);
+        let mut enabled_for = paused.map(|queue| (queue.queue.clone(), Duration::ZERO)).collect();
+        survey.find_stalls(&enabled_for);
+        // Most surveys find nothing, and can do without these queries.
+        if !survey.stalls.is_empty() {
+            add_operator_delays(admin, now, &mut enabled_for).await?;
+            survey.find_stalls(&enabled_for);
+        }
+        if let Some(adoptions) = store.adoptions() {
+            (survey.tables, survey.observations.tables) =
+                tables::inspect(adoptions, processes, now, caller).await?;
+        }
+        Ok(survey)
+    }
+
+    /// `enabled_for` has the time since an operator last held up each queue, if that is known.
+    fn find_stalls(&mut self, enabled_for: &BTreeMap<String, Duration>) {
+        let enabled_for = |queue: &str| enabled_for.get(queue).copied().unwrap_or(Duration::MAX);
+        let of_queues = self
+            .queues
+            .iter()
+            .flat_map(|(queue, progress)| rules::of_queue(queue, progress, enabled_for(queue)));
+        let of_schedules = self.schedules.iter().flat_map(|schedule| {
+            let queue = &schedule.definition.queue;
+            rules::of_schedule(schedule, self.alert_limits(queue), enabled_for(queue))
+        });
+        self.stalls = of_queues.chain(of_schedules).collect();
+    }
+
+    /// Removes the time that deliveries spend waiting for their endpoints from the age of each queue's oldest event.
+    pub fn discount_endpoint_waits(&self, queues: &mut [QueueStats]) {
+        for stats in queues.iter_mut().filter(|stats| !stats.paused) {
+            if let Some(progress) = self.queues.get(&stats.queue).filter(|one| one.waits_for_endpoints()) {
+                let backlog = progress.oldest_backlog().map(|row| row.age);
+                stats.oldest_pending_age = stats.oldest_pending_age.min(backlog);
+            }
+        }
+    }
+
+    /// Returns what is known about a queue's endpoints, if it delivers to any.
+    pub fn endpoints(&self, queue: &str) -> Option<&EndpointProgress> {
+        self.queues.get(queue)?.endpoints.as_ref()
+    }
+
+    pub fn alert_limits(&self, queue: &str) -> AlertLimits {
+        self.queues.get(queue).map(|progress| progress.limits).unwrap_or_default()
+    }
+
+    /// Returns the stalls of a queue, of its keys, and of the schedules that write to it.
+    pub fn stalls_of<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s Stall> {
+        self.stalls.iter().filter(move |stall| stall.queue == queue)
+    }
+
+    /// Returns the duration of the queue's longest stall.
+    pub fn stalled_for(&self, queue: &str) -> Option<Duration> {
+        self.stalls_of(queue).map(|stall| stall.duration).max()
+    }
+}
+
+/// Adds the queues that a cancel holds or that were resumed. Work does not stall while an operator holds it back.
+async fn add_operator_delays(
+    admin: &dyn AdminStore,
+    now: OffsetDateTime,
+    enabled_for: &mut BTreeMap<String, Duration>,
+) -> Result<(), StoreError> {
+    enabled_for.extend(admin.held_queues().await?.into_iter().map(|queue| (queue, Duration::ZERO)));
+    // The log starts with the newest entry. Resuming a queue that is not paused must not hide its stall.
+    let mut resumed_at = BTreeMap::new();
+    for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
+        if action.what == Survey::RESUME_ACTION {
+            resumed_at.insert(action.filter, action.at);
+        } else if action.what == Survey::PAUSE_ACTION
+            // An entry from a clock that was ahead must not hide stalls until the clock has caught up.
+            && let Some(Ok(since)) = resumed_at.get(&action.filter).map(|at| Duration::try_from(now - *at))
+        {
+            enabled_for.entry(action.filter).or_insert(since);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,21 @@
+//! Describes what a relay or worker process is doing, in the form in which its heartbeat stores it.
+
+mod activity;
+mod heartbeat_json;
+mod histogram;
+mod job_metrics;
+mod jobs_report;
+mod observations;
+pub mod rejected_tokens;
+mod relay_view;
+mod schedule_view;
+
+pub use activity::Activity;
+pub(crate) use heartbeat_json::{Consumer, consumer};
+pub use heartbeat_json::{DatabaseErrorReport, MINUTES, Minute, QueueReport, RelayReport, SinkReport};
+pub use histogram::DurationHistogram;
+pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK};
+pub use observations::{EndpointSummary, Observations};
+pub(crate) use observations::{FirstRow, PendingRows};
+pub use relay_view::{RelayState, RelayView};
+pub use schedule_view::{ScheduleProcess, ScheduleState, ScheduleView};

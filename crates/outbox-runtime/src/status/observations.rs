@@ -1,0 +1,60 @@
+//! The part of a heartbeat that records what a single query cannot show.
+//!
+//! Each process copies the observations of the others that still hold, so they outlast restarts and are made only once.
+//! All times are by the database clock.
+
+use std::collections::BTreeMap;
+
+use outbox_store::routing::EndpointState;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+/// What a process found in its last poll.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Observations {
+    /// The first ready row of each served queue that has one.
+    pub(crate) first_rows: BTreeMap<String, FirstRow>,
+    /// The rows that were not forwarded, by adopted table.
+    pub(crate) tables: BTreeMap<String, PendingRows>,
+    /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) endpoints: BTreeMap<String, EndpointSummary>,
+}
+
+/// The number of a queue's endpoints in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct EndpointSummary {
+    pub healthy: u64,
+    pub failing: u64,
+    pub disabled: u64,
+    /// How long the endpoints of many tenants have been failing together.
+    pub outage_seconds: Option<u64>,
+}
+
+impl EndpointSummary {
+    pub fn count(self, state: EndpointState) -> u64 {
+        match state {
+            EndpointState::Healthy => self.healthy,
+            EndpointState::Failing => self.failing,
+            EndpointState::Disabled => self.disabled,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct FirstRow {
+    pub(crate) seq: i64,
+    /// When a process first saw this row at the front of its queue.
+    #[serde(with = "time::serde::timestamp")]
+    pub(crate) seen_at: OffsetDateTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct PendingRows {
+    pub(crate) count: u64,
+    /// When the rows are due to be counted again.
+    #[serde(with = "time::serde::timestamp")]
+    pub(crate) valid_until: OffsetDateTime,
+}

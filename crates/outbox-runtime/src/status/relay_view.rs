@@ -1,0 +1,85 @@
+//! The status of one relay or worker process, according to its latest heartbeat.
+
+use outbox_store::{AdminStore, RelayHeartbeat, StoreError};
+use serde::Serialize;
+
+use super::heartbeat_json::{RelayReport, SinkReport};
+use super::jobs_report::JobsReport;
+
+/// The state of a process. Its serialized names are stable across releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum RelayState {
+    #[serde(rename = "runs")]
+    Running,
+    #[serde(rename = "makes no progress")]
+    Stalled,
+    #[serde(rename = "silent")]
+    Unresponsive,
+    #[serde(rename = "stopped")]
+    Stopped,
+}
+
+/// A relay's latest heartbeat and the status report parsed from it.
+#[derive(Clone, Debug)]
+pub struct RelayView {
+    pub heartbeat: RelayHeartbeat,
+    pub report: RelayReport,
+}
+
+impl RelayView {
+    /// Loads the relays and worker processes that were seen recently.
+    pub async fn all(admin: &dyn AdminStore) -> Result<Vec<Self>, StoreError> {
+        let read = |heartbeat: RelayHeartbeat| Self { report: RelayReport::of(&heartbeat), heartbeat };
+        Ok(admin.relays().await?.into_iter().map(read).collect())
+    }
+
+    pub fn is_alive(&self) -> bool {
+        self.heartbeat.is_alive()
+    }
+
+    /// Returns whether this is a worker that has exited normally, as every run of `outbox work --once` does.
+    pub fn is_finished_worker(&self) -> bool {
+        self.report.is_worker && self.heartbeat.has_stopped
+    }
+
+    pub fn state(&self) -> RelayState {
+        match (self.heartbeat.has_stopped, self.is_alive()) {
+            (true, _) => RelayState::Stopped,
+            (false, true) if self.report.stalled.is_empty() => RelayState::Running,
+            (false, true) => RelayState::Stalled,
+            (false, false) => RelayState::Unresponsive,
+        }
+    }
+
+    /// Returns the relay's state as a label for CLI tables and the web console.
+    pub fn state_label(&self) -> &'static str {
+        match self.state() {
+            RelayState::Running => "running",
+            RelayState::Stalled => "stalled",
+            RelayState::Unresponsive => "unresponsive",
+            RelayState::Stopped => "stopped",
+        }
+    }
+
+    pub fn serves(&self, queue: &str) -> bool {
+        self.report.queues.contains_key(queue)
+    }
+
+    /// Returns the figures of a queue that this process serves to workers.
+    pub fn jobs_of(&self, queue: &str) -> Option<&JobsReport> {
+        self.report.queues.get(queue)?.jobs.as_ref()
+    }
+
+    /// Returns the kind of the queue's sink in the newest process that serves the queue.
+    pub fn sink_kind<'p>(processes: &'p [Self], queue: &str) -> Option<&'p str> {
+        let serving = processes.iter().filter(|process| process.serves(queue));
+        let newest = serving.max_by_key(|process| (process.is_alive(), process.heartbeat.started_at))?;
+        newest.sink_of(queue).map(|(_, sink)| sink.kind.as_str())
+    }
+
+    /// Returns the name and status of a queue's sink.
+    pub fn sink_of(&self, queue: &str) -> Option<(&str, &SinkReport)> {
+        let name = &self.report.queues.get(queue).filter(|queue| queue.jobs.is_none())?.sink;
+        self.report.sinks.get_key_value(name).map(|(name, sink)| (name.as_str(), sink))
+    }
+}
