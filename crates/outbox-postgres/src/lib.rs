@@ -8,6 +8,7 @@
 mod admin;
 mod adoption;
 mod claim;
+mod compat;
 mod config;
 mod connection;
 mod diagnostics;

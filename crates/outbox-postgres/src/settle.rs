@@ -1,4 +1,4 @@
-//! Settles a claim by storing the verdict of each event. Also moves slow events to a separate claim.
+//! Settles a claim by storing the verdict of each event.
 
 use std::collections::HashMap;
 
@@ -186,45 +186,6 @@ impl Shared {
         Ok(if settled < 0 { Settled::LeaseLost } else { Settled::Done })
     }
 
-    /// Moves the events marked in `apart` to a new claim. Returns the remaining claim and the new one, or
-    /// `None` if no rows were moved.
-    pub(crate) async fn split(
-        &self,
-        policy: &QueuePolicy,
-        claim: &Claim,
-        apart: &[bool],
-    ) -> Result<Option<(Claim, Claim)>, StoreError> {
-        let mut split = claim.split(rand::random_range(1..=i64::MAX), apart);
-        let ids: Vec<Uuid> = split.1.events.iter().map(|event| event.id).collect();
-        let query = self
-            .query(&self.statements.split)
-            .bind(&policy.name)
-            .bind(claim.token)
-            .bind(split.1.token)
-            .bind(ids)
-            .bind(policy.ordering == Ordering::Key)
-            .bind(claim.block_from);
-        let tids = match self.count(&self.quick, query).await {
-            Ok(0) => return Ok(None),
-            Ok(_) => self.relocate(&split.1).await.unwrap_or_default(),
-            // The split may have committed even though the response was lost, so check for the new claim's
-            // rows.
-            Err(StoreError::Unavailable(_)) => match self.relocate(&split.1).await? {
-                tids if tids.is_empty() => return Ok(None),
-                tids => tids,
-            },
-            Err(error) => return Err(error),
-        };
-        for event in &mut split.1.events {
-            // If a row was not found, keep its old location. The row will be looked up by id when the claim
-            // is settled.
-            event.row = tids.get(&event.id).copied().unwrap_or(event.row);
-            // After the split, later events with the same key must wait for this event.
-            event.is_hold = true;
-        }
-        Ok(Some(split))
-    }
-
     pub(crate) async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
         let rows = self.rows(&self.quick, self.query(&self.statements.snooze_errors).bind(ids)).await?;
         let read = |row: &PgRow| Ok((row.try_get(0)?, row.try_get(1)?));
@@ -232,7 +193,7 @@ impl Shared {
     }
 
     /// Returns the current locations of the claim's rows.
-    async fn relocate(&self, claim: &Claim) -> Result<HashMap<Uuid, RowRef>, StoreError> {
+    pub(crate) async fn relocate(&self, claim: &Claim) -> Result<HashMap<Uuid, RowRef>, StoreError> {
         let ids: Vec<Uuid> = claim.events.iter().map(|event| event.id).collect();
         let mut pooled = self.quick.acquire().await?;
         let query = sqlx::query(self.statements.relocate.clone()).bind(ids).bind(claim.token);

@@ -78,7 +78,7 @@ macro_rules! statements {
 
 statements! {
     actions: [action_add_events, action_apply_next, action_begin, action_events, action_open,
-        action_remaining, action_set_state, action_undone, actions, change_events, failed_ids, queue_forget,
+        action_remaining, action_set_state, action_undone, actions, change_events, queue_forget,
         seq_advance_counters, seq_counter, seq_highest, seq_lock, seq_missing_privileges, seq_set,
         set_paused],
     adoption: [adoption_blockers, adoption_tables, adoptions, adoptions_exist],
@@ -93,7 +93,7 @@ statements! {
         schedule_waiting_retry, schedules, schedules_confirm],
     settle: [relocate, settle, settle_part, snooze_errors],
     status: [blocked_keys, event_actions, event_attempts, event_deliveries, event_history, event_snoozes,
-        events_by_id, failed, find_events, find_ids, find_in_phase, held_queues, job_limited_keys, job_runs,
+        events_by_id, find_events, find_ids, find_in_phase, held_queues, job_limited_keys, job_runs,
         job_stats, open_claims, outstanding, payloads, phase_counts, postponed, relay_heartbeat, relays,
         row_locks, sessions, stats],
     support: [has_citus, hidden_tables, is_citus_coordinator, is_read_only, missing_privileges,

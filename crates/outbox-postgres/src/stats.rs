@@ -1,15 +1,14 @@
-//! Reads queue statistics and alarms.
+//! Reads queue statistics.
 
 use std::time::Duration;
 
-use outbox_store::jobs::SNOOZED;
-use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN, StoreError};
+use outbox_store::{QueueStats, StoreError};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
 use crate::diagnostics;
 use crate::shared::Shared;
-use crate::wire::{big_count, millis, read};
+use crate::wire::{big_count, read};
 
 /// The statistics query counts at most this many rows per queue and state, because counting 200,000 rows can
 /// take seconds.
@@ -26,21 +25,6 @@ impl Shared {
         let rows = self.rows(&self.slow, query).await?;
         read(&rows, read_stats)
     }
-
-    /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
-    pub(crate) async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        let query =
-            self.query(&self.statements.alarms).bind(millis(overdue)).bind(SINK_IS_DOWN).bind(SNOOZED);
-        read(&self.rows(&self.slow, query).await?, read_alarm)
-    }
-}
-
-fn read_alarm(row: &PgRow) -> Result<QueueAlarm, sqlx::Error> {
-    let mut alarm = QueueAlarm::of(row.try_get::<String, _>("queue")?);
-    alarm.snoozed = big_count(row, "snoozed")?;
-    alarm.reason = row.try_get("reason")?;
-    alarm.expired_claims = big_count(row, "expired")?;
-    Ok(alarm)
 }
 
 fn read_stats(row: &PgRow) -> Result<QueueStats, sqlx::Error> {

@@ -11,9 +11,8 @@ use outbox_store::limits::QueueLimits;
 use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
-    AdminStore, Change, Claim, Claimer, FailedEvent, OrphansFrom, PurgeBatch, PurgeCursor, QueueAlarm,
-    QueuePolicy, QueueStats, ReadAgain, SchemaState, Selection, Settled, Store, StoreError, Swept, Verdict,
-    WalCheckpoint,
+    AdminStore, Claim, Claimer, OrphansFrom, PurgeBatch, PurgeCursor, QueueAlarm, QueuePolicy, QueueStats,
+    ReadAgain, SchemaState, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use sqlx::Connection;
 use tokio::time::timeout;
@@ -224,18 +223,6 @@ impl Store for PostgresStore {
 
     async fn return_tokens(&self, queue: &str, unsent: u32) -> Result<bool, StoreError> {
         limits::return_tokens(&self.shared, queue, unsent).await
-    }
-
-    async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
-        self.shared.failed(selection, limit).await
-    }
-
-    async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
-        self.shared.change_failed(selection, &Change::Retry).await
-    }
-
-    async fn discard_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
-        self.shared.change_failed(selection, &Change::Discard).await
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {

@@ -16,6 +16,7 @@ mod admin;
 mod adoption;
 mod checkpoint;
 mod claim;
+mod compat;
 mod config;
 mod connection;
 mod diagnostics;

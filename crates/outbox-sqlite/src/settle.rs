@@ -11,10 +11,6 @@ use crate::claim::blocks;
 use crate::error::Error;
 use crate::rows;
 
-/// The reason that [`split`] records for rows that are still waiting for the sink's response. The PostgreSQL
-/// store uses the same text.
-const AWAITING_RESPONSE: &str = "no answer yet";
-
 /// The result of settling a claim, and whether any rows may have become claimable.
 pub(crate) struct SettleOutcome {
     pub(crate) settled: Settled,
@@ -66,39 +62,6 @@ pub(crate) fn settle(
     settle_rows(conn, policy, token, verdicts)?;
     let all_published = verdicts.iter().all(|row| matches!(row.verdict, Verdict::Published { .. }));
     Ok(SettleOutcome { settled: Settled::Done, claimable: released || !all_published })
-}
-
-/// Moves rows that still await the sink's response to a new claim with the same lease. Returns false if the
-/// original claim no longer exists.
-///
-/// The moved rows are treated like retried rows: they leave the index of ready rows, and in an ordered queue
-/// they block their keys. Otherwise every later claim would reread the moved rows and all later rows with the
-/// same keys.
-pub(crate) fn split(
-    conn: &Connection,
-    policy: &QueuePolicy,
-    token: i64,
-    new_token: i64,
-    seqs: &[i64],
-) -> Result<bool, Error> {
-    let split = conn.prepare_cached(include_str!("sql/settle/claim_split.sql"))?.execute(params![
-        token,
-        new_token,
-        seqs.len()
-    ])?;
-    if split == 0 {
-        return Ok(false);
-    }
-    conn.prepare_cached(include_str!("sql/settle/claim_shrink.sql"))?.execute(params![token, seqs.len()])?;
-    let now = rows::now(conn)?;
-    let mut reassign = conn.prepare_cached(include_str!("sql/settle/row_to_claim.sql"))?;
-    for seq in seqs {
-        if policy.ordering == Ordering::Key {
-            block_key(conn, *seq, token, AWAITING_RESPONSE)?;
-        }
-        reassign.execute(params![seq, token, new_token, now, AWAITING_RESPONSE])?;
-    }
-    Ok(true)
 }
 
 /// Unblocks the keys whose blocking event is resolved, and blocks keys that must wait for an undelivered row.

@@ -1,9 +1,8 @@
-//! Computes per-queue statistics and alarms for status output and metrics.
+//! Computes per-queue statistics for status output and metrics.
 
 use std::time::Duration;
 
-use outbox_store::jobs::SNOOZED;
-use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN};
+use outbox_store::QueueStats;
 use rusqlite::{Connection, params};
 
 use crate::claim::keys::RawText;
@@ -55,20 +54,4 @@ fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> 
             paused: row.get(7)?,
         })
     })?)
-}
-
-/// Returns an alarm for each queue that has snoozed events or overdue claims. An event is snoozed if it was
-/// postponed without counting an attempt. A claim is overdue if its lease expired more than `overdue` ago.
-pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAlarm>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/compat/alarms.sql"))?;
-    let mut found = statement.query(params![rows::milliseconds(overdue), SINK_IS_DOWN, SNOOZED])?;
-    let mut alarms = Vec::new();
-    while let Some(row) = found.next()? {
-        let mut alarm = QueueAlarm::of(rows::text(row, 0)?);
-        alarm.snoozed = row.get(1)?;
-        alarm.reason = rows::optional_text(row, 2)?;
-        alarm.expired_claims = row.get(3)?;
-        alarms.push(alarm);
-    }
-    Ok(alarms)
 }

@@ -210,8 +210,8 @@ pub trait Store: Send + Sync {
     /// [`crate::OnFailed::Block`], the event is still delivered before the later events of its key. With
     /// [`crate::OnFailed::Skip`], those later events may already have been delivered.
     ///
-    /// The default implementation calls [`AdminStore::change`] in batches, without pausing between them or
-    /// writing to the audit log. If a batch fails, earlier batches remain committed.
+    /// The default implementation calls [`AdminStore::change`] in batches, without writing to the
+    /// audit log. If a batch fails, earlier batches remain committed.
     ///
     /// # Errors
     ///

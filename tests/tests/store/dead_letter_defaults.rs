@@ -6,25 +6,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outbox_store::contract::{Harness, NewRow, Relay, insert, row};
 use outbox_store::{
-    AdminStore, Claim, Claimer, DISCARDED, OnFailed, QueuePolicy, QueueStats, SchemaState, Selection,
-    Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    Claim, Claimer, DISCARDED, OnFailed, QueuePolicy, QueueStats, SchemaState, Selection, Settled, Store,
+    StoreError, Swept, Verdict, WalCheckpoint,
 };
 use outbox_tests::harness::{SqliteHarness, each_engine};
 use uuid::Uuid;
 
-/// A store wrapper that forwards only `operate` and the required methods. All other methods use the trait's
-/// default implementations, even if the inner store overrides them.
-struct WithDefaults {
+/// A store that implements only the required methods, so that `operate` returns `None`.
+struct WithoutAdmin {
     inner: Arc<dyn Store>,
-    has_admin: bool,
 }
 
 #[async_trait]
-impl Store for WithDefaults {
-    fn operate(&self) -> Option<&dyn AdminStore> {
-        self.inner.operate().filter(|_| self.has_admin)
-    }
-
+impl Store for WithoutAdmin {
     async fn schema_state(&self) -> Result<SchemaState, StoreError> {
         self.inner.schema_state().await
     }
@@ -113,7 +107,7 @@ async fn lists_the_selected_dead_letters_newest_first() {
         let waiting = row("W", "W");
         let ids = vec![rows[0].id, rows[2].id, rows[0].id, waiting.id, Uuid::now_v7()];
         insert(h, &[waiting]).await;
-        let store = WithDefaults { inner: h.store().await, has_admin: true };
+        let store = h.store().await;
         for (selection, limit, expected) in [
             (Selection::All, 100, "ABCDX"),
             (Selection::All, 1, "A"),
@@ -126,7 +120,6 @@ async fn lists_the_selected_dead_letters_newest_first() {
             let listed = store.failed(&selection, limit).await.expect("list");
             let keys: String = listed.iter().map(|event| event.aggregate_id.as_str()).collect();
             assert_eq!(keys, expected, "{selection:?}, limit {limit}");
-            assert_eq!(listed, store.inner.failed(&selection, limit).await.expect("list"));
         }
     }
 }
@@ -140,7 +133,7 @@ async fn retries_and_discards_only_the_selected_dead_letters() {
         create_dead_letters(h, &[row("X", "X1").queue("other")]).await;
         insert(h, &[row("A", "A2"), row("B", "B2")]).await;
         relay.expect_nothing().await;
-        let store = WithDefaults { inner: Arc::clone(&relay.store), has_admin: true };
+        let store = Arc::clone(&relay.store);
 
         assert_eq!(store.retry_failed(&Selection::Ids(Vec::new())).await.expect("retry"), 0);
         assert_eq!(store.discard_failed(&Selection::Ids(Vec::new())).await.expect("discard"), 0);
@@ -162,8 +155,7 @@ async fn retries_more_dead_letters_than_fit_in_one_batch() {
     for h in each_engine().await {
         let rows: Vec<_> = (0..501).map(|n| row(&format!("K{n}"), "x")).collect();
         let relay = create_dead_letters(h.as_ref(), &rows).await;
-        let store = WithDefaults { inner: relay.store, has_admin: true };
-        assert_eq!(store.retry_failed(&Selection::All).await.expect("retry"), 501);
+        assert_eq!(relay.store.retry_failed(&Selection::All).await.expect("retry"), 501);
         assert!(h.rows().await.iter().all(|row| row.status == "PENDING"));
         h.assert_invariants().await;
     }
@@ -172,7 +164,7 @@ async fn retries_more_dead_letters_than_fit_in_one_batch() {
 #[tokio::test]
 async fn store_without_an_admin_interface_returns_an_error() {
     let h = SqliteHarness::new().await;
-    let store = WithDefaults { inner: h.store().await, has_admin: false };
+    let store = WithoutAdmin { inner: h.store().await };
     for (action, error) in [
         ("list", store.failed(&Selection::All, 1).await.err()),
         ("retry", store.retry_failed(&Selection::All).await.err()),

@@ -1,7 +1,6 @@
 //! Implements [`AdminStore`]: event search, bulk changes, the audit log and relay heartbeats.
 
 mod actions;
-mod dead_letters;
 mod diagnosis;
 mod job_stats;
 mod seq_counter;
@@ -17,7 +16,7 @@ use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
     EventTry, FoundEvents, JobQueueStats, OpenClaims, OutstandingWork, Payload, PhaseCount, PostponedEvents,
     RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent, StoredPayload,
-    find_job_ids, find_jobs,
+    find_job_ids, find_jobs, turn_of_claims,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -156,7 +155,12 @@ impl AdminStore for PostgresStore {
 
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError> {
         let shared = &self.shared;
-        shared.count(&shared.slow, shared.change(ids, change, action)).await
+        let query = shared.query(&shared.statements.change_events).bind(change.name()).bind(ids);
+        shared.count(&shared.slow, query.bind(change.to()).bind(action)).await
+    }
+
+    async fn pause_between_changes(&self, took: Duration) {
+        tokio::time::sleep(turn_of_claims(took, rand::random())).await;
     }
 
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError> {

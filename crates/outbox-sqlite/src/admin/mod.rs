@@ -5,7 +5,6 @@
 pub(crate) mod actions;
 pub(crate) mod audit_log;
 pub(crate) mod change;
-pub(crate) mod dead_letters;
 pub(crate) mod diagnosis;
 pub(crate) mod events;
 pub(crate) mod heartbeats;

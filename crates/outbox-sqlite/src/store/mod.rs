@@ -21,10 +21,10 @@ use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
-    EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
-    OpenClaims, OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch, PurgeCursor,
-    QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, Selection, SeqAdvance, Session,
-    Settled, Store, StoreError, StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
+    EventFilter, EventHistory, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction, OpenClaims,
+    OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch, PurgeCursor, QueueAlarm,
+    QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, SeqAdvance, Session, Settled, Store, StoreError,
+    StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -32,9 +32,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::admin::change::change_events;
-use crate::admin::{
-    actions, audit_log, dead_letters, diagnosis, events, heartbeats, job_stats, queues, seq_counter,
-};
+use crate::admin::{actions, audit_log, diagnosis, events, heartbeats, job_stats, queues, seq_counter};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
@@ -43,7 +41,9 @@ use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{checkpoint, connection, diagnostics, jobs, limits, migrations, retention, settle, stats, sweep};
+use crate::{
+    checkpoint, compat, connection, diagnostics, jobs, limits, migrations, retention, settle, stats, sweep,
+};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -114,17 +114,6 @@ impl SqliteStore {
         F: FnOnce(&Transaction<'_>) -> Result<T, Error> + Send + 'static,
     {
         self.shared.writer.transaction(work).await
-    }
-
-    /// Applies `change` to the selected dead letters, in batches and in seq order.
-    async fn change_failed(&self, selection: &Selection, change: Change) -> Result<u64, StoreError> {
-        let selection = selection.clone();
-        let ids = self.read(move |conn| dead_letters::selected_ids(conn, &selection)).await?;
-        let mut changed = 0;
-        for ids in ids.chunks(ROWS_PER_TRANSACTION as usize) {
-            changed += self.change(&change, ids, None).await?;
-        }
-        Ok(changed)
     }
 
     /// Wakes this store's idle claimers.
@@ -217,7 +206,7 @@ impl Store for SqliteStore {
         let (token, new) = (claim.token, split.1.token);
         let seqs: Vec<i64> = split.1.events.iter().map(|event| event.row.0.cast_signed()).collect();
         let policy = policy.clone();
-        let is_split = self.write(move |conn| settle::split(conn, &policy, token, new, &seqs)).await?;
+        let is_split = self.write(move |conn| compat::split(conn, &policy, token, new, &seqs)).await?;
         Ok(is_split.then_some(split))
     }
 
@@ -313,21 +302,8 @@ impl Store for SqliteStore {
         Ok(has_rate_limit)
     }
 
-    async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
-        let selection = selection.clone();
-        self.read(move |conn| dead_letters::failed(conn, &selection, limit)).await
-    }
-
-    async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
-        self.change_failed(selection, Change::Retry).await
-    }
-
-    async fn discard_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
-        self.change_failed(selection, Change::Discard).await
-    }
-
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        self.read(move |conn| stats::alarms(conn, overdue)).await
+        self.read(move |conn| compat::alarms(conn, overdue)).await
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {

@@ -1,6 +1,8 @@
 //! Listing, retrying and discarding dead letters.
 //!
-//! The functions here are the default implementations of the dead letter methods of [`Store`](crate::Store).
+//! The functions here implement the dead letter methods of [`Store`](crate::Store) for every engine.
+
+use std::time::Instant;
 
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -75,7 +77,11 @@ pub(crate) async fn apply(
     let Some(filter) = to_filter(selection) else { return Ok(0) };
     let mut changed = 0;
     for batch in admin.ids(&filter).await?.chunks(CHANGE_BATCH_SIZE) {
+        let started_at = Instant::now();
         changed += admin.change(change, batch, None).await?;
+        if batch.len() == CHANGE_BATCH_SIZE {
+            admin.pause_between_changes(started_at.elapsed()).await;
+        }
     }
     Ok(changed)
 }
