@@ -43,11 +43,6 @@ impl Schema {
         // Safe: only the quoted schema name was inserted.
         AssertSqlSafe(Arc::<str>::from(self.render(&sql))).into_sql_str()
     }
-
-    /// Returns the statement that claims events with the given call of a claim function.
-    fn claim_statement(&self, call: &str) -> SqlStr {
-        self.statement(&include_str!("sql/claim/claim_events.sql").replace("{claim_call}", call))
-    }
 }
 
 // All of these queries run as named prepared statements. An unnamed statement would be destroyed when sqlx
@@ -57,16 +52,12 @@ macro_rules! statements {
         /// Every statement, with the schema's name filled in once.
         #[derive(Debug)]
         pub(crate) struct Statements {
-            pub(crate) claim: SqlStr,
-            pub(crate) claim_unordered: SqlStr,
             $($(pub(crate) $name: SqlStr,)*)*
         }
 
         impl Statements {
             pub(crate) fn new(schema: &Schema) -> Self {
                 Self {
-                    claim: schema.claim_statement(include_str!("sql/claim/claim.sql")),
-                    claim_unordered: schema.claim_statement(include_str!("sql/claim/claim_unordered.sql")),
                     $($($name: schema.statement(
                         include_str!(concat!("sql/", stringify!($folder), "/", stringify!($name), ".sql"))
                     ),)*)*
@@ -82,7 +73,7 @@ statements! {
         seq_advance_counters, seq_counter, seq_highest, seq_lock, seq_missing_privileges, seq_set,
         set_paused],
     adoption: [adoption_blockers, adoption_tables, adoptions, adoptions_exist],
-    claim: [claim_jobs, claim_read, claim_read_jobs, claim_release, idle_queues, look_back, register_queues,
+    claim: [claim, claim_jobs, claim_read, claim_read_jobs, claim_release, idle_queues, look_back, register_queues,
         take_jobs, wake_up_lock, wake_up_unlock],
     compat: [alarms, split],
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],

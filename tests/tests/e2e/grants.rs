@@ -77,6 +77,9 @@ async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_prints_grants_for_missing_privileges() -> Result<()> {
     let (mut db, _, cli) = unprivileged_role().await?;
+    // An upgrade leaves the earlier signatures of helpers behind.
+    sql(&mut db, "CREATE FUNCTION outbox_claim_scan_v1(text) RETURNS void LANGUAGE sql AS ''").await?;
+    sql(&mut db, "REVOKE ALL ON FUNCTION outbox_claim_scan_v1(text) FROM public").await?;
     let output = cli.fails(&["check", "--format", "json"], &["GRANT EXECUTE", "outbox_claim_v1"])?;
     let findings: Vec<serde_json::Value> = serde_json::from_str(&output).with_context(|| output.clone())?;
     let mut granted = 0;

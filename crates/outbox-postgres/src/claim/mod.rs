@@ -1,6 +1,7 @@
 //! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
 //!
-//! The database function `outbox_claim_v3` selects the rows. `docs/internals/postgres-claim.md` explains its stages.
+//! The database function `outbox_claim_v3` selects the rows. `migrations/postgres/functions/claim/README.md`
+//! explains its stages.
 
 pub(crate) mod idle_poller;
 pub(crate) mod read_claim;
@@ -48,7 +49,7 @@ const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Du
 /// notifications are turned off.
 const CLAIMS_BEFORE_DISARM: u32 = 3;
 
-/// The kinds of row that take turns to go first. `outbox_claim_v3` describes them.
+/// The kinds of row that take turns to go first.
 const TURNS: [&str; 6] = ["due", "follower", READY_TURN, "retry", "follower", READY_TURN];
 const READY_TURN: &str = "ready";
 
@@ -95,8 +96,8 @@ pub(crate) struct ClaimResponse {
     pub(crate) nothing: Option<Claimed>,
     pub(crate) token: i64,
     pub(crate) outcome: PgRow,
-    /// The claimed events, if they were small enough to be returned with the outcome.
-    pub(crate) events: Vec<PgRow>,
+    /// The jobs that `outbox_take_jobs_v1` returns after the outcome.
+    pub(crate) jobs: Vec<PgRow>,
     sent_at: Instant,
 }
 
@@ -129,13 +130,13 @@ impl PostgresClaimer {
         self.cursor.from > 0 && self.disconnects == self.shared.disconnects() && !self.safety_scan.is_due()
     }
 
-    /// Runs a claim statement for up to `batch` rows, and advances the cursor. `bind` adds the parameters that
-    /// follow those of `claim.sql`. Returns `None` if the statement returned no outcome.
+    /// Runs a claim statement and advances the cursor. `batch` is the size of a full batch, and `bind` adds the
+    /// parameters that follow those of `claim.sql`. Returns `None` if the statement returned no outcome.
     pub(crate) async fn run(
         &mut self,
         sql: SqlStr,
         batch: u32,
-        prefers_new: bool,
+        limits: ClaimLimits,
         bind: impl FnOnce(PgQuery) -> PgQuery,
     ) -> Result<Option<ClaimResponse>, StoreError> {
         self.idle = None;
@@ -144,13 +145,12 @@ impl PostgresClaimer {
         }
         // The token is random, because a counter could repeat after a failover.
         let token = rand::random_range(1..1_i64 << 62);
-        let turn = if prefers_new { READY_TURN } else { TURNS[self.turn] };
         let full = self.is_safety_scan().await;
         let shared = Arc::clone(&self.shared);
         let sent = async {
             let mut pooled = self.connection(&shared, full).await?;
             let sent_at = Instant::now();
-            let query = shared.for_encoding(bind(self.query(sql, token, batch, full).bind(turn)))?;
+            let query = shared.for_encoding(bind(self.query(sql, token, batch, limits, full)))?;
             let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
             Ok((pooled.finish(response)?, sent_at))
         };
@@ -169,7 +169,7 @@ impl PostgresClaimer {
             shared.register_queues(&[&self.policy.name]).await?;
         }
         let nothing = self.apply_outcome(&outcome, full, sent_at.elapsed()).map_err(store_error)?;
-        Ok(Some(ClaimResponse { nothing, token, outcome, events: rows.collect(), sent_at }))
+        Ok(Some(ClaimResponse { nothing, token, outcome, jobs: rows.collect(), sent_at }))
     }
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
@@ -195,33 +195,22 @@ impl PostgresClaimer {
         }
     }
 
-    /// Returns the initial number of ready rows to scan: one batch, plus the estimated number of unclaimable
-    /// rows that the scan must read past.
-    fn window(&self, batch: i32) -> i32 {
-        i32::try_from(self.cursor.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
-    }
-
-    fn query(&self, sql: SqlStr, token: i64, batch: u32, full: bool) -> PgQuery {
+    fn query(&self, sql: SqlStr, token: i64, batch: u32, limits: ClaimLimits, full: bool) -> PgQuery {
         let policy = &self.policy;
-        let batch = row_count(batch);
-        sqlx::query(sql)
+        let query = sqlx::query(sql)
             .bind(&policy.name)
+            .bind(policy.ordering == Ordering::Key)
+            .bind(policy.failed_blocks_key())
             .bind(token)
             .bind(&self.shared.relay)
             .bind(millis(policy.lease))
-            .bind(batch)
+            .bind(if limits.prefers_new { READY_TURN } else { TURNS[self.turn] })
+            .bind(row_count(batch))
+            .bind(row_count(limits.rows))
+            .bind(row_count(limits.rows_per_key))
             .bind(i64::try_from(policy.batch_bytes).unwrap_or(i64::MAX))
-            .bind(full)
-            .bind(self.cursor.from)
-            .bind(&self.cursor.due_from)
-            .bind(&self.cursor.watch)
-            .bind(&self.cursor.watch_from)
-            .bind(&self.cursor.watch_due_from)
-            .bind(self.cursor.block_from)
-            .bind(policy.failed_blocks_key())
-            .bind(self.window(batch))
-            .bind(&self.cursor.epoch)
-            .bind(&self.cursor.retry_from)
+            .bind(full);
+        self.cursor.bind_to(query)
     }
 
     /// Updates the cursor and the polling state from a claim's outcome row. Returns why nothing was claimed, or
@@ -234,7 +223,7 @@ impl PostgresClaimer {
     ) -> Result<Option<Claimed>, sqlx::Error> {
         let number =
             |column| outcome.try_get::<Option<i64>, _>(column).map(|n| n.map(|n| n.max(0).cast_unsigned()));
-        if let Some(cursor) = self.cursor.next(outcome)? {
+        if let Some(cursor) = ScanCursor::read(outcome)? {
             if full {
                 self.record_scan(elapsed);
             }
@@ -251,9 +240,8 @@ impl PostgresClaimer {
                 .increment(rows);
         }
         let outcome_name = outcome.try_get("outcome")?;
-        let next_due = number("next_due_us")?.map(Duration::from_micros);
         self.was_empty = outcome_name == "Empty";
-        self.limit_wait = next_due.filter(|_| outcome_name == "Held");
+        self.limit_wait = number("limit_wait_us")?.map(Duration::from_micros);
         match outcome_name {
             "Rows" => {
                 self.turn = (self.turn + 1) % TURNS.len();
@@ -262,10 +250,10 @@ impl PostgresClaimer {
             }
             "Empty" => {
                 self.sleep_if_armed();
-                Ok(Some(Claimed::Empty { next_due }))
+                Ok(Some(Claimed::Empty { next_due: number("next_due_us")?.map(Duration::from_micros) }))
             }
             "Busy" | "Declined" | "Unknown" => Ok(Some(Claimed::Busy)),
-            "Held" => {
+            "Held" | "Limited" => {
                 self.sleep_if_armed();
                 Ok(Some(Claimed::Held))
             }
@@ -358,41 +346,15 @@ impl Claimer for PostgresClaimer {
         {
             return Ok(Claimed::Empty { next_due: None });
         }
-        let response = match self.policy.ordering {
-            Ordering::Key => {
-                let bind =
-                    |query: PgQuery| query.bind(row_count(limits.rows)).bind(row_count(limits.rows_per_key));
-                self.run(self.shared.statements.claim.clone(), self.policy.batch, limits.prefers_new, bind)
-                    .await?
-            }
-            Ordering::None => {
-                self.run(
-                    self.shared.statements.claim_unordered.clone(),
-                    limits.rows,
-                    limits.prefers_new,
-                    |query| query,
-                )
-                .await?
-            }
-        };
-        let mut response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
+        let sql = self.shared.statements.claim.clone();
+        let response = self.run(sql, self.policy.batch, limits, |query| query).await?;
+        let response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
         if let Some(reason) = response.nothing {
             return Ok(reason);
         }
-        if let Some(count) =
-            response.outcome.try_get::<Option<i64>, _>("unread_count").map_err(store_error)?
-        {
-            let read = read_claim::events(
-                &self.shared,
-                &self.policy,
-                response.token,
-                count as usize,
-                &response.outcome,
-            );
-            let Some(events) = read.await? else { return Ok(Claimed::Busy) };
-            response.events = events;
-        }
-        let mut claim = decode_claim(response, self.policy.ordering).map_err(store_error)?;
+        let read = read_claim::events(&self.shared, &self.policy, response.token, &response.outcome);
+        let Some(events) = read.await? else { return Ok(Claimed::Busy) };
+        let mut claim = decode_claim(&response, events, self.policy.ordering).map_err(store_error)?;
         if !self.shared.quick.is_utf8() {
             claim.events.iter_mut().for_each(reject_escaped);
         }
@@ -491,8 +453,12 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-fn decode_claim(response: ClaimResponse, ordering: Ordering) -> Result<Claim, sqlx::Error> {
-    let ClaimResponse { token, outcome, events, sent_at, .. } = response;
+fn decode_claim(
+    response: &ClaimResponse,
+    events: Vec<PgRow>,
+    ordering: Ordering,
+) -> Result<Claim, sqlx::Error> {
+    let &ClaimResponse { token, ref outcome, sent_at, .. } = response;
     // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
     let mut events = events.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
     // Sort on the client, because sorting on the server would copy every payload again.
@@ -502,9 +468,9 @@ fn decode_claim(response: ClaimResponse, ordering: Ordering) -> Result<Claim, sq
     Ok(Claim {
         token,
         events: events.into_iter().map(|(_, event)| event).collect(),
-        claimed_at: wire::time_at(&outcome, "made_at")?,
+        claimed_at: wire::time_at(outcome, "made_at")?,
         sent_at,
         more: outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(false),
-        block_from: outcome.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
+        block_from: outcome.try_get("next_block_from")?,
     })
 }

@@ -1,4 +1,4 @@
-//! Reads the rows of a claim after it has committed, so that no lock is held while a large result is sent.
+//! Reads the rows of a claim after it has committed, so that no lock is held while their payloads are sent.
 //!
 //! See "Reading the claimed rows" in `docs/internals/claim-protocol.md`.
 
@@ -12,17 +12,17 @@ use crate::error::store_error;
 use crate::shared::{PgQuery, Shared};
 use crate::wire::Tids;
 
-/// Returns the `count` event rows of a claim, given its outcome row. Returns `None` if the claim was released
+/// Returns the event rows of a claim, given its outcome row. Returns `None` if the claim was released
 /// because some of them are gone.
 pub(crate) async fn events(
     shared: &Arc<Shared>,
     policy: &QueuePolicy,
     token: i64,
-    count: usize,
     outcome: &PgRow,
 ) -> Result<Option<Vec<PgRow>>, StoreError> {
-    let locations: Option<Tids> = outcome.try_get_unchecked("unread_rows").map_err(store_error)?;
-    let blocks_keys: bool = outcome.try_get("unread_blocks_keys").map_err(store_error)?;
+    let count = outcome.try_get::<i32, _>("row_count").map_err(store_error)? as usize;
+    let locations: Option<Tids> = outcome.try_get_unchecked("locations").map_err(store_error)?;
+    let blocks_keys: bool = outcome.try_get("blocks_keys").map_err(store_error)?;
     let block_from: Option<i64> = outcome.try_get("next_block_from").map_err(store_error)?;
     let read = async |locations: Option<&Tids>| {
         let query = shared.query(&shared.statements.claim_read).bind(token).bind(locations);

@@ -5,6 +5,7 @@
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
+use crate::shared::PgQuery;
 use crate::wire::{Seqs, Timestamp, Timestamps, Xids};
 
 /// The position at which a queue's next scan starts, as returned by the previous claim.
@@ -24,7 +25,7 @@ pub(crate) struct ScanCursor {
     pub(crate) watch_due_from: Timestamps,
     /// The estimated number of unclaimable rows at the start of the next scan. These rows are in flight, or
     /// belong to a key that has just been blocked.
-    pub(crate) held_rows: i64,
+    pub(crate) unclaimable_rows: i64,
     /// The `available_at` at which the search for retries continues.
     pub(crate) retry_from: Timestamp,
     /// The result of `outbox_cursor_epoch_v1`. A crash or `TRUNCATE` changes it, which invalidates the cursor.
@@ -40,29 +41,34 @@ impl ScanCursor {
             watch: Xids::empty(),
             watch_from: Seqs::empty(),
             watch_due_from: Timestamps::empty(),
-            held_rows: 0,
+            unclaimable_rows: 0,
             retry_from: Timestamp::minus_infinity(),
             epoch: String::new(),
         }
     }
 
-    /// Reads the next cursor from a claim's outcome row. Returns `None` if this cursor still applies, as
-    /// it does after `Busy` and `Paused`.
-    pub(crate) fn next(&self, outcome: &PgRow) -> Result<Option<Self>, sqlx::Error> {
+    /// Binds the cursor in the order of the parameters of `outbox_claim_v3`.
+    pub(crate) fn bind_to(&self, query: PgQuery) -> PgQuery {
+        let query = query.bind(&self.epoch).bind(self.from).bind(&self.due_from).bind(self.block_from);
+        let query = query.bind(&self.retry_from).bind(&self.watch).bind(&self.watch_from);
+        query.bind(&self.watch_due_from).bind(self.unclaimable_rows)
+    }
+
+    /// Reads the next cursor from a claim's outcome row. Returns `None` if the previous cursor still applies.
+    pub(crate) fn read(outcome: &PgRow) -> Result<Option<Self>, sqlx::Error> {
         let Some(from) = outcome.try_get::<Option<i64>, _>("next_from")? else {
             return Ok(None);
         };
-        let retry_from: Option<Timestamp> = outcome.try_get_unchecked("next_retry_from")?;
         Ok(Some(Self {
             from,
-            block_from: outcome.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
+            block_from: outcome.try_get("next_block_from")?,
             due_from: outcome.try_get_unchecked("next_due_from")?,
             watch: outcome.try_get_unchecked("next_watch")?,
             watch_from: outcome.try_get_unchecked("next_watch_from")?,
             watch_due_from: outcome.try_get_unchecked("next_watch_due_from")?,
-            held_rows: outcome.try_get::<Option<i64>, _>("held_rows")?.unwrap_or(0),
-            retry_from: retry_from.unwrap_or_else(|| self.retry_from.clone()),
-            epoch: outcome.try_get("epoch")?,
+            unclaimable_rows: outcome.try_get("next_unclaimable_rows")?,
+            retry_from: outcome.try_get_unchecked("next_retry_from")?,
+            epoch: outcome.try_get("next_epoch")?,
         }))
     }
 }

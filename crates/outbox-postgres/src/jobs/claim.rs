@@ -1,7 +1,7 @@
 //! Claims jobs. The scan cursor, safety scans and wake-ups are those of [`PostgresClaimer`].
 //!
 //! A claim first tries `outbox_take_jobs_v1`, which is fast and can include acks. If that declines, the general
-//! claim functions select the jobs.
+//! claim, `outbox_claim_v3`, selects the jobs.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use outbox_store::jobs::{
     JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, SNOOZED, poison,
 };
-use outbox_store::{Claimed, Claimer, Event, Ordering, Published, StoreError};
+use outbox_store::{ClaimLimits, Claimed, Claimer, Event, Published, StoreError};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 use tracing::debug;
@@ -104,14 +104,14 @@ impl PostgresJobClaimer {
     }
 
     async fn read_taken(&self, response: ClaimResponse) -> Result<JobsClaimed, StoreError> {
-        let ClaimResponse { nothing, token, outcome, events, .. } = response;
+        let ClaimResponse { nothing, token, outcome, jobs, .. } = response;
         if let Some(reason) = nothing {
             return Ok(self.nothing(reason));
         }
         let made_at = time_at(&outcome, "made_at").map_err(store_error)?;
         let waited = |_, event: &Event| (made_at - event.created_at).try_into().ok();
-        if !events.is_empty() {
-            return self.decode(&events, waited);
+        if !jobs.is_empty() {
+            return self.decode(&jobs, waited);
         }
         let count: i32 = outcome.try_get("job_count").map_err(store_error)?;
         self.read(&Vec::from_iter(token + 1..=token + i64::from(count)), waited).await
@@ -149,12 +149,14 @@ impl PostgresJobClaimer {
         bind: impl FnOnce(PgQuery) -> PgQuery,
     ) -> Result<Option<ClaimResponse>, StoreError> {
         let (shared, policy) = (&self.claimer.shared, &self.claimer.policy);
-        let (is_ordered, keep) = (policy.ordering == Ordering::Key, policy.published == Published::Keep);
+        let keep = policy.published == Published::Keep;
         let workers: Vec<_> = requests.iter().map(|request| shared.storable(&request.worker)).collect();
         let leases: Vec<_> = requests.iter().map(|request| millis(request.lease)).collect();
         let batch = u32::try_from(requests.len()).unwrap_or(u32::MAX);
-        let response = self.claimer.run(sql, batch, false, |query| {
-            bind(query.bind(&self.policy_json).bind(is_ordered).bind(keep).bind(workers).bind(leases))
+        let mut limits = ClaimLimits::of(policy);
+        (limits.rows, limits.rows_per_key) = (batch, batch);
+        let response = self.claimer.run(sql, batch, limits, |query| {
+            bind(query.bind(&self.policy_json).bind(keep).bind(workers).bind(leases))
         });
         let response = response.await?;
         self.expects_jobs = response.as_ref().is_some_and(|response| {

@@ -1,6 +1,6 @@
--- Locks the queues of the events p_ids, and the target queue p_to if there is one. outbox_change_events_v1 calls this before it
--- changes the events, so that no claim is running on an ordered queue during the change. The caller's later statements see
--- everything that the previous lock holders committed. Raises SQLSTATE 40001 if an event has moved to another queue in the
+-- Internal. Locks the queues of the events p_ids, and the target queue p_to if there is one. outbox_change_events_v1 calls this
+-- before it changes the events, so that no claim is running on an ordered queue during the change. The caller's later statements
+-- see everything that the previous lock holders committed. Raises SQLSTATE 40001 if an event has moved to another queue in the
 -- meantime.
 create or replace function {schema}.outbox_lock_events_v1(p_ids uuid[], p_to text) returns void language plpgsql
   set search_path = pg_catalog, pg_temp

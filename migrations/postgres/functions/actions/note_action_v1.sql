@@ -1,6 +1,6 @@
--- Records that the operator action p_action changes the events p_ids, and adds them to its count in the audit log. p_queues has
--- the queue that each event was in before the change. outbox_change_events_v1 calls this function. Each event's seq and
--- created_at are stored too, so that outbox_recorded_id_v1 can recognise a reused id.
+-- Internal. Records that the operator action p_action changes the events p_ids, and adds them to its count in the audit log.
+-- p_queues has the queue that each event was in before the change. outbox_change_events_v1 calls this function. Each event's seq
+-- and created_at are stored too, so that outbox_recorded_id_v1 can recognise a reused id.
 create or replace function {schema}.outbox_note_action_v1(p_action bigint, p_ids uuid[], p_queues text[]) returns void
   language sql security definer
   set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off

@@ -1,5 +1,5 @@
--- Records the deliveries that a replay is about to erase from the events' rows. outbox_change_events_v1 calls this after it has
--- recorded the events under the action with outbox_note_action_v1, so the insert updates existing rows.
+-- Internal. Records the deliveries that a replay is about to erase from the events' rows. outbox_change_events_v1 calls this after
+-- it has recorded the events under the action with outbox_note_action_v1, so the insert updates existing rows.
 create or replace function {schema}.outbox_note_replayed_events_v1(
     p_action bigint, p_ids uuid[], p_delivered_at timestamptz[], p_receipts text[])
   returns void language sql security definer

@@ -1,7 +1,7 @@
--- Blocks the ordering key (p_type, p_id), so that its later events wait for the event p_seq. It creates or updates the key's
--- block (its row in outbox_blocked_keys), and records the error p_reason there. The settle, split and sweep functions call this
--- while they hold the lock on the queue's row. p_block_from is the claim's next_block_from, which is the lowest `no` to search,
--- or 0.
+-- Internal. Blocks the ordering key (p_type, p_id), so that its later events wait for the event p_seq. It creates or updates the
+-- key's block (its row in outbox_blocked_keys), and records the error p_reason there. The settle, split and sweep functions call
+-- this while they hold the lock on the queue's row. p_block_from is the claim's next_block_from, which is the lowest `no` to
+-- search, or 0.
 --
 -- If the key is already unblocked (`released`) at an earlier seq, it stays unblocked, because the parked events between the two
 -- positions still have to be delivered. A later claim's lookup of parked events stops at p_seq, and makes it the blocking event.

@@ -1,5 +1,4 @@
--- Internal. Returns the events of a committed claim, in any order, and locks no row. A relay calls this if a claim was too large
--- to return its events directly.
+-- Returns the events of a committed claim, in any order, and locks no row. A relay calls this after outbox_claim_v3.
 --
 -- p_rows are the locations (ctids) that the claim returned. Rows that have moved since then are missing from the result. If
 -- p_rows is NULL, the function searches for the rows instead. p_block_from is the claim's next_block_from, or NULL if none of its

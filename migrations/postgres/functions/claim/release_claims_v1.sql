@@ -1,6 +1,6 @@
--- Internal. Requeues the rows of claims, without counting an attempt. A relay or worker calls this if it could not read all the
--- rows that it has just claimed. Claims that another transaction has locked are left to the sweep. outbox_settle_v2 describes
--- p_ordered and p_failed_blocks.
+-- Requeues the rows of claims, without counting an attempt. A relay or worker calls this if it could not read all the rows that it
+-- has just claimed. Claims that another transaction has locked are left to the sweep. outbox_settle_v2 describes p_ordered and
+-- p_failed_blocks.
 create or replace function {schema}.outbox_release_claims_v1(p_tokens bigint[], p_ordered boolean, p_failed_blocks boolean)
   returns void language plpgsql
   set search_path = pg_catalog, pg_temp

@@ -1,7 +1,6 @@
 -- Compatibility only: current relays do not call this function.
 --
--- Claims from an unordered queue for relays and workers up to release 5e9f2d13. It calls outbox_claim_unordered_v2, which describes
--- the parameters and the result. These releases pass the turn as p_token % 3, and read a next_due_us of 0 as `more`.
+-- Claims from an unordered queue for relays and workers up to release 5e9f2d13. They read a next_due_us of 0 as `more`.
 create or replace function {schema}.outbox_claim_unordered_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -23,7 +22,6 @@ as $outbox$
     event_seq, event_ctid, event_id, event_aggregate_type, event_aggregate_id, event_event_type, event_payload, event_payload_bytes,
     event_content_type, event_headers, event_destination, event_created_at, event_retry_count, event_max_retries, event_lost_count,
     event_priority, event_is_hold
-  from {schema}.outbox_claim_unordered_v2(p_queue, p_token, p_relay, p_lease_ms, p_limit, p_bytes, p_full, p_from, p_due_from,
-    p_watch, p_watch_from, p_watch_due_from, p_block_from => 0,
-    p_retry_from => null, p_turn => ('{due,follower,ready,retry,follower,ready}'::text[])[1 + abs(p_token % 6)]);
+  from {schema}.outbox_claim_as_rows_v1(false, p_queue, p_token, p_relay, p_lease_ms, p_limit, p_bytes, p_full, p_from, p_due_from,
+    p_watch, p_watch_from, p_watch_due_from, 0, false, p_limit, p_limit, p_limit);
 $outbox$;

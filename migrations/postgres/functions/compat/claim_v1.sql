@@ -1,7 +1,7 @@
 -- Compatibility only: current relays do not call this function.
 --
--- Claims a batch from an ordered queue for relays of releases b04bd5a and 43ef3df. outbox_claim_v3 describes the parameters
--- and the result. This function passes p_limit as both the total row limit and the limit per key.
+-- Claims a batch from an ordered queue for relays of releases b04bd5a and 43ef3df. p_limit is both the total row limit and the
+-- limit per key.
 create or replace function {schema}.outbox_claim_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,

@@ -1,7 +1,6 @@
 -- Compatibility only: current relays do not call this function.
 --
--- Claims from an ordered queue for relays and workers of releases 722e7b8 and 5e9f2d13. It calls outbox_claim_v3, which describes
--- the parameters and the result. These releases pass the turn as p_token % 3.
+-- Claims from an ordered queue for relays and workers of releases 722e7b8 and 5e9f2d13.
 create or replace function {schema}.outbox_claim_v2(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -19,12 +18,6 @@ create or replace function {schema}.outbox_claim_v2(
   -- A result that exceeds work_mem would spill to disk.
   set work_mem = '32MB'
 as $outbox$
-  select outcome, next_from, next_due_from, next_watch, next_watch_from, next_watch_due_from, next_block_from,
-    next_due_us, made_at, missed, held_rows, more,
-    event_seq, event_ctid, event_id, event_aggregate_type, event_aggregate_id, event_event_type, event_payload, event_payload_bytes,
-    event_content_type, event_headers, event_destination, event_created_at, event_retry_count, event_max_retries, event_lost_count,
-    event_priority, event_is_hold
-  from {schema}.outbox_claim_v3(p_queue, p_token, p_relay, p_lease_ms, p_limit, p_bytes, p_full, p_from, p_due_from,
-    p_watch, p_watch_from, p_watch_due_from, p_block_from, p_failed_blocks, p_window, p_rows, p_key_rows,
-    p_retry_from => null, p_turn => ('{due,follower,ready,retry,follower,ready}'::text[])[1 + abs(p_token % 6)]);
+  select * from {schema}.outbox_claim_as_rows_v1(true, p_queue, p_token, p_relay, p_lease_ms, p_limit, p_bytes, p_full, p_from,
+    p_due_from, p_watch, p_watch_from, p_watch_due_from, p_block_from, p_failed_blocks, p_window, p_rows, p_key_rows);
 $outbox$;

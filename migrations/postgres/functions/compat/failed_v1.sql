@@ -1,5 +1,7 @@
--- Returns the id and seq of up to p_limit dead letters. p_ids and p_queue select the dead letters, and NULL matches all. Operator
--- commands call this to list dead letters and to change them in batches.
+-- Compatibility only: current relays do not call this function.
+--
+-- Returns the id and seq of up to p_limit dead letters. p_ids and p_queue select the dead letters, and NULL matches all. The
+-- operator commands of releases up to 5e9f2d13 call this to list dead letters and to change them in batches.
 --
 -- If p_after is set, the result has the rows with a higher seq, oldest first. Otherwise the most recent failures come first.
 --

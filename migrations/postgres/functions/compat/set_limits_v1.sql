@@ -1,3 +1,5 @@
+-- Compatibility only: current relays do not call this function.
+--
 -- Replaces the limits of a registered queue, like outbox_set_limits_v2. Older processes call this. Their configuration cannot have
 -- a burst, so a stored burst is removed.
 create or replace function {schema}.outbox_set_limits_v1(

@@ -1,6 +1,6 @@
--- Internal. Acks jobs for a relay or worker process and unblocks their keys. The three arrays hold each job's id, claim token and
--- result. Returns the acked jobs, each with its position `n` in the arrays and the number of seconds since it was claimed. For
--- any other job, outbox_settle_job_v1 reports why it was skipped.
+-- Acks jobs for a relay or worker process and unblocks their keys. The three arrays hold each job's id, claim token and result.
+-- Returns the acked jobs, each with its position `n` in the arrays and the number of seconds since it was claimed. For any other
+-- job, outbox_settle_job_v1 reports why it was skipped.
 create or replace function {schema}.outbox_ack_jobs_v1(p_ids uuid[], p_tokens bigint[], p_results text[])
   returns table (n bigint, queue text, job_type text, retry_count int, seconds float8) language plpgsql
   set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan

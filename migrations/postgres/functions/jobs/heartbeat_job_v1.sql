@@ -1,6 +1,6 @@
--- Internal. Restarts a job's lease, even an expired one that has not been swept yet. A relay or worker process calls this for
--- each job heartbeat, with the job's id and claim token. Returns a job_status of outbox_lock_job_v1. The commit is durable,
--- because the worker relies on the new lease even if the database crashes.
+-- Restarts a job's lease, even an expired one that has not been swept yet. A relay or worker process calls this for each job
+-- heartbeat, with the job's id and claim token. Returns a job_status of outbox_lock_job_v1. The commit is durable, because the
+-- worker relies on the new lease even if the database crashes.
 create or replace function {schema}.outbox_heartbeat_job_v1(p_id uuid, p_token bigint) returns text language plpgsql
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off

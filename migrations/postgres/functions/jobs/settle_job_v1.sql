@@ -1,5 +1,5 @@
--- Internal. Settles the claim of one job without waiting for its locks, and returns a job_status of outbox_lock_job_v1. A relay
--- or worker process calls this with the job's id and claim token. outbox_settle_v2 describes the other parameters.
+-- Settles the claim of one job without waiting for its locks, and returns a job_status of outbox_lock_job_v1. A relay or worker
+-- process calls this with the job's id and claim token. outbox_settle_v2 describes the other parameters.
 --
 -- p_kind is R (retry), H (snooze), F (dead letter), Q (requeue), or A for an ack that outbox_ack_jobs_v1 has skipped.
 create or replace function {schema}.outbox_settle_job_v1(

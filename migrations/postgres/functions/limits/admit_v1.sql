@@ -2,7 +2,7 @@
 -- rate limit allows more, or 0 if max_in_flight is reached. The queue's row in outbox_limits stays locked, so that claims of the
 -- queue take turns.
 --
--- The claim functions call this before they select rows, and then pass the number of claimed rows to outbox_spend_tokens_v1.
+-- A claim calls this before it selects rows, and then passes the number of claimed rows to outbox_spend_tokens_v1.
 create or replace function {schema}.outbox_admit_v1(p_queue text, p_wanted int, out admitted int, out wait_us bigint)
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp set jit = off

@@ -1,5 +1,5 @@
--- Internal. Takes one token per claimed row from the queue's token bucket, if the queue has a rate limit. The claim functions
--- call this after outbox_admit_v1. Relays call it with a negative p_rows to return the tokens of events that they did not send.
+-- Takes one token per claimed row from the queue's token bucket, if the queue has a rate limit. A claim calls this after
+-- outbox_admit_v1. Relays call it with a negative p_rows to return the tokens of events that they did not send.
 create or replace function {schema}.outbox_spend_tokens_v1(p_queue text, p_rows int) returns void
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp

@@ -1,5 +1,5 @@
--- Adds failed delivery attempts to the attempt history in outbox_tries. outbox_settle_v2 calls this with the seq and the error of
--- each event whose failure counts as an attempt.
+-- Internal. Adds failed delivery attempts to the attempt history in outbox_tries. outbox_settle_v2 calls this with the seq and the
+-- error of each event whose failure counts as an attempt.
 --
 -- Like the other functions that maintain history for operators, it runs as the owner. A role that can claim events therefore
 -- needs no privileges on the history tables.

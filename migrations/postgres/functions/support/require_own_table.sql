@@ -1,6 +1,6 @@
--- Raises an error unless p_table is outbox_tasks or one of its partitions. The SECURITY DEFINER trigger functions call this when
--- they fire on a table of another name. A role with EXECUTE could otherwise attach them to its own table, and use the owner's
--- privileges there.
+-- Internal. Raises an error unless p_table is outbox_tasks or one of its partitions. The SECURITY DEFINER trigger functions call
+-- this when they fire on a table of another name. A role with EXECUTE could otherwise attach them to its own table, and use the
+-- owner's privileges there.
 create or replace function {schema}.outbox_require_own_table(p_table oid) returns void language plpgsql stable
   set search_path = pg_catalog, pg_temp
 as $outbox$

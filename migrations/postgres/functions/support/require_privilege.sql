@@ -1,5 +1,5 @@
--- Raises an error unless the calling role has the privilege p_privilege on outbox_tasks. SECURITY DEFINER functions call this
--- first, such as those that keep the audit log, the attempts and the relay heartbeats. EXECUTE alone proves nothing: read-only
+-- Internal. Raises an error unless the calling role has the privilege p_privilege on outbox_tasks. SECURITY DEFINER functions call
+-- this first, such as those that keep the audit log, the attempts and the relay heartbeats. EXECUTE alone proves nothing: read-only
 -- roles have it, and default privileges may give it to every role. Reading therefore requires SELECT on outbox_tasks, and writing
 -- requires UPDATE.
 create or replace function {schema}.outbox_require_privilege(p_privilege text) returns void language plpgsql stable

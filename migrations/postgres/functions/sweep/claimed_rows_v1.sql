@@ -1,5 +1,5 @@
--- Returns the locations (ctids) of a claim's rows. outbox_sweep_v1, outbox_release_claims_v1 and outbox_read_claim_v1 call this
--- when they have only the claim's row from outbox_claims.
+-- Internal. Returns the locations (ctids) of a claim's rows. outbox_sweep_v1, outbox_release_claims_v1 and outbox_read_claim_v1
+-- call this when they have only the claim's row from outbox_claims.
 --
 -- No index covers claim_token, so each kind of row needs its own search. A job is found by its id, ready rows by the claim's
 -- range of seq values, due rows by their available_at, and parked rows through their keys in outbox_blocked_keys.

@@ -1,6 +1,6 @@
--- Locks and returns up to p_limit rows that retention may delete: the dead letters that failed before p_before if p_failed is true,
--- and otherwise the other rows that were settled before then. Leaves out the rows that an unfinished action has selected.
--- outbox_purge_v1 calls this function.
+-- Internal. Locks and returns up to p_limit rows that retention may delete: the dead letters that failed before p_before if
+-- p_failed is true, and otherwise the other rows that were settled before then. Leaves out the rows that an unfinished action has
+-- selected. outbox_purge_v1 calls this function.
 create or replace function {schema}.outbox_expired_rows_v1(p_queue text, p_before timestamptz, p_failed boolean, p_limit bigint)
   returns tid[] language plpgsql security definer
   set search_path = pg_catalog, pg_temp

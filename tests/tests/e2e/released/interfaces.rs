@@ -1,7 +1,7 @@
 //! Checks the released commands, settings, SQL objects and Rust API.
 
 use std::collections::{HashMap, HashSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -9,6 +9,7 @@ use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::postgres::shared;
 use outbox_tests::process::{outbox_bin, released_app_bin};
+use outbox_tests::sql_files::sql_files;
 use serde_json::Value;
 
 use super::{RELEASES, lines, nothing_broken, position, released};
@@ -161,6 +162,43 @@ fn postgres_lines() -> Result<Vec<String>> {
     let mut lines = lines("postgres.txt")?;
     lines.retain(|line| function_name(line).is_none_or(|name| functions.contains(name)));
     Ok(lines)
+}
+
+/// "Internal" tells maintainers that they may change a function, so it must mark all helpers and nothing else.
+#[test]
+fn functions_are_marked_and_filed_by_their_callers() -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let without_comments = |files: &[PathBuf]| -> Result<String> {
+        let text = files.iter().map(std::fs::read_to_string).collect::<Result<String, _>>()?;
+        Ok(text.lines().filter_map(|line| line.split("--").next()).collect())
+    };
+    let files = sql_files(&root.join("migrations/postgres/functions"));
+    let functions = without_comments(&files)?;
+    let mut statements = sql_files(&root.join("crates/outbox-postgres/src/sql"));
+    statements.retain(|file| !is_in(file, "compat"));
+    let statements = without_comments(&statements)?;
+    let released = postgres_lines()?;
+    for file in files.iter().filter(|file| !is_in(file, "api") && !is_in(file, "triggers")) {
+        let name = format!("outbox_{}", file.file_stem().context("no name")?.display());
+        let call = format!(".{name}(");
+        // `encoding.rs` inserts the calls of the escaping functions.
+        let is_current = statements.contains(&call) || name.contains("escape_text");
+        let is_helper = !is_current && !released.iter().any(|line| function_name(line) == Some(&name));
+        let has_caller = functions.matches(&call).count() > 1;
+        let is_marked = std::fs::read_to_string(file)?.starts_with("-- Internal.");
+        ensure!(
+            is_marked == is_helper,
+            "start the header of {name} with \"Internal.\" only if it is a helper"
+        );
+        ensure!(!is_helper || has_caller, "nothing calls {name}: delete it");
+        ensure!(is_current || has_caller || is_in(file, "compat"), "move {name} to compat/");
+        ensure!(!is_current || !is_in(file, "compat"), "{name} is in compat/, but a statement calls it");
+    }
+    Ok(())
+}
+
+fn is_in(file: &Path, folder: &str) -> bool {
+    file.parent().is_some_and(|parent| parent.ends_with(folder))
 }
 
 fn function_name(line: &str) -> Option<&str> {

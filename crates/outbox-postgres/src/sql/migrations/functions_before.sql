@@ -7,7 +7,7 @@ begin
     select 'drop function ' || string_agg(p.oid::regprocedure::text, ', ') into v_drop
     from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
     where n.nspname = {schema_literal}
-      and p.proname = any(v_names || '{outbox_past_is_ready,outbox_wake_up,outbox_guard}'::name[])
+      and p.proname = any(v_names || '{outbox_past_is_ready,outbox_wake_up,outbox_guard,outbox_lock_failed_v1}'::name[])
     -- Without this function, any others belong to the application.
     having bool_or(p.proname = 'outbox_xid_first');
     if v_drop is not null then

@@ -14,7 +14,10 @@ tables as (
   -- If the other outbox tables are missing, outbox_tasks is an unrelated table of the application.
   where exists (select from pg_catalog.pg_class where relnamespace = n.oid and relname = 'outbox_claims')),
 functions as (
-  select format('%I.%I', nspname, proname) as name
+  -- An upgraded database keeps the earlier signatures of helpers, and GRANT rejects a name that is not unique.
+  select format('%I.%I', nspname, proname) || case
+    when exists (select from pg_catalog.pg_proc where pronamespace = n.oid and proname = p.proname and oid <> p.oid)
+    then format('(%s)', pg_catalog.oidvectortypes(proargtypes)) else '' end as name
   from outbox n join pg_catalog.pg_proc p on p.pronamespace = n.oid
   -- Skip functions that only operator commands use, and those that this relay no longer calls.
   where proname ~ '^outbox_.*_v[0-9]+$' and proname !~ '_(failed|events)_v[0-9]+$'

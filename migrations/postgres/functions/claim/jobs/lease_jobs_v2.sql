@@ -1,6 +1,6 @@
--- Internal. Leases the rows p_rows as jobs with outbox_start_jobs_v1, which describes the parameters, and returns them. A relay or
--- worker process calls this for the rows that a claim function has just selected in the same transaction. Duplicates of unique jobs
--- are merged first, so fewer rows may be leased. p_block_from is the claim's next_block_from.
+-- Leases the rows p_rows as jobs with outbox_start_jobs_v1, which describes the parameters, and returns them. A relay or worker
+-- process calls this for the rows that outbox_claim_v3 has just selected in the same transaction. Duplicates of unique jobs are
+-- merged first, so fewer rows may be leased. p_block_from is the claim's next_block_from.
 --
 -- The commit is durable, for workers that start these jobs at once. A caller that reads the jobs with outbox_read_jobs_v1 turns
 -- synchronous_commit off again, so that it does not hold the queue lock during the flush.

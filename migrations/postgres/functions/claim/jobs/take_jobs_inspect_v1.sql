@@ -1,5 +1,5 @@
 -- Internal. Stage 2 of outbox_take_jobs_v1: reads the state of the queue and its first ready jobs, and changes nothing. It returns
--- NULL if another claim function is needed, and otherwise:
+-- NULL if the general claim is needed, and otherwise:
 --   first_seq, first_due_at  The positions of the first ready job and the first due job.
 --   ready_count              The number of ready jobs, up to p_max_jobs + 1.
 --   has_other_jobs           Whether due jobs or followers are waiting for their turns.
@@ -37,7 +37,7 @@ begin
         order by priority desc, seq limit 1) is null end;
   if not found then return null; end if;
 
-  -- Followers and due jobs get their turns from the other claim functions, and every turn if no job is ready. A due job also goes
+  -- Followers and due jobs get their turns from the general claim, and every turn if no job is ready. A due job also goes
   -- before the later jobs of its key, and the followers of an unordered queue share the turns of due jobs.
   if v_state.has_other_jobs and (p_turn = 'follower' or v_state.ready_count = 0 or not p_ordered) then return null; end if;
   if v_state.first_due_at is not null then

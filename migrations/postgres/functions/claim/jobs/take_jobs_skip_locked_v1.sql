@@ -22,7 +22,7 @@ begin
       and xmax <> all(p_open_ids::xid[]) and age(xmax) not between -10000 and 0
     order by seq limit p_max_jobs for no key update skip locked
   loop
-    -- The batch ends before the first job that needs another claim function, so that such jobs do not starve. The first job
+    -- The batch ends before the first job that needs the general claim, so that such jobs do not starve. The first job
     -- always fits, whatever its size.
     v_payload_bytes := v_payload_bytes + v_job.payload_size;
     exit when not v_job.is_plain or batch is not null and v_payload_bytes > p_max_bytes;

@@ -1,8 +1,8 @@
 -- Acks jobs and leases the next ones in one statement. It handles only the common case, in which ready jobs can start. For any
--- other state of the queue, it leases nothing and the caller uses outbox_claim_v3 or outbox_claim_unordered_v2.
+-- other state of the queue, it leases nothing and the caller uses outbox_claim_v3.
 --
 -- Jobs without an order to keep are locked with SKIP LOCKED, so any number of calls can run at once. Jobs with keys are selected
--- under the queue lock. outbox_claim_v3 defines the terms, the cursor and p_turn, and outbox_start_jobs_v1 the leases.
+-- under the queue lock. outbox_claim_v3 describes the cursor and p_turn, and outbox_start_jobs_v1 the leases.
 --
 --   p_policy    The stored policy that the other parameters come from. It must not have max_in_flight_per_key.
 --   p_epoch     The result of outbox_cursor_epoch_v1 that the cursor belongs to.
@@ -11,18 +11,18 @@
 -- The first row of the result has the acked_ columns, which outbox_complete_jobs_v2 describes, and the outcome:
 --   Rows      job_count jobs were leased, with the tokens from p_token + 1. If the jobs follow, the commit is durable. Otherwise
 --             the caller must read them with outbox_read_jobs_v1, which waits for the flush.
---   Empty     There is nothing to claim.
---   Held      The queue's limits admit nothing for next_due_us.
---   Declined  Another claim function is needed. The caller keeps its cursor.
+--   Empty     There is nothing to claim. The next job is due after next_due_us.
+--   Limited   The queue's limits admit nothing. The rate limit admits jobs again after limit_wait_us.
+--   Declined  The general claim is needed. The caller keeps its cursor.
 create or replace function {schema}.outbox_take_jobs_v1(
     p_queue text, p_token bigint, p_relay text, p_policy text, p_ordered boolean, p_keep boolean, p_workers text[],
     p_leases_ms bigint[], p_bytes bigint, p_turn text, p_epoch text, p_from bigint, p_due_from timestamptz,
-    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_block_from bigint,
+    p_block_from bigint, p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[],
     p_ack_ids uuid[], p_ack_tokens bigint[], p_results text[])
   returns table (
     outcome text, next_from bigint, next_due_from timestamptz,
     next_watch xid8[], next_watch_from bigint[], next_watch_due_from timestamptz[], next_block_from bigint,
-    next_due_us bigint, made_at timestamptz, more boolean, job_count int,
+    next_due_us bigint, limit_wait_us bigint, made_at timestamptz, more boolean, job_count int,
     acked_numbers bigint[], acked_queues text[], acked_types text[], acked_retry_counts int[], acked_seconds float8[],
     event_seq bigint, event_ctid tid, event_id uuid, event_aggregate_type text, event_aggregate_id text,
     event_event_type text, event_payload json, event_payload_bytes bytea, event_content_type text, event_headers json,
@@ -50,6 +50,7 @@ declare
   v_selection record;
   v_batch tid[];
   v_bytes bigint;
+  v_wait_us bigint;
 begin
   v_ignored := pg_current_xact_id();
 
@@ -72,7 +73,7 @@ begin
   end if;
 
   -- Stage 2: inspect the queue. The snapshot is older than the scans, which can only keep a transaction listed for one more claim.
-  v_watch := {schema}.outbox_claim_watch_list_v2(pg_current_snapshot(), p_from, p_due_from, p_watch, p_watch_from, p_watch_due_from);
+  v_watch := {schema}.outbox_watch_list_v1(pg_current_snapshot(), p_from, p_due_from, p_watch, p_watch_from, p_watch_due_from);
   v_state := {schema}.outbox_take_jobs_inspect_v1(
     p_queue, p_policy, p_ordered, v_max_jobs, p_turn, v_watch.scan_from, v_watch.scan_due_from, p_block_from);
   if v_state is null then return next; return; end if;
@@ -88,9 +89,9 @@ begin
       if not v_locks_queue then return next; return; end if;
     end if;
     if v_state.is_limited then
-      select * into v_max_jobs, next_due_us from {schema}.outbox_admit_v1(p_queue, v_max_jobs);
+      select * into v_max_jobs, v_wait_us from {schema}.outbox_admit_v1(p_queue, v_max_jobs);
     end if;
-    -- Select a job even if none is admitted, so that only a claimable job counts as held.
+    -- Select a job even if none is admitted, so that only a claimable job counts as limited.
     v_selection := {schema}.outbox_take_jobs_keyed_v1(p_queue, greatest(v_max_jobs, 1), p_bytes, v_from, v_watch.scan_due_from,
       v_watch.watch, v_watch.watch_from, v_watch.watch_due_from, p_block_from);
     v_batch := v_selection.batch; next_block_from := v_selection.next_block_from;
@@ -109,7 +110,7 @@ begin
     outcome := 'Empty'; next_due_us := {schema}.outbox_next_due_us_v1(p_queue, true);
     return next; return;
   end if;
-  if v_max_jobs = 0 then outcome := 'Held'; return next; return; end if;
+  if v_max_jobs = 0 then outcome := 'Limited'; limit_wait_us := v_wait_us; return next; return; end if;
 
   -- Stage 5: lease the jobs. The queue lock must not be held during a flush.
   outcome := 'Rows'; job_count := cardinality(v_batch); made_at := clock_timestamp();
@@ -129,7 +130,7 @@ begin
   v_ignored := {schema}.outbox_require_flush_v1();
   return query
     select null::text, null::bigint, null::timestamptz, null::xid8[], null::bigint[], null::timestamptz[], null::bigint,
-      null::bigint, null::timestamptz, null::boolean, null::int,
+      null::bigint, null::bigint, null::timestamptz, null::boolean, null::int,
       null::bigint[], null::text[], null::text[], null::int[], null::float8[], job.*
     from {schema}.outbox_start_jobs_v1(p_queue, p_token, p_relay, v_batch, p_workers, p_leases_ms, p_ordered, p_keep) job;
 end $outbox$;

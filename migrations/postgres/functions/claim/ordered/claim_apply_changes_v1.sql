@@ -1,4 +1,4 @@
--- Internal. Stage 6 of outbox_claim_v3. Plain SQL changes rows without the queue lock, so its trigger cannot update their
+-- Internal. Plain SQL changes rows without the queue lock, so its trigger cannot update their
 -- blocks, and lists their keys in outbox_changed_keys instead. This function rebuilds the blocks of the keys that were listed
 -- since p_since. The scan used their outdated blocks, so it returns p_batch without those keys, or NULL if no row is left.
 create or replace function {schema}.outbox_claim_apply_changes_v1(p_queue text, p_since timestamptz, p_batch tid[])

@@ -4,7 +4,7 @@
 -- A key with a running job has a block, which is no newer than the job's claim.
 -- Both lookups use that to skip the dead index entries of the key's earlier jobs.
 create or replace function {schema}.outbox_claim_find_block_v1(
-    p_queue text, p_key_type text, p_key_id text, p_block_from bigint, p_is_needed boolean, p_is_jobs boolean)
+    p_queue text, p_key_type text, p_key_id text, p_block_from bigint, p_is_jobs boolean)
   returns table (hold_after bigint, follow_from bigint, released boolean, is_running boolean)
   language sql stable
 as $outbox$
@@ -12,6 +12,6 @@ as $outbox$
     select token from {schema}.outbox_claims
     where queue = p_queue and key_type = p_key_type and key_id = p_key_id and claimed_at >= block.since limit 1) is not null
   from {schema}.outbox_blocked_keys block
-  where p_is_needed and queue = p_queue and aggregate_type = p_key_type and aggregate_id = p_key_id and no >= p_block_from
+  where queue = p_queue and aggregate_type = p_key_type and aggregate_id = p_key_id and no >= p_block_from
   order by no desc limit 1;
 $outbox$;

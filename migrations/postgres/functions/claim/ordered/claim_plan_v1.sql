@@ -1,4 +1,4 @@
--- Internal. Stage 2 of outbox_claim_v3: computes the limits of the first scan. The later stages receive the result as p_plan.
+-- Internal. Computes the limits of the first scan of an ordered queue. The other helpers receive the result as p_plan.
 --
 -- There are three kinds of claim:
 -- * A regular batch takes any number of rows per key.
@@ -6,13 +6,12 @@
 --   It parks the backlog of busy keys if that backlog hides other keys.
 -- * A claim of jobs takes one row per key, and none for a key with a running job.
 create or replace function {schema}.outbox_claim_plan_v1(
-    p_turn text, p_window int,
     inout is_jobs boolean,
-    inout is_full_scan boolean,
     inout batch_size int,          -- The scan limits derive from this size, even if max_rows is lower.
     inout max_rows int,
     inout max_key_rows int,
     inout max_bytes bigint,
+    p_turn text, p_unclaimable_rows bigint,
     out spreads boolean,
     out turn text,                 -- The kind of row that gets the first half of the batch: due, follower or ready.
     out retries_go_first boolean,  -- Whether the retries beyond the window of due rows go before that window.
@@ -20,12 +19,11 @@ create or replace function {schema}.outbox_claim_plan_v1(
     out max_window_rows int,
     out min_claimable int,         -- The window grows if the scan finds fewer claimable rows than this.
     out max_parked int,            -- The maximum number of rows to park.
-    out max_loaded_blocks int,     -- With more blocks than this, the scan looks each key up in the index.
+    out max_block_age int,         -- A block gets a new number once this many numbers were assigned after its own.
     out total_followers int,       -- The maximum number of followers to read for all keys together.
     out key_followers int,         -- The same for one key.
     out max_key_followers int,     -- The value of key_followers once the window has grown.
     out may_defer_followers boolean,
-    out allows_fast_path boolean,
     out fast_window_rows int)
   language plpgsql immutable
 as $outbox$
@@ -36,7 +34,6 @@ begin
   -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
   -- rows that cannot be parked yet would pile up in it.
   min_claimable := (max_rows + 3) / 4;
-  allows_fast_path := not is_full_scan and not is_jobs;
 
   if is_jobs then
     -- The scan limits must not shrink to nothing when a worker wants a single job.
@@ -45,8 +42,7 @@ begin
     max_window_rows := greatest(batch_size, 2048);
     min_claimable := greatest(min_claimable, least(max_rows, 16), 8);
     max_parked := 2 * max_window_rows;
-    -- Every running job with a key has a block, so a job queue usually has more blocks than a claim has candidates.
-    max_loaded_blocks := 0;
+    max_block_age := max_window_rows;
     total_followers := batch_size;
     key_followers := 1;
     max_key_followers := 1;
@@ -55,9 +51,9 @@ begin
   end if;
 
   max_window_rows := 64 * batch_size;
-  window_rows := least(greatest(p_window, batch_size), max_window_rows);
+  window_rows := least(batch_size + p_unclaimable_rows, max_window_rows);
   max_parked := batch_size;
-  max_loaded_blocks := 2000;
+  max_block_age := 16 * batch_size;
   if spreads then
     total_followers := greatest(batch_size / 2, max_rows, 1);
     key_followers := max_key_rows;
@@ -71,8 +67,8 @@ begin
     total_followers := greatest(batch_size / 2, 1);
     key_followers := greatest(batch_size / 16, 1);
     max_key_followers := batch_size;
-    -- A window of two batches means that the previous claim was full, so the queue is busy without its followers.
-    may_defer_followers := turn <> 'follower' and p_window >= 2 * batch_size;
+    -- If the previous claim was full, the queue is busy without its followers.
+    may_defer_followers := turn <> 'follower' and p_unclaimable_rows >= batch_size;
     fast_window_rows := window_rows;
   end if;
 end $outbox$;

@@ -1,21 +1,21 @@
 -- Internal. The second step of outbox_claim_general_path_v1: reads the candidates, and decides which of them to claim and
 -- which to park. It changes nothing. p_walk is the result of outbox_claim_walk_v1, and p_retries of outbox_find_retries_v1.
 --
--- The result is a selection. Its other fields serve the general path, and outbox_claim_v3 reads these:
+-- outbox_claim_select_ordered_v1 reads these fields of the result. The others serve the general path.
 --   batch                            The rows to claim, or NULL.
 --   first_ready_seq, last_ready_seq  The range of the batch's ready rows, by which the sweep finds them.
---   blocking_seqs                    The batch's blocking events.
+--   blocks_keys                      Whether the batch has a blocking event.
 --   may_be_locked                    Whether a row to claim or park has an xmax, as it does if it is locked.
 --   scan_snapshot                    The snapshot that the scan used.
 --   scan_from, scan_due_from         Where the cursor made the scan start.
 --   next_from, next_due_from         Where the next scan starts. next_from is NULL if there were no ready rows.
---   held_rows                        An estimate of the unclaimable rows that the next scan will read first.
+--   unclaimable_rows                 An estimate of the unclaimable rows that the next scan will read first.
 --   missed_count                     The number of rows in the batch that lie before the cursor.
 --   claimable_count                  The number of claimable rows, including those that did not fit the batch.
 --   has_more                         Whether there may be rows that the scan did not read.
 --   should_retry                     Whether another claim may find rows at once, even if the batch is empty.
 --   has_waiting_keys                 Whether a key has rows in flight or followers.
---   is_stale                         Whether a concurrent update has invalidated the selection.
+--   is_stale                         Whether a concurrent update has invalidated the scan.
 --   claimable_jobs                   All claimable jobs, including those that did not fit the batch.
 --   job_backlog                      Later jobs that have filled the first window, for outbox_claim_park_jobs_v1.
 --
@@ -25,10 +25,7 @@
 --
 -- The rules use IN and NOT IN, which become hash lookups. Joins would be planned for few rows, as nested loops.
 create or replace function {schema}.outbox_claim_scan_v1(
-    p_queue text, p_plan record, p_from bigint, p_due_from timestamptz,
-    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[],
-    p_block_from bigint, p_blocks {schema}.outbox_blocked_keys[], p_has_many_blocks boolean,
-    p_walk record, p_retries tid[], p_followers_go_last boolean)
+    p_queue text, p_plan record, p_cursor record, p_walk record, p_retries tid[], p_followers_go_last boolean)
   returns record language plpgsql
 as $outbox$
 declare
@@ -38,17 +35,17 @@ declare
   v_max_rows int := p_plan.max_rows;
   v_max_weight int := p_plan.batch_size;
   v_max_bytes bigint := p_plan.max_bytes;
-  v_selection record;
+  v_scan record;
 begin
   -- 1. Read the candidates. A watched transaction that has ended may have committed rows before the cursor.
   with scan_start as materialized (
-    select least(p_from, min(rescan_from)) as scan_from, least(p_due_from, min(rescan_due_from)) as scan_due_from
-    from unnest(p_watch, p_watch_from, p_watch_due_from) watched(transaction_id, rescan_from, rescan_due_from)
+    select least(p_cursor.seq_from, min(rescan_from)) as scan_from, least(p_cursor.due_from, min(rescan_due_from)) as scan_due_from
+    from unnest(p_cursor.watch, p_cursor.watch_from, p_cursor.watch_due_from) watched(transaction_id, rescan_from, rescan_due_from)
     where pg_visible_in_snapshot(transaction_id, (select pg_current_snapshot()))),
   candidates as materialized (
     select candidate.* from scan_start, {schema}.outbox_claim_candidates_v1(p_queue,
-      case when p_plan.is_full_scan then 0 else scan_from end,
-      case when p_plan.is_full_scan then '-infinity' else scan_due_from end,
+      case when p_cursor.is_full_scan then 0 else scan_from end,
+      case when p_cursor.is_full_scan then '-infinity' else scan_due_from end,
       p_retries, p_walk.followers, p_plan.window_rows, v_max_rows, p_plan.turn, p_followers_go_last) candidate),
   scanned as materialized (
     select count(*) filter (where is_ready) as ready_count, max(seq) filter (where is_ready) as last_scanned_seq,
@@ -69,8 +66,6 @@ begin
   walked_keys as materialized (
     select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_busy, p_walk.key_waits)
       walked(key_type, key_id, is_in_flight, has_waiting_followers)),
-  -- An index lookup for each row would add a tenth to a claim, and more while an old snapshot keeps a key's former blocks.
-  loaded_blocks as materialized (select * from unnest(p_blocks) where not p_has_many_blocks),
   -- A manual change parks a row even if earlier rows of its key are still ready. The row waits until those are parked too.
   overtaking_followers as materialized (
     select seq from (
@@ -93,7 +88,7 @@ begin
           then is_follower and (key_type, key_id) in (select key_type, key_id from walked_keys where not is_in_flight)
             and seq not in (select seq from overtaking_followers)
           else block.hold_after is null or seq <= block.hold_after end
-        and (not v_is_jobs or not has_running_job and seq in (select min(seq) from candidates group by key_type, key_id))
+        and (not v_is_jobs or block.is_running is not true and seq in (select min(seq) from candidates group by key_type, key_id))
         and (not v_spreads or seq not in (select seq from key_positions where position_in_key > p_plan.max_key_rows))
         and (is_ready or seq <= (select max_safe_seq from scanned)
           -- Jobs without a key and unique jobs have no order to keep.
@@ -102,7 +97,7 @@ begin
       -- an unblocked key are in flight, its new rows stay ready, so that the block can end.
       coalesce(not is_follower and case when block.released
           then (key_type, key_id) not in (select key_type, key_id from walked_keys where not has_waiting_followers)
-          else seq > block.hold_after or block.hold_after is not null and has_running_job end, false)
+          else seq > block.hold_after or block.is_running end, false)
         and (not is_due or seq <= (select max_safe_seq from scanned)) as is_blocked,
       -- A key with only a few rows does not count as busy, because they are cheaper to read again than to park.
       v_spreads and is_ready and coalesce(block.released, true) and seq in (
@@ -112,13 +107,7 @@ begin
       is_low_priority or (key_type, key_id) in (select key_type, key_id from candidates where is_low_priority) as goes_last,
       due_at, block.hold_after, block.follow_from, key_type, key_id
     from candidates candidate
-    left join loaded_blocks loaded on loaded.aggregate_type = key_type and loaded.aggregate_id = key_id
-    left join {schema}.outbox_claim_find_block_v1(p_queue, key_type, key_id, p_block_from, p_has_many_blocks, v_is_jobs)
-      looked_up on true
-    cross join lateral (
-      select coalesce(loaded.hold_after, looked_up.hold_after) as hold_after,
-        coalesce(loaded.follow_from, looked_up.follow_from) as follow_from,
-        coalesce(loaded.released, looked_up.released) as released, looked_up.is_running is true as has_running_job) block
+    left join {schema}.outbox_claim_find_block_v1(p_queue, key_type, key_id, p_cursor.block_from, v_is_jobs) block on true
     where status = 'PENDING'),
 
   -- 4. Fill the batch. The kind of row whose turn it is gets the first half, but only with the first claimable row of each
@@ -145,12 +134,12 @@ begin
         or rows_so_far <= v_max_rows and weight_so_far <= v_max_weight and bytes_so_far <= v_max_bytes) as will_claim
     from running_totals),
 
-  -- 5. Summarize the decisions as a selection.
+  -- 5. Summarize the decisions.
   selected as (
     select array_agg(row_location) filter (where will_claim) as batch,
       min(seq) filter (where will_claim and is_ready) as first_ready_seq,
       max(seq) filter (where will_claim and is_ready) as last_ready_seq,
-      array_agg(seq) filter (where will_claim and seq = hold_after) as blocking_seqs,
+      count(*) filter (where will_claim and seq = hold_after) > 0 as blocks_keys,
       count(*) filter (where will_claim and (is_ready and seq < (select scan_from from scan_start)
         or is_due and due_at < (select scan_due_from from scan_start))) as missed_count,
       bool_or(may_be_locked) filter (where will_claim or will_park) as may_be_locked,
@@ -173,7 +162,7 @@ begin
     least(first_unparked_due_at, first_in_flight_due_at,
       case when due_count < p_plan.window_rows then now() else last_scanned_due_at end) as next_due_from,
     -- This is not a sum, because the previous batch is usually settled before the next claim.
-    greatest(ready_in_flight_count, due_in_flight_count, cardinality(batch)) as held_rows,
+    greatest(ready_in_flight_count, due_in_flight_count, cardinality(batch)) as unclaimable_rows,
     window_is_full or p_walk.more as has_more,
     p_walk.cleared as should_retry, -- Keys whose blocks have just ended may have taken the place of keys with followers.
     has_rows_in_flight or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
@@ -181,6 +170,6 @@ begin
     follower_count < cardinality(p_walk.followers) as is_stale,
     case when v_is_jobs and greatest(ready_count, due_count) >= p_plan.batch_size
       and claimable_count < greatest(v_max_rows, p_plan.min_claimable) then backlog end as job_backlog
-  into v_selection from selected, scanned, scan_start;
-  return v_selection;
+  into v_scan from selected, scanned, scan_start;
+  return v_scan;
 end $outbox$;

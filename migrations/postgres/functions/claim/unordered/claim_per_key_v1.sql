@@ -1,30 +1,28 @@
--- Internal. Stage 3 of outbox_claim_unordered_v2 for a queue that has max_in_flight_per_key or parked rows. The caller holds the
--- queue lock. The first parameters and the result are those of outbox_claim_unordered_scan_v1. p_block_from is the cursor for
--- blocks, and p_last_seq is the last assigned seq.
+-- Internal. Scans an unordered queue that has max_in_flight_per_key or parked rows. The caller holds the queue lock. The result is
+-- that of outbox_claim_unordered_scan_v1.
 --
 -- Under the limit, a job with a key is either selected or parked, so that later scans get past any backlog. The keys of parked rows
 -- are listed in outbox_blocked_keys, and take turns in the order of `no`. If p_max_per_key is NULL, the claim parks nothing, and
 -- takes the rows that are left from a time when the queue had the limit or was ordered.
 create or replace function {schema}.outbox_claim_per_key_v1(
-    p_queue text, p_limit int, p_bytes bigint, p_full boolean, p_from bigint, p_due_from timestamptz,
-    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_turn text, p_retries tid[],
-    p_is_jobs boolean, p_max_per_key bigint, p_block_from bigint, p_last_seq bigint)
+    p_queue text, p_cursor record, p_is_jobs boolean, p_turn text, p_max_rows int, p_max_bytes bigint, p_retries tid[],
+    p_max_per_key bigint)
   returns record language plpgsql
 as $outbox$
 declare
   c_max_block_age constant int := 256;
-  v_max_window constant int := greatest(2048, p_limit + 16);
-  v_window int := p_limit + 16;
+  v_max_window constant int := greatest(2048, p_max_rows + 16);
+  v_window int := p_max_rows + 16;
   v_scan record;
   v_plan record;
   v_has_progress boolean;
 begin
   -- 1. Read the next due and ready rows, and choose among them and the parked rows. If they are the start of a backlog, read more.
   loop
-    v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, v_window, null, p_full, p_from, p_due_from,
-      p_watch, p_watch_from, p_watch_due_from, p_turn, p_retries);
-    v_plan := {schema}.outbox_claim_per_key_plan_v1(p_queue, v_scan.batch, p_limit, p_bytes, p_turn, p_retries,
-      p_is_jobs, p_max_per_key, p_block_from);
+    v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_cursor, p_turn, v_window,
+      p_max_bytes => 9223372036854775807, p_retries => p_retries, p_max_weight => 'infinity');
+    v_plan := {schema}.outbox_claim_per_key_plan_v1(p_queue, v_scan.batch, p_max_rows, p_max_bytes, p_turn, p_retries,
+      p_is_jobs, p_max_per_key, p_cursor.block_from);
     exit when v_plan.park is null or cardinality(v_scan.batch) < v_window or v_window = v_max_window;
     v_window := v_max_window;
   end loop;
@@ -39,13 +37,13 @@ begin
       select b.ctid as block_location, b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks) as has_had_turn,
         first_row.seq as first_seq, round_from as old_round_from,
         case when next_row.seq <= round_to then next_row.seq else first_row.seq end as new_round_from,
-        case when next_row.seq <= round_to then round_to else p_last_seq end as new_round_to
+        case when next_row.seq <= round_to then round_to else p_cursor.last_seq end as new_round_to
       from {schema}.outbox_blocked_keys b
       left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, follow_from, v_plan.batch) first_row on true
       left join {schema}.outbox_first_parked_v1(p_queue, aggregate_type, aggregate_id, round_from, v_plan.batch) next_row on true
       where b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks || array(
         select ctid from {schema}.outbox_blocked_keys
-        where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_block_from
+        where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_cursor.block_from
         order by no limit v_max_window))),
     removed as (
       delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null))),
@@ -57,16 +55,16 @@ begin
     select bool_or(first_seq is null or has_had_turn and new_round_from is distinct from old_round_from)
     into v_has_progress from checked;
     -- A key that stays at its limit for long would stop the cursor for blocks, so it moves to the back too.
-    if v_plan.first_served_no - p_block_from > c_max_block_age then
+    if v_plan.first_served_no - p_cursor.block_from > c_max_block_age then
       update {schema}.outbox_blocked_keys set no = default where ctid = (
-        select case when no = p_block_from then ctid end from {schema}.outbox_blocked_keys
-        where queue = p_queue and released and no >= p_block_from order by no limit 1);
+        select case when no = p_cursor.block_from then ctid end from {schema}.outbox_blocked_keys
+        where queue = p_queue and released and no >= p_cursor.block_from order by no limit 1);
     end if;
   end if;
 
   -- 3. Park the rest.
   if v_plan.park is not null then
-    perform {schema}.outbox_claim_park_busy_v1(p_queue, v_plan.park, v_max_window, p_block_from);
+    perform {schema}.outbox_claim_park_busy_v1(p_queue, v_plan.park, v_max_window, p_cursor.block_from);
   end if;
 
   -- 4. A claim of events leaves their available_at as it is. They must not stay parked, because their keys may have no block now.
@@ -79,7 +77,7 @@ begin
     into v_plan.batch;
   end if;
 
-  -- An empty batch tells the caller that there is progress but no row, and NULL that nothing can be done now.
-  v_scan.batch := coalesce(v_plan.batch, case when v_plan.park is not null or v_has_progress then '{}'::tid[] end);
+  v_scan.batch := v_plan.batch;
+  v_scan.should_retry := v_plan.park is not null or v_has_progress is true;
   return v_scan;
 end $outbox$;

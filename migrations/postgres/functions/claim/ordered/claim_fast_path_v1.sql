@@ -1,29 +1,32 @@
--- Internal. Stage 4 of outbox_claim_v3 for the common case of events: no row is due, no key has just been unblocked, and the window
--- has neither rows of blocked keys nor suspected poison messages. p_blocks are all blocks of the queue.
+-- Internal. Scans an ordered queue in the common case for events: no row is due, no key has just been unblocked, and the window
+-- has neither rows of blocked keys nor suspected poison messages.
 --
 -- It takes about half as long as outbox_claim_general_path_v1, and changes nothing. It returns NULL if the general path is
--- needed. Otherwise it returns a selection as outbox_claim_scan_v1 does, but without is_stale and the fields for jobs.
-create or replace function {schema}.outbox_claim_fast_path_v2(
-    p_queue text, p_plan record, p_from bigint, p_due_from timestamptz, p_watch_from bigint[], p_watch_due_from timestamptz[],
-    p_blocks {schema}.outbox_blocked_keys[])
+-- needed. Otherwise its result is that of outbox_claim_scan_v1, but without is_stale and the fields for jobs.
+create or replace function {schema}.outbox_claim_fast_path_v1(p_queue text, p_plan record, p_cursor record)
   returns record language plpgsql
 as $outbox$
 declare
-  v_scan_from bigint := p_from;
-  v_scan_due_from timestamptz := p_due_from;
-  v_selection record;
+  c_max_blocks constant int := 2000;
+  v_scan_from bigint := p_cursor.seq_from;
+  v_scan_due_from timestamptz := p_cursor.due_from;
+  v_scan record;
 begin
   -- Start where any watched transaction may have rows, whether or not it has ended. That is correct for every snapshot,
   -- but too slow if a transaction has been open for long.
-  for v_index in 1 .. cardinality(p_watch_from) loop
-    v_scan_from := least(v_scan_from, p_watch_from[v_index]);
-    v_scan_due_from := least(v_scan_due_from, p_watch_due_from[v_index]);
+  for v_index in 1 .. cardinality(p_cursor.watch_from) loop
+    v_scan_from := least(v_scan_from, p_cursor.watch_from[v_index]);
+    v_scan_due_from := least(v_scan_due_from, p_cursor.watch_due_from[v_index]);
   end loop;
-  if p_from - v_scan_from > 4 * p_plan.batch_size then return null; end if;
+  if p_cursor.seq_from - v_scan_from > 4 * p_plan.batch_size then return null; end if;
 
+  -- Reading all blocks is faster than looking each key up, as `outbox-bench blocked` shows.
+  with blocks as materialized (
+    select aggregate_type, aggregate_id, released from {schema}.outbox_blocked_keys
+    where queue = p_queue and no > 0 and no >= p_cursor.block_from order by no limit c_max_blocks + 1),
   -- EXISTS would drop the ORDER BY, and could then read all parked rows through the index outbox_parked.
-  with due as materialized (
-    select not exists (select from unnest(p_blocks) where released) and (select seq from {schema}.outbox_tasks
+  due as materialized (
+    select (select count(*) <= c_max_blocks and bool_or(released) is not true from blocks) and (select seq from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'
         and available_at >= v_scan_due_from and available_at <= now()
       order by available_at, seq limit 1) is null as has_only_ready_rows),
@@ -54,23 +57,23 @@ begin
       where is_pending and (key_type, key_id) not in (select key_type, key_id from ready where not is_pending)
         and (not p_plan.spreads or seq not in (select seq from surplus))
       order by seq limit least(p_plan.max_rows, p_plan.batch_size)) claimable)
-  select batch, first_ready_seq, last_ready_seq, null::bigint[] as blocking_seqs, may_be_locked,
+  select batch, first_ready_seq, last_ready_seq, false as blocks_keys, may_be_locked,
     pg_current_snapshot() as scan_snapshot, v_scan_from as scan_from, v_scan_due_from as scan_due_from,
     first_scanned_seq as next_from, now() as next_due_from,
-    greatest(ready_count - pending_count, batch_count) as held_rows,
+    greatest(ready_count - pending_count, batch_count) as unclaimable_rows,
     0::bigint as missed_count,
     case when batch_count = p_plan.max_rows then pending_count else batch_count end as claimable_count,
     ready_count >= p_plan.fast_window_rows as has_more,
     false as should_retry,
     ready_count > pending_count as has_waiting_keys
-  into v_selection
+  into v_scan
   from due, scanned, selected
   where has_only_ready_rows and batch_fits
     -- IS TRUE makes this a hash lookup instead of a join.
-    and (p_blocks = '{}' or not exists (
-      select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from unnest(p_blocks))) is true))
+    and (not exists (select from blocks) or not exists (
+      select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from blocks)) is true))
     and (ready_count < p_plan.fast_window_rows
       -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
       or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
-  return v_selection;
+  return v_scan;
 end $outbox$;

@@ -4,7 +4,7 @@
 --
 -- A key's followers end at its next blocking event: a retried row or, with p_failed_blocks, a dead letter. When a key has no
 -- followers left, that event blocks it again. Without such an event, its block is deleted.
-create or replace function {schema}.outbox_claim_followers_v2(
+create or replace function {schema}.outbox_claim_walk_keys_v1(
     p_queue text, p_block_from bigint, p_failed_blocks boolean, p_limit int, p_followers int, p_share int, p_horizon bigint,
     out followers tid[],
     out key_types text[],    -- The four key_* arrays have one element for each visited key that stays unblocked.
@@ -12,15 +12,14 @@ create or replace function {schema}.outbox_claim_followers_v2(
     out key_busy boolean[],  -- Whether the key has a row in flight.
     out key_waits boolean[], -- Whether the key has followers that are not in flight.
     out more boolean,        -- Whether a limit was reached, so that there may be more followers.
-    out cleared boolean,     -- Whether a block was deleted, or a key was blocked again.
-    out changed boolean)     -- Whether a block's follow_from and number have advanced.
+    out cleared boolean)     -- Whether a block was deleted, or a key was blocked again.
   language plpgsql
 as $outbox$
 declare
   v_key record;
 begin
   followers := '{}'; key_types := '{}'; key_ids := '{}'; key_busy := '{}'; key_waits := '{}';
-  more := false; cleared := false; changed := false;
+  more := false; cleared := false;
   for v_key in
     with unblocked as materialized (
       select no, aggregate_type as key_type, aggregate_id as key_id, follow_from,
@@ -60,7 +59,7 @@ begin
         where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and seq >= follow_from
           and settled_at is null and available_at is not null and available_at = 'infinity' and status = 'PENDING'
         order by seq desc limit 1) is not null as has_waiting_followers,
-      -- A blocking event in flight must not block its key again yet. Its claim may not have marked it with event_is_hold,
+      -- A blocking event in flight must not block its key again yet. Its claim may not have reported it as blocking,
       -- and would then settle it without unblocking the key.
       coalesce(bool_or(status = 'PROCESSING' and seq <= blocking_seq), false) as is_in_flight
     from key_rows group by no, key_type, key_id, follow_from, rows_to_read, key_rows.blocking_seq order by no
@@ -98,7 +97,6 @@ begin
     if v_key.first_follower_seq - v_key.follow_from >= p_limit then
       update {schema}.outbox_blocked_keys set follow_from = v_key.first_follower_seq, no = default
       where queue = p_queue and aggregate_type = v_key.key_type and aggregate_id = v_key.key_id and no = v_key.no;
-      changed := true;
     end if;
   end loop;
 end $outbox$;

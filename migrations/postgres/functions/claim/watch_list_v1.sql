@@ -3,7 +3,7 @@
 -- the old cursor. scan_from and scan_due_from are where a scan with this snapshot has to start.
 --
 -- The loops take much less time than starting a query would.
-create or replace function {schema}.outbox_claim_watch_list_v2(
+create or replace function {schema}.outbox_watch_list_v1(
     p_snapshot pg_snapshot, p_from bigint, p_due_from timestamptz,
     p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[],
     out watch xid8[], out watch_from bigint[], out watch_due_from timestamptz[], out scan_from bigint, out scan_due_from timestamptz)

@@ -1,0 +1,27 @@
+-- Internal. Stage 1 of outbox_claim_v3: collects the cursor in one record, which the later stages receive as p_cursor, and resets the
+-- positions that are no longer valid. A new caller passes an empty epoch and an empty watch list.
+create or replace function {schema}.outbox_claim_check_cursor_v1(
+    inout is_full_scan boolean,
+    inout epoch text,                   -- The result of outbox_cursor_epoch_v1 that the positions belong to.
+    inout seq_from bigint,              -- The seq at which the scan of ready rows starts.
+    inout due_from timestamptz,         -- The available_at at which the scan of due rows starts.
+    inout block_from bigint,            -- The lowest `no` that a block of the queue can have.
+    inout retry_from timestamptz,       -- The available_at at which outbox_find_retries_v1 continues.
+    inout watch xid8[],                 -- The transactions that were open during the previous claim.
+    inout watch_from bigint[],          -- For each of them, the seq to rescan from when it has ended.
+    inout watch_due_from timestamptz[], -- The same for due rows.
+    inout unclaimable_rows bigint,      -- An estimate of the rows that the scan must read past, because they are in flight or blocked.
+    out last_seq bigint)                -- The last seq that was assigned to a row, which may not be committed yet.
+  language plpgsql
+as $outbox$
+declare
+  v_current_epoch text := {schema}.outbox_cursor_epoch_v1();
+begin
+  select case when is_called then last_value else 0 end into last_seq from {schema}.outbox_tasks_seq_seq;
+  -- The server has crashed, the table was truncated, or its sequence was restarted.
+  if epoch <> v_current_epoch or seq_from > last_seq + 1 then
+    epoch := v_current_epoch; seq_from := 0; due_from := '-infinity'; block_from := 0;
+  end if;
+  if due_from > now() then due_from := '-infinity'; end if; -- The clock was set back.
+  if is_full_scan then block_from := 0; end if;
+end $outbox$;

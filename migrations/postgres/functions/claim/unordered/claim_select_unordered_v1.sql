@@ -1,0 +1,73 @@
+-- Internal. Stage 4 of outbox_claim_v3 for an unordered queue, in which a retried row holds up no other rows. It selects and locks
+-- the batch. p_state is the result of outbox_claim_check_queue_v1. outbox_claim_select_ordered_v1 describes the result.
+create or replace function {schema}.outbox_claim_select_unordered_v1(
+    p_queue text, p_cursor record, p_is_jobs boolean, p_turn text, p_max_rows int, p_max_bytes bigint, p_is_admitted boolean,
+    p_state record,
+    out outcome text, out batch tid[], out first_ready_seq bigint, out last_ready_seq bigint, out blocks_keys boolean,
+    out more boolean, out missed_count bigint, out keeps_cursor boolean, out scan_snapshot pg_snapshot, out next_from bigint,
+    out next_due_from timestamptz, out next_block_from bigint, out next_retry_from timestamptz, out unclaimable_rows bigint)
+  language plpgsql
+as $outbox$
+declare
+  v_retries tid[];
+  v_scan record; -- outbox_claim_unordered_scan_v1 describes the fields.
+begin
+  -- 1. Scan. If the queue's limits admit nothing, no key must lose its turn, so a plain scan looks for a row.
+  next_block_from := p_state.next_block_from;
+  p_cursor.block_from := next_block_from;
+  if p_turn = 'retry' then
+    select * into v_retries, next_retry_from
+    from {schema}.outbox_find_retries_v1(p_queue, p_cursor.due_from, p_cursor.retry_from, (p_max_rows + 1) / 2, p_ready_from => null);
+  end if;
+  if p_is_admitted and (p_state.max_per_key is not null or p_state.has_blocks) then
+    v_scan := {schema}.outbox_claim_per_key_v1(
+      p_queue, p_cursor, p_is_jobs, p_turn, p_max_rows, p_max_bytes, v_retries, p_state.max_per_key);
+  else
+    v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_cursor, p_turn, p_max_rows, p_max_bytes, v_retries,
+      p_max_weight => p_max_rows);
+  end if;
+  batch := v_scan.batch; first_ready_seq := v_scan.first_ready_seq; last_ready_seq := v_scan.last_ready_seq;
+  blocks_keys := false; missed_count := v_scan.missed_count; keeps_cursor := false; scan_snapshot := v_scan.scan_snapshot;
+  next_from := v_scan.first_unsettled_seq; next_due_from := coalesce(v_scan.first_due_at, now()); unclaimable_rows := 0;
+
+  -- 2. Decide the outcome.
+  if batch is not null then
+    outcome := case when p_is_admitted then 'Rows' else 'Limited' end;
+  elsif v_scan.should_retry then
+    outcome := 'Busy';
+  elsif v_scan.first_due_at is not null or exists (
+      select from {schema}.outbox_tasks
+      where queue = p_queue and seq >= v_scan.scan_from and settled_at is null and available_at is null and status = 'PENDING') then
+    -- There are claimable rows, but other claims or an application have locked them.
+    outcome := 'Busy'; keeps_cursor := true;
+  elsif p_state.has_blocks then
+    outcome := case when p_is_admitted then 'Held' else 'Limited' end;
+  elsif not p_is_jobs and exists (select from {schema}.outbox_claims where queue = p_queue and job_id is null) then
+    outcome := 'Held';
+  else
+    outcome := 'Empty';
+  end if;
+  if outcome <> 'Rows' then return; end if;
+
+  -- 3. Find out whether rows are left, where that is cheap. Otherwise `more` stays NULL.
+  if p_state.has_blocks then
+    more := true;
+  elsif p_is_jobs then
+    -- No job is left if nothing was due, and the batch reaches from the first ready row to the newest one.
+    if p_state.max_per_key is null and v_scan.first_due_at is null and p_cursor.last_seq - next_from < cardinality(batch) then
+      more := false;
+    end if;
+  elsif p_max_rows <= 16 and cardinality(batch) = p_max_rows then
+    -- A relay makes small claims to probe a failing sink, and only those need to know. Looking past a full batch would slow a
+    -- drain down.
+    select count(*) > p_max_rows into more from (
+      (select from {schema}.outbox_tasks
+        where queue = p_queue and seq >= next_from and settled_at is null and available_at is null and status = 'PENDING'
+        order by seq limit p_max_rows + 1)
+      union all
+      (select from {schema}.outbox_tasks
+        where queue = p_queue and settled_at is null and available_at < 'infinity'
+          and available_at >= v_scan.first_due_at and available_at <= now() and status = 'PENDING'
+        order by available_at, seq limit p_max_rows + 1)) claimable;
+  end if;
+end $outbox$;
