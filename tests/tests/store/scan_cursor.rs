@@ -123,3 +123,21 @@ async fn a_safety_scan_finds_rows_before_the_cursor() {
         .expect("the safety scan did not find the event");
     assert_eq!(found, ["A2"]);
 }
+
+/// A transaction that was open before the table was truncated can write a `seq` below the position at which it was watched.
+#[tokio::test]
+async fn a_transaction_that_spans_a_truncate_is_not_skipped() {
+    let h = PostgresHarness::new(shared()).await;
+    let (_store, mut claimer) = drained(&h, Duration::from_secs(3600)).await;
+    let mut producer = PgConnection::connect(h.url()).await.expect("connect");
+    sqlx::raw_sql("BEGIN; SELECT pg_current_xact_id()").execute(&mut producer).await.expect("begin");
+    assert_eq!(claimed(&mut *claimer).await, [""; 0]);
+
+    h.edit("TRUNCATE outbox_tasks RESTART IDENTITY").await;
+    let late = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, payload) VALUES ('Order', 'A', 'late', '{}')";
+    sqlx::raw_sql(late).execute(&mut producer).await.expect("insert");
+    insert(&h, &[row("B", "B1")]).await;
+    assert_eq!(claimed(&mut *claimer).await, ["B1"]);
+    sqlx::raw_sql("COMMIT").execute(&mut producer).await.expect("commit");
+    assert_eq!(claimed(&mut *claimer).await, ["late"]);
+}

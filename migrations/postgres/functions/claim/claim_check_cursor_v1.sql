@@ -1,5 +1,5 @@
 -- Internal. Stage 1 of outbox_claim_v3: collects the cursor in one record, which the later stages receive as p_cursor, and resets the
--- positions that are no longer valid. A new caller passes an empty epoch and an empty watch list.
+-- positions that are no longer valid. A new caller passes a seq_from of 0, which lies before every row.
 create or replace function {schema}.outbox_claim_check_cursor_v1(
     inout is_full_scan boolean,
     inout epoch text,                   -- The result of outbox_cursor_epoch_v1 that the positions belong to.
@@ -10,7 +10,8 @@ create or replace function {schema}.outbox_claim_check_cursor_v1(
     inout watch xid8[],                 -- The transactions that were open during the previous claim.
     inout watch_from bigint[],          -- For each of them, the seq to rescan from when it has ended.
     inout watch_due_from timestamptz[], -- The same for due rows.
-    inout unclaimable_rows bigint,      -- An estimate of the rows that the scan must read past, because they are in flight or blocked.
+    inout unclaimable_rows bigint,      -- An estimate of the rows that the next scan must read past: the rows in flight,
+                                        -- which include the previous batch, and the rows of blocked keys.
     out last_seq bigint)                -- The last seq that was assigned to a row, which may not be committed yet.
   language plpgsql
 as $outbox$
@@ -18,10 +19,12 @@ declare
   v_current_epoch text := {schema}.outbox_cursor_epoch_v1();
 begin
   select case when is_called then last_value else 0 end into last_seq from {schema}.outbox_tasks_seq_seq;
-  -- The server has crashed, the table was truncated, or its sequence was restarted.
-  if epoch <> v_current_epoch or seq_from > last_seq + 1 then
+  -- Start again if the caller is new, the server has crashed, the table was truncated, or its sequence was restarted.
+  if epoch <> v_current_epoch or seq_from not between 1 and last_seq + 1 then
     epoch := v_current_epoch; seq_from := 0; due_from := '-infinity'; block_from := 0;
+    watch := '{}'; watch_from := '{}'; watch_due_from := '{}';
+  elsif due_from > now() then -- The clock was set back.
+    due_from := '-infinity'; watch_due_from := array_fill(due_from, array[cardinality(watch)]);
   end if;
-  if due_from > now() then due_from := '-infinity'; end if; -- The clock was set back.
   if is_full_scan then block_from := 0; end if;
 end $outbox$;

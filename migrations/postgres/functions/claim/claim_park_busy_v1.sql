@@ -1,5 +1,5 @@
--- Internal. Parks up to p_max ready rows of busy keys, so that later scans reach other keys. The caller is a claim, which
--- holds the queue lock. p_block_from is the cursor for blocks. Returns the number of parked rows.
+-- Internal. Parks up to p_max ready rows of keys with a backlog (busy keys), so that later scans reach other keys. The caller is a
+-- claim, which holds the queue lock. p_block_from is the cursor for blocks. Returns the number of parked rows.
 --
 -- Each key gets a released block, as after a manual change. Its earlier rows stay ready or in flight, and claims do not let
 -- parked rows overtake those. The block is dated from its first row, because the oldest-event age is measured from that date.
@@ -17,6 +17,6 @@ begin
     where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and no >= p_block_from
     order by no desc limit 1) is null
   order by first_seq;
-  return {schema}.outbox_claim_park_v1(p_queue, p_park => p_rows, p_below => p_rows, p_touched => true,
+  return {schema}.outbox_claim_park_v1(p_queue, p_park => p_rows, p_early_rows => p_rows, p_may_be_locked => true,
     p_block_from => p_block_from);
 end $outbox$;

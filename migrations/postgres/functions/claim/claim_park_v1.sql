@@ -1,19 +1,18 @@
--- Internal. Parks the rows in p_park, so that later scans skip them. The caller is a claim, which holds the queue lock.
--- p_below lists those of the rows that come before their block's follow_from, or not after its hold_after. p_touched is true
--- if another transaction may have locked some of the rows, which are then skipped. p_block_from is the cursor for blocks.
--- Returns the number of parked rows.
+-- Internal. Parks the rows in p_park, so that later scans skip them, and returns their number. The caller is a claim, which holds
+-- the queue lock. p_early_rows are those of the rows that come before their block's follow_from, or not after its hold_after.
+-- p_block_from is the cursor for blocks. With p_may_be_locked, rows that another transaction has locked are skipped.
 create or replace function {schema}.outbox_claim_park_v1(
-    p_queue text, p_park tid[], p_below tid[], p_touched boolean, p_block_from bigint)
+    p_queue text, p_park tid[], p_early_rows tid[], p_block_from bigint, p_may_be_locked boolean)
   returns int language plpgsql
 as $outbox$
 declare
   v_wanted_count int := cardinality(p_park);
   v_parked_count int;
 begin
-  -- These rows committed late, or a manual change parked a later row first. Move their blocks back, because the walk would
-  -- not find them, and because no parked row may lie at or below hold_after. A row that precedes its key's running job
-  -- releases the block. The job's claim still makes the key wait.
-  if p_below is not null then
+  -- These rows committed late, or a manual change parked a later row first. Lower their blocks' follow_from, because the walk
+  -- would not find them, and because no parked row may lie at or below hold_after. A row that precedes its key's
+  -- running job releases the block. The job's claim still makes the key wait.
+  if p_early_rows is not null then
     -- The subquery forces one index lookup per key. A join could read all blocks of the queue.
     with early as materialized (
       select first_seq, (
@@ -22,18 +21,18 @@ begin
         order by no desc limit 1) as block_location
       from (
         select aggregate_type as key_type, aggregate_id as key_id, min(seq) as first_seq
-        from {schema}.outbox_tasks where ctid = any(p_below) group by key_type, key_id) early_keys)
+        from {schema}.outbox_tasks where ctid = any(p_early_rows) group by key_type, key_id) early_keys)
     update {schema}.outbox_blocked_keys block
     set follow_from = first_seq, hold_after = least(hold_after, first_seq - 1), released = released or first_seq <= hold_after
     from early where block.ctid = block_location
       and (first_seq < block.follow_from or first_seq = block.follow_from and first_seq <= block.hold_after);
   end if;
 
-  if p_touched then p_park := {schema}.outbox_claim_unlocked_v1(p_queue, p_park); end if;
+  if p_may_be_locked then p_park := {schema}.outbox_try_lock_rows_v1(p_queue, p_park); end if;
   update {schema}.outbox_tasks set available_at = 'infinity', updated_at = now()
   where ctid = any(p_park) and status = 'PENDING' and queue = p_queue;
   get diagnostics v_parked_count = row_count;
-  if v_parked_count < v_wanted_count and not p_touched then
+  if v_parked_count < v_wanted_count and not p_may_be_locked then
     -- A row was updated since the scan. Roll back, because later rows of its key must not be parked without it.
     raise exception 'rows changed during the claim: could park only % of % rows', v_parked_count, v_wanted_count
       using errcode = '40001';

@@ -3,38 +3,39 @@
 -- jobs to outbox_lease_jobs_v2 in the same transaction.
 create or replace function {schema}.outbox_claim_v3(
     p_queue text,
-    p_is_ordered boolean,
+    p_is_ordered boolean,     -- The ordering that the caller is configured with. If the queue had another, claims convert its blocks.
     p_is_jobs boolean,
     p_failed_blocks boolean,  -- Whether a dead letter is a blocking event.
     p_token bigint,           -- The token, owner and lease of the new row in outbox_claims. Jobs do not use these three.
     p_relay text,
     p_lease_ms bigint,
     p_turn text,              -- The kind of row that goes first: ready, due, retry or follower.
-    p_batch_size int,         -- The size of a full batch, from which the scans of an ordered queue derive their limits.
+    p_batch_size int,         -- The size of a full batch, which is at least p_max_rows. An ordered queue sizes its scans by it.
     p_max_rows int,           -- The maximum number of rows in this claim.
-    p_max_key_rows int,       -- The maximum number of rows per key, in an ordered queue.
+    p_max_key_rows int,       -- The maximum number of rows per key, in an ordered queue. See outbox_claim_plan_v1.
     p_max_bytes bigint,       -- The maximum size of all payloads together. The first row always fits.
-    p_is_full_scan boolean,   -- Whether to scan from the beginning, and count the rows that the cursor has missed.
+    p_is_full_scan boolean,   -- Whether this is a safety scan, which reads everything before the cursor too.
     -- The cursor, which outbox_claim_check_cursor_v1 describes. The caller passes the next_ columns of an earlier claim.
     p_epoch text, p_from bigint, p_due_from timestamptz, p_block_from bigint, p_retry_from timestamptz,
     p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_unclaimable_rows bigint,
 
-    -- Rows     The rows are at `locations`.
-    -- Empty    There is nothing to claim.
-    -- Held     The remaining rows wait for rows in flight.
+    -- Rows     Events were claimed. Jobs were only selected, so the caller must lease them or roll back.
+    -- Empty    There is nothing to claim until a row is inserted or due, or a blocked key is unblocked.
+    -- Held     There is nothing to claim, but rows in flight may be requeued or let others follow at any time.
     -- Limited  The queue's rate limit or max_in_flight admits nothing.
-    -- Busy     Nothing was claimed, but another attempt may succeed at once.
+    -- Busy     Another attempt may succeed at once. This one met a lock or a concurrent change, or only parked rows or
+    --          converted blocks.
     -- Paused   The queue is paused.
     -- Unknown  The queue is not registered.
     out outcome text,
     out locations tid[],      -- Rows: the ctids that the rows have now, in any order.
-    out blocks_keys boolean,  -- Rows: whether any of them is a blocking event.
+    out blocks_keys boolean,  -- Rows: whether any of them was a blocking event before this claim.
     out made_at timestamptz,  -- Rows: the time of the claim.
     out more boolean,         -- Rows: whether further rows may be claimable, or NULL if that is not known.
-    out missed bigint,        -- Rows: how many of them lay before the cursor.
+    out missed bigint,        -- Rows: how many rows a safety scan found before the cursor.
     out next_due_us bigint,   -- Empty: the time until the next row is due, or NULL if outbox_next_due_us_v1 finds none.
     out limit_wait_us bigint, -- Limited: the time until the rate limit admits rows.
-    -- The new cursor. If the claim has none, all of these are NULL, and the caller keeps its own.
+    -- The new cursor. After Paused, Unknown and most cases of Busy, all of these are NULL, and the caller keeps its own.
     out next_epoch text, out next_from bigint, out next_due_from timestamptz, out next_block_from bigint,
     out next_retry_from timestamptz, out next_watch xid8[], out next_watch_from bigint[], out next_watch_due_from timestamptz[],
     out next_unclaimable_rows bigint)
@@ -69,7 +70,8 @@ begin
   end if;
   if v_queue.refusal is not null then outcome := v_queue.refusal; return; end if;
   -- Take a transaction id before the scan's snapshot. Every seq up to v_cursor.last_seq was then assigned to a transaction with a
-  -- lower id, which the scan either sees or adds to the watch list.
+  -- lower id, which the scan either sees or adds to the watch list. The trigger outbox_xid_first and the sequence's CACHE 1 ensure
+  -- that, by giving a producer its id before its first seq.
   v_ignored := pg_current_xact_id();
 
   -- Stage 3: apply the queue's limits. Scan for a row even if none is admitted, so that an empty queue is reported as empty.
@@ -88,12 +90,12 @@ begin
   end if;
 
   -- Stage 5: advance the cursor. A seq above last_seq may belong to a newer transaction, which the cursor does not watch.
-  if not v_selection.keeps_cursor then
-    v_watch := {schema}.outbox_watch_list_v1(
-      v_selection.scan_snapshot, v_cursor.seq_from, v_cursor.due_from, p_watch, p_watch_from, p_watch_due_from);
+  if v_selection.has_new_cursor then
+    v_watch := {schema}.outbox_watch_list_v1(v_selection.scan_snapshot,
+      v_cursor.seq_from, v_cursor.due_from, v_cursor.watch, v_cursor.watch_from, v_cursor.watch_due_from);
     next_watch := v_watch.watch; next_watch_from := v_watch.watch_from; next_watch_due_from := v_watch.watch_due_from;
     next_epoch := v_cursor.epoch;
-    next_from := least(v_selection.next_from, v_cursor.last_seq + 1);
+    next_from := least(v_selection.next_from, v_cursor.last_seq + 1); -- LEAST ignores NULL.
     next_due_from := v_selection.next_due_from;
     next_block_from := v_selection.next_block_from;
     next_retry_from := coalesce(v_selection.next_retry_from, p_retry_from);
@@ -108,10 +110,10 @@ begin
 
   -- Stage 7: record the claim. For jobs, outbox_lease_jobs_v2 does that.
   locations := v_selection.batch; blocks_keys := v_selection.blocks_keys; made_at := clock_timestamp();
-  more := v_selection.more; missed := v_selection.missed_count;
+  more := v_selection.more; missed := v_selection.missed;
   if v_queue.is_limited then perform {schema}.outbox_spend_tokens_v1(p_queue, cardinality(locations)); end if;
   if p_is_jobs then return; end if;
-  -- No index covers claim_token, so the range of seq values lets a sweep find the rows.
+  -- No index covers claim_token, so a sweep finds ready rows by this range of seq values, and the others by their available_at.
   insert into {schema}.outbox_claims (token, queue, relay, lease_until, task_count, seq_from, seq_to)
   values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(locations),
     v_selection.first_ready_seq, v_selection.last_ready_seq);

@@ -6,7 +6,7 @@
 --
 --   p_from            The seq at which the scan of ready rows starts.
 --   p_due_from        The available_at at which the scan of due rows starts.
---   p_started         The server's start time, as of the last claim.
+--   p_started         The server's start time, as of the last claim. Current relays pass another time if the epoch has changed.
 --
 -- These arrays have one element per queue and transaction that was open during the queue's last claim. As in a claim, a
 -- transaction that has ended since then may have committed rows before the cursor, so the scans start earlier:

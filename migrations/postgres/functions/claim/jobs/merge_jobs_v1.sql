@@ -36,6 +36,7 @@ begin
     p_rows := array(select row_location from unnest(p_rows) row_location where row_location <> all(v_duplicates));
   end loop;
   if cardinality(p_rows) < v_selected_count then
+    -- Return the rate limit's tokens for the duplicates.
     perform {schema}.outbox_spend_tokens_v1(p_queue, cardinality(p_rows) - v_selected_count);
   end if;
   return p_rows;

@@ -36,6 +36,7 @@ begin
         id, worker, lease_ms, p_keep, case when blocks_key then key_type end, case when blocks_key then key_id end,
         case when takes_slot then key_type end, case when takes_slot then key_id end
       from job)
+    -- last_error marks the row as one that has had an attempt.
     update {schema}.outbox_tasks t set status = 'PROCESSING', claim_token = token, available_at = lease_until,
       last_error = coalesce(last_error, 'no answer yet'), held_since = null, updated_at = v_now
     from job where t.ctid = row_location and status = 'PENDING' and queue = p_queue

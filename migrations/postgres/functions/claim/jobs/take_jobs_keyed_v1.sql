@@ -1,7 +1,7 @@
 -- Internal. Stage 3 of outbox_take_jobs_v1 under the queue lock. Selects the first ready job of each key that has no block,
 -- unless another transaction has locked that job.
 --
--- A job whose key is busy stays ready. `batch` is NULL if the key has been busy for a second, so that outbox_claim_v3 parks the job
+-- A job whose key has a block stays ready. `batch` is NULL if the block is a second old, so that outbox_claim_v3 parks the job
 -- and the cursor can advance. It is also NULL if half of the window is unclaimable, because a few keys could be hiding the others.
 create or replace function {schema}.outbox_take_jobs_keyed_v1(
     p_queue text, p_max_jobs int, p_max_bytes bigint, p_from bigint, p_due_from timestamptz,
@@ -17,9 +17,7 @@ begin
   -- This must remain one statement, for the reason that outbox_claim_scan_v1 gives. It works out its own start, because a watched
   -- transaction may have ended since the caller's snapshot.
   with scan_start as materialized (
-    select least(p_from, min(rescan_from)) as scan_from, least(p_due_from, min(rescan_due_from)) as scan_due_from
-    from unnest(p_watch, p_watch_from, p_watch_due_from) watched(transaction_id, rescan_from, rescan_due_from)
-    where pg_visible_in_snapshot(transaction_id, pg_current_snapshot())),
+    select * from {schema}.outbox_scan_start_v1(p_from, p_due_from, p_watch, p_watch_from, p_watch_due_from)),
   ready as materialized (
     select ctid as row_location, seq, {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size,
       status = 'PENDING' and lost_count <= 0 and aggregate_type <> 'outbox-unique' as is_plain,

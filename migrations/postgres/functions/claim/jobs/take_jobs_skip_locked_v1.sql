@@ -18,7 +18,8 @@ begin
     from {schema}.outbox_tasks
     where queue = p_queue and seq >= p_from and settled_at is null and available_at is null and status = 'PENDING'
       -- Pass over rows that a concurrent transaction has touched. If that was a claim which has just committed, SKIP LOCKED
-      -- would lock the running job until this commit, and its ack would get `busy`.
+      -- would lock the running job until this commit, and its ack would get `busy`. The age matches this transaction and the
+      -- 10,000 after it.
       and xmax <> all(p_open_ids::xid[]) and age(xmax) not between -10000 and 0
     order by seq limit p_max_jobs for no key update skip locked
   loop

@@ -9,6 +9,7 @@ declare
   v_has_grown boolean := false;
   v_walk record;
   v_scan record;
+  v_may_hide_turn boolean;
   v_parked_count int;
 begin
   loop
@@ -18,10 +19,10 @@ begin
     if v_scan.is_stale then return v_scan; end if;
 
     -- Stop if there are enough claimable rows, unless a window full of unclaimable rows may hide those whose turn it is. Due
-    -- rows beyond the window of ready rows do not count, because every third claim would read them all again.
-    exit when v_scan.claimable_count >= p_plan.min_claimable and (v_scan.turn_has_rows or p_plan.window_rows
-      > case p_plan.turn when 'ready' then v_scan.ready_count
-        when 'due' then v_scan.due_count - v_scan.distant_due_count else 0 end);
+    -- rows beyond the window of ready rows do not count, because each turn of due rows would read them all again.
+    v_may_hide_turn := not v_scan.turn_has_rows and p_plan.window_rows <= case p_plan.turn
+      when 'ready' then v_scan.ready_count when 'due' then v_scan.due_count - v_scan.distant_due_count else 0 end;
+    exit when v_scan.claimable_count >= p_plan.min_claimable and not v_may_hide_turn;
     exit when p_plan.window_rows >= p_plan.max_window_rows;
     -- Stop if higher limits would find nothing new. In a claim that spreads, followers can reach their total and still be
     -- unclaimable, because their keys have ready rows in flight.
@@ -43,7 +44,7 @@ begin
   -- Park the rows that wait for a blocking event or for followers, and the backlog of busy keys.
   if v_scan.blocked_rows is not null then
     v_parked_count := {schema}.outbox_claim_park_v1(
-      p_queue, v_scan.blocked_rows, v_scan.early_blocked_rows, v_scan.may_be_locked, p_cursor.block_from);
+      p_queue, v_scan.blocked_rows, v_scan.early_blocked_rows, p_cursor.block_from, v_scan.may_be_locked);
     -- The next claim will find about as many blocked rows again, and would otherwise return half a batch.
     v_scan.unclaimable_rows := v_scan.unclaimable_rows + v_parked_count;
     v_scan.should_retry := v_scan.should_retry or v_parked_count > 0 or v_scan.ready_count >= p_plan.window_rows;

@@ -12,14 +12,14 @@ declare
   v_is_paused boolean;
   v_is_ordered boolean;
 begin
-  -- A running cancel sets held_until, to pause the queue for as long as it lasts. block_after_seq is set while ordering is still
-  -- being turned on, which each claim continues with outbox_change_ordering_v1.
+  -- A running cancel sets held_until, to pause the queue for as long as it lasts.
   select paused or held_until > now(), ordered and block_after_seq is null, limited into v_is_paused, v_is_ordered, is_limited
   from {schema}.outbox_queues where queue = p_queue for update skip locked;
   if not found then
     refusal := case when exists (select from {schema}.outbox_queues where queue = p_queue) then 'Busy' else 'Unknown' end;
     return;
   end if;
+  -- Turn ordering on if the queue is new or was unordered. That can take several claims, during which block_after_seq is set.
   if v_is_ordered is not true then v_is_ordered := {schema}.outbox_change_ordering_v1(p_queue, true); end if;
   refusal := case when v_is_paused then 'Paused' when not v_is_ordered then 'Busy' end;
 end $outbox$;

@@ -2,8 +2,8 @@
 --
 -- There are three kinds of claim:
 -- * A regular batch takes any number of rows per key.
--- * A batch that spreads over keys takes at most max_key_rows per key, because its sink sends the events of one key slowly.
---   It parks the backlog of busy keys if that backlog hides other keys.
+-- * A batch that spreads over keys takes at most max_key_rows per key. A relay sets that below batch_size if its sink sends the
+--   events of one key slowly. The claim then parks the backlog of busy keys if that backlog hides other keys.
 -- * A claim of jobs takes one row per key, and none for a key with a running job.
 create or replace function {schema}.outbox_claim_plan_v1(
     inout is_jobs boolean,
@@ -28,7 +28,7 @@ create or replace function {schema}.outbox_claim_plan_v1(
   language plpgsql immutable
 as $outbox$
 begin
-  spreads := max_key_rows < batch_size;
+  spreads := not is_jobs and max_key_rows < batch_size;
   retries_go_first := p_turn = 'retry';
   turn := case when retries_go_first then 'due' else p_turn end;
   -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
@@ -67,7 +67,7 @@ begin
     total_followers := greatest(batch_size / 2, 1);
     key_followers := greatest(batch_size / 16, 1);
     max_key_followers := batch_size;
-    -- If the previous claim was full, the queue is busy without its followers.
+    -- If a whole batch is in flight, the queue has enough work without its followers.
     may_defer_followers := turn <> 'follower' and p_unclaimable_rows >= batch_size;
     fast_window_rows := window_rows;
   end if;

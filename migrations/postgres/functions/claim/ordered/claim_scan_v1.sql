@@ -37,11 +37,10 @@ declare
   v_max_bytes bigint := p_plan.max_bytes;
   v_scan record;
 begin
-  -- 1. Read the candidates. A watched transaction that has ended may have committed rows before the cursor.
+  -- 1. Read the candidates.
   with scan_start as materialized (
-    select least(p_cursor.seq_from, min(rescan_from)) as scan_from, least(p_cursor.due_from, min(rescan_due_from)) as scan_due_from
-    from unnest(p_cursor.watch, p_cursor.watch_from, p_cursor.watch_due_from) watched(transaction_id, rescan_from, rescan_due_from)
-    where pg_visible_in_snapshot(transaction_id, (select pg_current_snapshot()))),
+    select * from {schema}.outbox_scan_start_v1(
+      p_cursor.seq_from, p_cursor.due_from, p_cursor.watch, p_cursor.watch_from, p_cursor.watch_due_from)),
   candidates as materialized (
     select candidate.* from scan_start, {schema}.outbox_claim_candidates_v1(p_queue,
       case when p_cursor.is_full_scan then 0 else scan_from end,
@@ -64,7 +63,7 @@ begin
 
   -- 2. Collect the state of their keys.
   walked_keys as materialized (
-    select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_busy, p_walk.key_waits)
+    select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_in_flight, p_walk.key_waits)
       walked(key_type, key_id, is_in_flight, has_waiting_followers)),
   -- A manual change parks a row even if earlier rows of its key are still ready. The row waits until those are parked too.
   overtaking_followers as materialized (
@@ -99,10 +98,10 @@ begin
           then (key_type, key_id) not in (select key_type, key_id from walked_keys where not has_waiting_followers)
           else seq > block.hold_after or block.is_running end, false)
         and (not is_due or seq <= (select max_safe_seq from scanned)) as is_blocked,
-      -- A key with only a few rows does not count as busy, because they are cheaper to read again than to park.
+      -- A key with only a few rows has no backlog to park, because they are cheaper to read again than to park.
       v_spreads and is_ready and coalesce(block.released, true) and seq in (
         select seq from key_positions
-        where key_row_count > greatest(p_plan.max_key_rows, p_plan.batch_size / 64)) as has_busy_key,
+        where key_row_count > greatest(p_plan.max_key_rows, p_plan.batch_size / 64)) as has_backlog,
       -- Low priority applies to all rows of a key, so that they stay in order.
       is_low_priority or (key_type, key_id) in (select key_type, key_id from candidates where is_low_priority) as goes_last,
       due_at, block.hold_after, block.follow_from, key_type, key_id
@@ -123,8 +122,7 @@ begin
     select *, count(*) filter (where is_blocked) over batch_order as blocked_so_far,
       count(*) filter (where is_claimable) over batch_order as rows_so_far,
       sum(payload_size) filter (where is_claimable) over batch_order as bytes_so_far,
-      -- Each expired claim multiplies a row's weight by 8, so that a poison message ends up in a batch of its own.
-      sum(8 ^ least(greatest(lost_count, 0), 7)) filter (where is_claimable) over batch_order as weight_so_far
+      sum({schema}.outbox_row_weight_v1(lost_count)) filter (where is_claimable) over batch_order as weight_so_far
     from classified
     window batch_order as (order by seq not in (select seq from first_half), goes_last, seq rows unbounded preceding)),
   decided as (
@@ -146,7 +144,7 @@ begin
       array_agg(row_location) filter (where will_park) as blocked_rows,
       array_agg(row_location) filter (where will_park and (seq < follow_from or seq <= hold_after)) as early_blocked_rows,
       -- The rows that wait only because their key has more rows than one claim takes.
-      array_agg(row_location) filter (where (v_is_jobs or has_busy_key) and not is_follower and not is_claimable
+      array_agg(row_location) filter (where (v_is_jobs or has_backlog) and not is_follower and not is_claimable
         and not is_blocked and seq <= (select max_safe_seq from scanned)) as backlog,
       array_agg(row_location) filter (where v_is_jobs and is_claimable) as claimable_jobs,
       count(*) filter (where is_claimable) as claimable_count,

@@ -3,17 +3,17 @@
 create or replace function {schema}.outbox_claim_select_ordered_v1(
     p_queue text, p_cursor record, p_is_jobs boolean, p_turn text, p_max_rows int, p_max_bytes bigint, p_is_admitted boolean,
     p_batch_size int, p_max_key_rows int, p_failed_blocks boolean,
-    -- The result is a selection. The fields without a comment become the columns of outbox_claim_v3.
+    -- The result is a selection. outbox_claim_v3 describes the fields that have no comment here.
     out outcome text,
     out batch tid[],               -- The rows to claim, if the outcome is Rows.
     out first_ready_seq bigint,    -- The range of the batch's ready rows.
     out last_ready_seq bigint,
     out blocks_keys boolean,
     out more boolean,
-    out missed_count bigint,
-    out keeps_cursor boolean,      -- Whether the caller must ignore the fields below.
+    out missed bigint,
+    out has_new_cursor boolean,    -- Whether the fields below are valid.
     out scan_snapshot pg_snapshot, -- The snapshot of the scan, which lists the transactions to watch.
-    out next_from bigint,          -- NULL if the scan found no ready rows.
+    out next_from bigint,          -- The seq that the cursor must not pass, or NULL if the scan found no such row.
     out next_due_from timestamptz,
     out next_block_from bigint,
     out next_retry_from timestamptz, -- NULL if there was no search for retries.
@@ -49,13 +49,13 @@ begin
       from {schema}.outbox_find_retries_v1(p_queue, p_cursor.due_from, p_cursor.retry_from, v_plan.batch_size, p_cursor.seq_from);
     end if;
     v_scan := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_cursor, v_first_block_no is not null, p_failed_blocks, v_retries);
-    if v_scan.is_stale then outcome := 'Busy'; keeps_cursor := true; return; end if;
+    if v_scan.is_stale then outcome := 'Busy'; has_new_cursor := false; return; end if;
     if v_last_block_no - v_first_block_no > v_plan.max_block_age then
       perform {schema}.outbox_claim_renumber_blocks_v1(p_queue, p_is_jobs, v_first_block_no);
     end if;
   end if;
   batch := v_scan.batch; first_ready_seq := v_scan.first_ready_seq; last_ready_seq := v_scan.last_ready_seq;
-  blocks_keys := v_scan.blocks_keys; missed_count := v_scan.missed_count; scan_snapshot := v_scan.scan_snapshot;
+  blocks_keys := v_scan.blocks_keys; missed := v_scan.missed_count; scan_snapshot := v_scan.scan_snapshot;
   next_from := v_scan.next_from; next_due_from := v_scan.next_due_from; unclaimable_rows := v_scan.unclaimable_rows;
 
   -- 3. Apply changes made with plain SQL. Checking after the scan finds every change that the scan could see.
@@ -69,7 +69,7 @@ begin
     when v_scan.should_retry or v_keys_changed then 'Busy'
     when v_scan.has_waiting_keys then 'Held'
     else 'Empty' end;
-  keeps_cursor := outcome = 'Busy';
+  has_new_cursor := outcome <> 'Busy';
   if outcome <> 'Rows' then return; end if;
 
   -- 5. Skip rows that another transaction has locked. The check adds a tenth to the cost of a claim, so it runs only if the scan
@@ -77,20 +77,20 @@ begin
   if v_scan.may_be_locked then
     v_selected_count := cardinality(batch);
     if not p_is_jobs then
-      batch := {schema}.outbox_claim_unlocked_v1(p_queue, batch);
+      batch := {schema}.outbox_try_lock_rows_v1(p_queue, batch);
     else
-      batch := {schema}.outbox_claim_unlocked_jobs_v1(batch, v_selected_count);
+      batch := {schema}.outbox_try_lock_jobs_v1(batch, v_selected_count);
       -- A worker may want just one job. If that job is locked, take the job of another key.
-      if batch is null and not v_keys_changed then batch := {schema}.outbox_claim_unlocked_jobs_v1(v_scan.claimable_jobs, 1); end if;
+      if batch is null and not v_keys_changed then batch := {schema}.outbox_try_lock_jobs_v1(v_scan.claimable_jobs, 1); end if;
     end if;
-    if batch is null then outcome := 'Busy'; keeps_cursor := true; return; end if;
+    if batch is null then outcome := 'Busy'; has_new_cursor := false; return; end if;
     if cardinality(batch) < v_selected_count then -- The next claim must read the skipped rows again.
       next_from := v_scan.scan_from; next_due_from := v_scan.scan_due_from;
     end if;
   end if;
   more := v_scan.has_more or v_scan.claimable_count > cardinality(batch) or v_keys_changed;
 
-  -- 6. Park the backlog behind the selected jobs.
+  -- 6. Park the backlog behind the selected jobs. The conditions are separate because the fast path returns no job_backlog.
   if p_is_jobs then
     if v_scan.job_backlog is not null then perform {schema}.outbox_claim_park_jobs_v1(p_queue, v_scan.job_backlog, batch); end if;
   end if;

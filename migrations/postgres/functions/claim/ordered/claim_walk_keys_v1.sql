@@ -9,7 +9,7 @@ create or replace function {schema}.outbox_claim_walk_keys_v1(
     out followers tid[],
     out key_types text[],    -- The four key_* arrays have one element for each visited key that stays unblocked.
     out key_ids text[],
-    out key_busy boolean[],  -- Whether the key has a row in flight.
+    out key_in_flight boolean[], -- Whether the key has a row in flight.
     out key_waits boolean[], -- Whether the key has followers that are not in flight.
     out more boolean,        -- Whether a limit was reached, so that there may be more followers.
     out cleared boolean)     -- Whether a block was deleted, or a key was blocked again.
@@ -18,7 +18,7 @@ as $outbox$
 declare
   v_key record;
 begin
-  followers := '{}'; key_types := '{}'; key_ids := '{}'; key_busy := '{}'; key_waits := '{}';
+  followers := '{}'; key_types := '{}'; key_ids := '{}'; key_in_flight := '{}'; key_waits := '{}';
   more := false; cleared := false;
   for v_key in
     with unblocked as materialized (
@@ -85,7 +85,7 @@ begin
 
     key_types := key_types || v_key.key_type;
     key_ids := key_ids || v_key.key_id;
-    key_busy := key_busy || v_key.is_in_flight;
+    key_in_flight := key_in_flight || v_key.is_in_flight;
     key_waits := key_waits || (not v_key.is_in_flight or v_key.has_waiting_followers);
     continue when v_key.is_in_flight;
 

@@ -3,7 +3,7 @@
 -- itself is outbox_claim_walk_keys_v1, which describes the result.
 create or replace function {schema}.outbox_claim_walk_v1(
     p_queue text, p_plan record, p_cursor record, p_has_blocks boolean, p_failed_blocks boolean,
-    out followers tid[], out key_types text[], out key_ids text[], out key_busy boolean[], out key_waits boolean[],
+    out followers tid[], out key_types text[], out key_ids text[], out key_in_flight boolean[], out key_waits boolean[],
     out more boolean, out cleared boolean)
   language plpgsql
 as $outbox$
@@ -12,7 +12,7 @@ declare
   v_max_follow_from bigint;
   v_window_end bigint;
 begin
-  followers := '{}'; key_types := '{}'; key_ids := '{}'; key_busy := '{}'; key_waits := '{}';
+  followers := '{}'; key_types := '{}'; key_ids := '{}'; key_in_flight := '{}'; key_waits := '{}';
   more := false; cleared := false;
   if not p_has_blocks then return; end if;
 
@@ -35,7 +35,7 @@ begin
     where queue = p_queue and seq >= p_cursor.seq_from and settled_at is null and available_at is null
     order by seq offset p_plan.window_rows - 1 limit 1;
   end if;
-  select * into followers, key_types, key_ids, key_busy, key_waits, more, cleared
+  select * into followers, key_types, key_ids, key_in_flight, key_waits, more, cleared
   from {schema}.outbox_claim_walk_keys_v1(p_queue, p_cursor.block_from, p_failed_blocks, p_plan.batch_size,
     p_plan.key_followers, p_plan.total_followers, coalesce(v_window_end, 9223372036854775807));
 end $outbox$;

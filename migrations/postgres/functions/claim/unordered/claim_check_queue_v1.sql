@@ -15,7 +15,6 @@ declare
   v_is_unordered boolean;
   v_has_late_changes boolean;
 begin
-  -- unblock_after_no is set while ordering is still being turned off, which each claim continues with outbox_change_ordering_v1.
   select paused or held_until > now(), not ordered and unblock_after_no is null, limited,
     case when p_is_jobs then job_policy::json ->> 'max_in_flight_per_key' end,
     (select no from {schema}.outbox_blocked_keys where queue = p_queue and released and no >= p_cursor.block_from order by no limit 1)
@@ -36,6 +35,7 @@ begin
     and (not p_is_jobs or (job_policy::json ->> 'max_in_flight_per_key')::bigint is not distinct from max_per_key)
   for update skip locked;
   if not found then refusal := 'Busy'; return; end if;
+  -- Turn ordering off if the queue is new or was ordered. That can take several claims, during which unblock_after_no is set.
   if v_has_late_changes or v_is_unordered is not true then
     v_is_unordered := {schema}.outbox_change_ordering_v1(p_queue, false);
   end if;

@@ -37,40 +37,39 @@ begin
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, lost_count,
       case when available_at is null then 'ready' else 'due' end as kind, greatest(priority, 0) as urgency,
       case when ctid = any(p_retries) then '-infinity' else available_at end as due_at,
-      p_max_per_key is not null and aggregate_type <> 'outbox-job' as is_limited
+      p_max_per_key is not null and aggregate_type <> 'outbox-job' as has_key_limit
     from {schema}.outbox_tasks where ctid = any(p_scanned)),
 
   -- 3. Number the candidates of each key. A new row of a listed key must wait behind the parked ones, unless it has a priority.
   candidates as (
-    select *, null::bigint as no from scanned
-    where urgency > 0 or not is_limited or (
+    select *, null::bigint as no, null::bigint as running_jobs from scanned
+    where urgency > 0 or not has_key_limit or (
       select no from {schema}.outbox_blocked_keys
       where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and no >= p_block_from
       order by no desc limit 1) is null
     union all
-    select row_location, seq, key_type, key_id, payload_size, lost_count, 'follower', 0, null, p_max_per_key is not null, no
+    select row_location, seq, key_type, key_id, payload_size, lost_count, 'follower', 0, null, p_max_per_key is not null, no, null
     from parked
     union all
     -- Running jobs come first. Sorting them in is cheaper than a join, for which the planner has no row estimates.
-    select null, running_count, key_type, key_id, null, null, null, null, null, null, null from running),
+    select null, null, key_type, key_id, null, null, null, null, null, null, null, running_count from running),
   numbered as (
     select *, count(row_location) over key_order as place_in_key,
-      coalesce(max(seq) filter (where row_location is null) over key_order, 0) as running_count
+      coalesce(max(running_jobs) over key_order, 0) as running_count
     from candidates
     window key_order as (
       partition by key_type, key_id order by urgency desc nulls first, kind <> 'follower', due_at, seq rows unbounded preceding)),
   allowed as materialized (
     select *, row_number() over (
-      partition by kind order by urgency desc, case when is_limited then place_in_key else 1 end, no, due_at, seq) as place_in_kind
+      partition by kind order by urgency desc, case when has_key_limit then place_in_key else 1 end, no, due_at, seq) as place_in_kind
     from numbered
-    where row_location is not null and (not is_limited or running_count + place_in_key <= p_max_per_key)),
+    where row_location is not null and (not has_key_limit or running_count + place_in_key <= p_max_per_key)),
 
   -- 4. Fill the batch: by priority, and then one row of each kind in turn. The first row always fits, whatever its size.
   selected as materialized (
     select * from (
       select row_location, no, row_number() over batch_order as rows_so_far, sum(payload_size) over batch_order as bytes_so_far,
-        -- Each expired claim multiplies an event's weight by 8, so that a poison message ends up in a batch of its own.
-        sum(case when p_is_jobs then 1 else 8 ^ least(greatest(lost_count, 0), 7) end) over batch_order as weight_so_far
+        sum(case when p_is_jobs then 1 else {schema}.outbox_row_weight_v1(lost_count) end) over batch_order as weight_so_far
       from allowed
       window batch_order as (
         order by urgency desc, place_in_kind, kind <> v_kind_with_turn, kind <> 'follower', seq rows unbounded preceding)) totals
@@ -79,7 +78,7 @@ begin
   select (select array_agg(row_location order by rows_so_far) from selected) as batch,
     -- A job that keeps its priority must stay ready.
     (select array_agg(row_location) from scanned
-      where is_limited and row_location not in (
+      where has_key_limit and row_location not in (
         select row_location from selected union all select row_location from allowed where urgency > 0)) as park,
     (select array_agg(block_location) from next_keys where no in (select no from selected)) as served_blocks,
     (select min(no) from selected) as first_served_no,

@@ -4,7 +4,7 @@ create or replace function {schema}.outbox_claim_select_unordered_v1(
     p_queue text, p_cursor record, p_is_jobs boolean, p_turn text, p_max_rows int, p_max_bytes bigint, p_is_admitted boolean,
     p_state record,
     out outcome text, out batch tid[], out first_ready_seq bigint, out last_ready_seq bigint, out blocks_keys boolean,
-    out more boolean, out missed_count bigint, out keeps_cursor boolean, out scan_snapshot pg_snapshot, out next_from bigint,
+    out more boolean, out missed bigint, out has_new_cursor boolean, out scan_snapshot pg_snapshot, out next_from bigint,
     out next_due_from timestamptz, out next_block_from bigint, out next_retry_from timestamptz, out unclaimable_rows bigint)
   language plpgsql
 as $outbox$
@@ -27,7 +27,7 @@ begin
       p_max_weight => p_max_rows);
   end if;
   batch := v_scan.batch; first_ready_seq := v_scan.first_ready_seq; last_ready_seq := v_scan.last_ready_seq;
-  blocks_keys := false; missed_count := v_scan.missed_count; keeps_cursor := false; scan_snapshot := v_scan.scan_snapshot;
+  blocks_keys := false; missed := v_scan.missed_count; has_new_cursor := true; scan_snapshot := v_scan.scan_snapshot;
   next_from := v_scan.first_unsettled_seq; next_due_from := coalesce(v_scan.first_due_at, now()); unclaimable_rows := 0;
 
   -- 2. Decide the outcome.
@@ -39,7 +39,7 @@ begin
       select from {schema}.outbox_tasks
       where queue = p_queue and seq >= v_scan.scan_from and settled_at is null and available_at is null and status = 'PENDING') then
     -- There are claimable rows, but other claims or an application have locked them.
-    outcome := 'Busy'; keeps_cursor := true;
+    outcome := 'Busy'; has_new_cursor := false;
   elsif p_state.has_blocks then
     outcome := case when p_is_admitted then 'Held' else 'Limited' end;
   elsif not p_is_jobs and exists (select from {schema}.outbox_claims where queue = p_queue and job_id is null) then

@@ -13,11 +13,10 @@ declare
   v_ready_goes_first boolean := p_turn = 'ready';
   v_scan record;
 begin
-  -- 1. Decide where to start. A watched transaction that has ended may have committed rows before the cursor.
+  -- 1. Decide where to start.
   with cursor_start as materialized (
-    select least(p_cursor.seq_from, min(rescan_from)) as seq, least(p_cursor.due_from, min(rescan_due_from)) as due_at
-    from unnest(p_cursor.watch, p_cursor.watch_from, p_cursor.watch_due_from) watched(transaction_id, rescan_from, rescan_due_from)
-    where pg_visible_in_snapshot(transaction_id, (select pg_current_snapshot()))),
+    select * from {schema}.outbox_scan_start_v1(
+      p_cursor.seq_from, p_cursor.due_from, p_cursor.watch, p_cursor.watch_from, p_cursor.watch_due_from) start (seq, due_at)),
   scan_start as materialized (
     select case when p_cursor.is_full_scan then 0 else seq end as seq,
       case when p_cursor.is_full_scan then '-infinity' else due_at end as due_at
@@ -83,8 +82,7 @@ begin
   -- 4. Fill the batch: by priority, then the kind of row whose turn it is, then by seq.
   running_totals as (
     select *, row_number() over batch_order as rows_so_far, sum(payload_size) over batch_order as bytes_so_far,
-      -- Each expired claim multiplies a row's weight by 8, so that a poison message ends up in a batch of its own.
-      sum(8 ^ least(greatest(lost_count, 0), 7)) over batch_order as weight_so_far
+      sum({schema}.outbox_row_weight_v1(lost_count)) over batch_order as weight_so_far
     from candidates
     window batch_order as (order by greatest(priority, 0) desc, is_ready <> v_ready_goes_first, seq rows unbounded preceding)),
   -- The first row always fits, whatever its size.

@@ -1,7 +1,7 @@
 -- Internal. Locks p_rows without waiting, and returns those that may be claimed or parked. A row that another transaction has
 -- locked is left out, and so are the later rows of its key, which must not be claimed or parked without it. Returns NULL if
 -- no row is left. It also returns NULL if a row was updated since the scan, because its old ctid no longer reveals its key.
-create or replace function {schema}.outbox_claim_unlocked_v1(p_queue text, p_rows tid[]) returns tid[] language plpgsql
+create or replace function {schema}.outbox_try_lock_rows_v1(p_queue text, p_rows tid[]) returns tid[] language plpgsql
 as $outbox$
 declare
   v_locked_count int;
