@@ -5,17 +5,17 @@ use std::time::Duration;
 use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
+use minijinja::context;
 use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::bulk::{self, BulkOptions};
-use outbox_admin::actions::runner::Runner;
+use outbox_admin::actions::runner::{Plan, Runner};
 use outbox_admin::actions::{queues, undo};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{capitalized, sentence};
-use tokio::sync::oneshot;
+use outbox_admin::status::view::View;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::confirm::{ChangeRequest, Params, bad_request, params, question};
+use super::confirm::{ChangeRequest, Params, bad_request, has_shown, params, question};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use super::{done, schedule};
@@ -39,7 +39,11 @@ pub(super) async fn act(console: ConsoleRequest, Form(pairs): Form<Vec<(String, 
         return Err(console.error_page(bad_request("This form has expired.", text)));
     }
     console.unlocked_view().await?;
-    let done = perform(&console, &params).await;
+    // The action has its own task, so it starts even if the client disconnects. An undo must not end after it has
+    // aborted the original action.
+    let own = console.clone();
+    let done = tokio::spawn(async move { perform(&own, &params).await }).await;
+    let done = done.unwrap_or_else(|error| Err(anyhow::Error::from(error).into()));
     console.invalidate_view().await;
     done.map_err(|error| console.error_page(error))
 }
@@ -47,8 +51,7 @@ pub(super) async fn act(console: ConsoleRequest, Form(pairs): Form<Vec<(String, 
 async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
     match params.get("what").map(String::as_str) {
         Some(what @ ("pause" | "resume")) => set_paused(console, params, what == "pause").await,
-        Some("undo") => undo(console, action_number(params)?).await,
-        Some("resume-action") => resume(console, action_number(params)?).await,
+        Some(what @ ("undo" | "resume-action")) => undo_or_resume(console, params, what).await,
         Some("abort") => abort(console, action_number(params)?).await,
         what => match what.and_then(ScheduleAction::named) {
             Some(action) => schedule::act(console, action, params).await,
@@ -59,10 +62,7 @@ async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, 
 
 async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> Result<Response, PageError> {
     let queue = params.get("queue").map(String::as_str).unwrap_or_default();
-    if console.view().await?.queue(queue).is_none() {
-        return Err(bad_request("Queue not found.", "Nothing was changed."));
-    }
-    queues::set_paused(&*console.store, queue, paused, &console.operator()).await?;
+    queues::set_paused(&*console.store, &console.configured, queue, paused, &console.operator()).await?;
     Ok(console.redirect("/audit"))
 }
 
@@ -71,28 +71,34 @@ fn action_number(params: &Params) -> Result<i64, PageError> {
     no.ok_or_else(|| bad_request("Action not found.", "Nothing was changed."))
 }
 
-fn log_warning(action: i64) -> impl Fn(String) {
-    move |warning| tracing::warn!(action, warning, "an action can change the delivery order or repeat a job")
-}
-
-async fn undo(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
-    let own = console.clone();
-    let start = async move {
-        let view = own.fresh_view().await?;
-        undo::start(own.admin()?, &view, no, &own.operator(), log_warning(no)).await
+/// Undoes or resumes an action. If that causes warnings, the operator has to confirm them first.
+async fn undo_or_resume(
+    console: &ConsoleRequest,
+    params: &Params,
+    what: &str,
+) -> Result<Response, PageError> {
+    let (admin, no) = (console.admin()?, action_number(params)?);
+    // The safety checks must not rely on the cached snapshot.
+    let view = View::of(&*console.store, console.configured.clone()).await?;
+    let (verb, (plan, warnings)) = match what {
+        "undo" => ("Undo", undo::plan(admin, &view, no, &console.operator()).await?),
+        _ => ("Resume", bulk::plan_resume(admin, &view, &bulk::find(admin, no).await?).await?),
     };
-    run_in_background(console, start).await
-}
-
-async fn resume(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
-    let own = console.clone();
-    let start = async move {
-        let (admin, view) = (own.admin()?, own.fresh_view().await?);
-        let runner = bulk::resume(admin, &view, &bulk::find(admin, no).await?, log_warning(no)).await?;
-        tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
-        Ok(runner)
-    };
-    run_in_background(console, start).await
+    if has_shown(params, &warnings) {
+        for warning in warnings {
+            tracing::warn!(action = no, warning, "an action can change the delivery order or repeat a job");
+        }
+        return run_in_background(console, plan).await;
+    }
+    let command = CommandLine::new(&format!("actions {}", verb.to_lowercase())).operand(no);
+    let fields =
+        [("what", what.to_owned()), ("action", no.to_string()), ("warnings", warnings.len().to_string())];
+    let button = format!("{verb} action {no}");
+    let mut banner = Banner::new("warn", format!("{button}?"), "Read the warnings before you confirm.");
+    banner.lines.extend(warnings);
+    let values = context! { fields, button, command, back => done::path(no) };
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    Ok(console.page("confirm.html", "", &command, &banner, failed, values))
 }
 
 /// Aborts an action. If it has already ended, its page shows how.
@@ -112,46 +118,34 @@ async fn change(console: &ConsoleRequest, params: &Params) -> Result<Response, P
         return Ok(console.redirect(&done::path(action.no)));
     }
     let selection = request.select(console).await?;
-    let Some(skipped) = request.confirmed_shortfall(selection.ids.len()) else {
+    let shortfall = request.confirmed_shortfall(selection.ids.len());
+    let Some(skipped) = shortfall.filter(|_| has_shown(params, &selection.warnings)) else {
         return question(console, &request, &selection).await;
     };
-    let own = console.clone();
-    let start = async move {
-        let options =
-            BulkOptions { who: &own.operator(), filter: &flags, command: &command, rate: request.rate };
-        bulk::start(own.admin()?, &request.change, selection.ids, skipped, &options).await
-    };
-    run_in_background(console, start).await
+    let options =
+        BulkOptions { who: &console.operator(), filter: &flags, command: &command, rate: request.rate };
+    run_in_background(console, bulk::plan(&request.change, selection.ids, skipped, &options)).await
 }
 
-/// Starts an action and redirects to its page. The action has its own task, so it continues after the response
-/// is sent or the client disconnects.
-async fn run_in_background(
-    console: &ConsoleRequest,
-    start: impl Future<Output = anyhow::Result<Runner>> + Send + 'static,
-) -> Result<Response, PageError> {
-    let (own, (send_number, number)) = (console.clone(), oneshot::channel());
-    let work = async move {
-        let runner = start.await?;
-        // The request may have stopped waiting.
-        let _ = send_number.send(runner.action().no);
-        runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await
-    };
-    let task = tokio::spawn(async move {
-        work.await
-            .inspect_err(|error| tracing::warn!(error = %format!("{error:#}"), "web console action failed"))
+/// Starts an action and redirects to its page. The action continues after the response is sent.
+async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Response, PageError> {
+    let log =
+        |error: &anyhow::Error| tracing::warn!(error = %format!("{error:#}"), "web console action failed");
+    let (own, is_resumed) = (console.clone(), matches!(plan, Plan::Resume(_)));
+    let started = tokio::spawn(async move {
+        let runner = Runner::start(own.admin()?, plan).await.inspect_err(log)?;
+        let no = runner.action().no;
+        if is_resumed {
+            tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
+        }
+        let run = async move {
+            runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await.inspect_err(log)
+        };
+        anyhow::Ok((no, tokio::spawn(run)))
     });
-    match timeout(START_TIMEOUT, number).await {
-        Ok(Ok(no)) => {
-            // The action's page reports the result, including an error.
-            let _ = timeout(RESULT_TIMEOUT, task).await;
-            Ok(console.redirect(&done::path(no)))
-        }
-        Ok(Err(_)) => {
-            let error = task.await.map_err(anyhow::Error::from).flatten().err();
-            let text = error.map(|error| sentence(&capitalized(&format!("{error:#}")))).unwrap_or_default();
-            Err(bad_request("The action did not start.", &text))
-        }
-        Err(_) => Ok(console.redirect("/audit")),
-    }
+    let Ok(started) = timeout(START_TIMEOUT, started).await else { return Ok(console.redirect("/audit")) };
+    let (no, run) = started.map_err(anyhow::Error::from)??;
+    // The action's page reports the result, including an error.
+    let _ = timeout(RESULT_TIMEOUT, run).await;
+    Ok(console.redirect(&done::path(no)))
 }

@@ -1,6 +1,6 @@
 //! Parses a request to change events, and renders its confirmation page.
 //!
-//! If more events match after the confirmation page is shown, the operator has to confirm again.
+//! If more events match or more warnings apply after the confirmation page is shown, the operator has to confirm again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,12 @@ use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
 use minijinja::{Value, context};
-use outbox_admin::actions::bulk;
-use outbox_admin::actions::moves;
-use outbox_admin::actions::outcome::proposed_change;
+use outbox_admin::actions::bulk::{self, Selection};
+use outbox_admin::actions::outcome::{proposed_change, required_state};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::number;
+use outbox_admin::format::{capitalized, events_are, number};
+use outbox_admin::input::typed_time::TypedTime;
 use outbox_store::{Change, ChangeKind, EventFilter};
-use uuid::Uuid;
 
 use super::fields::{Fields, invalid_value};
 use super::render::{Banner, PageError, PageResult};
@@ -37,6 +36,11 @@ pub(super) fn bad_request(title: &str, text: &str) -> PageError {
     PageError::Request(StatusCode::BAD_REQUEST, Banner::new("warn", title, text))
 }
 
+/// Returns whether the page that submitted this form has shown as many warnings as apply now.
+pub(super) fn has_shown(params: &Params, warnings: &[String]) -> bool {
+    params.get("warnings").and_then(|count| count.parse().ok()).unwrap_or(0) >= warnings.len()
+}
+
 /// A requested change and the events that it applies to.
 pub(super) struct ChangeRequest {
     pub(super) change: Change,
@@ -48,14 +52,6 @@ pub(super) struct ChangeRequest {
     expected: Option<usize>,
     /// The page that the Back button opens.
     back: String,
-}
-
-/// The events that a change applies to.
-pub(super) struct Selection {
-    /// The events' ids, in `seq` order.
-    pub(super) ids: Vec<Uuid>,
-    /// Set if the events would arrive out of order.
-    warning: Option<String>,
 }
 
 impl ChangeRequest {
@@ -100,17 +96,19 @@ impl ChangeRequest {
         })
     }
 
+    /// Selects and checks the events. The result has all of its warnings in `warnings`.
     pub(super) async fn select(&self, console: &ConsoleRequest) -> Result<Selection, PageError> {
-        let admin = console.admin()?;
-        let ids = bulk::select(admin, &self.change, &self.filter, self.fields.group()).await?;
-        let Some(to) = self.change.to().filter(|to| !to.is_empty()) else {
-            return Ok(Selection { ids, warning: None });
-        };
-        let view = console.fresh_view().await?;
-        let rejected = |error| bad_request("Cannot move this selection.", &format!("{error:#}"));
-        moves::require_known_target(&view, to).map_err(rejected)?;
-        let warning = moves::check_order(admin, &view, &ids, to).await.map_err(rejected)?;
-        Ok(Selection { ids, warning })
+        let (change, filter, group) = (&self.change, &self.filter, self.fields.group());
+        if self.needs_target() {
+            // The move is checked on the next page, when its target is known.
+            let ids = bulk::matching_ids(console.admin()?, change, filter, group).await?;
+            return Ok(Selection { ids, ..Selection::default() });
+        }
+        let (store, configured) = (&*console.store, &console.configured);
+        let mut selection =
+            bulk::select(store, configured, &console.sink_queues, change, filter, group).await?;
+        selection.warnings.extend(selection.endpoint_warning.take().as_deref().map(capitalized));
+        Ok(selection)
     }
 
     fn needs_target(&self) -> bool {
@@ -136,12 +134,12 @@ impl ChangeRequest {
             .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
     }
 
-    /// Returns the hidden inputs that repeat this request for the events `ids`.
-    fn hidden_fields(&self, ids: &[Uuid]) -> Vec<(&'static str, String)> {
+    /// Returns the hidden inputs that repeat this request for the selected events.
+    fn hidden_fields(&self, Selection { ids, warnings, .. }: &Selection) -> Vec<(&'static str, String)> {
         let (mut filter, count) = (self.filter.clone(), ids.len());
         // Other jobs can enter a phase in the meantime. For example, as many others may be running by then.
         if filter.phase.is_some() && count <= MAX_LOOKED_UP_EVENTS as usize {
-            filter.ids = ids.to_vec();
+            filter.ids.clone_from(ids);
         }
         let mut hidden = Fields::from_filter(&filter, self.fields.group()).non_empty();
         hidden.retain(|(name, _)| *name != "status" || self.filter.phase.is_some());
@@ -149,15 +147,30 @@ impl ChangeRequest {
         let what = if is_replay(&self.change) { "replay" } else { self.change.name() };
         hidden.extend([("what", what.to_owned()), ("back", self.back.clone())]);
         if !self.needs_target() {
-            hidden.push(("expect", count.to_string()));
+            hidden.extend([("expect", count.to_string()), ("warnings", warnings.len().to_string())]);
             hidden.extend(self.change.to().map(|to| ("to", to.to_owned())));
         }
         hidden
     }
 
+    /// Explains times that may have been misread, and matching events that the change leaves in flight.
+    async fn notes(&self, console: &ConsoleRequest, words: Vocabulary) -> Result<Vec<String>, PageError> {
+        let mut notes = Vec::new();
+        for (name, text) in [("Since", &self.fields.since), ("Until", &self.fields.until)] {
+            let warnings = TypedTime::parse(text).map(|time| time.warnings(None)).unwrap_or_default();
+            notes.extend(warnings.iter().map(|warning| format!("{name} {text:?} {warning}.")));
+        }
+        let count =
+            bulk::in_flight(console.admin()?, &self.change, &self.filter, self.fields.group()).await?;
+        if count > 0 && self.change != Change::CancelRunning {
+            notes.push(words.reword(&format!("{} in flight and cannot be changed.", events_are(count))));
+        }
+        Ok(notes)
+    }
+
     fn banner(&self, selection: &Selection, proposal: &str, words: Vocabulary) -> Banner {
         let count = selection.ids.len() as u64;
-        let mut banner = match self.expected {
+        let mut banner = match self.expected.filter(|expected| *expected < selection.ids.len()) {
             Some(expected) => {
                 let title = format!(
                     "The filter now matches {} instead of {}.",
@@ -170,13 +183,12 @@ impl ChangeRequest {
                 Banner::new("warn", format!("{proposal}?"), words.reword(effect(self.change.kind(), count)))
             }
         };
-        banner.lines.extend(selection.warning.clone());
         let unaffected = (self.filter.ids.len() as u64).saturating_sub(count);
         if unaffected > 0 {
             let text = format!("{} of the selected events will not change.", number(unaffected));
             banner.lines.push(words.reword(&format!("{text} {}", applies_to(&self.change))));
         } else if self.change.to().is_some() && self.filter.ids.is_empty() && self.filter.phase.is_none() {
-            banner.lines.push(words.reword(applies_to(&self.change)));
+            banner.lines.push(words.reword(&applies_to(&self.change)));
         }
         banner
     }
@@ -219,7 +231,10 @@ pub(super) async fn question(
     let command = request.command().options("rate", request.rate.map(|rate| rate.to_string()));
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let equivalent = command.clone().flag("dry-run", true);
-    let render = |template, banner: Banner, values: Value| {
+    let notes = request.notes(console, words).await?;
+    let render = |template, mut banner: Banner, values: Value| {
+        banner.lines.extend(selection.warnings.iter().map(|text| words.reword_warning(text)));
+        banner.lines.extend(notes);
         console.page(template, "", &equivalent, &banner, failed, context! { back => request.back, ..values })
     };
     if count == 0 {
@@ -239,7 +254,7 @@ pub(super) async fn question(
         proposal = format!("{proposal} to {to}");
     }
     let values = context! {
-        fields => request.hidden_fields(&selection.ids),
+        fields => request.hidden_fields(selection),
         button => if targets.is_some() { "Continue" } else { &proposal },
         targets,
         noun => words,
@@ -250,16 +265,8 @@ pub(super) async fn question(
 }
 
 /// Explains which events a change can apply to.
-fn applies_to(change: &Change) -> &'static str {
-    match change.kind() {
-        ChangeKind::Retry | ChangeKind::Discard => "This action applies to failed events.",
-        ChangeKind::RetryNow => "This action applies to events that are waiting for a retry.",
-        ChangeKind::Cancel => "This action applies to waiting events.",
-        ChangeKind::CancelRunning => "This action applies to waiting and running jobs.",
-        ChangeKind::Restore => "This action applies to discarded and cancelled events.",
-        ChangeKind::Replay | ChangeKind::Copy => "This action applies to delivered events.",
-        ChangeKind::Move => "This action applies to both waiting and failed events.",
-    }
+fn applies_to(change: &Change) -> String {
+    format!("This action applies to events that are {}.", required_state(change.kind()))
 }
 
 /// Returns the text that explains a change's consequences when the operator is asked to confirm.

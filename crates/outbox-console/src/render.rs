@@ -4,7 +4,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use minijinja::value::{Rest, ViaDeserialize};
 use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value};
-use outbox_admin::format::{duration, number, since};
+use outbox_admin::format::{capitalized, duration, number, sentence, since};
 use outbox_store::StoreError;
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -138,6 +138,19 @@ pub(super) enum PageError {
 impl From<StoreError> for PageError {
     fn from(error: StoreError) -> Self {
         Self::Store(error)
+    }
+}
+
+/// Converts the error of an action that was rejected or could not start.
+impl From<anyhow::Error> for PageError {
+    fn from(error: anyhow::Error) -> Self {
+        let banner = Banner::new("warn", "The action failed.", sentence(&capitalized(&format!("{error:#}"))));
+        // An error with context explains how much of the action took effect, so that text must be shown.
+        let has_context = error.chain().next().is_some_and(|outer| !outer.is::<StoreError>());
+        match error.downcast() {
+            Ok(error) if !has_context => Self::Store(error),
+            _ => Self::Request(StatusCode::BAD_REQUEST, banner),
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use minijinja::{Value, context};
 use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::schedules::{run_now, set_paused};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{capitalized, sentence, timestamp};
+use outbox_admin::format::{sentence, timestamp};
 use outbox_admin::status::schedule_list::state_label;
 use outbox_admin::status::schedule_runs::recent_runs;
 use outbox_admin::status::view::View;
@@ -16,7 +16,7 @@ use outbox_runtime::schedule::StoredSchedule;
 use outbox_runtime::schedule::control::ControlError;
 use outbox_runtime::status::{ScheduleState, ScheduleView};
 
-use super::confirm::{Params, bad_request};
+use super::confirm::Params;
 use super::fields::url;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
@@ -104,11 +104,10 @@ pub(super) async fn act(
 ) -> Result<Response, PageError> {
     let (store, who) = (&*console.store, console.operator());
     let name = params.get("schedule").map(String::as_str).unwrap_or_default();
-    let done = match action {
-        ScheduleAction::Run => run_now(store, name, &who).await.map(drop),
-        ScheduleAction::Pause => set_paused(store, name, true, &who).await.map(drop),
-        ScheduleAction::Resume => set_paused(store, name, false, &who).await.map(drop),
+    match action {
+        ScheduleAction::Run => run_now(store, name, &who).await?.1,
+        ScheduleAction::Pause => set_paused(store, name, true, &who).await?,
+        ScheduleAction::Resume => set_paused(store, name, false, &who).await?,
     };
-    done.map_err(|error| bad_request("The action failed.", &sentence(&capitalized(&format!("{error:#}")))))?;
     Ok(console.redirect(&url("/schedule", &[("name", name.to_owned())])))
 }

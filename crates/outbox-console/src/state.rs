@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use outbox_admin::status::view::{Configured, View, with_timeout};
-use outbox_store::{AdminStore, Store, StoreError};
+use outbox_store::{AdminStore, QueuePolicy, Store, StoreError};
 use tokio::sync::Mutex;
 
 use super::auth::Auth;
@@ -20,7 +20,9 @@ const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
 pub struct Console {
     pub(super) store: Arc<dyn Store>,
     pub(super) settings: ConsoleSettings,
-    configured: Configured,
+    pub(super) configured: Configured,
+    /// The policies of the configured queues that have a sink.
+    pub(super) sink_queues: Vec<QueuePolicy>,
     pub(super) pages: Pages,
     pub(super) auth: Auth,
     view: Mutex<Option<(Instant, Arc<View>)>>,
@@ -28,12 +30,18 @@ pub struct Console {
 }
 
 impl Console {
-    pub fn new(store: Arc<dyn Store>, settings: ConsoleSettings, configured: Configured) -> Arc<Self> {
+    pub fn new(
+        store: Arc<dyn Store>,
+        settings: ConsoleSettings,
+        configured: Configured,
+        sink_queues: Vec<QueuePolicy>,
+    ) -> Arc<Self> {
         let (pages, auth) = (Pages::new(), Auth::new(&settings));
         Arc::new(Self {
             store,
             settings,
             configured,
+            sink_queues,
             pages,
             auth,
             view: Mutex::new(None),
@@ -73,11 +81,5 @@ impl Console {
     /// Clears the cached snapshot, for example after a change.
     pub(super) async fn invalidate_view(&self) {
         *self.view.lock().await = None;
-    }
-
-    /// Loads a new status snapshot, for safety checks that must not rely on cached data.
-    pub(super) async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
-        self.invalidate_view().await;
-        self.view().await
     }
 }

@@ -57,6 +57,12 @@ impl Vocabulary {
         }
     }
 
+    /// Rewords a warning from `outbox-admin`. It can contain names, so only these phrases are replaced.
+    pub(super) fn reword_warning(self, warning: &str) -> String {
+        let phrases = ["events delivered before", "no delivered events", "these events", "later events"];
+        phrases.iter().fold(warning.to_owned(), |text, phrase| text.replace(phrase, &self.reword(phrase)))
+    }
+
     /// Formats a count as `1 event` or `2,000 jobs`.
     pub(super) fn count(self, count: u64) -> String {
         counted(count, &self.reword("event"))

@@ -1,30 +1,76 @@
-//! Selects the events of a bulk action, and starts, resumes or aborts the action.
+//! Selects and checks the events of a bulk action, plans the action or its resumption, and aborts it.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use outbox_store::{
     Action, ActionLease, ActionUpdate, AdminStore, Change, ChangeKind, EventFilter, EventState, NewAction,
-    StoreError,
+    QueuePolicy, Store, StoreError,
 };
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::moves;
-use super::runner::{Runner, action_store};
+use super::runner::{PAGE_SIZE, Plan, action_store};
+use super::{endpoints, moves, queues, restore, retention};
+use crate::access::admin;
 use crate::action_kind::{ActionKind, eligible_states};
 use crate::command_line::CommandLine;
 use crate::status::groups;
-use crate::status::view::View;
+use crate::status::view::{Configured, View};
 
-/// Maximum number of events read per query.
-pub(crate) const PAGE_SIZE: u32 = 5_000;
+/// The events that a change applies to, and the messages that the operator must see before the change.
+#[derive(Default)]
+pub struct Selection {
+    /// The events' ids, in `seq` order.
+    pub ids: Vec<Uuid>,
+    /// Set if the deliveries will fail because their endpoint is disabled.
+    pub endpoint_warning: Option<String>,
+    /// Warnings about the delivery order, running jobs and retention.
+    pub warnings: Vec<String>,
+}
+
+/// Selects the events to change, and rejects a mistaken filter or an unsafe change. Both the command line and the web
+/// console rely on these checks. `sink_queues` has the policies of the configured queues that have a sink.
+pub async fn select(
+    store: &dyn Store,
+    configured: &Configured,
+    sink_queues: &[QueuePolicy],
+    change: &Change,
+    filter: &EventFilter,
+    group: Option<&str>,
+) -> anyhow::Result<Selection> {
+    let is_empty_range = filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until);
+    ensure!(!is_empty_range, "--since must be earlier than --until");
+    if let Some(queue) = &filter.queue {
+        queues::require_known_queue(store, configured, queue).await?;
+    }
+    let (admin, mut endpoint_warning) = (admin(store)?, None);
+    let ids = matching_ids(admin, change, filter, group).await?;
+    if ids.is_empty() {
+        endpoints::require_known(store, filter).await?;
+    } else {
+        endpoint_warning = endpoints::disabled_warning(store, change.kind(), filter).await?;
+    }
+    let warnings = match change {
+        Change::Move { to } => {
+            let view = View::of(store, configured.clone()).await?;
+            moves::require_known_target(&view, to)?;
+            Vec::from_iter(moves::check_order(admin, &view, &ids, to).await?)
+        }
+        Change::Restore => Vec::from_iter(restore::check_running(admin, &ids).await?),
+        Change::Replay | Change::Copy if filter.ids.is_empty() => {
+            retention::notes(store, sink_queues, filter).await?
+        }
+        _ => Vec::new(),
+    };
+    Ok(Selection { ids, endpoint_warning, warnings })
+}
 
 /// Returns the ids of the events to change, in `seq` order. An event must match the filter and be in a state
 /// that allows the change.
 ///
 /// The ids are read once, so the change does not affect events that are written afterwards.
-pub async fn select(
+pub async fn matching_ids(
     admin: &dyn AdminStore,
     change: &Change,
     filter: &EventFilter,
@@ -61,8 +107,16 @@ async fn in_backoff(admin: &dyn AdminStore, mut filter: EventFilter) -> Result<V
     Ok(found.into_iter().map(|(_, id)| id).collect())
 }
 
-/// Counts the matching events that cannot be changed because they are in flight.
-pub async fn in_flight(admin: &dyn AdminStore, filter: &EventFilter) -> Result<u64, StoreError> {
+/// Counts the matching events that a cancel or a move leaves unchanged because they are in flight.
+pub async fn in_flight(
+    admin: &dyn AdminStore,
+    change: &Change,
+    filter: &EventFilter,
+    group: Option<&str>,
+) -> Result<u64, StoreError> {
+    if group.is_some() || !(change.is_cancel() || change.to().is_some()) {
+        return Ok(0);
+    }
     let mut filter = crate::input::filter::resolve_key(admin, filter, u32::MAX).await?;
     filter.states = vec![EventState::InFlight];
     Ok(admin.ids(&filter).await?.len() as u64)
@@ -93,22 +147,16 @@ pub fn interval(rate: Option<f64>) -> Option<Duration> {
     rate.map(|rate| Duration::from_secs_f64(1.0 / rate))
 }
 
-/// Records an action that applies `change` to the events with these ids, which must be in `seq` order.
+/// Plans an action that applies `change` to the events with these ids, which must be in `seq` order.
 /// `skipped` counts the events that the operator confirmed but that no longer match.
-pub async fn start(
-    admin: &dyn AdminStore,
-    change: &Change,
-    mut ids: Vec<Uuid>,
-    skipped: u64,
-    options: &BulkOptions<'_>,
-) -> anyhow::Result<Runner> {
+pub fn plan(change: &Change, mut ids: Vec<Uuid>, skipped: u64, options: &BulkOptions<'_>) -> Plan {
     if change.is_cancel() {
         // The oldest events may be in flight. Cancelling them last gives them time to return to the queue.
         ids.reverse();
     }
     let mut new = new_action(change.kind(), options);
     new.skipped = skipped;
-    Runner::open(action_store(admin)?, new, &[(change.clone(), ids)]).await
+    Plan::New(new, vec![(change.clone(), ids)])
 }
 
 pub(super) fn new_action(change: ChangeKind, options: &BulkOptions<'_>) -> NewAction {
@@ -130,23 +178,22 @@ pub async fn unfinished(admin: &dyn AdminStore, command: &str) -> Result<Option<
     Ok(action_store(admin)?.find_actions(i64::MAX, Some(command), 1).await?.pop())
 }
 
-/// Takes over an unfinished action. `warn` is called if moved events could be delivered out of order.
-pub async fn resume(
+/// Plans to take over an unfinished action. Also returns warnings if moved events could be delivered out of order.
+pub async fn plan_resume(
     admin: &dyn AdminStore,
     view: &View,
     action: &Action,
-    warn: impl Fn(String),
-) -> anyhow::Result<Runner> {
-    let (store, no) = (action_store(admin)?, action.no);
+) -> anyhow::Result<(Plan, Vec<String>)> {
+    let (store, no, mut warnings) = (action_store(admin)?, action.no, Vec::new());
     ensure!(action.can_resume, "action {no} cannot be resumed: it is done, was aborted or has expired");
     if ActionKind::of(action) == ActionKind::MOVE {
         for group in store.remaining_events(no).await?.chunk_by(|one, other| one.1 == other.1) {
             let ids: Vec<Uuid> = group.iter().map(|(id, _)| *id).collect();
             let to = group[0].1.as_deref().unwrap_or_default();
-            moves::check_order(admin, view, &ids, to).await?.into_iter().for_each(&warn);
+            warnings.extend(moves::check_order(admin, view, &ids, to).await?);
         }
     }
-    Runner::take_over(store, no).await
+    Ok((Plan::Resume(no), warnings))
 }
 
 /// Stops an unfinished action permanently, even while it is running, and keeps its changes. Returns `false` if it had

@@ -59,7 +59,7 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
 }
 
 /// Returns a warning if the change sends deliveries to a disabled endpoint.
-pub async fn disabled_warning(
+pub(super) async fn disabled_warning(
     store: &dyn Store,
     change: ChangeKind,
     filter: &EventFilter,

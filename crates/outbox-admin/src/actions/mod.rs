@@ -2,11 +2,11 @@
 
 pub mod bulk;
 pub mod endpoints;
-pub mod moves;
+mod moves;
 pub mod outcome;
 pub mod queues;
-pub mod restore;
-pub mod retention;
+mod restore;
+mod retention;
 pub mod runner;
 pub mod schedules;
 pub mod undo;

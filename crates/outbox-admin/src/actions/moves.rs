@@ -6,16 +6,14 @@ use anyhow::ensure;
 use outbox_store::{AdminStore, EventFilter, EventState};
 use uuid::Uuid;
 
+use super::runner::PAGE_SIZE;
 use crate::command_line::CommandLine;
 use crate::format::{events_are, number};
 use crate::status::view::View;
 
-/// Maximum number of events read per query.
-const PAGE_SIZE: u32 = 5_000;
-
 /// Rejects a target queue that is neither configured nor in the database, because the name is probably a
 /// typo.
-pub fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> {
+pub(super) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> {
     let known: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     ensure!(
         known.contains(&to) || view.configured.queues.iter().any(|queue| queue == to),
@@ -31,7 +29,7 @@ pub fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if a source queue has events in flight, because the moved events could overtake them. For the same
 /// reason, fails if a source queue has a running relay and is not paused.
-pub async fn check_order(
+pub(super) async fn check_order(
     admin: &dyn AdminStore,
     view: &View,
     ids: &[Uuid],

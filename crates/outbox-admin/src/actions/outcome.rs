@@ -130,14 +130,9 @@ pub fn skipped(action: &Action) -> Option<String> {
     ))
 }
 
-/// Returns an error message if an event given with `--id` was not selected. Without this check, a mistyped
-/// id would go unnoticed.
-pub fn missing_ids(change: ChangeKind, filter: &EventFilter, action: &Action) -> Option<String> {
-    let (named, count) = (filter.ids.len() as u64, action.total.unwrap_or_default());
-    if count >= named {
-        return None;
-    }
-    let state = match change {
+/// Names the states of the events that a change applies to.
+pub fn required_state(change: ChangeKind) -> &'static str {
+    match change {
         ChangeKind::Retry | ChangeKind::Discard => "failed",
         ChangeKind::Cancel => "waiting",
         ChangeKind::CancelRunning => "waiting or running",
@@ -145,7 +140,17 @@ pub fn missing_ids(change: ChangeKind, filter: &EventFilter, action: &Action) ->
         ChangeKind::Restore => "discarded or cancelled",
         ChangeKind::Replay | ChangeKind::Copy => "delivered",
         ChangeKind::Move => "waiting or failed",
-    };
+    }
+}
+
+/// Returns an error message if an event given with `--id` was not selected. Without this check, a mistyped
+/// id would go unnoticed.
+pub fn missing_ids(change: ChangeKind, filter: &EventFilter, action: &Action) -> Option<String> {
+    let (named, count) = (filter.ids.len() as u64, action.total.unwrap_or_default());
+    if count >= named {
+        return None;
+    }
+    let state = required_state(change);
     let (skipped, named) = (number(named - count), number(named));
     Some(format!(
         "skipped {skipped} of {named} given ids: the event's state must be {state}, and the event must match any other filters. Check its state with `{}`",

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
+use outbox_store::jobs::JobQueue;
 use outbox_store::{QueuePolicy, Store, StoreError, turn_of_claims};
 
 use crate::access::admin;
@@ -31,11 +32,25 @@ pub async fn require_known_queue(
     Err(anyhow!("no queue {queue:?} in the database; known queues: {known}"))
 }
 
-/// Pauses or resumes a queue on behalf of `who`. Returns the number of the entry in the audit log.
-pub async fn set_paused(store: &dyn Store, queue: &str, paused: bool, who: &str) -> Result<i64, StoreError> {
+/// Returns the queues that have a stored job policy.
+pub async fn job_queues(store: &dyn Store) -> Result<Vec<JobQueue>, StoreError> {
+    let Some(jobs) = store.jobs() else { return Ok(Vec::new()) };
+    jobs.job_queues().await
+}
+
+/// Pauses or resumes a known queue on behalf of `who`. Returns the number of the entry in the audit log.
+pub async fn set_paused(
+    store: &dyn Store,
+    configured: &Configured,
+    queue: &str,
+    paused: bool,
+    who: &str,
+) -> anyhow::Result<i64> {
+    require_known_queue(store, configured, queue).await?;
+    store.register_queues(&[queue]).await?;
     store.set_paused(queue, paused).await?;
     let kind = if paused { ActionKind::Pause } else { ActionKind::Resume };
-    admin(store)?.begin_action(who, kind.name(), queue).await
+    Ok(admin(store)?.begin_action(who, kind.name(), queue).await?)
 }
 
 /// The result of removing a queue.

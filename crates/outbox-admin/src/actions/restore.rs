@@ -6,11 +6,14 @@ use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{AdminStore, EventFilter, StoreError};
 use uuid::Uuid;
 
-use super::bulk::PAGE_SIZE;
+use super::runner::PAGE_SIZE;
 use crate::format::counted;
 
 /// Returns a warning if a worker is still running one of these jobs, and no ordering key delays its next run.
-pub async fn check_running(admin: &dyn AdminStore, ids: &[Uuid]) -> Result<Option<String>, StoreError> {
+pub(super) async fn check_running(
+    admin: &dyn AdminStore,
+    ids: &[Uuid],
+) -> Result<Option<String>, StoreError> {
     let (restored, mut running) = (ids.iter().collect::<HashSet<_>>(), Vec::new());
     for mut queue in admin.job_stats().await? {
         queue.running_ids.retain(|id| restored.contains(id));

@@ -1,17 +1,22 @@
 //! Warns that retention may have deleted some of the events that an operator wants to replay.
 
-use outbox_store::{Change, EventFilter, Published, QueuePolicy};
+use outbox_store::{EventFilter, Published, QueuePolicy, Store, StoreError};
 use time::OffsetDateTime;
 
+use super::queues::job_queues;
 use crate::format::timestamp;
 
 /// Returns a note for each queue that may no longer have all the delivered events that a replay selects.
-pub fn notes(policies: &[QueuePolicy], change: &Change, filter: &EventFilter) -> Vec<String> {
-    if !matches!(change, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
-        return Vec::new();
-    }
-    let is_selected = |policy: &&QueuePolicy| filter.queue.as_ref().is_none_or(|name| *name == policy.name);
-    policies.iter().filter(is_selected).filter_map(|policy| note(policy, filter.since)).collect()
+pub(super) async fn notes(
+    store: &dyn Store,
+    sink_queues: &[QueuePolicy],
+    filter: &EventFilter,
+) -> Result<Vec<String>, StoreError> {
+    let stored = job_queues(store).await?;
+    let stored = stored.iter().filter_map(|queue| Some(queue.policy().ok()?.for_queue(&queue.name)));
+    let is_selected = |policy: &QueuePolicy| filter.queue.as_ref().is_none_or(|name| *name == policy.name);
+    let policies = sink_queues.iter().cloned().chain(stored).filter(is_selected);
+    Ok(policies.filter_map(|policy| note(&policy, filter.since)).collect())
 }
 
 fn note(policy: &QueuePolicy, since: Option<OffsetDateTime>) -> Option<String> {

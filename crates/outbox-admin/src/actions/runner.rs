@@ -18,6 +18,9 @@ use crate::action_kind::ActionKind;
 /// until the transaction ends.
 const BATCH_SIZE: u32 = 500;
 
+/// Maximum number of events read per query.
+pub(crate) const PAGE_SIZE: u32 = 5_000;
+
 /// The number of selected ids stored per transaction.
 const SELECTION_CHUNK_SIZE: usize = 5_000;
 
@@ -34,6 +37,14 @@ pub fn action_store(admin: &dyn AdminStore) -> Result<&dyn ActionStore, StoreErr
         .ok_or_else(|| StoreError::Unfit("this store does not support bulk actions".to_owned()))
 }
 
+/// An action that has been checked, and that [`Runner::start`] has yet to record or take over.
+pub enum Plan {
+    /// A new action and its selection. Each group of ids has its own change.
+    New(NewAction, Vec<(Change, Vec<Uuid>)>),
+    /// The number of an unfinished action. Any other process that is working on it will stop.
+    Resume(i64),
+}
+
 /// An action that this process is about to work on.
 #[must_use = "no event is changed until the action is run"]
 pub struct Runner {
@@ -44,17 +55,24 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Records an action and its selection. Each group of ids has its own change.
-    pub(crate) async fn open(
-        store: &dyn ActionStore,
-        mut new: NewAction,
-        groups: &[(Change, Vec<Uuid>)],
-    ) -> anyhow::Result<Self> {
+    /// Records a new action and its selection, or takes over an unfinished action.
+    pub async fn start(admin: &dyn AdminStore, plan: Plan) -> anyhow::Result<Self> {
+        let (store, runner) = (action_store(admin)?, rand::random());
+        let (mut new, groups) = match plan {
+            Plan::New(new, groups) => (new, groups),
+            Plan::Resume(no) => {
+                let lease = ActionLease::new(no, runner);
+                ensure!(
+                    store.update_action(lease, &ActionUpdate::TakeOver).await?,
+                    "action {no} has just ended"
+                );
+                return Self::load(store, lease).await;
+            }
+        };
         new.total = new.skipped + groups.iter().map(|(_, ids)| ids.len() as u64).sum::<u64>();
-        let runner = rand::random();
         let lease = ActionLease::new(store.open_action(&new, runner).await?, runner);
         let stored = async {
-            for (change, ids) in groups {
+            for (change, ids) in &groups {
                 for ids in ids.chunks(SELECTION_CHUNK_SIZE) {
                     ensure!(store.add_events(lease, ids, change).await?, "action {} was aborted", lease.no);
                 }
@@ -67,13 +85,6 @@ impl Runner {
             let _ = store.update_action(lease, &ActionUpdate::Abort).await;
         }
         stored.context("cannot record the selected events; nothing was changed")
-    }
-
-    /// Takes over an unfinished action. Any other process that is working on it stops.
-    pub(super) async fn take_over(store: &dyn ActionStore, no: i64) -> anyhow::Result<Self> {
-        let lease = ActionLease::new(no, rand::random());
-        ensure!(store.update_action(lease, &ActionUpdate::TakeOver).await?, "action {no} has just ended");
-        Self::load(store, lease).await
     }
 
     async fn load(store: &dyn ActionStore, lease: ActionLease) -> anyhow::Result<Self> {

@@ -8,27 +8,26 @@ use uuid::Uuid;
 
 use super::bulk::{self, BulkOptions};
 use super::outcome::undo_filter;
-use super::runner::{Runner, action_store};
+use super::runner::{PAGE_SIZE, Plan};
 use super::{moves, restore};
 use crate::action_kind::ActionKind;
 use crate::status::view::View;
 
-/// Starts to undo the action whose id is `no`, or resumes an unfinished undo of it. If that action is itself unfinished,
-/// it is aborted first. Events that a later action has changed are skipped. `warn` is called if the events could be
+/// Plans to undo the action whose id is `no`, or to resume an unfinished undo of it. If that action is itself unfinished,
+/// it is aborted first. Events that a later action has changed are skipped. Also returns warnings if the events could be
 /// delivered out of order, or if a job could run twice at once.
 ///
 /// The action is marked as undone only if no event is skipped, so that an incomplete undo can be run again.
-pub async fn start(
+pub async fn plan(
     admin: &dyn AdminStore,
     view: &View,
     no: i64,
     who: &str,
-    warn: impl Fn(String),
-) -> anyhow::Result<Runner> {
+) -> anyhow::Result<(Plan, Vec<String>)> {
     view.require_unlocked()?;
     let filter = undo_filter(no);
     if let Some(undo) = bulk::unfinished(admin, &filter).await? {
-        return bulk::resume(admin, view, &undo, warn).await;
+        return bulk::plan_resume(admin, view, &undo).await;
     }
     let action = bulk::find(admin, no).await?;
     ensure!(action.undone_at.is_none(), "action {no} has already been undone");
@@ -56,20 +55,20 @@ pub async fn start(
             _ => undo.skipped += 1,
         }
     }
-    let mut changes = Vec::new();
+    let (mut changes, mut warnings) = (Vec::new(), Vec::new());
     for (queue, ids) in groups {
         match queue {
             Some(to) => {
-                moves::check_order(admin, view, &ids, &to).await?.into_iter().for_each(&warn);
+                warnings.extend(moves::check_order(admin, view, &ids, &to).await?);
                 changes.push((Change::Move { to }, ids));
             }
             None => {
-                restore::check_running(admin, &ids).await?.into_iter().for_each(&warn);
+                warnings.extend(restore::check_running(admin, &ids).await?);
                 changes.extend(restore_or_replay(admin, &action, ids).await?);
             }
         }
     }
-    Runner::open(action_store(admin)?, undo, &changes).await
+    Ok((Plan::New(undo, changes), warnings))
 }
 
 /// Splits the events of a cancel or discard into those to replay and those to restore. A cancel returns a replayed event
@@ -80,7 +79,7 @@ async fn restore_or_replay(
     ids: Vec<Uuid>,
 ) -> Result<[(Change, Vec<Uuid>); 2], StoreError> {
     let mut delivered = HashSet::new();
-    for page in ids.chunks(bulk::PAGE_SIZE as usize) {
+    for page in ids.chunks(PAGE_SIZE as usize) {
         let mut filter = EventFilter::ids(page.to_vec());
         (filter.states, filter.until) = (vec![EventState::Delivered], Some(action.at));
         delivered.extend(admin.ids(&filter).await?);

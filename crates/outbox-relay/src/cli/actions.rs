@@ -2,8 +2,8 @@
 
 use anyhow::anyhow;
 use outbox_admin::access::admin;
-use outbox_admin::actions::bulk;
-use outbox_admin::actions::undo;
+use outbox_admin::actions::runner::Runner;
+use outbox_admin::actions::{bulk, undo};
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::status::job_tables::policy_change;
 use outbox_admin::status::view::View;
@@ -60,16 +60,15 @@ pub(super) async fn change(
     announce::database(settings);
     let (admin, view) = (admin(&*store)?, View::of(&*store, settings.configured()).await?);
     view.require_unlocked()?;
-    let runner = match command {
-        ActionsCommand::Undo { no } => {
-            undo::start(admin, &view, no, &bulk::operator_name(), out::note).await?
-        }
+    let (plan, warnings) = match command {
+        ActionsCommand::Undo { no } => undo::plan(admin, &view, no, &bulk::operator_name()).await?,
         ActionsCommand::Resume { no } => {
-            bulk::resume(admin, &view, &bulk::find(admin, no).await?, out::note).await?
+            bulk::plan_resume(admin, &view, &bulk::find(admin, no).await?).await?
         }
         ActionsCommand::Abort { no } => return abort(&*store, no, format).await,
     };
-    let action = run(admin, runner).await?;
+    warnings.into_iter().for_each(out::note);
+    let action = run(admin, Runner::start(admin, plan).await?).await?;
     store.close().await;
     report(format, &action, 0, None)
 }

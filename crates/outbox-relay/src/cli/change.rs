@@ -4,17 +4,15 @@ use std::io::{self, BufRead, IsTerminal};
 
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
-use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::actions::bulk::{self, BulkOptions, Selection};
 use outbox_admin::actions::outcome::{missing_ids, proposed_change};
-use outbox_admin::actions::queues::require_known_queue;
-use outbox_admin::actions::{endpoints, moves, restore, retention};
+use outbox_admin::actions::queues::job_queues;
+use outbox_admin::actions::runner::Runner;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events, number, timestamp};
 use outbox_admin::status::view::View;
-use outbox_store::jobs::JobQueue;
 use outbox_store::{Action, ActionState, Change, EventFilter, EventState, Phase, QueuePolicy, Store};
 use serde_json::json;
-use uuid::Uuid;
 
 use super::action_run::{report, run};
 use super::announce;
@@ -56,8 +54,11 @@ pub(super) async fn change(
     announce::time_range(&args.events);
     let (mut filter, group) = (args.events.filter(Vec::new()), args.events.group.as_deref());
     filter.phase = args.phase;
-    let ids = unless_locked(admin, select(settings, &*store, &kind, &filter, group)).await?;
-    retention::notes(&policies(settings, &*store).await?, &kind, &filter).into_iter().for_each(out::note);
+    let (configured, policies) = (settings.configured(), sink_queues(settings));
+    let selection = bulk::select(&*store, &configured, &policies, &kind, &filter, group);
+    let Selection { ids, endpoint_warning, warnings } = unless_locked(admin, selection).await?;
+    endpoint_warning.into_iter().for_each(out::warning);
+    warnings.into_iter().for_each(out::note);
     if args.dry_run {
         store.close().await;
         return print_dry_run(args.format, &kind, ids.len() as u64);
@@ -67,13 +68,8 @@ pub(super) async fn change(
     }
     let recorded = options.filter(&filter, group).options("to", kind.to()).recorded();
     let options = BulkOptions { who: &bulk::operator_name(), filter: &recorded, command: &command, rate };
-    let action = run(admin, bulk::start(admin, &kind, ids, 0, &options).await?).await?;
-    let in_flight = match kind {
-        Change::Cancel | Change::CancelRunning | Change::Move { .. } if group.is_none() => {
-            bulk::in_flight(admin, &filter).await?
-        }
-        _ => 0,
-    };
+    let action = run(admin, Runner::start(admin, bulk::plan(&kind, ids, 0, &options)).await?).await?;
+    let in_flight = bulk::in_flight(admin, &kind, &filter, group).await?;
     if in_flight > 0 && args.format == Format::Table {
         note_running_jobs(&*store, &kind, &filter).await?;
     }
@@ -93,37 +89,6 @@ async fn note_running_jobs(store: &dyn Store, kind: &Change, filter: &EventFilte
         _ => {}
     }
     Ok(())
-}
-
-/// Returns the ids of the events to change, after checking that the change is safe.
-async fn select(
-    settings: &ResolvedConfig,
-    store: &dyn Store,
-    kind: &Change,
-    filter: &EventFilter,
-    group: Option<&str>,
-) -> anyhow::Result<Vec<Uuid>> {
-    if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-        return Err(anyhow!("--since must be earlier than --until"));
-    }
-    if let Some(queue) = &filter.queue {
-        require_known_queue(store, &settings.configured(), queue).await?;
-    }
-    let ids = bulk::select(admin(store)?, kind, filter, group).await?;
-    if ids.is_empty() {
-        endpoints::require_known(store, filter).await?;
-    } else if let Some(warning) = endpoints::disabled_warning(store, kind.kind(), filter).await? {
-        out::warning(warning);
-    }
-    if let Some(to) = kind.to() {
-        let view = View::of(store, settings.configured()).await?;
-        moves::require_known_target(&view, to)?;
-        moves::check_order(admin(store)?, &view, &ids, to).await?.into_iter().for_each(out::note);
-    }
-    if *kind == Change::Restore {
-        restore::check_running(admin(store)?, &ids).await?.into_iter().for_each(out::note);
-    }
-    Ok(ids)
 }
 
 /// Resumes the unfinished action of an identical command.
@@ -149,13 +114,14 @@ async fn resume(
         );
     }
     let (admin, view) = (admin(store)?, View::of(store, settings.configured()).await?);
-    let runner = bulk::resume(admin, &view, action, out::note).await?;
-    let action = run(admin, runner.with_interval(bulk::interval(rate))).await?;
+    let (plan, warnings) = bulk::plan_resume(admin, &view, action).await?;
+    warnings.into_iter().for_each(out::note);
+    let action = run(admin, Runner::start(admin, plan).await?.with_interval(bulk::interval(rate))).await?;
     // Events that these changes have processed no longer match the filter, so any that do are new.
     if action.state == ActionState::Done && (kind.is_cancel() || *kind == Change::Discard) {
         let mut filter = args.events.filter(vec![EventState::Waiting, EventState::Failed]);
         filter.phase = args.phase;
-        let new = bulk::select(admin, kind, &filter, args.events.group.as_deref()).await?;
+        let new = bulk::matching_ids(admin, kind, &filter, args.events.group.as_deref()).await?;
         if !new.is_empty() {
             let new = events(new.len() as u64);
             out::note(format_args!(
@@ -176,12 +142,6 @@ fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failu
     }
 }
 
-/// Returns the queues that have a stored job policy.
-pub(super) async fn job_queues(store: &dyn Store) -> anyhow::Result<Vec<JobQueue>> {
-    let Some(jobs) = store.jobs() else { return Ok(Vec::new()) };
-    Ok(jobs.job_queues().await?)
-}
-
 fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
@@ -192,11 +152,9 @@ fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
 }
 
-/// Returns the policies of the configured queues that have a sink, and of all job queues.
-async fn policies(settings: &ResolvedConfig, store: &dyn Store) -> Result<Vec<QueuePolicy>, Failure> {
-    let stored = job_queues(store).await?;
-    let stored = stored.iter().filter_map(|queue| Some(queue.policy().ok()?.for_queue(&queue.name)));
-    Ok(settings.queues.iter().map(|queue| QueuePolicy::clone(&queue.policy)).chain(stored).collect())
+/// Returns the policies of the configured queues that have a sink.
+pub(super) fn sink_queues(settings: &ResolvedConfig) -> Vec<QueuePolicy> {
+    settings.queues.iter().map(|queue| QueuePolicy::clone(&queue.policy)).collect()
 }
 
 /// Prints a note that a list was truncated. `all` is the total, if it is known.

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 
 use super::args::ConsoleArgs;
 use super::failure::Failure;
-use super::{database, out, signals};
+use super::{change, database, out, signals};
 use crate::config::console::{ConsoleConfig, DEFAULT_LISTEN};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::http;
@@ -42,5 +42,5 @@ pub(super) async fn listen_at(
         outbox_console::read_token(file).map_err(ConfigError::from)?;
     }
     let listener = http::bind_as("console.listen", &console.listen).await?;
-    Ok((listener, Console::new(store, console, settings.configured())))
+    Ok((listener, Console::new(store, console, settings.configured(), change::sink_queues(settings))))
 }

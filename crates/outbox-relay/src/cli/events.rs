@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::endpoints;
-use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::actions::queues::{job_queues, require_known_queue};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::copies::{self, Copies};
 use outbox_admin::format::{counted, number, timestamp};
@@ -17,7 +17,7 @@ use outbox_store::{EventState, Payload, Store, StoredEvent};
 use serde::Serialize;
 
 use super::args::{ListArgs, ShowArgs};
-use super::change::{job_queues, note_truncated};
+use super::change::note_truncated;
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::payload::PayloadFields;

@@ -1,7 +1,7 @@
 //! `outbox pause`, `resume` and `forget`: the commands that change whole queues.
 
 use outbox_admin::actions::bulk;
-use outbox_admin::actions::queues::{self, Forgotten, require_known_queue};
+use outbox_admin::actions::queues::{self, Forgotten};
 use outbox_admin::format::events;
 use serde_json::json;
 
@@ -19,9 +19,8 @@ pub(super) async fn set_paused(
 ) -> Result<(), Failure> {
     let (store, queue) = (database::migrated(settings).await?, args.queue.as_str());
     announce::database(settings);
-    require_known_queue(&*store, &settings.configured(), queue).await?;
-    store.register_queues(&[queue]).await?;
-    let action = queues::set_paused(&*store, queue, paused, &bulk::operator_name()).await?;
+    let (configured, who) = (settings.configured(), bulk::operator_name());
+    let action = queues::set_paused(&*store, &configured, queue, paused, &who).await?;
     store.close().await;
     match args.format {
         Format::Json => out::json(&json!({ "queue": queue, "paused": paused, "action": action })),

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::console::{Console, FAILED_ID, between};
-use crate::sandbox::wait_until;
+use crate::sandbox::{Sandbox, wait_until};
 
 /// Serves one failed event, followed by 450 waiting events in the queue `default`.
 fn with_backlog() -> Console {
@@ -236,4 +236,102 @@ fn only_an_event_in_backoff_can_be_retried_now() {
     let question = console.get("/ask?what=retry-now&all=yes");
     assert_eq!(heading(&confirm(&console, &question, "")), "Ended the backoff of 1 event.");
     assert!(!has_button("k1"));
+}
+
+fn action_count(console: &Console) -> usize {
+    console.sandbox.json(&["actions"]).as_array().unwrap().len()
+}
+
+#[test]
+fn a_running_job_is_restored_only_after_its_warning_is_confirmed() {
+    for is_undo in [true, false] {
+        let console = Console::start(Sandbox::migrated(), &["--actions"]);
+        let id = console.sandbox.enqueue_job("mail", "keyless", &[]);
+        let script = "echo started; while [ -e outbox.db ]; do sleep 0.2; done";
+        let worker = console.sandbox.start(&["work", "mail", "--lease=1h", "--", "sh", "-c", script]);
+        worker.wait_for_output("started");
+        let cancel = console.sandbox.json(&["cancel", "--running", "--id", &id])["action"].clone();
+        let form = if is_undo {
+            format!("what=undo&action={cancel}")
+        } else {
+            format!("what=restore&id={id}&expect=1")
+        };
+        let (_, question) = console.submit("/do", &form);
+        assert!(question.contains(&format!("1 cancelled job yet, such as {id}")), "{question}");
+        assert!(heading(&question).ends_with('?'), "{question}");
+        assert_eq!(console.sandbox.column(&id, "receipt"), "cancelled");
+        confirm(&console, &question, "");
+        wait_until("the restore", || console.sandbox.column(&id, "status") != "FAILED");
+    }
+}
+
+#[test]
+fn undoing_a_move_warns_about_the_order_and_escapes_the_queue_name() {
+    let console = Console::start(Sandbox::migrated(), &["--actions"]);
+    console.sandbox.sql(
+        "INSERT INTO outbox_queues (queue) VALUES ('<b>'); \
+         INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, event_type) \
+         VALUES ('<b>', 'Order', '1', 'First'), ('<b>', 'Order', '1', 'Second')",
+    );
+    console.sandbox.run(&["move", "--type", "First", "--to", "default"]).success();
+    console.sandbox.sql("UPDATE outbox_tasks SET status = 'PUBLISHED' WHERE event_type = 'Second'");
+    let (_, question) = console.submit("/do", "what=undo&action=1");
+    assert_eq!(heading(&question), "Undo action 1?");
+    assert!(question.contains("out of order: queue &quot;&lt;b&gt;&quot;"), "{question}");
+    assert_eq!(action_count(&console), 1);
+    confirm(&console, &question, "");
+    wait_until("the undo", || heading(&console.get("/done/2")) == "Undid action 1: moved 1 event back.");
+}
+
+#[test]
+fn a_retry_warns_about_a_disabled_endpoint() {
+    let console = Console::start(Sandbox::migrated(), &["--actions"]);
+    console.sandbox.sql(
+        "INSERT INTO outbox_endpoints (id, queue, tenant, url, secret, disabled_at) VALUES ('ep1', 'default', 't', 'unused', 'unused', 1); \
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('endpoint:ep1', 'Order/1'); \
+         UPDATE outbox_tasks SET status = 'FAILED'",
+    );
+    let command = console.sandbox.run(&["failed", "retry", "--endpoint", "ep1", "--dry-run"]);
+    assert!(command.stderr.contains("warning: the endpoint \"ep1\" is disabled"), "{command:?}");
+    let (_, question) = console.submit("/do", "what=retry&endpoint=ep1&expect=1");
+    assert!(question.contains("The endpoint &quot;ep1&quot; is disabled"), "{question}");
+    assert_eq!(action_count(&console), 0);
+    confirm(&console, &question, "");
+    assert_eq!(action_count(&console), 1);
+}
+
+#[test]
+fn a_replay_warns_about_retention_and_misread_times_even_if_nothing_matches() {
+    let console = Console::serve(&["--actions"]);
+    let page = console.get("/ask?what=replay&since=6M");
+    assert_eq!(heading(&page), "No matching events.");
+    assert!(page.contains("past retention") && page.contains("Since &quot;6M&quot; is read as"), "{page}");
+}
+
+#[test]
+fn a_cancel_reports_the_matching_jobs_that_are_running() {
+    let console = Console::start(Sandbox::migrated(), &["--actions"]);
+    console.sandbox.enqueue_job("mail", "keyless", &[]);
+    let script = "echo started; while [ -e outbox.db ]; do sleep 0.2; done";
+    let worker = console.sandbox.start(&["work", "mail", "--", "sh", "-c", script]);
+    worker.wait_for_output("started");
+    let note = "1 job is running and cannot be changed.";
+    assert!(console.get("/ask?what=cancel&queue=mail").contains(note));
+    assert!(!console.get("/ask?what=cancel-running&queue=mail").contains(note));
+}
+
+#[test]
+fn the_console_rejects_the_same_mistakes_as_the_command_line() {
+    let console = Console::serve(&["--actions"]);
+    for (form, error) in [
+        ("what=retry&queue=%3Cb%3E", "No queue &quot;&lt;b&gt;&quot;"),
+        ("what=pause&queue=typo", "No queue &quot;typo&quot;"),
+        ("what=retry&endpoint=typo", "Found no endpoint"),
+        ("what=retry&since=1h&until=2h", "must be earlier"),
+        ("what=move&queue=default&to=typo", "unknown queue"),
+    ] {
+        let (status, page) = console.submit("/do", form);
+        assert!(status == 400 && page.contains(error), "{form}: {page}");
+    }
+    assert_eq!(action_count(&console), 0);
 }
