@@ -5,16 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outbox_runtime::process::database_errors::DatabaseErrors;
-use outbox_runtime::status::DatabaseErrorReport;
 use outbox_runtime::status::rejected_tokens::RejectedTokens;
 use outbox_sinks::ErrorKind;
 use outbox_store::StoreError;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
-
-/// The minimum time between log messages about the same ongoing problem.
-pub(crate) const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The health of a relay's loops, database and sinks. Read it with [`Health::snapshot`].
 #[derive(Debug, Default)]
@@ -28,11 +24,6 @@ pub struct Health {
 #[derive(Debug, Default)]
 struct State {
     loops: BTreeMap<String, LoopProgress>,
-    store: Option<ComponentHealth>,
-    /// The latest error for each operation that the database is rejecting.
-    rejected: BTreeMap<String, String>,
-    /// When a rejected database connection was last logged.
-    rejection_logged_at: Option<Instant>,
     database_errors: DatabaseErrors,
     sinks: BTreeMap<String, SinkState>,
     /// Whether the worker API's token file is usable, if there is one.
@@ -120,7 +111,11 @@ impl Health {
         let state = self.lock();
         let loops = state.loops.iter().map(|(name, progress)| (name.clone(), progress.health())).collect();
         let sinks = state.sinks.iter().map(|(name, sink)| (name.clone(), sink.health())).collect();
-        Snapshot { loops, store: state.store_health(), sinks }
+        let store = state
+            .database_errors
+            .readiness()
+            .map_or_else(ComponentHealth::unknown, |ready| ComponentHealth::of(ready.err()));
+        Snapshot { loops, store, sinks }
     }
 
     /// Records that a loop has made progress. The loop must call this again within `allowance`.
@@ -140,66 +135,19 @@ impl Health {
         self.lock().loops.remove(name);
     }
 
-    /// Marks the database as available. Returns `true` if this ends an outage.
-    pub(crate) fn store_up(&self) -> bool {
-        let mut state = self.lock();
-        let was_up = state.store.as_ref().map(|store| store.up);
-        if was_up != Some(true) {
-            state.store = Some(ComponentHealth::up("available"));
-        }
-        was_up == Some(false)
-    }
-
-    /// Marks the database as unavailable. Returns `true` if this starts an outage.
-    pub(crate) fn store_down(&self, error: String) -> bool {
-        let mut state = self.lock();
-        let was_up = state.store.as_ref().is_none_or(|store| store.up);
-        state.store = Some(ComponentHealth::down(error));
-        was_up
-    }
-
-    /// Records a connection error that an operator must fix, such as an authentication failure. Returns
-    /// `true` if the caller should log the error. The error is logged at most once per minute.
-    pub(crate) fn store_rejects_connection(&self, error: String) -> bool {
-        let mut state = self.lock();
-        state.store = Some(ComponentHealth::down(error));
-        let is_due =
-            state.rejection_logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_REPEAT_INTERVAL);
-        if is_due {
-            state.rejection_logged_at = Some(Instant::now());
-        }
-        is_due
-    }
-
-    /// Records that the database is reachable but rejects an operation.
-    pub(crate) fn store_rejects(&self, operation: &str, error: String) {
-        self.lock().rejected.insert(operation.to_owned(), error);
-    }
-
-    /// Clears the error of an operation that the database had rejected.
-    pub(crate) fn store_accepts(&self, operation: &str) {
-        self.lock().rejected.remove(operation);
-    }
-
     /// Records the result of a database operation for the heartbeat. `queue` is empty for a relay-wide one.
-    pub(crate) fn record_operation(&self, operation: &str, queue: &str, error: Option<&StoreError>) {
-        let has_changed = match error {
-            Some(error) => self.lock().database_errors.failed(operation, queue, error),
-            None => self.lock().database_errors.succeeded(operation, queue),
-        };
-        if has_changed {
+    pub(crate) fn record_operation(&self, operation: &'static str, queue: &str, error: Option<&StoreError>) {
+        if self.lock().database_errors.record(operation, queue, error) {
             self.changed.notify_one();
         }
     }
 
-    /// Returns the database operations that keep failing.
-    pub(crate) fn database_errors(&self) -> Vec<DatabaseErrorReport> {
-        self.lock().database_errors.report()
+    pub(crate) fn with_database_errors<T>(&self, access: impl FnOnce(&mut DatabaseErrors) -> T) -> T {
+        access(&mut self.lock().database_errors)
     }
 
     pub(crate) fn set_worker_api(&self, error: Option<String>) {
-        self.lock().worker_api =
-            Some(error.map_or_else(|| ComponentHealth::up("available"), ComponentHealth::down));
+        self.lock().worker_api = Some(ComponentHealth::of(error));
     }
 
     pub(crate) fn worker_api(&self) -> Option<ComponentHealth> {
@@ -262,16 +210,6 @@ impl Health {
     }
 }
 
-impl State {
-    fn store_health(&self) -> ComponentHealth {
-        match (&self.store, self.rejected.values().next()) {
-            (Some(down @ ComponentHealth { up: false, .. }), _) => down.clone(),
-            (_, Some(error)) => ComponentHealth::down(error),
-            (found, None) => found.clone().unwrap_or_else(ComponentHealth::unknown),
-        }
-    }
-}
-
 impl LoopProgress {
     fn health(&self) -> LoopHealth {
         let idle = self.last.elapsed();
@@ -300,6 +238,10 @@ impl ComponentHealth {
 
     pub(crate) fn down(error: impl Into<String>) -> Self {
         Self { up: false, detail: error.into() }
+    }
+
+    fn of(error: Option<String>) -> Self {
+        error.map_or_else(|| Self::up("available"), Self::down)
     }
 
     fn unknown() -> Self {

@@ -12,7 +12,6 @@ pub mod hints;
 #[cfg(feature = "http-server")]
 pub mod http_server;
 pub mod jobs;
-pub mod log_limit;
 pub mod process;
 pub mod routing;
 pub mod schedule;

@@ -27,6 +27,7 @@ mod event;
 pub mod jobs;
 #[doc(hidden)]
 pub mod limits;
+mod log_limit;
 mod migrations;
 mod policy;
 mod retention;
@@ -74,6 +75,8 @@ pub use event::{Event, Payload, RowRef, weight};
 pub use jobs::policy::JobPolicy;
 #[doc(inline)]
 pub use limits::RateLimit;
+#[doc(hidden)]
+pub use log_limit::LogLimit;
 pub use migrations::SchemaState;
 pub use policy::{OnFailed, Ordering, Published, QueuePolicy};
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 //! The crate `opentelemetry-otlp` would also read `OTEL_*` variables. It could then send another collector's credentials to this
 //! one, or keep the relay from starting.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
@@ -11,6 +11,7 @@ use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_sc
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use outbox_store::LogLimit;
 use parking_lot::Mutex;
 use prost::Message;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -23,7 +24,6 @@ use crate::TracingOptions;
 
 const TRACES_PATH: &str = "/v1/traces";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Many servers close a connection after 5 idle seconds, and a request at that moment would lose its spans.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -67,7 +67,7 @@ pub(crate) struct Collector {
     resource: ResourceAttributesWithSchema,
     /// The SDK exports on a thread of its own, which cannot drive the client.
     runtime: Handle,
-    warned_at: Mutex<Option<Instant>>,
+    failure_log: Mutex<LogLimit>,
 }
 
 impl Collector {
@@ -90,20 +90,8 @@ impl Collector {
             url,
             resource: resource.into(),
             runtime: Handle::current(),
-            warned_at: Mutex::default(),
+            failure_log: Mutex::default(),
         })
-    }
-
-    fn warn(&self, error: &str) {
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned_at = Some(Instant::now());
-            let collector = self.url.origin().ascii_serialization();
-            warn!(
-                collector,
-                error, "cannot export spans; check that tracing.endpoint accepts OTLP over HTTP"
-            );
-        }
     }
 }
 
@@ -120,7 +108,13 @@ impl SpanExporter for Collector {
             Ok(Err(error)) => cause(&error.without_url()),
             Err(_) => return Err(OTelSdkError::AlreadyShutdown),
         };
-        self.warn(&error);
+        if self.failure_log.lock().is_due() {
+            let collector = self.url.origin().ascii_serialization();
+            warn!(
+                collector,
+                error, "cannot export spans; check that tracing.endpoint accepts OTLP over HTTP"
+            );
+        }
         Err(OTelSdkError::InternalFailure(error))
     }
 }

@@ -8,6 +8,7 @@ use outbox_admin::check::{self, Finding};
 use outbox_admin::format::sentence;
 use outbox_admin::status::view::{View, with_timeout};
 use outbox_admin::wrap;
+use outbox_runtime::process::schema::require_current;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, SchemaState, Store};
 use outbox_worker_api::BearerTokens;
@@ -139,13 +140,8 @@ async fn is_read_only(store: &dyn Store) -> bool {
 
 async fn schema(store: &dyn Store) -> Option<Finding> {
     Some(match result_or_lock(store, store.schema_state()).await.ok()? {
-        Ok(state) => match database::require_current(&state) {
-            Ok(()) => match state {
-                SchemaState::Current { applied } => Finding::passed("schema", format!("version {applied}")),
-                _ => Finding::passed("schema", "current"),
-            },
-            Err(error) => Finding::failed("schema", error.to_string()),
-        },
+        Ok(SchemaState::Current { applied }) => Finding::passed("schema", format!("version {applied}")),
+        Ok(state) => Finding::failed("schema", require_current(&state).err()?),
         Err(error) => Finding::failed("schema", error.to_string()),
     })
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use outbox_admin::access::{result_or_lock, unless_blocked};
+use outbox_runtime::process::schema;
 use outbox_store::{Address, ExponentialBackoff, ReadAgain, Refused, SchemaState, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -83,7 +84,9 @@ pub(super) async fn for_diagnosis(settings: &ResolvedConfig) -> anyhow::Result<A
 }
 
 fn require_usable(settings: &ResolvedConfig, state: Result<SchemaState, StoreError>) -> anyhow::Result<()> {
-    let checked = state.map_err(anyhow::Error::from).and_then(|state| require_current(&state));
+    let checked = state
+        .map_err(anyhow::Error::from)
+        .and_then(|state| schema::require_current(&state).map_err(anyhow::Error::msg));
     checked.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
@@ -98,67 +101,39 @@ pub(super) async fn wait_until_ready(
     shutdown: &CancellationToken,
 ) -> anyhow::Result<bool> {
     let url = &settings.store.url;
-    let mut attempts_left = match settings.store.database.may_come_up() {
+    let max_attempts = match settings.store.database.may_come_up() {
         true if once => MAX_DRAIN_CONNECT_ATTEMPTS,
         true => u32::MAX,
         false => 1,
     };
-    let (mut attempts, mut has_warned) = (0, false);
-    loop {
-        let state = tokio::select! {
-            () = shutdown.cancelled() => return Ok(false),
-            state = store.schema_state() => state,
-        };
-        match state {
-            Ok(state) => {
-                if has_warned {
-                    tracing::info!(store = %url, "connected to the database");
+    let mut failures = 0;
+    let connecting = async {
+        loop {
+            match store.schema_state().await {
+                Err(StoreError::Unavailable(error))
+                    if failures + 1 < max_attempts && !error.is::<Refused>() =>
+                {
+                    // With `--once`, only the final error is reported.
+                    if failures == 0 && !once {
+                        tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
+                    }
                 }
-                require_current(&state).with_context(|| format!("cannot use {url}"))?;
-                return Ok(true);
+                state => return state,
             }
-            Err(StoreError::Unavailable(error)) if attempts_left > 1 && !error.is::<Refused>() => {
-                (attempts, attempts_left) = (attempts + 1, attempts_left - 1);
-                // With `--once`, only the final error is reported.
-                if !has_warned && !once {
-                    tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
-                    has_warned = true;
-                }
-            }
-            Err(error) => return Err(anyhow::Error::from(error).context(format!("cannot use {url}"))),
+            failures += 1;
+            tokio::time::sleep(CONNECT_BACKOFF.pause(failures, rand::random())).await;
         }
-        tokio::select! {
-            () = shutdown.cancelled() => return Ok(false),
-            () = tokio::time::sleep(CONNECT_BACKOFF.pause(attempts, rand::random())) => {}
-        }
+    };
+    let Some(state) = shutdown.run_until_cancelled(connecting).await else { return Ok(false) };
+    if failures > 0 && !once && state.is_ok() {
+        tracing::info!(store = %url, "connected to the database");
     }
-}
-
-/// Checks that the schema is up to date. If it is not, the error explains what to do.
-pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
-    match *state {
-        SchemaState::Current { .. } => Ok(()),
-        SchemaState::Missing => Err(anyhow!("the database has no outbox tables: run `outbox migrate up`")),
-        SchemaState::Behind { applied: 0, .. } => Err(anyhow!(
-            "the outbox tables exist but their migration history is empty, as in a schema-only copy: \
-             run `outbox migrate up`"
-        )),
-        SchemaState::Behind { applied, needed } if applied >= needed => Err(anyhow!(
-            "a migration before version {applied} is missing, for example because an index build was interrupted: run `outbox migrate up`"
-        )),
-        SchemaState::Behind { applied, needed } => Err(anyhow!(
-            "the database is at migration {applied} and this binary needs {needed}: run `outbox migrate up`, or apply the output of \
-             `outbox migrate sql --after {applied}`"
-        )),
-        SchemaState::Newer { applied, known } => Err(newer(applied, known)),
-    }
+    require_usable(settings, state).map(|()| true)
 }
 
 /// Returns the error for a database whose schema is too new for this binary.
 pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
-    anyhow!(
-        "the database is at migration {applied}, but this binary supports only up to {known}: use the newer outbox version that migrated the database"
-    )
+    anyhow!(schema::newer(applied, known))
 }
 
 async fn store(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {

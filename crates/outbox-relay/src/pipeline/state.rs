@@ -6,16 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use outbox_runtime::jobs::dispatch::Dispatcher;
 use outbox_runtime::process::Polled;
-use outbox_store::Store;
+use outbox_store::{LogLimit, Store};
 use outbox_tracing::Tracer;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::SetOnce;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::availability::bound_sink::BoundSink;
-use crate::health::{Health, LOG_REPEAT_INTERVAL};
+use crate::health::Health;
 use crate::route::DestinationTemplate;
 use crate::settings::ResolvedQueue;
 
@@ -99,7 +98,7 @@ impl DeliveryCounts {
 /// Rate-limits the "destination unavailable; events snoozed" warning to once per minute.
 #[derive(Debug, Default)]
 pub(crate) struct SnoozeLog {
-    logged_at: Option<Instant>,
+    limit: LogLimit,
     unlogged: usize,
 }
 
@@ -107,11 +106,7 @@ impl SnoozeLog {
     /// Adds `events` to the count. If it is time to log again, returns the total since the last warning.
     pub(crate) fn add(&mut self, events: usize) -> Option<usize> {
         self.unlogged += events;
-        if self.logged_at.is_some_and(|logged_at| logged_at.elapsed() < LOG_REPEAT_INTERVAL) {
-            return None;
-        }
-        self.logged_at = Some(Instant::now());
-        Some(std::mem::take(&mut self.unlogged))
+        self.limit.is_due().then(|| std::mem::take(&mut self.unlogged))
     }
 }
 
@@ -119,11 +114,11 @@ impl SnoozeLog {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn snoozed_events_are_logged_once_a_minute() {
+    #[test]
+    fn a_warning_counts_the_events_snoozed_since_the_last_one() {
         let mut snooze_log = SnoozeLog::default();
         assert_eq!([snooze_log.add(2), snooze_log.add(3), snooze_log.add(4)], [Some(2), None, None]);
-        tokio::time::advance(LOG_REPEAT_INTERVAL).await;
+        snooze_log.limit.reset();
         assert_eq!(snooze_log.add(1), Some(8));
     }
 }

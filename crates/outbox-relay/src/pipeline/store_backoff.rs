@@ -1,25 +1,12 @@
-//! Handles database errors in the relay's loops: computes the backoff, updates readiness and limits repeated
-//! log messages.
+//! Records and logs the database errors of the relay's loops.
 
 use std::time::Duration;
 
-use outbox_store::{ExponentialBackoff, StoreError};
-use tokio::time::Instant;
+use outbox_runtime::process::database_errors::{Problem, Retry};
+use outbox_store::StoreError;
 use tracing::{debug, error, info, warn};
 
-use crate::health::{Health, LOG_REPEAT_INTERVAL};
-
-/// The backoff between retries of a failed database operation.
-const RETRY_BACKOFF: ExponentialBackoff =
-    ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
-const CONFLICT_DELAY: Duration = Duration::from_millis(10);
-
-/// The minimum time between a loop's INFO messages about database conflicts. Occasional conflicts are normal.
-const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// If an operation keeps failing with database conflicts for this long, the relay reports that it is not
-/// ready.
-const CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::health::Health;
 
 /// The number of consecutive database errors after which `outbox run --once` fails.
 const MAX_DRAIN_FAILURES: u32 = 5;
@@ -27,125 +14,47 @@ const MAX_DRAIN_FAILURES: u32 = 5;
 /// How long `outbox run --once` retries lock conflicts before it fails.
 const DRAIN_CONFLICT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Tracks the consecutive database errors of one loop.
-#[derive(Debug, Default)]
-pub(super) struct StoreBackoff {
-    failures: u32,
-    began: Option<Instant>,
-    /// The failing operation and its queue.
-    failing: Option<(String, String)>,
-    /// The operation that the database is rejecting, and when the rejection was last logged.
-    rejected: Option<(String, Instant)>,
-    conflict_logged_at: Option<Instant>,
-    /// When the current series of consecutive database conflicts began.
-    conflicts_began: Option<Instant>,
+/// Records and logs an error, and returns how to retry. `queue` is empty for a relay-wide operation.
+pub(super) fn failed(health: &Health, doing: &'static str, queue: &str, error: &StoreError) -> Retry {
+    health.record_operation(doing, queue, Some(error));
+    let retry = health.with_database_errors(|errors| errors.plan_retry(doing, queue, error));
+    let tries = retry.failures;
+    match (&retry.problem, retry.is_log_due) {
+        (Problem::Outage, true) => warn!(queue, doing, %error, "database is unavailable; waiting for it"),
+        (Problem::Outage, false) => debug!(queue, doing, %error, "database still unavailable"),
+        (Problem::Refusal, true) => {
+            error!(queue, doing, %error, "database rejected the connection; retrying with backoff");
+        }
+        (Problem::Refusal, false) => debug!(queue, doing, %error, "database still rejects the connection"),
+        (Problem::Conflict, true) => info!(queue, doing, tries, %error, "database conflict; retrying"),
+        (Problem::Conflict, false) => debug!(queue, doing, tries, %error, "database conflict occurred again"),
+        (Problem::PersistentConflict, true) => {
+            warn!(queue, doing, tries, %error, "database conflict persists; the relay is not ready and keeps retrying");
+        }
+        (Problem::Rejection, true) => {
+            error!(queue, doing, %error, "database rejected the operation; retrying with backoff");
+        }
+        (Problem::PersistentConflict | Problem::Rejection, false) => {
+            debug!(queue, doing, %error, "database still rejects the operation");
+        }
+    }
+    retry
 }
 
-impl StoreBackoff {
-    /// Records an error and returns the delay before the next retry.
-    pub(super) fn failed(
-        &mut self,
-        health: &Health,
-        queue: &str,
-        doing: &str,
-        error: &StoreError,
-    ) -> Duration {
-        self.failures = self.failures.saturating_add(1);
-        self.began.get_or_insert_with(Instant::now);
-        self.failing.get_or_insert_with(|| (doing.to_owned(), queue.to_owned()));
-        health.record_operation(doing, queue, Some(error));
-        self.conflicts_began = matches!(error, StoreError::Conflict(_))
-            .then(|| self.conflicts_began.unwrap_or_else(Instant::now));
-        match error {
-            StoreError::Conflict(_)
-                if self.conflicts_began.is_some_and(|began| began.elapsed() >= CONFLICT_TIMEOUT) =>
-            {
-                self.record_rejection(health, queue, doing, error);
-                // Keep the delay short, so that delivery resumes soon after the conflicting lock is released.
-                return RETRY_BACKOFF.pause(1, rand::random());
-            }
-            StoreError::Conflict(_) => {
-                self.log_conflict(queue, doing, error);
-                return CONFLICT_DELAY.mul_f64(rand::random_range(0.5..1.0));
-            }
-            StoreError::Unavailable(_) if error.is_refused() => {
-                if health.store_rejects_connection(error.to_string()) {
-                    error!(queue, doing, %error, "database rejected the connection; retrying with backoff");
-                } else {
-                    debug!(queue, doing, %error, "database still rejects the connection");
-                }
-            }
-            // A database outage affects all loops at once, so only the first loop to notice logs a warning.
-            StoreError::Unavailable(_) => {
-                if health.store_down(error.to_string()) {
-                    warn!(queue, doing, %error, "database is unavailable; waiting for it");
-                } else {
-                    debug!(queue, doing, %error, "database still unavailable");
-                }
-            }
-            StoreError::Unfit(_) | StoreError::Failed(_) => {
-                self.record_rejection(health, queue, doing, error);
-            }
-        }
-        RETRY_BACKOFF.pause(self.failures, rand::random())
+/// Resets the operation's backoff and marks the database as available.
+pub(super) fn succeeded(health: &Health, doing: &'static str, queue: &str) {
+    health.record_operation(doing, queue, None);
+    if health.with_database_errors(|errors| errors.set_connection(Ok(()))) {
+        info!("database available again");
     }
+}
 
-    fn record_rejection(&mut self, health: &Health, queue: &str, doing: &str, error: &StoreError) {
-        let operation = format!("{doing} {queue}");
-        health.store_rejects(&operation, error.to_string());
-        let now = Instant::now();
-        match self.rejected.take() {
-            Some((operation, logged_at)) if now.duration_since(logged_at) < LOG_REPEAT_INTERVAL => {
-                debug!(queue, doing, %error, "database still rejects the operation");
-                self.rejected = Some((operation, logged_at));
-            }
-            _ => {
-                if matches!(error, StoreError::Conflict(_)) {
-                    warn!(queue, doing, tries = self.failures, %error, "database conflict persists; the relay is not ready and keeps retrying");
-                } else {
-                    error!(queue, doing, %error, "database rejected the operation; retrying with backoff");
-                }
-                self.rejected = Some((operation, now));
-            }
-        }
-    }
-
-    fn log_conflict(&mut self, queue: &str, doing: &str, error: &StoreError) {
-        let (now, tries) = (Instant::now(), self.failures);
-        if self.conflict_logged_at.is_some_and(|at| now.duration_since(at) < CONFLICT_LOG_INTERVAL) {
-            debug!(queue, doing, tries, %error, "database conflict occurred again");
-            return;
-        }
-        self.conflict_logged_at = Some(now);
-        info!(queue, doing, tries, %error, "database conflict; retrying");
-    }
-
-    /// Resets the backoff and marks the database as available.
-    pub(super) fn succeeded(&mut self, health: &Health) {
-        self.failures = 0;
-        self.began = None;
-        self.conflicts_began = None;
-        if let Some((operation, queue)) = self.failing.take() {
-            health.record_operation(&operation, &queue, None);
-        }
-        if let Some((operation, _)) = self.rejected.take() {
-            health.store_accepts(&operation);
-        }
-        if health.store_up() {
-            info!("database available again");
-        }
-    }
-
-    /// Returns whether `outbox run --once` should fail after this error. Lock conflicts are retried for
-    /// longer than other errors because locks are temporary. For example, an index build may be locking the
-    /// table.
-    pub(super) fn should_abort_drain(&self, error: &StoreError) -> bool {
-        match error {
-            StoreError::Conflict(_) => {
-                self.began.is_some_and(|began| began.elapsed() >= DRAIN_CONFLICT_TIMEOUT)
-            }
-            _ => self.failures >= MAX_DRAIN_FAILURES,
-        }
+/// Returns whether `outbox run --once` should fail instead of retrying. Lock conflicts are retried for longer than
+/// other errors because locks are temporary. For example, an index build may be locking the table.
+pub(super) fn should_abort_drain(retry: &Retry) -> bool {
+    match retry.problem {
+        Problem::Conflict | Problem::PersistentConflict => retry.age >= DRAIN_CONFLICT_TIMEOUT,
+        Problem::Outage | Problem::Refusal | Problem::Rejection => retry.failures >= MAX_DRAIN_FAILURES,
     }
 }
 
@@ -171,13 +80,13 @@ mod tests {
         let file = File::create(log.path()).unwrap();
         let subscriber = tracing_subscriber::fmt().json().with_writer(file).finish();
         let _guard = tracing::subscriber::set_default(subscriber);
-        let (health, mut backoff) = (health(), StoreBackoff::default());
+        let health = health();
         let conflict = StoreError::Conflict("short claim".into());
         for _ in 0..100 {
-            backoff.failed(&health, "orders", "claiming", &conflict);
+            failed(&health, "claiming", "orders", &conflict);
         }
-        tokio::time::advance(CONFLICT_LOG_INTERVAL).await;
-        backoff.failed(&health, "orders", "claiming", &conflict);
+        tokio::time::advance(Duration::from_secs(10)).await;
+        failed(&health, "claiming", "orders", &conflict);
 
         let lines = std::fs::read_to_string(log.path()).unwrap();
         let tries: Vec<u64> = lines
@@ -192,46 +101,44 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_persistent_conflict_fails_readiness() {
-        let (health, mut backoff) = (health(), StoreBackoff::default());
+        let health = health();
         let conflict = StoreError::Conflict("short claim".into());
         for _ in 0..2 {
-            backoff.succeeded(&health);
-            backoff.failed(&health, "orders", "claiming", &conflict);
+            succeeded(&health, "claiming", "orders");
+            failed(&health, "claiming", "orders", &conflict);
             assert!(health.snapshot().is_ready());
-            tokio::time::advance(CONFLICT_TIMEOUT).await;
-            backoff.failed(&health, "orders", "claiming", &conflict);
-            StoreBackoff::default().succeeded(&health);
+            tokio::time::advance(Duration::from_secs(5)).await;
+            failed(&health, "claiming", "orders", &conflict);
+            succeeded(&health, "counting rows", "");
             assert!(!health.snapshot().is_ready(), "another loop's success must not hide the conflict");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_rejected_operation_fails_readiness_until_it_succeeds() {
-        let (health, mut claims, mut counts) = (health(), StoreBackoff::default(), StoreBackoff::default());
-        claims.failed(&health, "orders", "claiming", &StoreError::Unfit("grant it".into()));
-        counts.succeeded(&health);
+        let health = health();
+        failed(&health, "claiming", "orders", &StoreError::Unfit("grant it".into()));
+        succeeded(&health, "counting rows", "");
         let store = health.snapshot().store;
         assert!(
             !store.up && store.detail == "grant it",
             "another loop's success must not hide the error: {store:?}"
         );
-        claims.succeeded(&health);
+        succeeded(&health, "claiming", "orders");
         assert!(health.snapshot().store.up);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_drain_retries_lock_conflicts_longer_than_outages() {
-        let (health, mut backoff) = (health(), StoreBackoff::default());
+        let health = health();
         let (conflict, gone) =
             (StoreError::Conflict("locked".into()), StoreError::Unavailable("gone".into()));
-        for _ in 0..100 {
-            backoff.failed(&health, "orders", "claiming", &conflict);
-        }
-        assert!(!backoff.should_abort_drain(&conflict) && backoff.should_abort_drain(&gone));
+        let aborts = |error| should_abort_drain(&failed(&health, "claiming", "orders", error));
+        assert!((0..100).all(|_| !aborts(&conflict)));
+        assert!(aborts(&gone));
         tokio::time::advance(DRAIN_CONFLICT_TIMEOUT).await;
-        assert!(backoff.should_abort_drain(&conflict));
-        backoff.succeeded(&health);
-        backoff.failed(&health, "orders", "claiming", &gone);
-        assert!(!backoff.should_abort_drain(&gone) && !backoff.should_abort_drain(&conflict));
+        assert!(aborts(&conflict));
+        succeeded(&health, "claiming", "orders");
+        assert!(!aborts(&gone) && !aborts(&conflict));
     }
 }

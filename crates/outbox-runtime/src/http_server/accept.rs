@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use outbox_store::LogLimit;
 use tokio::net::TcpListener;
 use tokio::task::{self, AbortHandle, JoinError, JoinSet};
 use tokio::time::timeout;
@@ -14,7 +15,6 @@ use tracing::warn;
 
 use super::connection::{self, IdleTimer};
 use super::limits::Limits;
-use crate::log_limit::LogLimit;
 
 /// A connection is not closed for a newer one until it has been idle this long, so that its request can arrive.
 const MIN_IDLE_TIME: Duration = Duration::from_millis(100);

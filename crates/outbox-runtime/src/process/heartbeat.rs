@@ -7,14 +7,11 @@ use time::OffsetDateTime;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use crate::log_limit::LogLimit;
+use super::database_errors::Failing;
 use crate::status::RelayReport;
 
 /// The time between regular heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A transient error, such as a lost connection, is logged once heartbeats have failed for this long.
-const TRANSIENT_ERROR_THRESHOLD: Duration = Duration::from_secs(5);
 
 const PURGE_INTERVAL: Duration = Duration::from_mins(10);
 const MAX_PURGE_BATCHES: u32 = 20;
@@ -23,9 +20,7 @@ const MAX_PURGE_BATCHES: u32 = 20;
 pub struct HeartbeatWriter {
     heartbeat: RelayHeartbeat,
     purged_at: Option<Instant>,
-    /// When heartbeats began to fail, and the latest error.
-    failure: Option<(Instant, String)>,
-    log: LogLimit,
+    failing: Option<Failing>,
 }
 
 impl HeartbeatWriter {
@@ -35,7 +30,7 @@ impl HeartbeatWriter {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let mut heartbeat = RelayHeartbeat::new(name.to_owned(), host, OffsetDateTime::now_utc());
         heartbeat.version = Some(env!("CARGO_PKG_VERSION").to_owned());
-        Self { heartbeat, purged_at: None, failure: None, log: LogLimit::default() }
+        Self { heartbeat, purged_at: None, failing: None }
     }
 
     /// Sends a heartbeat.
@@ -44,8 +39,7 @@ impl HeartbeatWriter {
         self.heartbeat.report = serde_json::to_string(report).unwrap_or_default();
         match admin.tell(&self.heartbeat).await {
             Ok(()) => {
-                self.failure = None;
-                if self.log.reset() {
+                if self.failing.take().is_some_and(|mut ended| ended.log.reset()) {
                     info!("the relay heartbeat is being written again");
                 }
             }
@@ -56,16 +50,15 @@ impl HeartbeatWriter {
     /// Returns the error of the latest heartbeat, if it failed.
     #[must_use]
     pub fn error(&self) -> Option<&str> {
-        self.failure.as_ref().map(|(_, error)| error.as_str())
+        self.failing.as_ref().map(|failing| failing.error.as_str())
     }
 
     /// No other loop can be relied on to log the error, because an idle process writes nothing but heartbeats.
     fn failed(&mut self, error: &StoreError) {
-        let since = self.failure.take().map_or_else(Instant::now, |(since, _)| since);
-        self.failure = Some((since, error.to_string()));
-        let is_transient = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
-        if (!is_transient || since.elapsed() >= TRANSIENT_ERROR_THRESHOLD) && self.log.is_due() {
-            let failing_seconds = since.elapsed().as_secs();
+        let failing = self.failing.get_or_insert_with(Failing::new);
+        failing.add(error);
+        if failing.is_persistent && failing.log.is_due() {
+            let failing_seconds = failing.first.elapsed().as_secs();
             warn!(%error, failing_seconds, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
         } else {
             debug!(%error, "cannot write the relay heartbeat");

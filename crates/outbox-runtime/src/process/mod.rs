@@ -7,6 +7,7 @@ mod gauges;
 mod heartbeat;
 mod queue_labels;
 mod running_time;
+pub mod schema;
 mod stall_gauges;
 mod worker_loops;
 

@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metrics::gauge;
-use outbox_store::{QueueStats, StoreError};
+use outbox_store::{LogLimit, QueueStats, StoreError};
 use tracing::{info, warn};
 
 use super::queue_labels::{OTHER, REMOVED};
-use crate::log_limit::LogLimit;
 use crate::stalls::Survey;
 
 /// The series of the previous survey.

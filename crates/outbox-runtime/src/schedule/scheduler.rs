@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::gauge;
-use outbox_store::{ExponentialBackoff, Store, StoreError};
+use outbox_store::{ExponentialBackoff, LogLimit, Store, StoreError};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -74,20 +74,19 @@ impl Scheduler {
 
     /// Fires ticks as they become due, until the future is dropped. Failures are logged and retried.
     pub async fn run(mut self) {
-        let (mut failures, mut warned_at) = (0_u32, None::<Instant>);
+        let (mut failures, mut failure_log) = (0_u32, LogLimit::default());
         loop {
             let mut pause = match self.fire_due().await {
                 Ok(()) => {
                     failures = 0;
-                    if warned_at.take().is_some() {
+                    if failure_log.reset() {
                         info!("schedules are firing again");
                     }
                     self.poll_interval()
                 }
                 Err(ScheduleError { name, error }) => {
                     failures = failures.saturating_add(1);
-                    if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                        warned_at = Some(Instant::now());
+                    if failure_log.is_due_every(WARNING_INTERVAL) {
                         warn!(schedule = name, %error, "cannot fire a schedule; retrying with backoff");
                     }
                     RETRY_BACKOFF.pause(failures, rand::random())

@@ -4,11 +4,10 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 use metrics::{Counter, counter};
+use outbox_store::LogLimit;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use tracing::warn;
-
-use crate::log_limit::LogLimit;
 
 /// The rejections since the process started. The tokens themselves are never passed here.
 #[derive(Debug, Default)]

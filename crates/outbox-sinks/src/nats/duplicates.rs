@@ -3,21 +3,18 @@
 //! The stream then has a different event with the same id, usually from another database.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
-use outbox_store::Event;
+use outbox_store::{Event, LogLimit};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 const MAX_TRACKED_EVENTS: usize = 100_000;
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Duplicates {
     /// The events that this process has sent without getting an acknowledgement. The stream may have stored them.
     unacknowledged: Mutex<HashSet<Uuid>>,
-    warned_at: Mutex<Option<Instant>>,
+    log: Mutex<LogLimit>,
 }
 
 impl Duplicates {
@@ -36,9 +33,7 @@ impl Duplicates {
 
     pub(super) fn report(&self, queue: &str, event: &Event) {
         metrics::counter!("outbox_unexpected_duplicates_total", "queue" => queue.to_owned()).increment(1);
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned_at = Some(Instant::now());
+        if self.log.lock().is_due() {
             tracing::warn!(
                 queue,
                 id = %event.id,

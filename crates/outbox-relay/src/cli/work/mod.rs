@@ -170,7 +170,7 @@ fn runner(
     runner.on_heartbeat = Box::new(move |allowance, error| {
         // The loop has the same name as in a relay's `/livez`.
         health.record_progress("signs", allowance);
-        error.map_or_else(|| health.store_up(), |error| health.store_down(error));
+        health.with_database_errors(|errors| errors.set_connection(error.map_or(Ok(()), Err)));
     });
     runner
 }

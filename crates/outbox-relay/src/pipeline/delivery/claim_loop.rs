@@ -24,7 +24,7 @@ use super::probe_search::ProbeSearch;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::availability::breaker::Permit;
 use crate::pipeline::state::{Queue, Shared};
-use crate::pipeline::store_backoff::StoreBackoff;
+use crate::pipeline::store_backoff;
 
 /// How often a queue without free capacity checks again. A destination can turn out to be slow without any event.
 const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -78,7 +78,6 @@ pub(crate) struct QueueLoop {
     /// Reports that this relay has settled events since the last claim began.
     settled: watch::Receiver<()>,
     pacing: ClaimPacing,
-    backoff: StoreBackoff,
     probe_search: ProbeSearch,
     mode: Mode,
 }
@@ -90,7 +89,6 @@ impl QueueLoop {
         let misconfiguration = Arc::new(Misconfiguration::new(&queue, mode == Mode::Once));
         let capacity = Capacity::new(Arc::clone(&queue));
         let (in_flight, settled) = (JoinSet::new(), capacity.subscribe());
-        let (pacing, backoff) = (ClaimPacing::default(), StoreBackoff::default());
         Self {
             shared,
             queue,
@@ -100,8 +98,7 @@ impl QueueLoop {
             in_flight,
             capacity,
             settled,
-            pacing,
-            backoff,
+            pacing: ClaimPacing::default(),
             probe_search: ProbeSearch::default(),
             mode,
         }
@@ -198,7 +195,7 @@ impl QueueLoop {
         permit: Permit,
     ) -> anyhow::Result<Option<QueueEnd>> {
         if claimed.is_ok() {
-            self.backoff.succeeded(&self.shared.health);
+            store_backoff::succeeded(&self.shared.health, CLAIMING, self.queue.name());
         }
         // If no events were claimed, drop the circuit breaker permit before sleeping. Holding it would
         // prevent other queues from probing the sink.
@@ -339,11 +336,11 @@ impl QueueLoop {
     }
 
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
-        let pause = self.backoff.failed(&self.shared.health, self.queue.name(), CLAIMING, &error);
-        if self.mode == Mode::Once && self.backoff.should_abort_drain(&error) {
+        let retry = store_backoff::failed(&self.shared.health, CLAIMING, self.queue.name(), &error);
+        if self.mode == Mode::Once && store_backoff::should_abort_drain(&retry) {
             return Err(error).with_context(|| format!("queue {}: cannot claim events", self.queue.name()));
         }
-        self.pause(pause).await;
+        self.pause(retry.pause).await;
         Ok(())
     }
 

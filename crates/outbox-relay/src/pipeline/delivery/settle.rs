@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_runtime::process::database_errors::SETTLING;
+use outbox_runtime::process::database_errors::{SETTLING, is_transient};
 use outbox_sinks::classify::FailureClass;
 use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::{Claim, Event, ExponentialBackoff, Settled, StoreError, Verdict};
@@ -162,7 +162,7 @@ impl Delivery {
             };
             // Settling a part keeps the claim, so a lost response cannot explain that the claim is gone.
             response_lost |= remaining == 0 && matches!(error, StoreError::Unavailable(_));
-            if !matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_)) {
+            if !is_transient(&error) {
                 return Err(error);
             }
             tries += 1;

@@ -134,7 +134,7 @@ impl Heartbeats {
         report.schedules.clone_from(&self.schedules);
         report.sinks = sinks.collect();
         report.rejected_tokens = self.shared.health.rejected_tokens.summary();
-        report.database_errors = self.shared.health.database_errors();
+        report.database_errors = self.shared.health.with_database_errors(|errors| errors.report());
         report
             .database_errors
             .extend(self.shared.dispatcher.get().into_iter().flat_map(|jobs| jobs.database_errors()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::process::{Gauges, POLL_INTERVAL};
-use outbox_store::QueueStats;
+use outbox_store::{LogLimit, QueueStats};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -14,7 +14,7 @@ use crate::health::SinkError;
 use crate::metrics;
 use crate::pipeline::availability::bound_sink::BoundSink;
 use crate::pipeline::state::Shared;
-use crate::pipeline::store_backoff::StoreBackoff;
+use crate::pipeline::store_backoff;
 
 /// The timeout for one sink's health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,10 +23,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const UNSERVED_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 pub(super) const NAME: &str = "monitor";
+const COUNTING: &str = "counting rows";
 
 /// Polls the store and the sinks until the relay stops.
 pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
-    let mut backoff = StoreBackoff::default();
     let mut gauges = Gauges::new(served.clone());
     let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
     let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 3 + CHECK_TIMEOUT * 2;
@@ -34,12 +34,12 @@ pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
         shared.health.record_progress(NAME, allowance);
         let pause = match gauges.poll(shared.store.as_ref()).await {
             Ok(polled) => {
-                backoff.succeeded(&shared.health);
+                store_backoff::succeeded(&shared.health, COUNTING, "");
                 unserved.record(&gauges);
                 *shared.polled.lock() = polled;
                 POLL_INTERVAL
             }
-            Err(error) => backoff.failed(&shared.health, "", "counting rows", &error),
+            Err(error) => store_backoff::failed(&shared.health, COUNTING, "", &error).pause,
         };
         metrics::store_up(shared.health.snapshot().store.up);
         futures_util::future::join_all(shared.sinks.values().map(|sink| check(&shared, sink))).await;
@@ -70,8 +70,7 @@ struct UnservedQueues {
     served: BTreeSet<String>,
     /// The unserved queues of the last poll.
     seen: BTreeSet<String>,
-    /// The time of the last warning for each queue.
-    warned_at: BTreeMap<String, Instant>,
+    logs: BTreeMap<String, LogLimit>,
 }
 
 impl UnservedQueues {
@@ -86,28 +85,20 @@ impl UnservedQueues {
         }
         for queue in gone {
             metrics::remove_unserved(&queue);
-            self.warned_at.remove(&queue);
+            self.logs.remove(&queue);
         }
     }
 
     fn record_queue(&mut self, stats: &QueueStats) {
         metrics::unserved(&stats.queue, stats.pending);
         if stats.pending == 0 {
-            self.warned_at.remove(&stats.queue);
-            return;
-        }
-        let now = Instant::now();
-        if self
-            .warned_at
-            .get(&stats.queue)
-            .is_none_or(|at| now.duration_since(*at) >= UNSERVED_WARNING_INTERVAL)
-        {
+            self.logs.remove(&stats.queue);
+        } else if self.logs.entry(stats.queue.clone()).or_default().is_due_every(UNSERVED_WARNING_INTERVAL) {
             warn!(
                 queue = stats.queue,
                 rows = stats.pending,
                 "events are waiting in a queue that this relay does not serve; add it under [queues] on this or another relay"
             );
-            self.warned_at.insert(stats.queue.clone(), now);
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use futures_util::future::join_all;
 use outbox_runtime::jobs::dispatch::DispatchTasks;
+use outbox_runtime::process::database_errors::is_transient;
 use outbox_runtime::process::database_replaced;
 use outbox_runtime::schedule::Scheduler;
 use outbox_store::StoreError;
@@ -23,13 +24,14 @@ use crate::config::error::ConfigError;
 use crate::metrics;
 use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name};
 use crate::pipeline::state::Shared;
-use crate::pipeline::store_backoff::StoreBackoff;
+use crate::pipeline::store_backoff;
 
 /// The grace period divided by this number is reserved for recording results, after unfinished sends are abandoned.
 const SETTLE_RESERVE_DIVISOR: u32 = 4;
 
 const SWEEPER: &str = "sweeper";
 const SCHEDULER: &str = "scheduler";
+const REGISTERING: &str = "registering queues";
 
 /// How a task ended.
 enum TaskEnd {
@@ -142,12 +144,11 @@ async fn export_spans(shared: &Shared, deadline: Instant) {
 async fn register(relay: &Relay, mode: Mode) -> anyhow::Result<Option<DispatchTasks>> {
     let shared = &relay.shared;
     let pushed: Vec<&str> = relay.queues.iter().map(|queue| queue.name()).collect();
-    let mut backoff = StoreBackoff::default();
     loop {
         let error = match shared.store.register_queues(&pushed).await {
             Ok(()) => match jobs::declare(relay, &pushed).await {
                 Ok(tasks) => {
-                    backoff.succeeded(&shared.health);
+                    store_backoff::succeeded(&shared.health, REGISTERING, "");
                     return Ok(tasks);
                 }
                 Err(StoreError::Unfit(conflict)) => return Err(ConfigError::from(conflict).into()),
@@ -155,12 +156,11 @@ async fn register(relay: &Relay, mode: Mode) -> anyhow::Result<Option<DispatchTa
             },
             Err(error) => error,
         };
-        let pause = backoff.failed(&shared.health, "", "registering queues", &error);
-        let is_transient = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
-        if !is_transient || (mode == Mode::Once && backoff.should_abort_drain(&error)) {
+        let retry = store_backoff::failed(&shared.health, REGISTERING, "", &error);
+        if !is_transient(&error) || (mode == Mode::Once && store_backoff::should_abort_drain(&retry)) {
             return Err(error.into());
         }
-        sleep(pause).await;
+        sleep(retry.pause).await;
     }
 }
 

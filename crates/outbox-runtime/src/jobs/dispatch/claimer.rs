@@ -61,7 +61,7 @@ impl QueueClaimer {
         let (claimer, leases) = self.start(requests)?;
         let result = claimer.ack_and_claim(acks, &leases, defers_suspects(requests)).await?;
         if result.as_ref().is_some_and(|(_, jobs)| !jobs.is_empty()) {
-            self.state.record_result(CLAIMING, &self.queue.name, None);
+            self.state.errors.lock().record(CLAIMING, &self.queue.name, None);
         }
         Ok(result)
     }

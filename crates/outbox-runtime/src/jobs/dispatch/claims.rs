@@ -131,7 +131,7 @@ impl ClaimLoop {
             Ok(pause) => (pause, None),
             Err(error) => (Pause::Busy, Some(error)),
         };
-        self.state.record_result(CLAIMING, &self.queue.name, error.as_ref());
+        self.state.errors.lock().record(CLAIMING, &self.queue.name, error.as_ref());
         let can_retry = matches!(error, None | Some(StoreError::Conflict(_)));
         for mut waiter in std::mem::take(&mut self.waiters) {
             if waiter.request.waits_for_limits && matches!(pause, Pause::Limited(_)) {

@@ -94,7 +94,7 @@ async fn write(state: &State, doing: &'static str, batch: Vec<Submission>) {
                 parts.extend([second, first]);
             }
             Err(error) => {
-                state.record_result(SETTLING, "", Some(&error));
+                state.errors.lock().record(SETTLING, "", Some(&error));
                 // A locked SQLite file keeps workers from renewing their leases, just as an outage does.
                 if matches!((&error, &part[0].1), (StoreError::Conflict(_), JobReport::Heartbeat)) {
                     state.store_is_up.send_replace(false);
@@ -119,7 +119,7 @@ fn observe_all(
     reports: &[(JobToken, JobReport)],
     replies: Vec<Reply>,
 ) -> impl Iterator<Item = Result<JobStatus, DispatchError>> {
-    state.record_result(SETTLING, "", None);
+    state.errors.lock().record(SETTLING, "", None);
     if replies.iter().any(|reply| reply.status == JobStatus::Ok) {
         state.write_succeeded();
     }

@@ -1,6 +1,6 @@
 //! The state that the dispatcher's tasks share.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,7 +9,6 @@ use outbox_store::jobs::{JobQueue, JobStore};
 use outbox_store::{JobPolicy, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::jobs::policy::{Policies, job_store};
@@ -42,11 +41,10 @@ pub(super) struct State {
     pub(super) policy_changed: Notify,
     /// False while workers cannot renew their leases because of the database.
     pub(super) store_is_up: watch::Sender<bool>,
-    /// The claims and reports that keep failing.
+    /// The claims and reports that keep failing. Reports are recorded without a queue.
     pub(super) errors: Mutex<DatabaseErrors>,
     /// Whether a warning about an outage has been logged, and no recovery since.
     is_outage_logged: AtomicBool,
-    warned_at: Mutex<HashMap<&'static str, Instant>>,
 }
 
 pub(super) struct Queue {
@@ -82,7 +80,6 @@ impl State {
             store_is_up: watch::Sender::new(true),
             errors: Mutex::default(),
             is_outage_logged: AtomicBool::new(false),
-            warned_at: Mutex::default(),
         })
     }
 
@@ -115,15 +112,6 @@ impl State {
         }))
     }
 
-    /// Records the result of a claim or of a batch of reports. `queue` is empty for reports.
-    pub(super) fn record_result(&self, operation: &str, queue: &str, error: Option<&StoreError>) {
-        let mut errors = self.errors.lock();
-        match error {
-            Some(error) => errors.failed(operation, queue, error),
-            None => errors.succeeded(operation, queue),
-        };
-    }
-
     /// Logs the end of an outage. A successful read would not show it, because reads work on a full disk.
     pub(super) fn write_succeeded(&self) {
         if self.is_outage_logged.load(Ordering::Relaxed)
@@ -139,9 +127,7 @@ impl State {
         if matches!(error, StoreError::Unavailable(_)) {
             self.store_is_up.send_replace(false);
         }
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.get(doing).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            warned_at.insert(doing, Instant::now());
+        if self.errors.lock().is_log_due(doing, "", WARNING_INTERVAL) {
             self.is_outage_logged.fetch_or(!*self.store_is_up.borrow(), Ordering::Relaxed);
             warn!(doing, %error, "database call for job queues failed");
         } else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use outbox_store::jobs::JobReport;
-use outbox_store::{ExponentialBackoff, JobPolicy, StoreError};
+use outbox_store::{JobPolicy, StoreError};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -17,10 +17,6 @@ use crate::schedule::ScheduleError;
 
 /// How long a cancelled job may take to stop before its future is dropped.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The backoff between retries of a failed database call.
-pub(super) const RETRY_BACKOFF: ExponentialBackoff =
-    ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
 /// Runs one job and returns its ack, nack or snooze. A panic counts as a nack.
 pub type Executor = Arc<dyn Fn(ClaimedJob, Arc<JobControl>) -> BoxFuture<'static, JobReport> + Send + Sync>;

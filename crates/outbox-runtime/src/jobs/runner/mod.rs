@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use outbox_store::{SchemaState, Store, StoreError};
+use outbox_store::{Store, StoreError};
 use outbox_sweeper::SweeperSettings;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot};
@@ -23,9 +23,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use self::blocked_threads::BlockedThreads;
-use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
+use self::context::{Context, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
-use crate::process::{HEARTBEAT_INTERVAL, database_replaced, run_worker_loops};
+use crate::process::database_errors::{RETRY_BACKOFF, is_transient};
+use crate::process::{HEARTBEAT_INTERVAL, database_replaced, run_worker_loops, schema};
 use crate::schedule::{Scheduler, ValidSchedule, source_id};
 pub use context::{ACK_NOT_COMMITTED, Executor, HealthObserver, JobControl, QueueRunner, RunError};
 
@@ -185,11 +186,11 @@ impl Runner {
         let mut failures = 0;
         loop {
             let started = async {
-                check_schema(store.as_ref()).await?;
+                schema::require_current(&store.schema_state().await?).map_err(StoreError::Unfit)?;
                 Dispatcher::start(Arc::clone(store), &self.name, &queues).await
             };
             match started.await {
-                Err(error @ (StoreError::Unavailable(_) | StoreError::Conflict(_))) if !self.once => {
+                Err(error) if is_transient(&error) && !self.once => {
                     warn!(%error, "cannot start the worker; retrying with backoff");
                     failures += 1;
                     sleep(RETRY_BACKOFF.pause(failures, rand::random())).await;
@@ -198,16 +199,6 @@ impl Runner {
             }
         }
     }
-}
-
-async fn check_schema(store: &dyn Store) -> Result<(), StoreError> {
-    let problem = match store.schema_state().await? {
-        SchemaState::Current { .. } => return Ok(()),
-        SchemaState::Missing => "the outbox tables do not exist; run `outbox migrate up`",
-        SchemaState::Behind { .. } => "the outbox tables are out of date; run `outbox migrate up`",
-        SchemaState::Newer { .. } => "the outbox tables are too new for this worker; upgrade the worker",
-    };
-    Err(StoreError::Unfit(problem.to_owned()))
 }
 
 async fn run_queues(context: &Arc<Context>, queues: Vec<QueueRunner>) -> Result<(), RunError> {

@@ -9,11 +9,12 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
 use tracing::error;
 
-use super::context::{Context, QueueRunner, RETRY_BACKOFF, RunError};
+use super::context::{Context, QueueRunner, RunError};
 use super::execution::StartGuard;
 use super::supervise::{record, supervise};
 use crate::jobs::dispatch::ClaimedJob;
 use crate::process::claim_pacing::IDLE_POLL_INTERVAL;
+use crate::process::database_errors::RETRY_BACKOFF;
 
 /// How long one request waits for jobs. Each new request tells operators that the worker is alive.
 const CLAIM_WAIT: Duration = Duration::from_secs(30);
