@@ -9,13 +9,13 @@ use outbox_store::{Address, Database, Store, StoreError};
 use serde::{Deserialize, Serialize};
 use sqlx::Connection;
 
+use crate::connection::options::PostgresOptions;
 use crate::connection::password::PasswordCache;
 use crate::connection::pool_size::ConnectionLimits;
 use crate::connection::server::Server;
 use crate::connection::url;
 use crate::error::store_error;
 use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
-use crate::options::PostgresOptions;
 use crate::sql::Schema;
 use crate::store::PostgresStore;
 

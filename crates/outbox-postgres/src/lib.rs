@@ -19,7 +19,6 @@ mod extended_config;
 mod jobs;
 mod limits;
 mod migrations;
-mod options;
 mod routing;
 mod schedules;
 mod settle;
@@ -31,9 +30,9 @@ mod sweep;
 mod wire;
 
 pub use config::{Config, Pooler, WakeUp};
+pub use connection::options::PostgresOptions;
 pub use error::store_error;
 #[doc(hidden)]
 pub use extended_config::ExtendedConfig;
 pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
-pub use options::PostgresOptions;
 pub use store::PostgresStore;

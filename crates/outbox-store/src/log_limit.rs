@@ -1,6 +1,8 @@
 //! Limits how often a recurring problem is logged.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -35,11 +37,11 @@ impl LogLimit {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_message_is_due_again_after_the_interval_or_a_reset() {
-        let (mut limit, interval) = (LogLimit::default(), Duration::from_millis(1));
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_due_again_after_the_interval_or_a_reset() {
+        let (mut limit, interval) = (LogLimit::default(), Duration::from_secs(1));
         assert!(!limit.reset() && limit.is_due() && !limit.is_due());
-        std::thread::sleep(interval);
+        tokio::time::advance(interval).await;
         assert!(!limit.is_due() && limit.is_due_every(interval));
         assert!(limit.reset() && limit.is_due());
     }

@@ -6,7 +6,7 @@ use outbox_store::Refused;
 use sqlx::ConnectOptions;
 use sqlx::postgres::PgSslMode;
 
-use crate::options::PostgresOptions;
+use super::options::PostgresOptions;
 
 impl PostgresOptions {
     /// Checks the certificate and key files given in the URL. A connection attempt would also fail on a bad

@@ -3,6 +3,7 @@
 pub(crate) mod cancel;
 mod certificates;
 pub(crate) mod idle_connections;
+pub(crate) mod options;
 pub(crate) mod password;
 pub(crate) mod pool;
 pub(crate) mod pool_size;

@@ -11,9 +11,9 @@ use sqlx::postgres::{PgListener, PgPoolOptions, PgRow};
 use sqlx::{ConnectOptions, PgConnection, Row, raw_sql};
 use tokio::time::timeout;
 
+use super::options::PostgresOptions;
 use super::password::PasswordCache;
 use crate::error::{connect_error, fetched_password_error, timed_out};
-use crate::options::PostgresOptions;
 
 /// The timeout for opening a connection, including the TCP and TLS handshakes and authentication.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::StoreError;
+use outbox_store::{LogLimit, StoreError};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Postgres, Row, raw_sql};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -79,7 +79,7 @@ impl Migrator {
 
     /// Begins a transaction and takes the migration lock, so that only one process migrates at a time.
     async fn begin(&self, connection: &mut PgConnection) -> Result<(), StoreError> {
-        let mut reported = Instant::now();
+        let (started_at, mut log_limit) = (Instant::now(), LogLimit::default());
         loop {
             self.bounded(self.execute(connection, "begin")).await?;
             if self.value(connection, include_str!("../sql/migrations/migrations_lock.sql")).await? {
@@ -87,9 +87,8 @@ impl Migrator {
             }
             // If the other process's index build has seen this attempt's snapshot, it waits for this transaction to end.
             self.bounded(self.execute(connection, "rollback")).await?;
-            if reported.elapsed() > REPORT_INTERVAL {
+            if started_at.elapsed() > REPORT_INTERVAL && log_limit.is_due_every(REPORT_INTERVAL) {
                 tracing::warn!("waiting for another process to finish migrating");
-                reported = Instant::now();
             }
             sleep(LOCK_POLL_INTERVAL).await;
         }

@@ -114,11 +114,11 @@ impl SnoozeLog {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_warning_counts_the_events_snoozed_since_the_last_one() {
+    #[tokio::test(start_paused = true)]
+    async fn snoozed_events_are_logged_once_a_minute() {
         let mut snooze_log = SnoozeLog::default();
         assert_eq!([snooze_log.add(2), snooze_log.add(3), snooze_log.add(4)], [Some(2), None, None]);
-        snooze_log.limit.reset();
+        tokio::time::advance(std::time::Duration::from_mins(1)).await;
         assert_eq!(snooze_log.add(1), Some(8));
     }
 }

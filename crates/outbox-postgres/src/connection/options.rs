@@ -54,7 +54,7 @@ impl PostgresOptions {
     /// # Errors
     /// Returns [`StoreError::Unfit`] if the URL is invalid.
     pub fn from_url_with_remarks(url: &str) -> Result<(Self, Vec<String>), StoreError> {
-        let (connect, remarks) = crate::connection::url::read(url).map_err(|error| {
+        let (connect, remarks) = super::url::read(url).map_err(|error| {
             StoreError::Unfit(format!(
                 "not a PostgreSQL URL ({error}); expected the form \
                  postgres://user:password@host:5432/database"
