@@ -20,7 +20,7 @@ begin
   end loop;
   if p_cursor.seq_from - v_scan_from > 4 * p_plan.batch_size then return null; end if;
 
-  -- Reading all blocks is faster than looking each key up, as `outbox-bench blocked` shows.
+  -- Looking each key up instead would add a sixth to the CPU time of a drain beside a blocked key, as in `outbox-bench blocked`.
   with blocks as materialized (
     select aggregate_type, aggregate_id, released from {schema}.outbox_blocked_keys
     where queue = p_queue and no > 0 and no >= p_cursor.block_from order by no limit c_max_blocks + 1),

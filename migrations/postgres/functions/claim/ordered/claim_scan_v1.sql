@@ -29,6 +29,7 @@ create or replace function {schema}.outbox_claim_scan_v1(
   returns record language plpgsql
 as $outbox$
 declare
+  c_max_blocks constant int := 2000;
   -- These values are read for every row, and a variable is faster to read than a record's field.
   v_is_jobs boolean := p_plan.is_jobs;
   v_spreads boolean := p_plan.spreads;
@@ -65,6 +66,11 @@ begin
   walked_keys as materialized (
     select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_in_flight, p_walk.key_waits)
       walked(key_type, key_id, is_in_flight, has_waiting_followers)),
+  -- A queue of events usually has few blocks. Listing them spares the other keys a lookup, which would add two page reads to each of
+  -- their rows, as tests/tests/store/blocked.rs measures. A job queue has a block for every running job, and small batches.
+  blocked_keys as materialized (
+    select aggregate_type, aggregate_id from {schema}.outbox_blocked_keys
+    where not v_is_jobs and queue = p_queue and no > 0 and no >= p_cursor.block_from order by no limit c_max_blocks + 1),
   -- A manual change parks a row even if earlier rows of its key are still ready. The row waits until those are parked too.
   overtaking_followers as materialized (
     select seq from (
@@ -106,7 +112,10 @@ begin
       is_low_priority or (key_type, key_id) in (select key_type, key_id from candidates where is_low_priority) as goes_last,
       due_at, block.hold_after, block.follow_from, key_type, key_id
     from candidates candidate
-    left join {schema}.outbox_claim_find_block_v1(p_queue, key_type, key_id, p_cursor.block_from, v_is_jobs) block on true
+    left join lateral (
+      select * from {schema}.outbox_claim_find_block_v1(p_queue, key_type, key_id, p_cursor.block_from, v_is_jobs)
+      where v_is_jobs or (select count(*) > c_max_blocks from blocked_keys) or (key_type, key_id) in (select * from blocked_keys)
+      offset 0) block on true -- OFFSET makes the condition apply before the lookup.
     where status = 'PENDING'),
 
   -- 4. Fill the batch. The kind of row whose turn it is gets the first half, but only with the first claimable row of each
