@@ -134,3 +134,16 @@ async fn other_keys_keep_the_fast_path_beside_a_blocked_key() {
     insert(h, &[row("B", "B2")]).await;
     assert_eq!(relay.drain().await, ["B2"]);
 }
+
+/// A claim lists only the first 2,000 blocks of a queue.
+#[tokio::test]
+async fn the_last_of_very_many_blocks_holds_its_key() {
+    let h = &PostgresHarness::new(shared()).await;
+    let mut relay = Relay::new(h, 3000).await;
+    insert(h, &Vec::from_iter((0..2100).map(|n| row(&n.to_string(), "first")))).await;
+    let claim = relay.rows().await;
+    relay.settle_all(&claim, retry()).await;
+    let last = h.texts("SELECT aggregate_id FROM outbox_blocked_keys ORDER BY no DESC LIMIT 1").await;
+    insert(h, &[row(&last[0], "follower"), row("B", "B1")]).await;
+    assert_eq!(relay.drain().await, ["B1"]);
+}

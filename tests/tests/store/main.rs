@@ -32,6 +32,7 @@ mod postgres;
 mod processed;
 mod protocol;
 mod released;
+mod released_claims;
 mod repairs;
 mod retention;
 mod reused_ids;
