@@ -1,6 +1,6 @@
 //! The PostgreSQL implementation of the outbox relay's [`Store`](outbox_store::Store).
 //!
-//! Claiming a batch takes one autocommit statement, and settling it takes another. The rows are
+//! Claiming a batch takes one autocommit statement, and settling it takes another. The rows of a large claim are
 //! read in between. Each statement calls a database function. The migrations install these functions. The function
 //! names include a version, so that old and new relays can run side by side.
 //! `docs/internals/claim-protocol.md` describes the protocol.

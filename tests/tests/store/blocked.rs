@@ -147,3 +147,17 @@ async fn the_last_of_very_many_blocks_holds_its_key() {
     insert(h, &[row(&last[0], "follower"), row("B", "B1")]).await;
     assert_eq!(relay.drain().await, ["B1"]);
 }
+
+/// The cursor for blocks cannot pass the oldest block.
+#[tokio::test]
+async fn a_key_that_stays_blocked_gets_a_new_number() {
+    let h = &PostgresHarness::new(shared()).await;
+    let mut relay = Relay::new(h, 10).await;
+    insert(h, &[row("A", "A1")]).await;
+    let claim = relay.expect(&["A1"]).await;
+    relay.settle_all(&claim, retry()).await;
+    h.sql("SELECT setval('outbox_blocked_keys_no_seq', 1000)").await;
+    insert(h, &[row("A", "A2")]).await;
+    relay.expect_nothing().await;
+    assert_eq!(h.texts("SELECT no::text FROM outbox_blocked_keys").await, ["1001"]);
+}

@@ -96,8 +96,8 @@ pub(crate) struct ClaimResponse {
     pub(crate) nothing: Option<Claimed>,
     pub(crate) token: i64,
     pub(crate) outcome: PgRow,
-    /// The jobs that `outbox_take_jobs_v1` returns after the outcome.
-    pub(crate) jobs: Vec<PgRow>,
+    /// The claimed events or jobs, if they were small enough to be returned with the outcome.
+    pub(crate) events: Vec<PgRow>,
     sent_at: Instant,
 }
 
@@ -169,7 +169,7 @@ impl PostgresClaimer {
             shared.register_queues(&[&self.policy.name]).await?;
         }
         let nothing = self.apply_outcome(&outcome, full, sent_at.elapsed()).map_err(store_error)?;
-        Ok(Some(ClaimResponse { nothing, token, outcome, jobs: rows.collect(), sent_at }))
+        Ok(Some(ClaimResponse { nothing, token, outcome, events: rows.collect(), sent_at }))
     }
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
@@ -348,13 +348,16 @@ impl Claimer for PostgresClaimer {
         }
         let sql = self.shared.statements.claim.clone();
         let response = self.run(sql, self.policy.batch, limits, |query| query).await?;
-        let response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
+        let mut response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
         if let Some(reason) = response.nothing {
             return Ok(reason);
         }
-        let read = read_claim::events(&self.shared, &self.policy, response.token, &response.outcome);
-        let Some(events) = read.await? else { return Ok(Claimed::Busy) };
-        let mut claim = decode_claim(&response, events, self.policy.ordering).map_err(store_error)?;
+        if response.events.is_empty() {
+            let read = read_claim::events(&self.shared, &self.policy, response.token, &response.outcome);
+            let Some(events) = read.await? else { return Ok(Claimed::Busy) };
+            response.events = events;
+        }
+        let mut claim = decode_claim(response, self.policy.ordering).map_err(store_error)?;
         if !self.shared.quick.is_utf8() {
             claim.events.iter_mut().for_each(reject_escaped);
         }
@@ -453,12 +456,8 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-fn decode_claim(
-    response: &ClaimResponse,
-    events: Vec<PgRow>,
-    ordering: Ordering,
-) -> Result<Claim, sqlx::Error> {
-    let &ClaimResponse { token, ref outcome, sent_at, .. } = response;
+fn decode_claim(response: ClaimResponse, ordering: Ordering) -> Result<Claim, sqlx::Error> {
+    let ClaimResponse { token, outcome, events, sent_at, .. } = response;
     // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
     let mut events = events.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
     // Sort on the client, because sorting on the server would copy every payload again.
@@ -468,7 +467,7 @@ fn decode_claim(
     Ok(Claim {
         token,
         events: events.into_iter().map(|(_, event)| event).collect(),
-        claimed_at: wire::time_at(outcome, "made_at")?,
+        claimed_at: wire::time_at(&outcome, "made_at")?,
         sent_at,
         more: outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(false),
         block_from: outcome.try_get("next_block_from")?,

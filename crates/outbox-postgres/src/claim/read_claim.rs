@@ -1,4 +1,4 @@
-//! Reads the rows of a claim after it has committed, so that no lock is held while their payloads are sent.
+//! Reads the rows of a claim after it has committed, so that no lock is held while a large result is sent.
 //!
 //! See "Reading the claimed rows" in `docs/internals/claim-protocol.md`.
 

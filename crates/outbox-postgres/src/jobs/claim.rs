@@ -104,14 +104,14 @@ impl PostgresJobClaimer {
     }
 
     async fn read_taken(&self, response: ClaimResponse) -> Result<JobsClaimed, StoreError> {
-        let ClaimResponse { nothing, token, outcome, jobs, .. } = response;
+        let ClaimResponse { nothing, token, outcome, events, .. } = response;
         if let Some(reason) = nothing {
             return Ok(self.nothing(reason));
         }
         let made_at = time_at(&outcome, "made_at").map_err(store_error)?;
         let waited = |_, event: &Event| (made_at - event.created_at).try_into().ok();
-        if !jobs.is_empty() {
-            return self.decode(&jobs, waited);
+        if !events.is_empty() {
+            return self.decode(&events, waited);
         }
         let count: i32 = outcome.try_get("job_count").map_err(store_error)?;
         self.read(&Vec::from_iter(token + 1..=token + i64::from(count)), waited).await

@@ -1,5 +1,5 @@
 -- The general claim: claims a batch of events, or selects jobs, from an ordered or unordered queue. README.md in this folder
--- defines the terms. The result is always one row. The caller reads events with outbox_read_claim_v1 after the commit, and passes
+-- defines the terms. The result is always one row. The caller reads events with outbox_read_claim_v1, and passes
 -- jobs to outbox_lease_jobs_v2 in the same transaction.
 create or replace function {schema}.outbox_claim_v3(
     p_queue text,

@@ -41,7 +41,7 @@ begin
 
   -- 2. Scan. The general path also parks the rows that have to wait.
   if not p_is_jobs and not p_cursor.is_full_scan and p_cursor.seq_from > 0 then
-    v_scan := {schema}.outbox_claim_fast_path_v1(p_queue, v_plan, p_cursor);
+    v_scan := {schema}.outbox_claim_fast_path_v1(p_queue, v_plan, p_cursor, v_first_block_no is not null);
   end if;
   if v_scan is null then
     if v_plan.turn = 'due' then
