@@ -7,11 +7,9 @@ create or replace function {schema}.outbox_claim_fast_path_v1(p_queue text, p_pl
   returns record language plpgsql
 as $outbox$
 declare
-  c_max_blocks constant int := 2000;
   v_scan_from bigint := p_cursor.seq_from;
   v_scan_due_from timestamptz := p_cursor.due_from;
-  v_blocked_types text[];
-  v_blocked_ids text[];
+  v_blocks {schema}.outbox_blocked_keys[];
   v_scan record;
 begin
   -- Start where any watched transaction may have rows, whether or not it has ended. That is correct for every snapshot,
@@ -22,14 +20,9 @@ begin
   end loop;
   if p_cursor.seq_from - v_scan_from > 4 * p_plan.batch_size then return null; end if;
 
-  -- Looking each key up instead would add a sixth to the CPU time of a drain beside a blocked key, as in `outbox-bench blocked`.
   if p_has_blocks then
-    select array_agg(aggregate_type), array_agg(aggregate_id) into v_blocked_types, v_blocked_ids
-    from (
-      select aggregate_type, aggregate_id, released from {schema}.outbox_blocked_keys
-      where queue = p_queue and no > 0 and no >= p_cursor.block_from order by no limit c_max_blocks + 1) blocks
-    having count(*) <= c_max_blocks and not bool_or(released);
-    if not found then return null; end if;
+    v_blocks := {schema}.outbox_claim_list_blocks_v1(p_queue, p_cursor.block_from);
+    if v_blocks is null or exists (select from unnest(v_blocks) where released) then return null; end if;
   end if;
 
   -- EXISTS would drop the ORDER BY, and could then read all parked rows through the index outbox_parked.
@@ -79,7 +72,7 @@ begin
   where has_only_ready_rows and batch_fits
     -- IS TRUE makes this a hash lookup instead of a join.
     and (not p_has_blocks or not exists (
-      select from ready where ((key_type, key_id) in (select unnest(v_blocked_types), unnest(v_blocked_ids))) is true))
+      select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from unnest(v_blocks))) is true))
     and (ready_count < p_plan.fast_window_rows
       -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
       or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);

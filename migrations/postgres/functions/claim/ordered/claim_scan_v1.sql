@@ -29,13 +29,15 @@ create or replace function {schema}.outbox_claim_scan_v1(
   returns record language plpgsql
 as $outbox$
 declare
-  c_max_blocks constant int := 2000;
   -- These values are read for every row, and a variable is faster to read than a record's field.
   v_is_jobs boolean := p_plan.is_jobs;
   v_spreads boolean := p_plan.spreads;
   v_max_rows int := p_plan.max_rows;
   v_max_weight int := p_plan.batch_size;
   v_max_bytes bigint := p_plan.max_bytes;
+  -- Without a list, each row's block is looked up. A job queue has a block for every running job, and so usually more than candidates.
+  v_blocks {schema}.outbox_blocked_keys[] := case when not v_is_jobs
+    then {schema}.outbox_claim_list_blocks_v1(p_queue, p_cursor.block_from) end;
   v_scan record;
 begin
   -- 1. Read the candidates.
@@ -66,11 +68,6 @@ begin
   walked_keys as materialized (
     select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_in_flight, p_walk.key_waits)
       walked(key_type, key_id, is_in_flight, has_waiting_followers)),
-  -- A queue of events usually has few blocks. Listing them spares the other keys a lookup, which would add two page reads to each of
-  -- their rows, as tests/tests/store/blocked.rs measures. A job queue has a block for every running job, and small batches.
-  blocked_keys as materialized (
-    select aggregate_type, aggregate_id from {schema}.outbox_blocked_keys
-    where not v_is_jobs and queue = p_queue and no > 0 and no >= p_cursor.block_from order by no limit c_max_blocks + 1),
   -- A manual change parks a row even if earlier rows of its key are still ready. The row waits until those are parked too.
   overtaking_followers as materialized (
     select seq from (
@@ -112,10 +109,14 @@ begin
       is_low_priority or (key_type, key_id) in (select key_type, key_id from candidates where is_low_priority) as goes_last,
       due_at, block.hold_after, block.follow_from, key_type, key_id
     from candidates candidate
+    left join unnest(v_blocks) listed on listed.aggregate_type = key_type and listed.aggregate_id = key_id
     left join lateral (
       select * from {schema}.outbox_claim_find_block_v1(p_queue, key_type, key_id, p_cursor.block_from, v_is_jobs)
-      where v_is_jobs or (select count(*) > c_max_blocks from blocked_keys) or (key_type, key_id) in (select * from blocked_keys)
-      offset 0) block on true -- OFFSET makes the condition apply before the lookup.
+      where v_blocks is null offset 0) looked_up on true -- OFFSET makes the condition apply before the lookup.
+    cross join lateral (
+      select coalesce(listed.hold_after, looked_up.hold_after) as hold_after,
+        coalesce(listed.follow_from, looked_up.follow_from) as follow_from,
+        coalesce(listed.released, looked_up.released) as released, looked_up.is_running) block
     where status = 'PENDING'),
 
   -- 4. Fill the batch. The kind of row whose turn it is gets the first half, but only with the first claimable row of each
