@@ -45,7 +45,7 @@
 //!
 //! A backlog of invalid events must not look like an outage. Once ten `Content` or `Access` errors have been
 //! attributed to individual messages, further errors of those kinds are `Attempt` instead of `Sink`. The
-//! table applies again once a batch succeeds, or one minute after an error was last attributed to a message.
+//! table applies again once a later batch succeeds, or one minute after an error was last attributed to a message.
 
 mod rules;
 pub(crate) mod shared_checks;
@@ -295,7 +295,8 @@ impl Classifier {
             .zip(evidence)
             .map(|((message, report), evidence)| self.classify_one(message, report, evidence, is_confined))
             .collect();
-        if is_successful_batch(&findings) {
+        // Batches overlap, so this one may have been sent before the last invalid message.
+        if is_successful_batch(&findings) && self.accepted > self.last_invalid_at {
             self.invalid_count = 0;
         }
         if !findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {

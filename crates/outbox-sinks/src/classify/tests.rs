@@ -359,6 +359,21 @@ fn a_backlog_of_invalid_events_uses_up_attempts() {
 }
 
 #[test]
+fn a_batch_that_was_sent_before_a_series_of_invalid_events_does_not_end_it() {
+    let mut scenario = Scenario::new();
+    let invalid = (1..=12).map(|n| format!("u{n} ")).collect::<String>();
+    scenario.batch(&invalid);
+    scenario.batch("+");
+    let slow_batch_sent_at = scenario.now;
+    scenario.wait(1);
+    assert_eq!(scenario.batch(&invalid), "a".repeat(12));
+    let now = std::mem::replace(&mut scenario.now, slow_batch_sent_at);
+    scenario.batch("+");
+    scenario.now = now;
+    assert_eq!(scenario.batch(&invalid), "a".repeat(12));
+}
+
+#[test]
 fn a_second_outage_after_a_short_recovery_creates_no_dead_letters() {
     let mut scenario = Scenario::new();
     let left_over = (1..=20).map(|n| format!("c{n} ")).collect::<String>();
