@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
@@ -320,8 +320,15 @@ async fn hundreds_of_bad_events_do_not_keep_the_good_ones_waiting() -> Result<()
         fixture.enqueue((0..100).map(|n| order(&format!("good{n}"), n)).collect()).await?;
         let _relay = fixture.relay("relay")?;
         fixture.until(PUBLISHED, 100, TIMEOUT).await?;
+        // Rejections after the last success look like an outage, so valid events have to keep arriving.
         let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id LIKE 'bad%'";
-        fixture.until(failed, 600, TIMEOUT).await?;
+        let (began, mut valid_events) = (Instant::now(), 100);
+        while let count @ ..600 = fixture.number(failed).await? {
+            ensure!(began.elapsed() < TIMEOUT, "{engine:?}: only {count} events became dead letters");
+            fixture.enqueue(vec![order("good", 0)]).await?;
+            valid_events += 1;
+            fixture.until(PUBLISHED, valid_events, TIMEOUT).await?;
+        }
     }
     Ok(())
 }
