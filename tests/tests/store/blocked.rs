@@ -135,7 +135,7 @@ async fn other_keys_keep_the_fast_path_beside_a_blocked_key() {
     assert_eq!(relay.drain().await, ["B2"]);
 }
 
-/// A claim lists only the first 2,000 blocks of a queue.
+/// With more than 2,000 blocks, a claim looks up each key's block instead of listing them.
 #[tokio::test]
 async fn the_last_of_very_many_blocks_holds_its_key() {
     let h = &PostgresHarness::new(shared()).await;

@@ -34,7 +34,7 @@ create or replace function {schema}.outbox_claim_v3(
     out more boolean,         -- Rows: whether further rows may be claimable, or NULL if that is not known.
     out missed bigint,        -- Rows: how many rows a safety scan found before the cursor.
     out next_due_us bigint,   -- Empty: the time until the next row is due, or NULL if outbox_next_due_us_v1 finds none.
-    out limit_wait_us bigint, -- Limited: the time until the rate limit admits rows.
+    out limit_wait_us bigint, -- Limited: the time until the rate limit admits rows, or 0 at max_in_flight.
     -- The new cursor. After Paused, Unknown and most cases of Busy, all of these are NULL, and the caller keeps its own.
     out next_epoch text, out next_from bigint, out next_due_from timestamptz, out next_block_from bigint,
     out next_retry_from timestamptz, out next_watch xid8[], out next_watch_from bigint[], out next_watch_due_from timestamptz[],

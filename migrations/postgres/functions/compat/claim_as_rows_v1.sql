@@ -1,6 +1,7 @@
 -- Internal. Calls outbox_claim_v3 for the processes of releases up to 5e9f2d13, and translates their conventions:
 --
--- * A NULL p_lease_ms selects jobs, p_token % 3 is the turn, and p_window is p_limit plus the previous held_rows.
+-- * A NULL p_lease_ms selects jobs, and p_window is p_limit plus the previous held_rows.
+-- * p_token % 3 is the turn. Every second turn of due rows becomes the turn `retry`.
 -- * The first row has the outcome, in which Held with a next_due_us stands for Limited. One row follows for each event or job.
 -- * With the setting outbox.reads_after_commit, one row replaces more than 16 events. Its event_payload_bytes are their locations.
 create or replace function {schema}.outbox_claim_as_rows_v1(

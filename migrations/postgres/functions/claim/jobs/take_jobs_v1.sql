@@ -12,7 +12,7 @@
 --   Rows      job_count jobs were leased, with the tokens from p_token + 1. If the jobs follow, the commit is durable. Otherwise
 --             the caller must read them with outbox_read_jobs_v1, which waits for the flush.
 --   Empty     There is nothing to claim. The next job is due after next_due_us.
---   Limited   The queue's limits admit nothing. The rate limit admits jobs again after limit_wait_us.
+--   Limited   The queue's limits admit nothing. The rate limit admits jobs again after limit_wait_us, which is 0 at max_in_flight.
 --   Declined  The general claim is needed. The caller keeps its cursor.
 create or replace function {schema}.outbox_take_jobs_v1(
     p_queue text, p_token bigint, p_relay text, p_policy text, p_ordered boolean, p_keep boolean, p_workers text[],

@@ -14,7 +14,7 @@ declare
 begin
   loop
     v_walk := {schema}.outbox_claim_walk_v1(p_queue, p_plan, p_cursor, p_has_blocks, p_failed_blocks);
-    v_scan := {schema}.outbox_claim_scan_v1(p_queue, p_plan, p_cursor, v_walk, p_retries,
+    v_scan := {schema}.outbox_claim_scan_v1(p_queue, p_plan, p_cursor, p_has_blocks, v_walk, p_retries,
       p_followers_go_last => v_has_grown and not p_plan.spreads);
     if v_scan.is_stale then return v_scan; end if;
 

@@ -25,7 +25,7 @@
 --
 -- The rules use IN and NOT IN, which become hash lookups. Joins would be planned for few rows, as nested loops.
 create or replace function {schema}.outbox_claim_scan_v1(
-    p_queue text, p_plan record, p_cursor record, p_walk record, p_retries tid[], p_followers_go_last boolean)
+    p_queue text, p_plan record, p_cursor record, p_has_blocks boolean, p_walk record, p_retries tid[], p_followers_go_last boolean)
   returns record language plpgsql
 as $outbox$
 declare
@@ -35,9 +35,10 @@ declare
   v_max_rows int := p_plan.max_rows;
   v_max_weight int := p_plan.batch_size;
   v_max_bytes bigint := p_plan.max_bytes;
-  -- Without a list, each row's block is looked up. A job queue has a block for every running job, and so usually more than candidates.
-  v_blocks {schema}.outbox_blocked_keys[] := case when not v_is_jobs
-    then {schema}.outbox_claim_list_blocks_v1(p_queue, p_cursor.block_from) end;
+  -- Without a list, each row's block is looked up. A job queue has a block for every running job with a key, and so usually
+  -- more blocks than candidates.
+  v_blocks {schema}.outbox_blocked_keys[] := case when not p_has_blocks then '{}'
+    when not v_is_jobs then {schema}.outbox_claim_list_blocks_v1(p_queue, p_cursor.block_from) end;
   v_scan record;
 begin
   -- 1. Read the candidates.
