@@ -289,6 +289,8 @@ impl Classifier {
         self.shared_checks.record(reports.iter());
         let is_confined = facts.has_many_destinations && recent.destinations.len() <= FEW;
         self.remember_accepted(batch.iter().zip(&reports).filter(|(_, report)| report.seen.is_accepted()));
+        let last_sent =
+            reports.iter().filter(|report| report.seen.is_accepted()).map(|report| report.sent).max();
         let findings: Vec<Finding> = batch
             .iter()
             .zip(reports)
@@ -296,7 +298,7 @@ impl Classifier {
             .map(|((message, report), evidence)| self.classify_one(message, report, evidence, is_confined))
             .collect();
         // Batches overlap, so this one may have been sent before the last invalid message.
-        if is_successful_batch(&findings) && self.accepted > self.last_invalid_at {
+        if is_successful_batch(&findings) && last_sent > self.last_invalid_at {
             self.invalid_count = 0;
         }
         if !findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {
@@ -460,7 +462,7 @@ impl Classifier {
         };
         if others_accepted && may_be_message_specific(about) && fault != FailureClass::Nobody {
             self.invalid_count += 1;
-            self.last_invalid_at = Some(report.sent);
+            self.last_invalid_at = self.last_invalid_at.max(Some(report.sent));
         }
         let send_error = send_error.with_hint(fault);
         let accepted = self.last_accepted((report.place, destination(message, report.place)));

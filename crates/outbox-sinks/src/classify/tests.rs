@@ -366,11 +366,11 @@ fn a_batch_that_was_sent_before_a_series_of_invalid_events_does_not_end_it() {
     scenario.batch("+");
     let slow_batch_sent_at = scenario.now;
     scenario.wait(1);
-    assert_eq!(scenario.batch(&invalid), "a".repeat(12));
+    assert_eq!(scenario.batch(&format!("{invalid} +")), "a".repeat(12) + "+");
     let now = std::mem::replace(&mut scenario.now, slow_batch_sent_at);
     scenario.batch("+");
     scenario.now = now;
-    assert_eq!(scenario.batch(&invalid), "a".repeat(12));
+    assert_eq!(scenario.batch(&"u ".repeat(12)), "a".repeat(12));
 }
 
 #[test]
