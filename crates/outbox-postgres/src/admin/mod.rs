@@ -43,7 +43,7 @@ impl AdminStore for PostgresStore {
         let shared = &self.shared;
         if !filter.ids.is_empty() {
             let mut events = by_id(shared, &filter.ids).await?;
-            events.retain(|event| filter.fits(event));
+            events.retain(|event| filter.fits_ignoring_ids(event));
             return Ok(FoundEvents::of(events, limit, true));
         }
         if matches_nothing(filter) {
@@ -76,7 +76,11 @@ impl AdminStore for PostgresStore {
         let shared = &self.shared;
         if !filter.ids.is_empty() {
             let events = by_id(shared, &filter.ids).await?;
-            return Ok(events.into_iter().filter(|event| filter.fits(event)).map(|event| event.id).collect());
+            return Ok(events
+                .into_iter()
+                .filter(|event| filter.fits_ignoring_ids(event))
+                .map(|event| event.id)
+                .collect());
         }
         if matches_nothing(filter) {
             return Ok(Vec::new());

@@ -144,6 +144,19 @@ fn failed_events_are_listed_retried_and_discarded() {
 }
 
 #[test]
+fn a_filtered_list_has_the_newest_of_very_many_failed_events() {
+    let sandbox = Sandbox::migrated();
+    sandbox.sql(
+        "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 25000) \
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type) SELECT 'Order', n, 'Paid' FROM numbers; \
+         UPDATE outbox_tasks SET status = 'FAILED', failed_at = seq, settled_at = seq",
+    );
+    let listed = sandbox.json(&["failed", "list", "--type", "Paid", "--limit", "50"]);
+    let seqs = listed.as_array().unwrap().iter().map(|event| event["seq"].as_i64().unwrap());
+    assert_eq!(Vec::from_iter(seqs), Vec::from_iter((24_951..=25_000).rev()));
+}
+
+#[test]
 fn a_discarded_event_is_gone_from_the_list() {
     let sandbox = with_a_failed_event();
     assert_eq!(sandbox.run(&["failed", "discard", "--queue", "default"]).success(), "Discarded 1 event\n");

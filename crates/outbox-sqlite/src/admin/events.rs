@@ -59,7 +59,7 @@ fn search<T>(
         for id in &filter.ids {
             let mut rows = statement.query([id.to_string()])?;
             if let Some(row) = rows.next()?
-                && filter.fits(&stored_event(row)?)
+                && filter.fits_ignoring_ids(&stored_event(row)?)
             {
                 found.push(read(row)?);
             }

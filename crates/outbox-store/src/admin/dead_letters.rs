@@ -8,11 +8,14 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::{AdminStore, Change, EventFilter, EventState, StoreError, StoredEvent};
+use crate::{AdminStore, Change, EventFilter, EventState, FoundEvents, StoreError, StoredEvent};
 
 /// The number of dead letters changed per transaction. Relays cannot claim events from the affected queues
 /// until the transaction ends.
 const CHANGE_BATCH_SIZE: usize = 500;
+
+/// The number of ids per search, which limits the rows that a list holds in memory.
+const LOOKUP_BATCH_SIZE: usize = 10_000;
 
 /// The metadata of a dead letter. It never includes the payload.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -60,11 +63,19 @@ pub(crate) async fn list(
     limit: u32,
 ) -> Result<Vec<FailedEvent>, StoreError> {
     let admin = admin.ok_or_else(|| unsupported("list"))?;
-    let Some(filter) = to_filter(selection) else { return Ok(Vec::new()) };
-    // Scan all dead letters. The index is sorted by key rather than by time, so a partial scan could miss the
-    // newest ones.
-    let found = admin.find(&filter, u32::MAX, limit).await?;
-    Ok(found.events.into_iter().map(to_failed_event).collect())
+    let Some(mut filter) = to_filter(selection) else { return Ok(Vec::new()) };
+    let (mut ids, mut events) = (std::mem::take(&mut filter.ids), Vec::new());
+    loop {
+        filter.ids = ids.split_off(ids.len().saturating_sub(LOOKUP_BATCH_SIZE));
+        // Scan all dead letters. The index is sorted by key rather than by time, so a partial scan could miss the
+        // newest ones.
+        events.extend(admin.find(&filter, u32::MAX, limit).await?.events);
+        events = FoundEvents::of(events, limit, true).events;
+        if ids.is_empty() {
+            break;
+        }
+    }
+    Ok(events.into_iter().map(to_failed_event).collect())
 }
 
 /// Applies `change` to the selected dead letters in `seq` order, and returns how many it changed.

@@ -254,6 +254,13 @@ impl EventFilter {
     /// more than the row.
     #[must_use]
     pub fn fits(&self, event: &StoredEvent) -> bool {
+        (self.ids.is_empty() || self.ids.contains(&event.id)) && self.fits_ignoring_ids(event)
+    }
+
+    /// Works like [`Self::fits`] for an event that was looked up by one of the `ids`, without searching that list again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fits_ignoring_ids(&self, event: &StoredEvent) -> bool {
         let matches =
             |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|wanted| wanted == text);
         let has_error = |wanted: &String| {
@@ -270,8 +277,7 @@ impl EventFilter {
                     .is_some_and(|name| name.to_lowercase().contains(&text.to_lowercase()))
                 || self.id_prefix().is_some_and(|prefix| event.id.to_string().starts_with(&prefix))
         };
-        (self.ids.is_empty() || self.ids.contains(&event.id))
-            && self.text.as_ref().is_none_or(has_text)
+        self.text.as_ref().is_none_or(has_text)
             && self.before.is_none_or(|before| (event.at(), event.seq) < before)
             && matches(&self.queue, &event.queue)
             && matches(&self.event_type, event.event_type.as_deref().unwrap_or_default())
