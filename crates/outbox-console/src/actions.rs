@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::confirm::{ChangeRequest, Params, bad_request, has_shown, params, question};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
+use super::vocabulary::Vocabulary;
 use super::{done, schedule};
 
 /// How long a request waits for its action to be recorded. After that, the audit log is shown instead.
@@ -80,10 +81,12 @@ async fn undo_or_resume(
     let (admin, no) = (console.admin()?, action_number(params)?);
     // The safety checks must not rely on the cached snapshot.
     let view = View::of(&*console.store, console.configured.clone()).await?;
-    let (verb, (plan, warnings)) = match what {
-        "undo" => ("Undo", undo::plan(admin, &view, no, &console.operator()).await?),
-        _ => ("Resume", bulk::plan_resume(admin, &view, &bulk::find(admin, no).await?).await?),
+    let action = bulk::find(admin, no).await?;
+    let (verb, planned) = match what {
+        "undo" => ("Undo", undo::plan(admin, &view, no, &console.operator()).await),
+        _ => ("Resume", bulk::plan_resume(admin, &view, &action).await),
     };
+    let (plan, warnings) = planned.inspect_err(log_failure)?;
     if has_shown(params, &warnings) {
         for warning in warnings {
             tracing::warn!(action = no, warning, "an action can change the delivery order or repeat a job");
@@ -95,7 +98,13 @@ async fn undo_or_resume(
         [("what", what.to_owned()), ("action", no.to_string()), ("warnings", warnings.len().to_string())];
     let button = format!("{verb} action {no}");
     let mut banner = Banner::new("warn", format!("{button}?"), "Read the warnings before you confirm.");
-    banner.lines.extend(warnings);
+    let words = Vocabulary::of_all(&view);
+    banner.lines.extend(warnings.iter().map(|warning| words.reword_warning(warning)));
+    if what == "undo" && action.can_resume {
+        banner
+            .lines
+            .push(format!("Action {no} was unfinished and has been aborted. Going back does not resume it."));
+    }
     let values = context! { fields, button, command, back => done::path(no) };
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     Ok(console.page("confirm.html", "", &command, &banner, failed, values))
@@ -129,17 +138,15 @@ async fn change(console: &ConsoleRequest, params: &Params) -> Result<Response, P
 
 /// Starts an action and redirects to its page. The action continues after the response is sent.
 async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Response, PageError> {
-    let log =
-        |error: &anyhow::Error| tracing::warn!(error = %format!("{error:#}"), "web console action failed");
     let (own, is_resumed) = (console.clone(), matches!(plan, Plan::Resume(_)));
     let started = tokio::spawn(async move {
-        let runner = Runner::start(own.admin()?, plan).await.inspect_err(log)?;
+        let runner = Runner::start(own.admin()?, plan).await.inspect_err(log_failure)?;
         let no = runner.action().no;
         if is_resumed {
             tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
         }
         let run = async move {
-            runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await.inspect_err(log)
+            runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await.inspect_err(log_failure)
         };
         anyhow::Ok((no, tokio::spawn(run)))
     });
@@ -148,4 +155,8 @@ async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Respo
     // The action's page reports the result, including an error.
     let _ = timeout(RESULT_TIMEOUT, run).await;
     Ok(console.redirect(&done::path(no)))
+}
+
+fn log_failure(error: &anyhow::Error) {
+    tracing::warn!(error = %format!("{error:#}"), "web console action failed");
 }

@@ -79,7 +79,8 @@ impl ChangeRequest {
         // Exclude events that arrive while the operator is reading the confirmation page.
         if filter.until.is_none() && filter.ids.is_empty() {
             let now = time::OffsetDateTime::now_utc();
-            filter.until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
+            let until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
+            filter.until = until.filter(|_| filter.since < until);
         }
         let back = match (get("back"), &filter.ids[..]) {
             (back, _) if back.starts_with("/event") => back.to_owned(),

@@ -278,6 +278,10 @@ fn undoing_a_move_warns_about_the_order_and_escapes_the_queue_name() {
     let (_, question) = console.submit("/do", "what=undo&action=1");
     assert_eq!(heading(&question), "Undo action 1?");
     assert!(question.contains("out of order: queue &quot;&lt;b&gt;&quot;"), "{question}");
+    assert!(!question.contains("has been aborted"), "{question}");
+    console.sandbox.sql("UPDATE outbox_actions SET state = 'interrupted', command = 'move'");
+    let (_, question) = console.submit("/do", "what=undo&action=1");
+    assert!(question.contains("Action 1 was unfinished and has been aborted."), "{question}");
     assert_eq!(action_count(&console), 1);
     confirm(&console, &question, "");
     wait_until("the undo", || heading(&console.get("/done/2")) == "Undid action 1: moved 1 event back.");
@@ -334,4 +338,5 @@ fn the_console_rejects_the_same_mistakes_as_the_command_line() {
         assert!(status == 400 && page.contains(error), "{form}: {page}");
     }
     assert_eq!(action_count(&console), 0);
+    assert_eq!(heading(&console.get("/ask?what=retry&since=2999-01-01T00:00:00Z")), "No matching events.");
 }
