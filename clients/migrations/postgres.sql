@@ -53,6 +53,7 @@ declare
     , (43, '0043_no_deferred_blocks', false, 'outbox_queues outbox_claims outbox_blocked_keys', $outbox_sql${include migrations/postgres/0043_no_deferred_blocks.sql}$outbox_sql$)
     , (44, '0044_functions', false, '', null)
     , (45, '0045_functions', false, '', null)
+    , (46, '0046_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
 

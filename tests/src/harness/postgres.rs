@@ -90,6 +90,7 @@ impl SqlHarness for PostgresHarness {
         self.edit("DELETE FROM outbox_tasks").await;
         self.edit("DELETE FROM outbox_claims").await;
         self.edit("DELETE FROM outbox_blocked_keys").await;
+        self.edit("DELETE FROM outbox_changed_keys").await;
         self.edit(RESET_QUEUES).await;
     }
 

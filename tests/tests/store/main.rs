@@ -16,6 +16,7 @@ mod enqueue_function;
 mod enqueue_rusqlite;
 mod enqueue_tokio_postgres;
 mod guide;
+mod hidden_retries;
 mod interference;
 mod job_status;
 mod jobs;

@@ -130,6 +130,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(43, "0043_no_deferred_blocks", breaking: false, locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
     Migration { version: 44, name: "0044_functions", breaking: false, change: Change::Functions },
     Migration { version: 45, name: "0045_functions", breaking: false, change: Change::Functions },
+    Migration { version: 46, name: "0046_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

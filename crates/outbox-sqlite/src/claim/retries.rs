@@ -4,7 +4,8 @@
 //! them. No index separates the two kinds, so each claimer keeps a position, which stops at the first row that it finds.
 //!
 //! If an ordered queue has a backlog of ready rows, the search also finds the delayed rows that precede it, because the delayed
-//! rows that wait for the backlog would hide them too. Unique jobs are left out, because they can be a backlog themselves.
+//! rows that wait for the backlog would hide them too. It leaves out two kinds, which could fill it and so hide a retry: unique
+//! jobs, and delayed rows that may have to wait because their key has one of the first ready rows.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -44,7 +45,7 @@ impl RetrySearch {
     ) -> Result<Vec<Retry>, Error> {
         // A position in the future comes from a clock that was ahead.
         let from = Some(self.from.load(Ordering::Relaxed)).filter(|&from| from <= now).unwrap_or(0);
-        let ready_rows = (policy.ordering == outbox_store::Ordering::Key).then_some(limit);
+        let ready_rows = if policy.ordering == outbox_store::Ordering::Key { limit } else { 0 };
         let mut statement = conn.prepare_cached(include_str!("../sql/claim/due_retries.sql"))?;
         let mut found = statement.query(params![policy.name, from, now, ready_rows])?;
         let (mut retries, mut next_from) = (Vec::new(), now);

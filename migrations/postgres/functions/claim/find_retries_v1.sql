@@ -2,8 +2,8 @@
 -- the order of their times, so a backlog of delayed rows or unique jobs would otherwise hide them.
 --
 -- An ordered claim passes its cursor for ready rows as p_ready_from. If those have a backlog, the search also finds the delayed rows
--- that precede it, because the delayed rows that wait for the backlog would hide them too. Unique jobs are left out, because
--- they can be a backlog themselves.
+-- that precede it, because the delayed rows that wait for the backlog would hide them too. It leaves out two kinds, which could
+-- fill it and so hide a retry: unique jobs, and delayed rows that may have to wait because their key has one of the first ready rows.
 --
 -- No index separates these kinds, so the search keeps a position in the scan cursor, which stops at the first row that it finds.
 -- It starts at the later of p_due_from and p_retry_from, and next_retry_from is the position for the next search. A row that
@@ -19,12 +19,15 @@ declare
   v_from timestamptz := greatest(p_due_from, case when p_retry_from <= now() then p_retry_from end);
 begin
   -- The page is read only as far as it is needed.
-  with page as materialized (
+  with first_ready as materialized (
+    select seq, aggregate_type, aggregate_id from {schema}.outbox_tasks
+    where queue = p_queue and seq >= p_ready_from and settled_at is null and available_at is null
+    order by seq limit p_limit),
+  page as materialized (
     select ctid as row_location, available_at,
-      status = 'PENDING' and (last_error is not null or aggregate_type <> 'outbox-unique' and seq <= (
-        select seq from {schema}.outbox_tasks
-        where queue = p_queue and seq >= p_ready_from and settled_at is null and available_at is null
-        order by seq offset p_limit - 1 limit 1)) as is_wanted
+      status = 'PENDING' and (last_error is not null
+        or aggregate_type <> 'outbox-unique' and seq <= (select max(seq) from first_ready having count(*) = p_limit)
+          and (aggregate_type, aggregate_id) not in (select aggregate_type, aggregate_id from first_ready)) as is_wanted
     from {schema}.outbox_tasks
     where queue = p_queue and settled_at is null and available_at < 'infinity' and available_at >= v_from and available_at <= now()
     order by available_at, seq limit c_max_rows)
