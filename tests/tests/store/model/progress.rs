@@ -1,6 +1,7 @@
 //! Checks that a queue keeps moving once the random faults have ended, although some of its rows always fail.
 //!
 //! - A kind of row (new, due or parked) that has a claimable row gets one within [`MAX_CLAIMS_PER_TURN`] claims.
+//!   This excludes the first claim, and the due rows that "Turns" in docs/internals/claim-protocol.md allows to stay hidden.
 //! - Every row that does not fail is delivered within [`MAX_CLAIMS_PER_ROW`] claims per row in the queue, unless an
 //!   earlier row of its key still waits.
 
