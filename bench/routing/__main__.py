@@ -27,12 +27,16 @@ def variants(setup: Setup, options: argparse.Namespace) -> Variants:
         "one queue": partial(measure.drain, setup, ONE_QUEUE, rows_per_event=1),
         "fan-out": partial(measure.drain, setup, TWO_TARGETS, rows_per_event=3),
     }
+    backlogs: Variants = {"backlog": partial(measure.backlog, setup, options.endpoints)}
     if options.other_relay:
         other = replace(setup, binary=options.other_relay.resolve())
+        backlogs["other relay"] = partial(measure.backlog, other, options.endpoints)
         drains["one queue, other relay"] = partial(measure.drain, other, ONE_QUEUE, rows_per_event=1)
     benchmarks: dict[str, Variants] = {
         "drain": drains,
         "isolation": {name: partial(measure.isolation, setup, kinds) for name, kinds in faults.items()},
+        "burst": {f"{count:,} events": partial(measure.burst, setup, count) for count in (3000, 100_000)},
+        "backlog": backlogs,
         "dead": {"100 dead endpoints": partial(measure.dead, setup, options.minutes)},
         "hosts": {name: partial(measure.hosts, setup, faults[name]) for name in list(faults)[:2]},
         "tenants": {f"{count:,} others": partial(measure.tenants, setup, count) for count in (10, 10_000)},
@@ -64,15 +68,17 @@ def compare(variants: Variants, runs: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.routing", description=__doc__)
-    parser.add_argument("benchmark", choices=["drain", "isolation", "dead", "hosts", "tenants", "beside"])
+    benchmarks = ["drain", "isolation", "burst", "backlog", "dead", "hosts", "tenants", "beside"]
+    parser.add_argument("benchmark", choices=benchmarks)
     parser.add_argument("engine", choices=["postgres", "sqlite"])
     parser.add_argument("--relay", type=Path, default="target/release/outbox", help="default: %(default)s")
-    parser.add_argument("--other-relay", type=Path, help="a second binary for `drain` to compare")
+    parser.add_argument("--other-relay", type=Path, help="a second binary for `drain` or `backlog`")
     parser.add_argument("--runs", type=int, default=1, help="runs of each variant (default: 1)")
     parser.add_argument("--minutes", type=int, default=6, help="the duration of `dead` (default: 6)")
+    parser.add_argument("--endpoints", type=int, default=100, help="for `backlog` (default: 100)")
     options = parser.parse_args()
-    if min(options.runs, options.minutes) < 1:
-        parser.error("--runs and --minutes must be at least 1")
+    if min(options.runs, options.minutes, options.endpoints) < 1:
+        parser.error("--runs, --minutes and --endpoints must be at least 1")
     for binary in filter(None, (options.relay, options.other_relay)):
         if not binary.is_file():
             parser.error(f"{binary} does not exist; build it with: cargo build --release -p outbox-relay")

@@ -71,6 +71,33 @@ def steady(setup: Setup, behaviours: Sequence[Behaviour], recipients: Sequence[i
         return {"CPU µs/event": cost, "events/s": rate, **percentiles("delay", delays)}
 
 
+def burst(setup: Setup, events: int) -> Figures:
+    with endpoints(setup, [Behaviour.SLOW, Behaviour.ACCEPT]) as (outbox, receivers), outbox.relay():
+        outbox.add_events((n, 0) for n in range(events))
+        outbox.add_events([(0, 1)])
+        [first] = wait_for(receivers, 1)
+        delivered = "SELECT count(*) FROM outbox_tasks WHERE queue = 'customers' AND status = 'PUBLISHED'"
+        # A relay needs a few seconds to open the endpoint's whole window.
+        time.sleep(3)
+        before, start, later = outbox.number(delivered), time.monotonic(), 50
+        for n in range(later):
+            time.sleep(0.2)
+            outbox.add_events([(n, 1)])
+            wait_for(receivers, n + 2)
+        rate = (outbox.number(delivered) - before - later) / (time.monotonic() - start)
+        delays = percentiles("later delay", receivers.delays()[1:])
+        return {"first delay, s": first, **delays, "requests/s of the busy endpoint": rate}
+
+
+def backlog(setup: Setup, count: int, events: int = 20_000) -> Figures:
+    with endpoints(setup, [Behaviour.ACCEPT] * count) as (outbox, receivers):
+        outbox.add_events((n * 7919 % 5000, n % count) for n in range(events))
+        with outbox.relay():
+            start = time.monotonic()
+            wait_for(receivers, events)
+            return {"events/s": events / (time.monotonic() - start)}
+
+
 def hosts(setup: Setup, faults: Sequence[Behaviour]) -> Figures:
     behaviours = one_in_ten(faults, 10_000)
     with endpoints(setup, behaviours) as (outbox, receivers), outbox.relay() as relay:

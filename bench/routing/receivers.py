@@ -15,6 +15,7 @@ from ipaddress import IPv4Address
 from multiprocessing.connection import Connection
 
 FIRST_ADDRESS = IPv4Address("127.1.0.1")
+SLOW_SECONDS = 0.3
 
 
 class Behaviour(Enum):
@@ -22,6 +23,8 @@ class Behaviour(Enum):
     REFUSE = "refuse"
     FAIL = "fail"
     HANG = "hang"
+    SLOW = "slow"
+    """Accepts after `SLOW_SECONDS`. Its delays are not recorded."""
 
 
 @dataclass
@@ -67,8 +70,10 @@ async def serve(behaviours: Sequence[Behaviour], pipe: Connection) -> None:
                 body = await reader.readexactly(int(headers["content-length"]))
                 if behaviour is Behaviour.FAIL:
                     writer.write(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n")
-                elif behaviour is Behaviour.ACCEPT:
-                    if headers["webhook-id"] not in seen:
+                elif behaviour is not Behaviour.HANG:
+                    if behaviour is Behaviour.SLOW:
+                        await asyncio.sleep(SLOW_SECONDS)
+                    elif headers["webhook-id"] not in seen:
                         seen.add(headers["webhook-id"])
                         delays.append(time.monotonic() - json.loads(body)["sent"])
                     writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")

@@ -54,6 +54,8 @@ declare
     , (44, '0044_functions', false, '', null)
     , (45, '0045_functions', false, '', null)
     , (46, '0046_functions', false, '', null)
+    , (47, '0047_endpoint_lines', false, '', $outbox_sql${include migrations/postgres/0047_endpoint_lines.sql}$outbox_sql$)
+    , (48, '0048_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use outbox_runtime::stalls::MAX_COUNTED_DELIVERIES;
 use outbox_runtime::status::{RelayView, SinkReport};
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{Store, StoreError};
@@ -14,7 +15,8 @@ use crate::command_line::CommandLine;
 use crate::format::{number, timestamp};
 use crate::input::filter;
 
-pub const HEADINGS: [&str; 7] = ["ID", "STATE", "SINCE", "QUEUE", "TENANT", "EVENT TYPES", "LAST ERROR"];
+pub const HEADINGS: [&str; 9] =
+    ["ID", "STATE", "SINCE", "QUEUE", "TENANT", "EVENT TYPES", "WAITING", "NEXT REQUEST", "LAST ERROR"];
 
 /// Longer tenants and lists of event types are shortened, because one would widen every row.
 const MAX_CELL_CHARS: usize = 64;
@@ -62,12 +64,13 @@ impl EndpointSearch {
         let store = store.routing()?;
         let table = store.endpoints_table().await?;
         let Self { id, queue, tenant, state } = self.clone();
+        let ids = id.map(|id| vec![id]);
         // PostgreSQL rejects text with a NUL character.
         let mut endpoints = match queue.iter().chain(&tenant).any(|text| text.contains('\0')) {
             true => Vec::new(),
             false => {
                 store
-                    .endpoint_health(&EndpointFilter { id, queue, tenant, state }, limit.saturating_add(1))
+                    .endpoint_health(&EndpointFilter { ids, queue, tenant, state }, limit.saturating_add(1))
                     .await?
             }
         };
@@ -78,6 +81,7 @@ impl EndpointSearch {
             .cloned()
             .collect();
         Ok(EndpointList {
+            waiting: store.waiting_deliveries(&endpoints, MAX_COUNTED_DELIVERIES).await?,
             endpoints,
             is_complete,
             is_filtered: *self != Self::default(),
@@ -89,6 +93,8 @@ impl EndpointSearch {
 
 pub struct EndpointList {
     pub endpoints: Vec<EndpointHealth>,
+    /// The number of waiting deliveries of each endpoint, up to [`MAX_COUNTED_DELIVERIES`].
+    waiting: Vec<u64>,
     /// Whether `endpoints` has every match.
     pub is_complete: bool,
     pub is_filtered: bool,
@@ -99,9 +105,14 @@ pub struct EndpointList {
 }
 
 impl EndpointList {
+    /// Returns each endpoint with its number of waiting deliveries.
+    pub fn with_waiting(&self) -> impl Iterator<Item = (&EndpointHealth, u64)> {
+        self.endpoints.iter().zip(self.waiting.iter().copied())
+    }
+
     /// Returns the output of `--format json`. Its keys are stable across releases.
     pub fn as_json(&self) -> Vec<Value> {
-        let object = |endpoint: &EndpointHealth| {
+        let object = |(endpoint, waiting): (&EndpointHealth, u64)| {
             let repair = Repair::of(endpoint, &self.table);
             json!({
                 "id": endpoint.id,
@@ -112,16 +123,18 @@ impl EndpointList {
                 "failing_since": endpoint.failing_since.map(timestamp),
                 "disabled_at": endpoint.disabled_at.map(timestamp),
                 "last_error": endpoint.last_error,
+                "waiting": waiting,
+                "paused_until": endpoint.paused_until.map(timestamp),
                 "sql": repair.as_ref().map(|repair| &repair.sql),
                 "command": repair.as_ref().map(|repair| &repair.command),
             })
         };
-        self.endpoints.iter().map(object).collect()
+        self.with_waiting().map(object).collect()
     }
 
     /// Returns the cells for [`HEADINGS`].
-    pub fn rows(&self) -> Vec<[String; 7]> {
-        let row = |endpoint: &EndpointHealth| {
+    pub fn rows(&self) -> Vec<[String; 9]> {
+        let row = |(endpoint, waiting): (&EndpointHealth, u64)| {
             [
                 endpoint.id.clone(),
                 endpoint.state().name().to_owned(),
@@ -129,10 +142,12 @@ impl EndpointList {
                 endpoint.queue.clone(),
                 shortened(&endpoint.tenant),
                 event_types_summary(endpoint),
+                waiting_summary(waiting),
+                endpoint.paused_until.map_or_else(|| "-".to_owned(), timestamp),
                 endpoint.last_error.clone().unwrap_or_default(),
             ]
         };
-        self.endpoints.iter().map(row).collect()
+        self.with_waiting().map(row).collect()
     }
 
     /// Explains an empty or truncated list.
@@ -194,6 +209,11 @@ pub fn event_types_summary(endpoint: &EndpointHealth) -> String {
         Some([]) => "(none)".to_owned(),
         Some(types) => shortened(&types.join(", ")),
     }
+}
+
+/// Formats a number of waiting deliveries, with a plus sign if there may be more.
+pub fn waiting_summary(count: u64) -> String {
+    format!("{}{}", number(count), if count >= MAX_COUNTED_DELIVERIES.into() { "+" } else { "" })
 }
 
 fn shortened(text: &str) -> String {

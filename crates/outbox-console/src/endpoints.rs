@@ -7,9 +7,9 @@ use axum::response::Response;
 use minijinja::{Value, context};
 use outbox_admin::actions::endpoints::Repair;
 use outbox_admin::endpoint_list::{
-    EndpointList, EndpointSearch, event_types_summary, parse_state, state_since,
+    EndpointList, EndpointSearch, event_types_summary, parse_state, state_since, waiting_summary,
 };
-use outbox_admin::format::{capitalized, counted, number};
+use outbox_admin::format::{capitalized, counted, duration, number, since};
 use outbox_admin::input::filter;
 use outbox_admin::status::view::{View, with_timeout};
 use outbox_store::routing::{EndpointCounts, EndpointHealth, EndpointState};
@@ -39,7 +39,7 @@ async fn list(
     let list = with_timeout(search.run(&*console.store, MAX_ENDPOINTS)).await?;
     let counts = with_timeout(console.store.routing()?.endpoint_counts()).await?;
     let values = context! {
-        endpoints => list.endpoints.iter().map(|endpoint| row(endpoint, &list.table)).collect::<Vec<_>>(),
+        endpoints => list.with_waiting().map(|(endpoint, waiting)| row(endpoint, waiting, &list.table)).collect::<Vec<_>>(),
         fields => context! {
             id => search.id,
             queue => search.queue,
@@ -114,7 +114,7 @@ fn banner(list: &EndpointList, counts: &[EndpointCounts]) -> Banner {
     banner
 }
 
-fn row(endpoint: &EndpointHealth, table: &str) -> Value {
+fn row(endpoint: &EndpointHealth, waiting: u64, table: &str) -> Value {
     let (icon, cls) = match endpoint.state() {
         EndpointState::Healthy => ("ok", "ok"),
         EndpointState::Failing => ("warn", "warn"),
@@ -129,6 +129,8 @@ fn row(endpoint: &EndpointHealth, table: &str) -> Value {
         types => event_types_summary(endpoint),
         state => capitalized(endpoint.state().name()),
         since => state_since(endpoint).map(OffsetDateTime::unix_timestamp),
+        waiting => waiting_summary(waiting),
+        next_request => endpoint.paused_until.map(|end| duration(since(end, OffsetDateTime::now_utc()))),
         error => endpoint.last_error,
         repair => Repair::of(endpoint, table).map(|repair| context! { sql => repair.sql, command => repair.command }),
     }

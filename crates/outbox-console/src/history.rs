@@ -62,6 +62,7 @@ pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> 
         let reason = history.snooze_reason.as_deref().unwrap_or_else(|| snooze_cause(event));
         let label = event
             .due_at
+            .filter(|_| !event.is_in_line())
             .map_or_else(|| "Snoozed".to_owned(), |due| format!("Snoozed until {}", timestamp(due)));
         steps.push(Step { at: None, icon: "wait", cls: "mid", text: labelled(&label, reason), output: "" });
     } else if event.state == EventState::Waiting && history.tries.is_empty() && !summary.is_empty() {

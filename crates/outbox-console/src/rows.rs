@@ -93,6 +93,7 @@ pub(super) fn describe(event: &StoredEvent, words: Vocabulary) -> String {
         (EventState::Discarded, _) => format!("{} by an operator", capitalized(state_label(event))),
         (_, None) => error.to_owned(),
         (_, Some(Phase::Running)) => words.reword("In flight"),
+        (_, Some(Phase::Snoozed)) if event.is_in_line() => "Waiting for its turn at the endpoint".to_owned(),
         (_, Some(Phase::Snoozed)) => labelled(&format!("Snoozed, due in {wait}"), snooze_cause(event)),
         (_, Some(Phase::Retrying)) => labelled(&format!("Next retry in {wait}"), error),
         (_, Some(Phase::Delayed)) => format!("Due in {wait}"),

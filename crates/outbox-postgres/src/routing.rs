@@ -1,18 +1,18 @@
 //! Implements [`RoutingStore`] for PostgreSQL.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use outbox_store::StoreError;
+use outbox_store::lines::{Line, LineId, Wake, Woken};
 use outbox_store::routing::{
-    Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult, EndpointState, NewCopy,
+    DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
+    EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
     RoutingStore, Subscription,
 };
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
 use crate::shared::{PgQuery, Shared};
-use crate::wire::{big_count, millis, optional_time, read};
+use crate::wire::{big_count, count, millis, optional_time, read, time_at};
 
 /// Keeps a statement well within the timeout of the pool for short statements.
 const MAX_COPIES: usize = 2000;
@@ -23,9 +23,6 @@ const MISSING_TABLE: &str = "the table outbox_endpoints does not exist; as the o
 #[async_trait]
 impl RoutingStore for Shared {
     async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError> {
-        fn column<'c, T>(copies: &'c [NewCopy], value: impl Fn(&'c NewCopy) -> T) -> Vec<T> {
-            copies.iter().map(value).collect()
-        }
         let query = self
             .query(&self.statements.copies_insert)
             .bind(column(&copies, |copy| copy.id))
@@ -59,21 +56,83 @@ impl RoutingStore for Shared {
 
     async fn endpoints(&self, ids: Vec<String>) -> Result<Vec<Endpoint>, StoreError> {
         read(&self.endpoint_rows(self.query(&self.statements.endpoints).bind(ids)).await?, |row| {
-            Ok(Endpoint { health: health(row)?, url: row.try_get("url")?, secret: row.try_get("secret")? })
+            Ok(Endpoint {
+                health: health(row)?,
+                url: row.try_get("url")?,
+                secret: row.try_get("secret")?,
+                read_at: time_at(row, "read_at")?,
+            })
         })
     }
 
     async fn record_endpoint_results(
         &self,
         results: Vec<EndpointResult>,
-        disable_after: Option<Duration>,
-    ) -> Result<Vec<String>, StoreError> {
-        let columns = |result: EndpointResult| (result.id, result.error.map(|error| self.storable(&error)));
-        let (ids, errors): (Vec<_>, Vec<_>) = results.into_iter().map(columns).unzip();
-        let query = self.query(&self.statements.endpoints_record).bind(ids).bind(errors);
-        let rows = self.endpoint_rows(query.bind(disable_after.map(millis))).await?;
-        let updated = read(&rows, |row| Ok((row.try_get("id")?, row.try_get::<bool, _>("is_disabled")?)))?;
-        Ok(updated.into_iter().filter_map(|(id, is_disabled)| is_disabled.then_some(id)).collect())
+        disable: Option<DisableRule>,
+    ) -> Result<RecordedResults, StoreError> {
+        let query = self
+            .query(&self.statements.endpoints_record)
+            .bind(column(&results, |result| &*result.id))
+            .bind(column(&results, |result| result.error.as_deref().map(|error| self.storable(error))))
+            .bind(column(&results, |result| millis(result.pause)))
+            .bind(millis(PROBE_AFTER))
+            .bind(disable.map(|rule| millis(rule.after)))
+            .bind(disable.map(|rule| millis(rule.max_gap)));
+        let recorded = read(&self.endpoint_rows(query).await?, |row| {
+            Ok(RecordedResults { disabled: row.try_get("disabled")?, locked: row.try_get("locked")? })
+        });
+        Ok(recorded?.pop().unwrap_or_default())
+    }
+
+    async fn resume_repaired_endpoints(&self) -> Result<u32, StoreError> {
+        let query = self.query(&self.statements.endpoints_resume).bind(ENDPOINT_IS_FAILING);
+        let rows = self.endpoint_rows(query.bind(MAX_RESUMED_ENDPOINTS.cast_signed())).await?;
+        Ok(read(&rows, |row| count(row, "endpoints"))?.pop().unwrap_or_default())
+    }
+
+    async fn lines(&self, queue: &str, from: LineId, limit: u32) -> Result<Vec<Line>, StoreError> {
+        let query =
+            self.query(&self.statements.lines).bind(queue).bind(from.time()).bind(LineId::LAST.time());
+        read(&self.rows(&self.quick, query.bind(i64::from(limit))).await?, |row| {
+            Ok(Line {
+                id: LineId::at(time_at(row, "available_at")?).unwrap_or(LineId::LAST),
+                endpoint: row.try_get::<Option<String>, _>("destination")?.unwrap_or_default(),
+                first_id: row.try_get("id")?,
+                first_seq: row.try_get("seq")?,
+                created_at: time_at(row, "created_at")?,
+                joined_at: time_at(row, "updated_at")?,
+            })
+        })
+    }
+
+    async fn lines_must_wait(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
+        let query = self.query(&self.statements.lines_must_wait).bind(queue).bind(i64::from(max_due));
+        Ok(read(&self.rows(&self.quick, query).await?, |row| row.try_get(0))?.pop().unwrap_or_default())
+    }
+
+    async fn wake_lines(&self, queue: &str, wakes: Vec<Wake>) -> Result<Vec<Woken>, StoreError> {
+        let query = self
+            .query(&self.statements.lines_wake)
+            .bind(queue)
+            .bind(column(&wakes, |wake| wake.line.time()))
+            .bind(column(&wakes, |wake| wake.from_seq))
+            .bind(column(&wakes, |wake| i32::try_from(wake.limit).unwrap_or(i32::MAX)));
+        read(&self.rows(&self.quick, query).await?, |row| {
+            Ok(Woken { count: count(row, "woken_count")?, last_seq: row.try_get("last_seq")? })
+        })
+    }
+
+    async fn waiting_deliveries(
+        &self,
+        endpoints: &[EndpointHealth],
+        limit: u32,
+    ) -> Result<Vec<u64>, StoreError> {
+        let query = self
+            .query(&self.statements.endpoints_waiting)
+            .bind(column(endpoints, |endpoint| &*endpoint.queue))
+            .bind(column(endpoints, |endpoint| &*endpoint.id))
+            .bind(i64::from(limit));
+        read(&self.rows(&self.slow, query).await?, |row| big_count(row, "waiting"))
     }
 
     async fn endpoint_health(
@@ -83,7 +142,7 @@ impl RoutingStore for Shared {
     ) -> Result<Vec<EndpointHealth>, StoreError> {
         let query = self
             .query(&self.statements.endpoint_health)
-            .bind(&filter.id)
+            .bind(&filter.ids)
             .bind(&filter.queue)
             .bind(&filter.tenant)
             .bind(filter.state.map(EndpointState::name))
@@ -147,6 +206,11 @@ impl Shared {
     }
 }
 
+/// Returns one field of each item, as an array parameter.
+fn column<'i, I, T>(items: &'i [I], value: impl Fn(&'i I) -> T) -> Vec<T> {
+    items.iter().map(value).collect()
+}
+
 fn health(row: &PgRow) -> Result<EndpointHealth, sqlx::Error> {
     Ok(EndpointHealth {
         id: row.try_get("id")?,
@@ -156,5 +220,6 @@ fn health(row: &PgRow) -> Result<EndpointHealth, sqlx::Error> {
         disabled_at: optional_time(row, "disabled_at")?,
         failing_since: optional_time(row, "failing_since")?,
         last_error: row.try_get("last_error")?,
+        paused_until: optional_time(row, "paused_until")?,
     })
 }

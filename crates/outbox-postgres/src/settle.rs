@@ -1,7 +1,9 @@
 //! Settles a claim by storing the verdict of each event.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
+use outbox_store::lines::LineId;
 use outbox_store::{
     Claim, Event, Ordering, Published, QueuePolicy, RowRef, Settled, StoreError, Verdict, storable,
 };
@@ -87,8 +89,13 @@ impl<'a> GroupedVerdicts<'a> {
                     grouped.receipts.push(receipt.as_deref().map(storable_text));
                 }
                 Verdict::Release => grouped.released.push(row, event),
-                Verdict::Retry { after, error } => grouped.push_error(row, event, "R", millis(*after), error),
-                Verdict::Hold { after, error } => grouped.push_error(row, event, "H", millis(*after), error),
+                Verdict::Retry { after, error } => {
+                    grouped.push_error(row, event, "R", delay_ms(*after), error);
+                }
+                Verdict::Hold { after, error } => match LineId::joined_by(event, verdict) {
+                    Some(line) => grouped.push_error(row, event, "L", line.0, error),
+                    None => grouped.push_error(row, event, "H", delay_ms(*after), error),
+                },
                 Verdict::Failed { error } => grouped.push_error(row, event, "F", 0, error),
             }
         }
@@ -103,9 +110,13 @@ impl<'a> GroupedVerdicts<'a> {
     fn push_error(&mut self, row: Tid, event: &Event, kind: &'static str, delay_ms: i64, error: &str) {
         self.errored.push(row, event);
         self.kinds.push(kind);
-        self.delays_ms.push(delay_ms.min(MAX_DELAY_MS));
+        self.delays_ms.push(delay_ms);
         self.errors.push(storable_text(error));
     }
+}
+
+fn delay_ms(delay: Duration) -> i64 {
+    millis(delay).min(MAX_DELAY_MS)
 }
 
 fn storable_text(text: &str) -> String {

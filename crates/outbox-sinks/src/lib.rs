@@ -16,6 +16,7 @@ mod event_json;
 mod headers;
 #[cfg(any(feature = "stdout", feature = "file"))]
 mod json_lines;
+mod line_waker;
 mod message;
 #[cfg(feature = "_network")]
 #[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
@@ -61,6 +62,8 @@ pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
 #[doc(hidden)]
 pub use event_json::push_event_fields;
 pub use headers::Header;
+#[doc(hidden)]
+pub use line_waker::LineWaker;
 pub use message::Message;
 pub use progress::Progress;
 pub use registry::{NotInThisBuild, SinkSpec};

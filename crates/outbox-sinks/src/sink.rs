@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_store::QueuePolicy;
 use tokio::time::Instant;
 
-use crate::{Answer, ErrorKind, Message, Progress, Report, Scope, SendError};
+use crate::{Answer, ErrorKind, LineWaker, Message, Progress, Report, Scope, SendError};
 
 /// A destination is slow if it has accepted nothing within this time for at least as long.
 #[doc(hidden)]
@@ -84,11 +85,18 @@ pub trait Sink: Send + Sync {
 
     /// Returns whether the sink's reports already name the cause of each failure, so that they must not be compared.
     ///
-    /// [`ErrorKind::Message`] then makes a dead letter, [`ErrorKind::Sink`] is an outage, and [`ErrorKind::Place`] postpones an
-    /// unsent event by its `retry_after`. Any other failure uses an attempt.
+    /// [`ErrorKind::Message`] then makes a dead letter, [`ErrorKind::Sink`] is an outage, and [`ErrorKind::Place`] puts the
+    /// event into its destination's [line](Sink::line_waker). Any other failure uses an attempt.
     #[doc(hidden)]
     fn reports_causes(&self) -> bool {
         false
+    }
+
+    /// Returns the waker for a queue, if the sink sets aside in lines what its destinations cannot take. `max_delay` is the queue's
+    /// `retry.max`.
+    #[doc(hidden)]
+    fn line_waker(&self, _queue: &QueuePolicy, _max_delay: Duration) -> Option<Box<dyn LineWaker>> {
+        None
     }
 
     /// Checks, without connecting, that the sink could ever deliver to `destination`.

@@ -101,6 +101,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0015_bounded_claims.sql"),
     },
+    Migration {
+        version: 16,
+        name: "endpoint_lines",
+        breaking: false,
+        sql: include_str!("../migrations/0016_endpoint_lines.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

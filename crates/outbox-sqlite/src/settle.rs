@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use outbox_store::lines::LineId;
 use outbox_store::{Ordering, Published, QueuePolicy, Settled, Verdict};
 use rusqlite::{Connection, OptionalExtension, params};
 use serde_json::{Map, Value};
@@ -21,6 +22,8 @@ pub(crate) struct SettleOutcome {
 pub(crate) struct RowVerdict {
     pub(crate) seq: i64,
     pub(crate) verdict: Verdict,
+    /// The line that the verdict puts the row into.
+    pub(crate) line: Option<LineId>,
 }
 
 /// Applies the verdicts, and deletes the claim unless it has `remaining` other rows. Changes nothing if a sweep has
@@ -130,7 +133,7 @@ fn settle_rows(
     let mut release = conn.prepare_cached(include_str!("sql/settle/settle_release.sql"))?;
     // A row may have been deleted or requeued manually since the claim. The UPDATE for such a row has no
     // effect, and the other rows are settled as usual.
-    for RowVerdict { seq, verdict } in verdicts {
+    for RowVerdict { seq, verdict, line } in verdicts {
         match verdict {
             Verdict::Published { receipt } => match policy.published {
                 Published::Keep => {
@@ -144,7 +147,8 @@ fn settle_rows(
                 retry.execute(params![seq, token, now, rows::after(now, *after), error, 1])?
             }
             Verdict::Hold { after, error } => {
-                retry.execute(params![seq, token, now, rows::after(now, *after), error, 0])?
+                let until = line.map_or_else(|| rows::after(now, *after), |line| line.0);
+                retry.execute(params![seq, token, now, until, error, 0])?
             }
             Verdict::Failed { error } => {
                 record_attempt(conn, *seq, now, error)?;

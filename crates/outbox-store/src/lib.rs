@@ -27,6 +27,8 @@ mod event;
 pub mod jobs;
 #[doc(hidden)]
 pub mod limits;
+#[doc(hidden)]
+pub mod lines;
 mod log_limit;
 mod migrations;
 mod policy;

@@ -9,6 +9,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::StoreError;
+use crate::lines::{Line, LineId, Wake, Woken};
 
 /// The header of a copy that has the id of its source event.
 pub const ORIGIN_HEADER: &str = "x-outbox-origin";
@@ -19,8 +20,14 @@ pub const TENANT_HEADER: &str = "x-outbox-tenant";
 /// The start of the `aggregate_type` of an endpoint's copy. The endpoint's id follows.
 pub const ENDPOINT_KEY_PREFIX: &str = "endpoint:";
 
-/// The start of the `last_error` of a delivery that is snoozed because its endpoint fails. Other processes match this text.
+/// The start of the `last_error` of a failed probe. Its backoff ends when the endpoint is repaired.
 pub const ENDPOINT_IS_FAILING: &str = "the endpoint is failing";
+
+/// An endpoint that has been failing for this long gets only probes: single requests with pauses between them.
+pub const PROBE_AFTER: Duration = Duration::from_secs(10);
+
+/// The largest number of endpoints that one call of [`RoutingStore::resume_repaired_endpoints`] handles.
+pub const MAX_RESUMED_ENDPOINTS: u32 = 100;
 
 /// A copy of an event for another queue.
 #[derive(Clone, Debug)]
@@ -60,6 +67,8 @@ pub struct Endpoint {
     pub url: String,
     /// The signing keys, separated by whitespace.
     pub secret: String,
+    /// The database's time when the row was read.
+    pub read_at: OffsetDateTime,
 }
 
 /// What operators may see of an endpoint.
@@ -79,6 +88,8 @@ pub struct EndpointHealth {
     pub failing_since: Option<OffsetDateTime>,
     /// The error of the latest failure. A success clears it.
     pub last_error: Option<String>,
+    /// The end of the pause, if the endpoint is paused now.
+    pub paused_until: Option<OffsetDateTime>,
 }
 
 /// The state of an endpoint.
@@ -123,8 +134,8 @@ impl EndpointHealth {
 /// Selects endpoints. An endpoint must match every field that is set.
 #[derive(Clone, Debug, Default)]
 pub struct EndpointFilter {
-    /// The endpoint's id.
-    pub id: Option<String>,
+    /// The endpoint's id, which must be one of these.
+    pub ids: Option<Vec<String>>,
     /// The endpoint's queue.
     pub queue: Option<String>,
     /// The endpoint's tenant.
@@ -153,6 +164,26 @@ pub struct EndpointResult {
     pub id: String,
     /// `None` if the request succeeded.
     pub error: Option<String>,
+    /// For how long the endpoint gets no request after a failure.
+    pub pause: Duration,
+}
+
+/// When failures disable an endpoint.
+#[derive(Clone, Copy, Debug)]
+pub struct DisableRule {
+    /// How long the endpoint may fail.
+    pub after: Duration,
+    /// A failure that comes this long after the end of the last pause starts a new period, because the endpoint had no requests.
+    pub max_gap: Duration,
+}
+
+/// The exceptions among recorded results.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecordedResults {
+    /// The endpoints that were disabled.
+    pub disabled: Vec<String>,
+    /// The endpoints that were skipped, because another transaction has locked them.
+    pub locked: Vec<String>,
 }
 
 /// Copies events, and reads and updates endpoints.
@@ -171,13 +202,35 @@ pub trait RoutingStore: Send + Sync {
     /// Returns those of the endpoints that exist.
     async fn endpoints(&self, ids: Vec<String>) -> Result<Vec<Endpoint>, StoreError>;
 
-    /// Updates the health of enabled endpoints, and skips those that another transaction has locked. A failure disables an
-    /// endpoint that has been failing for `disable_after`. Returns the ids of the endpoints that were disabled.
+    /// Updates the health of enabled endpoints, each of which may have one result.
+    ///
+    /// A failure extends the endpoint's pause, and may disable it. A success during a pause changes nothing, because its request
+    /// is older. Any other success ends the failures, and marks the endpoint as repaired if they have lasted for [`PROBE_AFTER`].
     async fn record_endpoint_results(
         &self,
         results: Vec<EndpointResult>,
-        disable_after: Option<Duration>,
-    ) -> Result<Vec<String>, StoreError>;
+        disable: Option<DisableRule>,
+    ) -> Result<RecordedResults, StoreError>;
+
+    /// Makes the failed probes of repaired endpoints due, and returns the number of these endpoints. A new URL or secret also
+    /// counts as a repair. Other retries keep their backoff, so that successes cannot use up the attempts of a rejected event.
+    async fn resume_repaired_endpoints(&self) -> Result<u32, StoreError>;
+
+    /// Returns up to `limit` lines of a queue in the order of their ids, starting at `from`.
+    async fn lines(&self, queue: &str, from: LineId, limit: u32) -> Result<Vec<Line>, StoreError>;
+
+    /// Returns whether the queue is paused or has `max_due` unclaimed due rows, so that woken deliveries would only pile up.
+    async fn lines_must_wait(&self, queue: &str, max_due: u32) -> Result<bool, StoreError>;
+
+    /// Makes the first deliveries of these lines due, and returns one result for each. Skips locked rows.
+    async fn wake_lines(&self, queue: &str, wakes: Vec<Wake>) -> Result<Vec<Woken>, StoreError>;
+
+    /// Counts up to `limit` deliveries of each endpoint that wait in its line, for a retry, or behind one of those.
+    async fn waiting_deliveries(
+        &self,
+        endpoints: &[EndpointHealth],
+        limit: u32,
+    ) -> Result<Vec<u64>, StoreError>;
 
     /// Returns up to `limit` endpoints: first the failing ones, longest first, then the disabled ones, and then the rest by id.
     /// Returns nothing if the table does not exist, or the role cannot read it.

@@ -8,3 +8,4 @@ mod protocol;
 mod repairs;
 mod schedules;
 mod stalls;
+mod tenants;

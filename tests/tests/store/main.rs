@@ -21,6 +21,7 @@ mod interference;
 mod job_status;
 mod jobs;
 mod limits;
+mod lines;
 mod manual_updates;
 mod model;
 mod moved_rows;

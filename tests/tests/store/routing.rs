@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use outbox_schema::idempotent_id;
 use outbox_store::contract::{Harness, NewRow, Relay, Row, insert, published, retry, row};
-use outbox_store::routing::{EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy};
-use outbox_store::{Change, Payload, Store, Verdict};
+use outbox_store::routing::{
+    DisableRule, EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy,
+};
+use outbox_store::{Change, INVALID_CONFIGURATION, Payload, SINK_IS_DOWN, Store, Verdict};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 
@@ -30,15 +32,16 @@ async fn insert_copies(store: &dyn Store, copies: impl IntoIterator<Item = NewCo
     store.routing().unwrap().insert_copies(copies.into_iter().collect()).await.unwrap();
 }
 
-async fn add_endpoint(h: &dyn SqlHarness, id: &str, queue: &str, tenant: &str) {
+pub(crate) async fn add_endpoint(h: &dyn SqlHarness, id: &str, queue: &str, tenant: &str) {
     let values = format!("'{id}', '{queue}', '{tenant}', 'url', 'secret'");
     h.sql(&format!("INSERT INTO outbox_endpoints (id, queue, tenant, url, secret) VALUES ({values})")).await;
 }
 
 /// Records one result, and returns whether it disabled the endpoint.
 async fn record(store: &dyn Store, id: &str, error: Option<&str>, disable_after: Option<Duration>) -> bool {
-    let result = EndpointResult { id: id.to_owned(), error: error.map(str::to_owned) };
-    store.routing().unwrap().record_endpoint_results(vec![result], disable_after).await.unwrap() == [id]
+    let result = EndpointResult { id: id.to_owned(), error: error.map(str::to_owned), pause: Duration::ZERO };
+    let rule = disable_after.map(|after| DisableRule { after, max_gap: DAY });
+    store.routing().unwrap().record_endpoint_results(vec![result], rule).await.unwrap().disabled == [id]
 }
 
 /// Returns the id, state and error of each endpoint.
@@ -269,7 +272,7 @@ async fn health_lists_the_failing_endpoints_first_and_counts_each_state() {
         let all = EndpointFilter::default;
         for (filter, expected) in [
             (all(), "cbad"),
-            (EndpointFilter { id: Some("d".to_owned()), ..all() }, "d"),
+            (EndpointFilter { ids: Some(vec!["d".to_owned(), "e".to_owned()]), ..all() }, "d"),
             (EndpointFilter { queue: Some("q".to_owned()), tenant: Some("acme".to_owned()), ..all() }, "ba"),
             (EndpointFilter { state: Some(EndpointState::Failing), ..all() }, "c"),
             (EndpointFilter { state: Some(EndpointState::Disabled), ..all() }, "b"),
@@ -327,6 +330,15 @@ async fn the_delivery_log_shows_each_status() {
         h.sql("UPDATE outbox_tasks SET last_error = 'HTTP 500' WHERE status = 'PUBLISHED'").await;
         let errors = h.texts("SELECT status FROM outbox_deliveries WHERE error IS NOT NULL ORDER BY seq").await;
         assert_eq!(errors, ["retrying", "failed"]);
+
+        for (stored, shown) in [
+            (format!("{SINK_IS_DOWN}: permission denied"), ""),
+            (format!("{INVALID_CONFIGURATION}no destination"), ""),
+            ("HTTP 500; the event cannot be marked FAILED: trigger".to_owned(), "HTTP 500"),
+        ] {
+            h.sql(&format!("UPDATE outbox_tasks SET last_error = '{stored}' WHERE destination = 'retrying'")).await;
+            assert_eq!(h.texts("SELECT coalesce(error, '') FROM outbox_deliveries WHERE status = 'retrying'").await, [shown]);
+        }
     })
     .await;
 }

@@ -32,7 +32,7 @@ fn enable_sql(id: &str, table: &str) -> String {
 }
 
 async fn find(store: &dyn Store, id: &str) -> Result<Option<EndpointHealth>, StoreError> {
-    let filter = EndpointFilter { id: Some(id.to_owned()), ..EndpointFilter::default() };
+    let filter = EndpointFilter { ids: Some(vec![id.to_owned()]), ..EndpointFilter::default() };
     Ok(store.routing()?.endpoint_health(&filter, 1).await?.pop())
 }
 

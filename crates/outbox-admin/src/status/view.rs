@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outbox_runtime::process::timeout_while_running;
 use outbox_runtime::schedule::ScheduleSummary;
-use outbox_runtime::stalls::{Caller, Subjects, Survey, Symptom};
+use outbox_runtime::stalls::{Caller, MAX_COUNTED_DELIVERIES, Subjects, Survey, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
@@ -43,6 +43,9 @@ const POSTPONED_WINDOW: u32 = 5_000;
 /// Maximum number of failing endpoints, and of disabled ones, that are read per queue.
 const MAX_ENDPOINTS: u32 = 2000;
 
+/// Maximum number of endpoints that one reason names.
+pub(crate) const MAX_NAMED_ENDPOINTS: usize = 5;
+
 /// Number of rows that are read to decide whether an unserved queue holds jobs.
 const SAMPLE_SIZE: u32 = 10;
 
@@ -74,6 +77,8 @@ pub struct View {
     pub blocked: Vec<BlockedKey>,
     /// The failing and the disabled endpoints of the queues that deliver to endpoints.
     pub(crate) unhealthy_endpoints: Vec<EndpointHealth>,
+    /// The number of waiting deliveries of some endpoints, up to [`MAX_COUNTED_DELIVERIES`].
+    pub(crate) waiting_deliveries: BTreeMap<String, u64>,
     pub sessions: Vec<Session>,
     pub(crate) row_locks: Vec<RowLock>,
     /// Whether the tables could not be read in time. If true, only `sessions` is complete.
@@ -109,6 +114,7 @@ impl View {
             postponed: Vec::new(),
             blocked: Vec::new(),
             unhealthy_endpoints: Vec::new(),
+            waiting_deliveries: BTreeMap::new(),
             sessions: Vec::new(),
             row_locks: Vec::new(),
             is_locked: false,
@@ -161,6 +167,7 @@ impl View {
         self.survey = Survey::take(store, subjects, Caller::Operator).await?;
         self.survey.discount_endpoint_waits(&mut self.queues);
         self.load_unhealthy_endpoints(store).await?;
+        self.count_waiting_deliveries(store).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
         for stall in self.survey.stalls.iter().filter(|stall| stall.symptom == Symptom::Snoozing) {
             if let Some(id) = stall.row.id
@@ -206,6 +213,25 @@ impl View {
                     }
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Counts the waiting deliveries of the endpoints that a diagnosis names: the latest to fail, and those with the oldest lines.
+    async fn count_waiting_deliveries(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        let mut named = Vec::new();
+        for (queue, progress) in &self.survey.queues {
+            let Some(endpoints) = &progress.endpoints else { continue };
+            let failing = self.unhealthy_endpoints.iter().rev();
+            let failing = failing.filter(|one| one.queue == *queue && one.state() == EndpointState::Failing);
+            let with_line = endpoints.lines.of_healthy_endpoints().map(|(_, endpoint)| endpoint);
+            named.extend(
+                failing.take(MAX_NAMED_ENDPOINTS).chain(with_line.take(MAX_NAMED_ENDPOINTS)).cloned(),
+            );
+        }
+        if !named.is_empty() {
+            let counts = store.routing()?.waiting_deliveries(&named, MAX_COUNTED_DELIVERIES).await?;
+            self.waiting_deliveries = named.into_iter().map(|endpoint| endpoint.id).zip(counts).collect();
         }
         Ok(())
     }

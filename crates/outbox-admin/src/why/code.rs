@@ -86,7 +86,7 @@ impl ReasonCode {
     pub(super) fn explains(self, symptom: Symptom) -> bool {
         use ReasonCode::*;
         let is_unclaimed = matches!(symptom, Symptom::Waiting | Symptom::Skipped | Symptom::Behind);
-        let is_postponed = matches!(symptom, Symptom::KeyBlocked | Symptom::Snoozing);
+        let is_postponed = matches!(symptom, Symptom::KeyBlocked | Symptom::Snoozing | Symptom::IdleLine);
         match self {
             UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | Stalled | SlowDatabase | TableLock
             | Destination | Misconfigured => is_unclaimed || is_postponed,

@@ -4,8 +4,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use outbox_runtime::stalls::Symptom;
+use outbox_runtime::stalls::{MAX_COUNTED_DELIVERIES, Symptom};
 use outbox_runtime::status::EndpointSummary;
+use outbox_store::lines::{Line, WAITING_FOR_ENDPOINT};
 use outbox_store::routing::{ENDPOINT_KEY_PREFIX, EndpointHealth, EndpointState};
 use outbox_store::{
     ChangeKind, EventState, INVALID_CONFIGURATION, QueueStats, SINK_IS_DOWN, StoredEvent, storable,
@@ -16,11 +17,8 @@ use super::causes::at_least;
 use super::code::ReasonCode;
 use super::reason::{Explanation, Reason, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{capitalized, counted, counted_are, duration, number, sentence};
-use crate::status::view::View;
-
-/// Maximum number of endpoints that one reason names.
-const MAX_NAMED_ENDPOINTS: usize = 5;
+use crate::format::{capitalized, counted, counted_are, duration, number, sentence, since};
+use crate::status::view::{MAX_NAMED_ENDPOINTS, View};
 
 /// Applications can write `last_error` too, so its length has no other limit.
 const MAX_ERROR_BYTES: usize = 300;
@@ -31,7 +29,7 @@ const HOW_TO_ENABLE: &str = "set its disabled_at to NULL in outbox_endpoints";
 pub(super) fn endpoint_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let name = queue.queue.as_str();
     let summary = summary(view, name).unwrap_or_default();
-    [failing(view, queue, summary), delayed(view, name), disabled(view, name, summary)]
+    [failing(view, queue, summary), in_line(view, name), delayed(view, name), disabled(view, name, summary)]
         .into_iter()
         .flatten()
         .collect()
@@ -89,10 +87,25 @@ fn describe(view: &View, endpoints: &[&EndpointHealth], total: u64) -> (String, 
             None => format!("has been failing for {}", duration(view.elapsed_since(endpoint.failing_since))),
         };
         let error = endpoint.last_error.iter().map(|error| format!(": {}", storable(error, MAX_ERROR_BYTES)));
-        sentence(&format!("Endpoint {} {state}{}", endpoint.id, error.collect::<String>()))
+        let state = sentence(&format!("Endpoint {} {state}{}", endpoint.id, error.collect::<String>()));
+        let next = endpoint
+            .paused_until
+            .map(|end| format!("gets its next request in {}", duration(since(end, view.now))));
+        let waiting = waiting(view, endpoint).map(|count| format!("has {count} waiting"));
+        match Vec::from_iter(waiting.into_iter().chain(next)).join(", and ") {
+            more if more.is_empty() => state,
+            more => format!("{state} It {more}."),
+        }
     };
     let details: Vec<_> = endpoints.iter().take(MAX_NAMED_ENDPOINTS).map(one).collect();
     (names(endpoints.iter().map(|endpoint| endpoint.id.as_str()), total), details.join(" "))
+}
+
+/// Returns the number of an endpoint's waiting deliveries, as in `3 deliveries`, if it is known and above 0.
+fn waiting(view: &View, endpoint: &EndpointHealth) -> Option<String> {
+    let count = *view.waiting_deliveries.get(&endpoint.id).filter(|count| **count > 0)?;
+    let noun = if count == 1 { "delivery" } else { "deliveries" };
+    Some(format!("{}{} {noun}", at_least(count >= MAX_COUNTED_DELIVERIES.into()), number(count)))
 }
 
 fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<Reason> {
@@ -120,7 +133,7 @@ fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<
         }
         None => {
             let text = format!(
-                "{details} The relay keeps retrying, and other endpoints are not affected. Once a customer has fixed its endpoint, you can end the backoff with `{}`.",
+                "{details} The relay keeps retrying, and other endpoints are not affected. The backlog follows the first success. To try again at once, run `{}`.",
                 CommandLine::for_change(ChangeKind::RetryNow).option("endpoint", "ID")
             );
             let title = format!("Queue {name:?}: {count}{names}");
@@ -146,7 +159,43 @@ fn disabled(view: &View, queue: &str, summary: EndpointSummary) -> Option<Reason
     Some(reason.holding(queue, 0).command(&list_command(queue, EndpointState::Disabled)))
 }
 
-/// Reports the postponed deliveries of healthy endpoints. Those are slow, have recovered, or reject only some events.
+/// Reports the healthy endpoints that get deliveries faster than they can take them.
+fn in_line(view: &View, queue: &str) -> Option<Reason> {
+    let lines: Vec<_> = view.survey.endpoints(queue)?.lines.of_healthy_endpoints().collect();
+    let (_, oldest) = lines.first()?;
+    let one = |(line, endpoint): &&(Line, EndpointHealth)| {
+        let age = duration(view.elapsed_since(Some(line.created_at)));
+        Some(format!(
+            "Endpoint {} has {} waiting in line. The oldest was written {age} ago. ",
+            endpoint.id,
+            waiting(view, endpoint)?
+        ))
+    };
+    let total = lines.len() as u64;
+    let names = names(lines.iter().map(|(_, endpoint)| endpoint.id.as_str()), total);
+    let title = format!(
+        "Queue {queue:?}: deliveries are waiting for their turn at {}{names}",
+        counted(total, "healthy endpoint")
+    );
+    let details: String = lines.iter().take(MAX_NAMED_ENDPOINTS).filter_map(one).collect();
+    let text = format!(
+        "{details}The relay sends them as fast as each endpoint responds, and other customers are not affected."
+    );
+    let reason = Reason::new(ReasonCode::EndpointDelayed, Severity::Notice, title, text);
+    Some(reason.holding(queue, 0).command(&CommandLine::new("endpoints").option("id", &oldest.id)))
+}
+
+/// Explains a delivery that waits in its endpoint's line.
+pub(super) fn why_in_line(event: &StoredEvent, name: &str) -> Explanation {
+    let endpoint = event.endpoint().unwrap_or_default();
+    Explanation {
+        title: format!("{name} is waiting for its turn at endpoint {endpoint}"),
+        text: "The endpoint was busy or paused. Relays send its deliveries, oldest first, as soon as it can take them. Waiting uses no attempts.".to_owned(),
+        command: Some(CommandLine::new("endpoints").option("id", endpoint).to_string()),
+    }
+}
+
+/// Reports the retries of healthy endpoints. Those have failed briefly, or reject only some events.
 fn delayed(view: &View, queue: &str) -> Option<Reason> {
     let unhealthy = view.unhealthy_endpoints.iter().filter(|endpoint| endpoint.queue == queue);
     let unhealthy: HashSet<&str> = unhealthy.map(|endpoint| endpoint.id.as_str()).collect();
@@ -170,7 +219,7 @@ fn delayed(view: &View, queue: &str) -> Option<Reason> {
         names(errors.keys().copied(), errors.len() as u64)
     );
     let text = format!(
-        "Such an endpoint is slow, has recovered, or rejects only some events. Last error for {id}: {} The relay keeps retrying.",
+        "Such an endpoint has failed briefly, or rejects only some events. Last error for {id}: {} The relay keeps retrying.",
         sentence(error)
     );
     let reason = Reason::new(ReasonCode::EndpointDelayed, Severity::Notice, title, text);
@@ -181,9 +230,11 @@ fn delayed(view: &View, queue: &str) -> Option<Reason> {
     )
 }
 
-/// Returns whether an event was postponed because of the relay's sink or configuration, which other rules report.
+/// Returns whether an event was postponed by its endpoint's line, or the relay's sink or configuration. Other rules report those.
 fn is_relay_error(error: &str) -> bool {
-    error.starts_with(SINK_IS_DOWN) || error.starts_with(INVALID_CONFIGURATION)
+    error == WAITING_FOR_ENDPOINT
+        || error.starts_with(SINK_IS_DOWN)
+        || error.starts_with(INVALID_CONFIGURATION)
 }
 
 /// Reports dead letters that are all for endpoints. Unlike other dead letters, they do not make `outbox check` fail.

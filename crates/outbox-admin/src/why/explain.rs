@@ -7,7 +7,7 @@ use outbox_store::{
 };
 
 use super::code::Impact;
-use super::endpoint::mention_endpoint;
+use super::endpoint::{mention_endpoint, why_in_line};
 use super::fan_out::describe_copies;
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
 use super::limit::queue_limit;
@@ -266,6 +266,9 @@ impl EventDetails {
     fn own_cause(&self, view: &View, name: &str) -> Option<Explanation> {
         let event = &self.history.event;
         let Terms { noun, be_handled, .. } = self.terms(view);
+        if event.is_in_line() {
+            return Some(why_in_line(event, name));
+        }
         let due = event.due_at.filter(|due| *due > view.now);
         let due = due.map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))));
         if let (Some(due), Some(error)) = (&due, &event.last_error) {

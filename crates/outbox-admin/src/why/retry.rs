@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use outbox_runtime::stalls::Symptom;
 use outbox_store::INVALID_CONFIGURATION;
+use outbox_store::lines::WAITING_FOR_ENDPOINT;
 use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
 
 use super::causes::{Cause, at_least, by_error};
@@ -61,7 +62,10 @@ impl<'a> Totals<'a> {
                     totals.is_capped |= group.is_capped;
                     totals.attempts = totals.attempts.max(group.attempts);
                     totals.waited = totals.waited.max(group.waited);
-                    totals.due_in = Some(totals.due_in.map_or(group.due_in, |due| due.min(group.due_in)));
+                    // Deliveries in a line have no due time. They get here if their queue has lost its endpoints.
+                    if group.error != WAITING_FOR_ENDPOINT {
+                        totals.due_in = Some(totals.due_in.map_or(group.due_in, |due| due.min(group.due_in)));
+                    }
                     totals.destinations.extend(view.destination(&group.queue, group.destination.as_deref()));
                 }
                 Evidence::Key(key) => {

@@ -585,6 +585,7 @@ fn with_dead_endpoints() -> View {
             disabled_at: since.filter(|_| number == 100),
             failing_since: since,
             last_error: Some("HTTP 503".to_owned()),
+            paused_until: None,
         });
         let mut retries = postponed("HTTP 503", 1, number % 2 == 0);
         (retries.destination, retries.attempts) = (Some(format!("e{number}")), 9);
@@ -623,6 +624,7 @@ fn dead_endpoints_are_named_in_notices_that_do_not_fail_the_check() {
 fn dead_endpoints_explain_no_stall() {
     for (symptom, code) in [
         (Symptom::EndpointOutage, "endpoint-outage"),
+        (Symptom::IdleLine, "endpoint-delayed"),
         (Symptom::Waiting, "no-progress"),
         (Symptom::Snoozing, "snoozed"),
     ] {

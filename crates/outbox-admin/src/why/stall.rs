@@ -2,7 +2,7 @@
 
 use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::OutstandingRow;
+use outbox_store::{ChangeKind, OutstandingRow};
 
 use super::code::ReasonCode;
 use super::job::long_run_advice;
@@ -157,6 +157,15 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         }
         Symptom::EndpointOutage => {
             reason(ReasonCode::EndpointOutage, format!("Queue {queue:?}: no endpoint succeeds"), unknown)
+        }
+        Symptom::IdleLine => {
+            let title = format!(
+                "Queue {queue:?}: the deliveries for endpoint {} have not moved for {time}",
+                row.key.0
+            );
+            let text = "They wait for their turn, although the endpoint could take them. Check the relays' logs and versions, because earlier releases do not resume such deliveries. The command below makes them due.";
+            let command = CommandLine::for_change(ChangeKind::RetryNow).option("queue", queue);
+            reason(ReasonCode::EndpointDelayed, title, text.to_owned()).command(&command)
         }
         Symptom::DeadLetters => reason(
             ReasonCode::Failed,

@@ -33,6 +33,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (39, "column outbox_queues.deferred_blocks"),
     (41, "column outbox_claims.slot_key_id"),
     (43, "outbox_take_jobs_v1"),
+    (47, "outbox_wake_lines_v1"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

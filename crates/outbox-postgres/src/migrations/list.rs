@@ -131,6 +131,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 44, name: "0044_functions", breaking: false, change: Change::Functions },
     Migration { version: 45, name: "0045_functions", breaking: false, change: Change::Functions },
     Migration { version: 46, name: "0046_functions", breaking: false, change: Change::Functions },
+    migration!(47, "0047_endpoint_lines", breaking: false, locks: &[]),
+    Migration { version: 48, name: "0048_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -10,6 +10,7 @@ use outbox_store::routing::{EndpointCounts, EndpointFilter, EndpointHealth, Endp
 use outbox_store::{AdminStore, EventFilter, EventState, QueueStats, Store, StoreError};
 use time::OffsetDateTime;
 
+use super::lines::LineProgress;
 use crate::status::{EndpointSummary, RelayView};
 
 /// The failures of this many tenants' endpoints, without a success among them, are taken for an outage.
@@ -29,6 +30,7 @@ pub struct EndpointProgress {
     pub summary: Option<EndpointSummary>,
     /// Whether a recent dead letter is not for an endpoint, because something other than fan-out has written it.
     pub has_other_dead_letters: bool,
+    pub lines: LineProgress,
     /// Whether a running relay cannot use the sink. Deliveries then wait for that relay, and not for their endpoints.
     pub(super) is_sink_down: bool,
 }
@@ -61,6 +63,7 @@ impl EndpointReader<'_> {
         let live = self.processes.iter().filter(|process| process.is_alive());
         Ok(EndpointProgress {
             summary,
+            lines: LineProgress::default(),
             has_other_dead_letters: dead_letters.iter().any(|event| event.endpoint().is_none()),
             is_sink_down: live
                 .filter_map(|process| process.sink_of(queue))

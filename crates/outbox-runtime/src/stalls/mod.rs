@@ -3,6 +3,7 @@
 //! The gauges export this result, and `outbox-admin` explains it. `docs/internals/diagnostics.md` lists the evidence.
 
 mod endpoints;
+mod lines;
 mod progress;
 mod rules;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod survey;
 mod tables;
 
 pub use endpoints::EndpointProgress;
+pub use lines::{LineProgress, MAX_COUNTED_DELIVERIES};
 pub use progress::{AlertLimits, QueueProgress};
 pub use rules::{Stall, Symptom};
 pub use survey::{Subjects, Survey};

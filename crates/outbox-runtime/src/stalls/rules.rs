@@ -19,6 +19,9 @@ const MAX_POLLING_TIME: Duration = Duration::from_hours(1);
 /// New rows get a turn within three claims, so the first one was skipped if this many others were delivered instead.
 const MIN_OVERTAKING_ROWS: u64 = 10;
 
+/// The line of an endpoint that could take deliveries may stand still for this long.
+const MAX_LINE_IDLE_TIME: Duration = Duration::from_mins(2);
+
 /// By default, a run may make its schedule skip this many ticks, or skip ticks for [`MAX_SKIPPING_TIME`].
 const MAX_SKIPPED_TICKS: u64 = 60;
 const MAX_SKIPPING_TIME: Duration = Duration::from_hours(1);
@@ -36,6 +39,8 @@ pub enum Symptom {
     KeyBlocked,
     /// The endpoints of many tenants fail, and none succeeds.
     EndpointOutage,
+    /// An endpoint could take deliveries, but no relay wakes those in its line. The row's aggregate type is the endpoint's id.
+    IdleLine,
     /// Attempts have failed, and none has succeeded since.
     Failing,
     /// Work keeps ending as dead letters, and nothing succeeds.
@@ -86,6 +91,7 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
             Duration::MAX,
         ),
         rules.endpoint_outage(),
+        rules.idle_line(),
         rules.failing(),
         rules.dead_letters(),
         rules.snoozing(),
@@ -196,6 +202,12 @@ impl Rules<'_> {
         let is_current = (*has_work || !dead_letters.is_empty()) && self.idle >= MIN_TIME_WITHOUT_SUCCESS;
         let first = is_current.then_some(&first);
         self.stall(Symptom::EndpointOutage, first, self.unsuccessful_for(), MIN_FAILING_TIME)
+    }
+
+    fn idle_line(&self) -> Option<Stall> {
+        let first = self.unless_throttled(self.progress.endpoints.as_ref()?.lines.idle.as_ref());
+        let limit = MAX_LINE_IDLE_TIME.saturating_add(self.progress.token_interval);
+        self.stall(Symptom::IdleLine, first, self.enabled_for, limit)
     }
 
     /// Returns whether a symptom shows only that some customers' endpoints are down. The relay ends such waits by itself, and

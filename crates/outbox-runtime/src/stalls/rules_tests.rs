@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outbox_store::duration::FOREVER;
+use outbox_store::lines::{Line, LineId};
 use outbox_store::routing::EndpointHealth;
 use outbox_store::{
     JobPolicy, JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RelayHeartbeat,
@@ -10,9 +11,10 @@ use outbox_store::{
 use time::OffsetDateTime;
 
 use super::endpoints::{EndpointProgress, outage};
+use super::lines::LineProgress;
 use super::progress::{AlertLimits, QueueProgress};
 use super::rules::{Symptom, of_queue};
-use crate::status::{EndpointSummary, RelayView};
+use crate::status::{EndpointSummary, FirstRow, RelayView};
 
 const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -264,6 +266,46 @@ fn the_deliveries_of_a_recovered_endpoint_are_no_backlog() {
 }
 
 #[test]
+fn a_line_stalls_if_it_stands_still_without_a_reason() {
+    let now = OffsetDateTime::now_utc();
+    let with_line = |is_failing: bool, busy_tenant: &str, observed: &[Option<FirstRow>]| {
+        let (id, joined_at) = ("ep".to_owned(), now - seconds(9000));
+        let first_id = uuid::Uuid::nil();
+        let line = Line {
+            id: LineId::FIRST,
+            endpoint: id.clone(),
+            first_id,
+            first_seq: 7,
+            created_at: joined_at,
+            joined_at,
+        };
+        let endpoint = EndpointHealth {
+            id,
+            queue: "mail".to_owned(),
+            tenant: "acme".to_owned(),
+            event_types: None,
+            disabled_at: None,
+            failing_since: is_failing.then_some(joined_at),
+            last_error: None,
+            paused_until: None,
+        };
+        let mut lines = LineProgress { lines: vec![(line, endpoint)], idle: None };
+        lines.find_idle(&[busy_tenant].into(), observed, now);
+        with_dead_endpoint(|_, endpoints| endpoints.lines = lines)
+    };
+    let seen = |seq, age| [Some(FirstRow { seq, seen_at: now - seconds(age) })];
+    let healthy = [
+        with_line(false, "rival", &seen(7, 119)),
+        with_line(false, "rival", &seen(6, 9000)),
+        with_line(false, "rival", &[None]),
+        with_line(false, "acme", &seen(7, 9000)),
+        with_line(true, "rival", &seen(7, 9000)),
+    ];
+    assert_only_first_has(Symptom::IdleLine, &with_line(false, "rival", &seen(7, 120)), &healthy);
+    assert_eq!(symptoms(&with_line(true, "rival", &[])), [Symptom::IdleLine], "no relay wakes lines");
+}
+
+#[test]
 fn an_outage_of_many_endpoints_is_a_stall_until_one_succeeds() {
     let down = |outage, idle, has_work| {
         with_dead_endpoint(|queue, endpoints| {
@@ -289,6 +331,7 @@ fn an_outage_needs_new_failures_of_several_tenants() {
             disabled_at: None,
             failing_since: Some(now - seconds(100 - younger)),
             last_error: None,
+            paused_until: None,
         };
         let failing: Vec<_> = tenants.chars().zip(0..).map(endpoint).collect();
         let ids = failing.iter().filter(|_| has_new_events).map(|endpoint| endpoint.id.as_str());

@@ -8,6 +8,7 @@ use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store
 use time::OffsetDateTime;
 
 use super::endpoints::{EndpointProgress, EndpointReader};
+use super::lines::LineProgress;
 use super::progress::{AlertLimits, QueueProgress};
 use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall};
 use super::tables::{self, Caller, StalledTable};
@@ -68,6 +69,12 @@ impl Survey {
                 let mut found =
                     endpoints.read(stats, (idle >= MIN_TIME_WITHOUT_SUCCESS).then_some(idle)).await?;
                 survey.observations.endpoints.extend(found.summary.map(|summary| (queue.clone(), summary)));
+                let mut idle_line = None;
+                if has_work && found.summary.is_some() {
+                    (found.lines, idle_line) =
+                        LineProgress::read(store, admin, queue, processes, now).await?;
+                }
+                survey.observations.idle_lines.insert(queue.clone(), idle_line);
                 if found.summary.is_none() && caller == Caller::Operator {
                     let mut live = processes.iter().filter(|process| process.is_alive());
                     found.summary =

@@ -20,6 +20,9 @@ pub struct Observations {
     /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) endpoints: BTreeMap<String, EndpointSummary>,
+    /// For each queue that delivers to endpoints, the first row of the oldest line that has no reason to stand still.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) idle_lines: BTreeMap<String, Option<FirstRow>>,
 }
 
 /// The number of a queue's endpoints in each state.
@@ -46,7 +49,7 @@ impl EndpointSummary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct FirstRow {
     pub(crate) seq: i64,
-    /// When a process first saw this row at the front of its queue.
+    /// When a process first saw this row at the front of its queue or line.
     #[serde(with = "time::serde::timestamp")]
     pub(crate) seen_at: OffsetDateTime,
 }

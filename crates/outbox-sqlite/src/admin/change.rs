@@ -54,10 +54,14 @@ pub(crate) fn change_events(
             (Change::Retry, EventState::Failed) => {
                 ("UPDATE outbox_tasks SET status = 'PENDING' WHERE seq = ?1", params![seq])
             }
-            (Change::RetryNow, EventState::Waiting) if is_in_backoff => (
-                "UPDATE outbox_tasks SET available_at = ?2, updated_at = ?2 WHERE seq = ?1",
-                params![seq, now],
-            ),
+            (Change::RetryNow, EventState::Waiting) if is_in_backoff => {
+                conn.prepare_cached(include_str!("../sql/routing/endpoint_end_pause.sql"))?
+                    .execute([seq, now])?;
+                (
+                    "UPDATE outbox_tasks SET available_at = ?2, updated_at = ?2 WHERE seq = ?1",
+                    params![seq, now],
+                )
+            }
             (Change::Replay, EventState::Delivered) => {
                 (include_str!("../sql/actions/change_replay.sql"), params![seq, replay_id])
             }

@@ -99,7 +99,12 @@ fn record_one(
             let (verdict, outcome) = report
                 .verdict(&policy, claim.job.attempt - 1, claim.max_retries)
                 .ok_or_else(|| Error::failed("unsupported kind of job report"))?;
-            settle_job(conn, &policy.for_queue(queue), token.claim, RowVerdict { seq: claim.seq, verdict })?;
+            settle_job(
+                conn,
+                &policy.for_queue(queue),
+                token.claim,
+                RowVerdict { seq: claim.seq, verdict, line: None },
+            )?;
             if report.resets_lost_count() {
                 conn.prepare_cached(
                     "UPDATE outbox_tasks SET lost_count = 0 WHERE seq = ?1 AND lost_count > 0",

@@ -17,6 +17,7 @@ use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, PolicyChange, Reply,
 };
 use outbox_store::limits::{LimitedQueue, QueueLimits};
+use outbox_store::lines::LineId;
 use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
@@ -180,7 +181,11 @@ impl Store for SqliteStore {
             .events
             .iter()
             .zip(verdicts)
-            .map(|(event, verdict)| RowVerdict { seq: event.row.0.cast_signed(), verdict: verdict.clone() })
+            .map(|(event, verdict)| RowVerdict {
+                seq: event.row.0.cast_signed(),
+                verdict: verdict.clone(),
+                line: LineId::joined_by(event, verdict),
+            })
             .collect();
         let outcome =
             self.write(move |conn| settle::settle(conn, &policy, token, &decided, remaining)).await?;

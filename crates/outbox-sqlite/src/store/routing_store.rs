@@ -1,20 +1,20 @@
 //! Implements [`RoutingStore`] for SQLite.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use outbox_store::StoreError;
+use outbox_store::lines::{Line, LineId, Wake, Woken};
 use outbox_store::routing::{
-    Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult, EndpointState, NewCopy,
+    DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
+    EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
     RoutingStore, Subscription,
 };
-use rusqlite::{OptionalExtension, Row, Transaction, params};
+use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 use serde_json::{Value, json};
 
 use super::{ROWS_PER_TRANSACTION, SqliteStore};
 use crate::error::Error;
 use crate::options::Synchronous;
-use crate::rows::{self, optional_date, optional_text, query_all, text};
+use crate::rows::{self, milliseconds, optional_date, optional_text, query_all, text};
 
 /// Each statement journals the pages that it changes, which makes single rows slow. It also holds its rows in memory.
 const COPIES_PER_STATEMENT: usize = 16;
@@ -79,11 +79,21 @@ impl RoutingStore for SqliteStore {
 
     async fn endpoints(&self, ids: Vec<String>) -> Result<Vec<Endpoint>, StoreError> {
         self.read(move |conn| {
-            let mut found = Vec::new();
+            let (now, mut found) = (rows::now(conn)?, Vec::new());
             for id in &ids {
-                found.extend(query_all(conn, include_str!("../sql/routing/endpoint.sql"), [id], |row| {
-                    Ok(Endpoint { health: health(row)?, url: text(row, 7)?, secret: text(row, 8)? })
-                })?);
+                found.extend(query_all(
+                    conn,
+                    include_str!("../sql/routing/endpoint.sql"),
+                    params![id, now],
+                    |row| {
+                        Ok(Endpoint {
+                            health: health(row)?,
+                            url: text(row, 8)?,
+                            secret: text(row, 9)?,
+                            read_at: rows::date(now),
+                        })
+                    },
+                )?);
             }
             Ok(found)
         })
@@ -93,21 +103,116 @@ impl RoutingStore for SqliteStore {
     async fn record_endpoint_results(
         &self,
         results: Vec<EndpointResult>,
-        disable_after: Option<Duration>,
-    ) -> Result<Vec<String>, StoreError> {
+        disable: Option<DisableRule>,
+    ) -> Result<RecordedResults, StoreError> {
         if results.is_empty() {
-            return Ok(Vec::new());
+            return Ok(RecordedResults::default());
         }
+        let (disable_after, max_gap) =
+            disable.map(|rule| (milliseconds(rule.after), milliseconds(rule.max_gap))).unzip();
         self.write(move |conn| {
-            let mut statement = conn.prepare_cached(include_str!("../sql/routing/endpoint_record.sql"))?;
-            let (now, mut disabled) = (rows::now(conn)?, Vec::new());
-            for EndpointResult { id, error } in results {
-                let values = params![id, error, now, disable_after.map(rows::milliseconds)];
-                if statement.query_row(values, |row| row.get(0)).optional()? == Some(true) {
-                    disabled.push(id);
+            let mut succeeded = conn.prepare_cached(include_str!("../sql/routing/endpoint_succeeded.sql"))?;
+            let mut failed = conn.prepare_cached(include_str!("../sql/routing/endpoint_failed.sql"))?;
+            let (now, mut recorded) = (rows::now(conn)?, RecordedResults::default());
+            for EndpointResult { id, error, pause } in results {
+                let values = params![id, now, error, milliseconds(pause), disable_after, max_gap];
+                if error.is_none() {
+                    succeeded.execute(params![id, now, milliseconds(PROBE_AFTER)])?;
+                } else if failed.query_row(values, |row| row.get(0)).optional()? == Some(true) {
+                    recorded.disabled.push(id);
                 }
             }
-            Ok(disabled)
+            Ok(recorded)
+        })
+        .await
+    }
+
+    async fn resume_repaired_endpoints(&self) -> Result<u32, StoreError> {
+        // The search reads each endpoint's whole backlog, so it must not hold the write lock.
+        let search = |conn: &Connection| {
+            let sql = include_str!("../sql/routing/endpoints_repaired.sql");
+            query_all(conn, sql, [MAX_RESUMED_ENDPOINTS], |row| {
+                let (id, sql) = (text(row, 0)?, include_str!("../sql/routing/endpoint_failed_probes.sql"));
+                let values = params![text(row, 1)?, id, ENDPOINT_IS_FAILING];
+                let probes = query_all(conn, sql, values, |row| Ok(row.get::<_, i64>(0)?))?;
+                Ok((id, probes))
+            })
+        };
+        let repaired = self.read(search).await?;
+        let count = repaired.len() as u32;
+        for (id, probes) in repaired {
+            self.write(move |conn| {
+                let mut end_backoff = conn.prepare_cached(include_str!("../sql/routing/end_backoff.sql"))?;
+                let now = rows::now(conn)?;
+                for seq in probes {
+                    end_backoff.execute([seq, now])?;
+                }
+                let sql =
+                    "UPDATE outbox_endpoints SET paused_until = NULL WHERE id = ?1 AND failing_since IS NULL";
+                Ok(conn.prepare_cached(sql)?.execute([id])?)
+            })
+            .await?;
+        }
+        Ok(count)
+    }
+
+    async fn lines(&self, queue: &str, from: LineId, limit: u32) -> Result<Vec<Line>, StoreError> {
+        let (sql, queue) = (include_str!("../sql/routing/lines_next.sql"), queue.to_owned());
+        self.read(move |conn| {
+            let mut lines: Vec<Line> = Vec::new();
+            while lines.len() < limit as usize {
+                let from = lines.last().map_or(from.0, |line| line.id.0 + 1);
+                let Some(line) = query_all(conn, sql, params![queue, from, LineId::LAST.0], line)?.pop()
+                else {
+                    break;
+                };
+                lines.push(line);
+            }
+            Ok(lines)
+        })
+        .await
+    }
+
+    async fn lines_must_wait(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
+        let (sql, queue) = (include_str!("../sql/routing/lines_must_wait.sql"), queue.to_owned());
+        self.read(move |conn| {
+            Ok(conn
+                .prepare_cached(sql)?
+                .query_row(params![queue, max_due, rows::now(conn)?], |row| row.get(0))?)
+        })
+        .await
+    }
+
+    /// Ignores `from_seq`, because SQLite keeps no dead index entries.
+    async fn wake_lines(&self, queue: &str, wakes: Vec<Wake>) -> Result<Vec<Woken>, StoreError> {
+        let (sql, queue) = (include_str!("../sql/routing/line_wake.sql"), queue.to_owned());
+        self.write(move |conn| {
+            let now = rows::now(conn)?;
+            let wake =
+                |wake: &Wake| {
+                    let seqs = query_all(conn, sql, params![queue, wake.line.0, wake.limit, now], |row| {
+                        Ok(row.get(0)?)
+                    })?;
+                    Ok(Woken { count: seqs.len() as u32, last_seq: seqs.into_iter().max().unwrap_or(0) })
+                };
+            wakes.iter().map(wake).collect()
+        })
+        .await
+    }
+
+    async fn waiting_deliveries(
+        &self,
+        endpoints: &[EndpointHealth],
+        limit: u32,
+    ) -> Result<Vec<u64>, StoreError> {
+        let endpoints = endpoints.to_vec();
+        self.read(move |conn| {
+            let mut statement = conn.prepare_cached(include_str!("../sql/routing/endpoint_waiting.sql"))?;
+            let count = |endpoint: &EndpointHealth| {
+                let values = params![endpoint.queue, endpoint.id, limit];
+                Ok(statement.query_row(values, |row| row.get::<_, u32>(0))?.into())
+            };
+            endpoints.iter().map(count).collect()
         })
         .await
     }
@@ -117,9 +222,10 @@ impl RoutingStore for SqliteStore {
         filter: &EndpointFilter,
         limit: u32,
     ) -> Result<Vec<EndpointHealth>, StoreError> {
-        let EndpointFilter { id, queue, tenant, state } = filter.clone();
+        let EndpointFilter { ids, queue, tenant, state } = filter.clone();
         self.read(move |conn| {
-            let values = params![id, queue, tenant, state.map(EndpointState::name), limit];
+            let ids = ids.map(|ids| json!(ids).to_string());
+            let values = params![ids, queue, tenant, state.map(EndpointState::name), limit, rows::now(conn)?];
             query_all(conn, include_str!("../sql/routing/endpoint_health.sql"), values, health)
         })
         .await
@@ -153,5 +259,17 @@ fn health(row: &Row<'_>) -> Result<EndpointHealth, Error> {
         disabled_at: optional_date(row, 4)?,
         failing_since: optional_date(row, 5)?,
         last_error: optional_text(row, 6)?,
+        paused_until: optional_date(row, 7)?,
+    })
+}
+
+fn line(row: &Row<'_>) -> Result<Line, Error> {
+    Ok(Line {
+        id: LineId(row.get(0)?),
+        endpoint: text(row, 1)?,
+        first_id: rows::id(row, 2)?,
+        first_seq: row.get(3)?,
+        created_at: rows::date(row.get(4)?),
+        joined_at: rows::date(row.get(5)?),
     })
 }

@@ -393,6 +393,13 @@ impl StoredEvent {
         self.aggregate_type.strip_prefix(ENDPOINT_KEY_PREFIX)
     }
 
+    /// Returns whether the event waits in its endpoint's line. Its `due_at` then identifies the line, and must not be shown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_line(&self) -> bool {
+        self.is_snoozed && self.due_at.and_then(crate::lines::LineId::at).is_some()
+    }
+
     /// Returns the ordering key formatted for display, such as `Order/101`.
     #[must_use]
     pub fn key(&self) -> String {

@@ -60,6 +60,8 @@ begin
     from {schema}.outbox_tasks where ctid = any(v_rows) order by seq;
     return cardinality(v_rows);
   elsif p_what = 'retry-now' then
+    perform {schema}.outbox_end_pauses_v1(array_agg(distinct destination))
+    from {schema}.outbox_tasks where ctid = any(v_rows) and aggregate_type like 'endpoint:%' having count(*) > 0;
     -- Use the clock instead of now(), which is the start of the transaction. A time that is read after taking the queue lock is
     -- beyond the position that any relay's scan for due rows has reached, so no relay skips the row.
     update {schema}.outbox_tasks set available_at = clock_timestamp(), updated_at = now() where ctid = any(v_rows);

@@ -19,8 +19,9 @@
 --                       The delivered rows. Their ids and receipts are needed only if p_keep is true.
 --   p_back, p_back_ids  The rows to requeue without counting an attempt.
 --   p_bad, p_bad_ids, p_kind, p_delay_ms, p_error
---                       The rows whose delivery failed, each with its delay and error. p_kind is R (retry), H (snooze) or
---                       F (dead letter). A snooze does not count as an attempt.
+--                       The rows whose delivery failed, each with its delay and error. p_kind is R (retry), H (snooze),
+--                       L (snooze in an endpoint's line) or F (dead letter). A snooze does not count as an attempt. The delay
+--                       of L counts from 1970, and so is the line's id.
 create or replace function {schema}.outbox_settle_v2(
     p_queue text, p_token bigint, p_ordered boolean, p_keep boolean, p_failed_blocks boolean, p_block_from bigint,
     p_done_types text[], p_done_ids text[], p_done_seqs bigint[], p_gone int, p_ok tid[], p_ok_ids uuid[], p_receipts text[],
@@ -69,17 +70,20 @@ begin
     with updated as (
       update {schema}.outbox_tasks t set
         status = case when kind = 'F' then 'FAILED' else 'PENDING' end::{schema}.outbox_status,
-        retry_count = retry_count + (kind <> 'H' and retry_count < 2147483647)::int, last_error = error, claim_token = null,
-        updated_at = now(), held_since = case when kind = 'H' then coalesce(held_since, now()) end,
+        retry_count = retry_count + (kind in ('R', 'F') and retry_count < 2147483647)::int, last_error = error, claim_token = null,
+        updated_at = now(), held_since = case when kind in ('H', 'L') then coalesce(held_since, now()) end,
         -- Use the clock instead of now(), which is the start of the transaction. A time that is read after taking the queue lock
         -- is beyond the position that any relay's scan for due rows has reached, so no relay skips the row.
-        available_at = case when kind = 'F' then null else clock_timestamp() + delay_ms * interval '1 ms' end,
+        available_at = case kind when 'F' then null
+          -- Converting whole seconds keeps the result exact.
+          when 'L' then to_timestamp(delay_ms / 1000) + delay_ms % 1000 * interval '1 ms'
+          else clock_timestamp() + delay_ms * interval '1 ms' end,
         settled_at = case when kind = 'F' then now() end,
         failed_at = case when kind = 'F' then now() end
       from unnest(p_bad, p_bad_ids, p_kind, p_delay_ms, p_error) errored(row_location, id, kind, delay_ms, error)
       where t.ctid = errored.row_location and t.id = errored.id and claim_token = p_token
       returning seq, kind, error),
-    attempts as (select array_agg(seq) as seqs, array_agg(error) as errors from updated where kind <> 'H')
+    attempts as (select array_agg(seq) as seqs, array_agg(error) as errors from updated where kind in ('R', 'F'))
     select updated_count, seqs, errors into v_row_count, v_attempt_seqs, v_attempt_errors
     from (select count(*) as updated_count from updated) counted, attempts;
     if v_attempt_seqs is not null then

@@ -15,14 +15,15 @@ use super::{ENDPOINTS_CONFIG, SECRET, add_endpoint, assert_contain, drain, event
 const NEW_SECRET: &str = "whsec_YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4";
 
 /// Keeps a delivery from being retried during a test.
-const SLOW_RETRIES: [&str; 2] = ["queues.customers.retry.initial=1h", "queues.customers.retry.max=1h"];
+pub(super) const SLOW_RETRIES: [&str; 2] =
+    ["queues.customers.retry.initial=1h", "queues.customers.retry.max=1h"];
 
 const DELIVERIES: &str = "SELECT coalesce(endpoint_id, '-') || ' ' || status || ' ' || attempts || ' ' ||
     coalesce(error, receipt, '') FROM outbox_deliveries ORDER BY endpoint_id, seq";
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
 /// Creates a database with an endpoint of the tenant `acme` for each of the receiver's `names`.
-async fn start(engine: Engine, names: &[&str]) -> Result<(Fixture, Receiver)> {
+pub(super) async fn start(engine: Engine, names: &[&str]) -> Result<(Fixture, Receiver)> {
     let receiver = Receiver::start().await?;
     let config = format!("{ENDPOINTS_CONFIG}allow_private_addresses = true\n");
     let mut fixture = Fixture::new(engine, config).await?;
@@ -33,7 +34,7 @@ async fn start(engine: Engine, names: &[&str]) -> Result<(Fixture, Receiver)> {
 }
 
 /// Returns the database's time some seconds ago, as SQL.
-fn ago(engine: Engine, seconds: u32) -> String {
+pub(super) fn ago(engine: Engine, seconds: u32) -> String {
     match engine {
         Engine::Postgres => format!("now() - interval '{seconds} seconds'"),
         Engine::Sqlite => format!("(unixepoch() - {seconds}) * 1000"),
@@ -247,8 +248,8 @@ async fn an_endpoint_that_keeps_failing_gets_only_probes_and_is_disabled_in_the_
         fixture.enqueue((0..3).map(|key| event(&key.to_string(), "Paid")).collect()).await?;
         drain(&fixture, &SLOW_RETRIES)?;
         assert_eq!(receiver.take().iter().filter(|request| request.name == "error").count(), 1);
-        let snoozed = "error retrying 0 the endpoint is failing: HTTP 500";
-        assert_contain(&fixture.texts(DELIVERIES).await?[..3], &["error retrying 1 HTTP 500", snoozed, snoozed]);
+        let probe = "error retrying 1 the endpoint is failing: HTTP 500";
+        assert_contain(&fixture.texts(DELIVERIES).await?[..3], &[probe, "error waiting 0", "error waiting 0"]);
         assert_eq!(fixture.texts(health).await?, ["error failing", "recovered healthy"]);
 
         fixture.execute(&format!("{} WHERE id = 'error'", fail_since(6 * 86_400))).await?;

@@ -2,6 +2,7 @@
 
 mod config;
 mod endpoints;
+mod lines;
 mod receiver;
 mod roles;
 mod targets;

@@ -66,13 +66,15 @@ async fn an_upgrade_keeps_backups_working_and_gives_no_role_the_secrets() -> Res
     }
     let (relay_role, relay_url) = create_role(&url, documented_grants).await?;
     sql(&mut owner, &MIGRATION.replace("{schema}", "public").replace("{schema_literal}", "'public'")).await?;
+    // The fixture applies the later migrations again.
+    sql(&mut owner, "DELETE FROM outbox_migrations WHERE version >= 47").await?;
     let config = format!("{ENDPOINTS_CONFIG}allow_private_addresses = true\n");
     let mut fixture = Fixture::with_url(Engine::Postgres, url, config).await?;
     let dump = Command::new(Options::installed()?.bin.join("pg_dump")).arg(&backup).output()?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
 
     // Each error of `outbox check` has the next step.
-    fixture.url = relay_url;
+    let owner_url = std::mem::replace(&mut fixture.url, relay_url);
     let output = fixture.outbox_fails(&["check"])?;
     ensure!(output.contains("outbox_create_endpoints();"), "{output}");
     fixture.execute("SELECT outbox_create_endpoints()").await?;
@@ -91,6 +93,13 @@ async fn an_upgrade_keeps_backups_working_and_gives_no_role_the_secrets() -> Res
     fixture.enqueue(vec![event("1", "Paid")]).await?;
     drain(&fixture, &["queues.customers.max_retries=0"])?;
     assert_eq!(receiver.take_types(), ["error Paid"]);
-    assert_eq!(fixture.number("SELECT count(failing_since) FROM outbox_endpoints").await?, 1);
+    assert_eq!(fixture.number("SELECT count(paused_until) FROM outbox_endpoints").await?, 1);
+
+    // Scripts for earlier releases do not grant this column.
+    let (reader, reader_url) = create_role(&owner_url, read_only_grants).await?;
+    let columns = "id, queue, tenant, event_types, created_at, disabled_at, failing_since, last_error";
+    fixture.execute(&format!("GRANT SELECT ({columns}) ON outbox_endpoints TO {reader}")).await?;
+    fixture.url = reader_url;
+    ensure!(fixture.outbox(&["endpoints"])?.contains("failing"));
     Ok(())
 }

@@ -3,11 +3,13 @@
 use std::collections::{HashMap, HashSet};
 
 use outbox_store::contract::{Relay, published};
+use outbox_store::lines::{LineId, Wake, Woken, join_line};
 use outbox_store::{Claim, Claimed, Ordering, Settled, Verdict};
 use rand::Rng;
 
 use super::case::{Case, HOUR};
 use super::progress::{self, Progress};
+use super::reference::State;
 
 /// The maximum number of rows that one claim scans, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u32 = 64;
@@ -53,6 +55,11 @@ pub(super) async fn run(mut case: Case<'_>) {
     push.finish().await;
 }
 
+/// Returns the endpoint in whose line a row can wait.
+fn endpoint_of(seq: i64) -> String {
+    (seq % 2).to_string()
+}
+
 impl PushCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
@@ -68,7 +75,8 @@ impl PushCase<'_> {
             78..80 => self.split_any().await,
             80..83 => self.crash(),
             83..87 => self.expire().await,
-            87..94 => self.case.make_due().await,
+            87..92 => self.case.make_due().await,
+            92..94 => self.wake_line().await,
             94..96 => self.case.pause(!self.case.paused).await,
             96..98 => self.case.retry_or_discard().await,
             _ => self.case.compare().await,
@@ -92,7 +100,8 @@ impl PushCase<'_> {
         let queue = &self.case.relays[relay].policy.name.clone();
         let admitted = self.case.admitted(queue);
         match claimed {
-            Claimed::Rows(claim) => {
+            Claimed::Rows(mut claim) => {
+                claim.events.iter_mut().for_each(|event| event.destination = Some(endpoint_of(event.seq)));
                 let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
                 self.case.log_step(format!(
                     "relay {relay} claims {seqs:?} as {}, limits {rows}/{rows_per_key}",
@@ -145,6 +154,7 @@ impl PushCase<'_> {
             }
             let verdict = match self.case.rng.random_range(0..10) {
                 0..6 => Verdict::Published { receipt: Some("r".to_owned()) },
+                6 if self.case.rng.random_bool(0.7) => join_line(),
                 6 | 7 => Verdict::Retry { after: HOUR, error: "nack".to_owned() },
                 8 if self.case.rng.random_bool(0.5) => {
                     Verdict::Hold { after: HOUR, error: "no topic".to_owned() }
@@ -247,6 +257,29 @@ impl PushCase<'_> {
             self.case.model.settled(token, verdicts);
         } else {
             assert_eq!(settled, Settled::LeaseLost, "claim {token}");
+        }
+    }
+
+    /// Wakes the first rows of a random line.
+    async fn wake_line(&mut self) {
+        let relay = self.case.rng.random_range(0..self.case.relays.len());
+        let (endpoint, limit) =
+            (endpoint_of(self.case.rng.random_range(0..2)), self.case.rng.random_range(1..=3));
+        let Relay { store, policy, .. } = &self.case.relays[relay];
+        let line = self.case.model.rows.iter().filter(|(seq, entry)| {
+            entry.state == State::Waiting
+                && entry.is_in_line
+                && entry.queue == policy.name
+                && endpoint_of(**seq) == endpoint
+        });
+        let seqs: Vec<i64> = line.map(|(seq, _)| *seq).take(limit as usize).collect();
+        self.case.log_step(format!("relay {relay} wakes {seqs:?}"));
+        let wake = Wake { line: LineId::of(&endpoint), from_seq: 0, limit };
+        let woken =
+            store.routing().expect("routing").wake_lines(&policy.name, vec![wake]).await.expect("wake");
+        assert_eq!(woken, [Woken { count: seqs.len() as u32, last_seq: seqs.last().copied().unwrap_or(0) }]);
+        if !seqs.is_empty() {
+            self.case.model.made_due(&seqs);
         }
     }
 

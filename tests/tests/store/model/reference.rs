@@ -48,6 +48,8 @@ pub(super) struct Entry {
     /// Whether later events with the same key may be delivered first. Set for delayed and manually changed
     /// rows.
     pub(super) out_of_order: bool,
+    /// Whether the row's latest verdict was to join a line.
+    pub(super) is_in_line: bool,
     pub(super) delivered: bool,
     /// Whether an action has replayed the row, and so has a record of its delivery.
     pub(super) was_replayed: bool,
@@ -111,6 +113,7 @@ impl Reference {
                 delayed,
                 delay_left: delayed,
                 out_of_order: delayed,
+                is_in_line: false,
                 delivered: false,
                 was_replayed: false,
                 retry_count: 0,
@@ -222,6 +225,7 @@ impl Reference {
             if entry.state != State::InFlight(token) {
                 continue; // A manual SQL update removed the row from the claim.
             }
+            entry.is_in_line = *verdict == outbox_store::lines::join_line();
             match verdict {
                 Verdict::Published { .. } => entry.state = acked,
                 Verdict::Retry { .. } => {

@@ -10,6 +10,7 @@ use outbox_runtime::process::claim_pacing::{
 };
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
+use outbox_sinks::LineWaker;
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -73,6 +74,8 @@ pub(crate) struct QueueLoop {
     metrics: Arc<QueueMetrics>,
     misconfiguration: Arc<Misconfiguration>,
     claimer: Box<dyn Claimer>,
+    /// Only a queue that delivers to customers' endpoints has this.
+    line_waker: Option<Box<dyn LineWaker>>,
     in_flight: JoinSet<()>,
     capacity: Arc<Capacity>,
     /// Reports that this relay has settled events since the last claim began.
@@ -87,7 +90,8 @@ impl QueueLoop {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
         let misconfiguration = Arc::new(Misconfiguration::new(&queue, mode == Mode::Once));
-        let capacity = Capacity::new(Arc::clone(&queue));
+        let line_waker = queue.sink.sink.line_waker(&queue.settings.policy, queue.settings.retry.max);
+        let capacity = Capacity::new(Arc::clone(&queue), line_waker.is_some());
         let (in_flight, settled) = (JoinSet::new(), capacity.subscribe());
         Self {
             shared,
@@ -95,6 +99,7 @@ impl QueueLoop {
             metrics,
             misconfiguration,
             claimer,
+            line_waker,
             in_flight,
             capacity,
             settled,
@@ -111,6 +116,9 @@ impl QueueLoop {
             end = self.claim_and_deliver().await?;
         }
         while self.join_one().await? {}
+        if let Some(waker) = &mut self.line_waker {
+            self.shared.abort.run_until_cancelled(waker.finish()).await;
+        }
         self.queue.sink.open_queues.send_modify(|count| *count -= 1);
         self.shared.health.remove_loop(&loop_name(self.queue.name()));
         Ok(end)
@@ -133,6 +141,9 @@ impl QueueLoop {
 
     async fn claim_and_deliver(&mut self) -> anyhow::Result<QueueEnd> {
         loop {
+            if let Some(waker) = &mut self.line_waker {
+                self.shared.stop.run_until_cancelled(waker.wake()).await;
+            }
             self.record_progress();
             self.reap()?;
             if self.shared.stop.is_cancelled() {
@@ -261,11 +272,18 @@ impl QueueLoop {
 
     /// Ends the drain if no batch is in flight. Otherwise waits for one batch to finish and
     /// returns `None`. The caller must then claim again, in case that batch put events back in the queue.
-    /// A drain also waits for events that were snoozed before the configuration was corrected.
+    /// A drain also waits for the lines that can move, and for events that were snoozed before the configuration was corrected.
     async fn drained(&mut self, has_later_events: bool) -> anyhow::Result<Option<QueueEnd>> {
         if !self.in_flight.is_empty() {
             self.join_one_or_stop().await?;
             return Ok(None);
+        }
+        if let Some(waker) = &mut self.line_waker {
+            match self.shared.stop.run_until_cancelled(waker.wake_idle_queue()).await {
+                Some(Ok(false)) => {}
+                Some(Err(error)) => return self.wait_for_store(error).await.map(|()| None),
+                Some(Ok(true)) | None => return Ok(None),
+            }
         }
         let leftovers =
             self.misconfiguration.leftovers(&*self.shared.store, self.queue.name(), has_later_events);
@@ -314,6 +332,7 @@ impl QueueLoop {
         tokio::select! {
             () = self.shared.stop.cancelled() => return,
             () = self.claimer.wait(at_most) => {}
+            () = lines_changed(&mut self.line_waker) => {}
         }
         // Avoid a busy loop if `claimer.wait` keeps returning immediately.
         self.pause_until(began + MIN_DELAY).await;
@@ -332,6 +351,7 @@ impl QueueLoop {
             () = self.shared.stop.cancelled() => {}
             _ = self.settled.changed() => {}
             () = more => {}
+            () = lines_changed(&mut self.line_waker) => {}
         }
     }
 
@@ -364,6 +384,7 @@ impl QueueLoop {
         tokio::select! {
             joined = self.in_flight.join_next() => self.propagate_panic(joined),
             () = self.shared.stop.cancelled() => Ok(()),
+            () = lines_changed(&mut self.line_waker) => Ok(()),
         }
     }
 
@@ -397,6 +418,14 @@ impl QueueLoop {
         let allowance =
             PERMIT_POLL_INTERVAL + self.queue.settings.policy.lease + self.shared.store.longest_call();
         self.shared.health.record_progress(&loop_name(self.queue.name()), allowance);
+    }
+}
+
+/// Waits until a line may be able to move.
+async fn lines_changed(waker: &mut Option<Box<dyn LineWaker>>) {
+    match waker {
+        Some(waker) => waker.changed().await,
+        None => std::future::pending().await,
     }
 }
 

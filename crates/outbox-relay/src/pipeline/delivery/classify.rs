@@ -50,10 +50,7 @@ impl Delivery {
         };
         let class = match about {
             ErrorKind::Message => return Outcome::Invalid(error),
-            ErrorKind::Place => {
-                let after = retry_after.unwrap_or_default().min(self.queue.settings.retry.max);
-                return Outcome::DestinationUnavailable { after, error };
-            }
+            ErrorKind::Place => return Outcome::InLine,
             ErrorKind::Sink => FailureClass::Sink,
             _ => FailureClass::Attempt,
         };

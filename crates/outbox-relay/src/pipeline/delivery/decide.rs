@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outbox_sinks::classify::{Failure, FailureClass};
+use outbox_store::lines::join_line;
 use outbox_store::{
     Event, ExponentialBackoff, Ordering, QueuePolicy, RetryPolicy, SINK_IS_DOWN, Verdict, storable,
 };
@@ -35,6 +36,8 @@ pub(crate) enum Outcome {
     /// The event was not sent, because its destination is unavailable or slow, or its queue is misconfigured.
     /// `after` is the minimum time to wait.
     DestinationUnavailable { after: Duration, error: String },
+    /// The event's endpoint cannot take it now, so it joins the endpoint's line.
+    InLine,
     /// The sink acknowledged the event.
     Accepted { receipt: Option<String> },
     /// The sink rejected the event or did not acknowledge it.
@@ -97,6 +100,7 @@ pub(crate) fn decide(
             Outcome::DestinationUnavailable { after, error } => {
                 Verdict::Hold { after: after.mul_f64(1.0 + random() / 5.0), error: sanitize(error) }
             }
+            Outcome::InLine => join_line(),
             Outcome::Invalid(error) => Verdict::Failed { error: sanitize(error) },
             Outcome::Refused(failure) => failure_verdict(event, failure, context, random()),
         };
@@ -114,7 +118,9 @@ fn blocks_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
     match outcome {
         Outcome::Accepted { .. } => false,
         Outcome::Invalid(_) => policy.failed_blocks_key(),
-        Outcome::NotSent | Outcome::DestinationUnavailable { .. } | Outcome::Refused(_) => true,
+        Outcome::NotSent | Outcome::DestinationUnavailable { .. } | Outcome::InLine | Outcome::Refused(_) => {
+            true
+        }
     }
 }
 
@@ -181,7 +187,9 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
                 Outcome::Refused(Failure { fault: FailureClass::Nobody, .. } | Failure { silent: true, .. }),
                 _,
             ) => {}
-            (Outcome::Accepted { .. } | Outcome::Refused(_), SinkHealth::Unknown) => health = SinkHealth::Up,
+            (Outcome::Accepted { .. } | Outcome::Refused(_) | Outcome::InLine, SinkHealth::Unknown) => {
+                health = SinkHealth::Up;
+            }
             _ => {}
         }
     }

@@ -20,7 +20,7 @@ use super::settle::Stored;
 const MIN_GROUP_DELAY: Duration = Duration::from_millis(3);
 const GROUP_DELAY_PER_EVENT: Duration = Duration::from_micros(100);
 
-/// How long results wait if settling them would not free a key. Failures also wait this long, because the results
+/// How long results wait if settling them would not free a key. Failures also wait this long if the results
 /// of later sends help to classify them.
 const MAX_GROUP_DELAY: Duration = Duration::from_millis(250);
 
@@ -111,7 +111,7 @@ impl Publishing<'_, '_> {
             }
             seen = progress.results();
             let is_overdue = waiting_since.get_or_insert_with(Instant::now).elapsed() >= MAX_GROUP_DELAY;
-            self.collect(is_overdue).await;
+            self.collect(is_overdue || self.delivery.queue.sink.sink.reports_causes()).await;
             let group = self.batch.results.finished();
             let has_unclassified = !progress.failures(self.ended).is_empty();
             if !group.frees_key && !is_overdue && seen > 0 {

@@ -75,7 +75,9 @@ impl SinkCall {
             let deadline = lease_limit.min(now + start_time + timeout);
             ((deadline - timeout).max(now + start_time / MAX_START_TIME_REDUCTION), deadline)
         };
-        let progress = Progress::new(deadline).ordered(queue.policy.ordering == Ordering::Key);
+        let progress = Progress::new(deadline)
+            .ordered(queue.policy.ordering == Ordering::Key)
+            .with_max_delay(queue.retry.max);
         let delays = OwnDelays { next_check: Some(now + DELAY_CHECK_INTERVAL), periods: Vec::new() };
         Some(Self { progress, stop_at, delays: Mutex::new(delays) })
     }

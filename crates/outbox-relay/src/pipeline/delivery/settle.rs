@@ -124,7 +124,7 @@ impl Delivery {
                 Outcome::Accepted { .. } => self.metrics.acked(now - event.created_at),
                 Outcome::Refused(failure) => self.metrics.publish_errors(failure.fault).increment(1),
                 Outcome::Invalid(_) => self.metrics.publish_errors(FailureClass::Message).increment(1),
-                Outcome::NotSent | Outcome::DestinationUnavailable { .. } => {}
+                Outcome::NotSent | Outcome::DestinationUnavailable { .. } | Outcome::InLine => {}
             }
         }
     }

@@ -1,31 +1,41 @@
 //! The sink that posts each event to a customer's endpoint, which is a row in `outbox_endpoints`.
 //!
-//! Endpoints are unrelated receivers, so their results are never compared, and every failed request uses an attempt. The rows
+//! Endpoints are unrelated receivers, so their results are never compared, and a failed request uses an attempt. The rows
 //! are read for each batch, so that a change needs no restart.
+//!
+//! A delivery that its endpoint cannot take now joins the endpoint's [line](outbox_store::lines). [`limiter`] decides that from the
+//! requests in flight ([`lanes`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
 
 mod clients;
+mod health;
+mod lanes;
 mod limiter;
+mod lines;
 mod options;
 mod publish;
 mod target;
+mod waker;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::{Store, StoreError};
+use outbox_store::routing::DisableRule;
+use outbox_store::{QueuePolicy, Store, StoreError};
 use tokio::time::Instant;
 
 use self::clients::Clients;
 use self::limiter::Limiter;
 pub use self::options::EndpointOptions;
+use self::waker::Waker;
 use crate::answer::answers;
 use crate::reload::Reloading;
-use crate::{Answer, Message, Progress, Report, SendMode, Sink};
+use crate::{Answer, LineWaker, Message, Progress, Report, SendMode, Sink};
 
 struct Endpoints {
     options: EndpointOptions,
     clients: Reloading<Clients>,
-    limiter: Limiter,
+    limiter: Arc<Limiter>,
     store: Arc<dyn Store>,
 }
 
@@ -61,11 +71,19 @@ impl Sink for Endpoints {
     }
 
     fn is_slow(&self, _queue: &str, destination: &str) -> bool {
-        self.limiter.is_slow(destination)
+        self.limiter.state().lanes.is_slow(destination)
     }
 
     fn reports_causes(&self) -> bool {
         true
+    }
+
+    fn line_waker(&self, queue: &QueuePolicy, max_delay: Duration) -> Option<Box<dyn LineWaker>> {
+        let disable = self
+            .options
+            .disable_after
+            .map(|after| DisableRule { after, max_gap: after.saturating_add(max_delay) });
+        Some(Box::new(Waker::new(Arc::clone(&self.limiter), Arc::clone(&self.store), queue, disable)))
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

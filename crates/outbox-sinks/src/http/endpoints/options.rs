@@ -72,7 +72,7 @@ impl EndpointOptions {
         self.validate().map_err(|problem| format!("sinks.{name}: {problem}"))?;
         // The scheme makes the clients load the CA certificates, which any endpoint may need.
         let clients = Reloading::new(name, &self.config("https://endpoint.invalid"), Clients::new)?;
-        let (options, limiter) = (self.clone(), Limiter::new(self.concurrency as usize));
+        let (options, limiter) = (self.clone(), Arc::new(Limiter::new(self.concurrency as usize)));
         Ok(move |store| Arc::new(Endpoints { options, clients, limiter, store }) as Arc<dyn Sink>)
     }
 

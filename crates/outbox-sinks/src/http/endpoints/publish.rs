@@ -1,29 +1,25 @@
-//! Sends a batch to its endpoints, and records changes in their health.
+//! Sends a batch to its endpoints.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::routing::{ENDPOINT_IS_FAILING, EndpointResult};
+use outbox_store::lines::WAITING_FOR_ENDPOINT;
+use outbox_store::routing::{ENDPOINT_IS_FAILING, Endpoint};
 use outbox_store::{StoreError, storable};
 use reqwest::Response;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
-use tracing::warn;
+use uuid::Uuid;
 
-use super::target::{Address, Target, blocked};
+use super::limiter::Consequence;
+use super::target::{Address, Target, blocked, read_endpoints};
 use super::{Clients, Endpoints};
 use crate::batch::deliver_all_keys;
 use crate::error::Unsendable;
 use crate::http::errors;
 use crate::http::publish::drain;
 use crate::{ErrorKind, Message, Progress, Report, SendError, SendResult};
-
-/// An endpoint that has been failing for this long gets one request at a time, and its other deliveries are snoozed.
-const BREAKER_DELAY: Duration = Duration::from_secs(10);
-
-/// A delivery is snoozed for the time that its endpoint has been failing, divided by this number.
-const SNOOZE_DIVISOR: u32 = 10;
 
 /// Requests end this long before the batch's deadline, so that they can still report their results.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
@@ -36,6 +32,8 @@ const MAX_ERROR_BYTES: usize = 500;
 /// The state shared by all requests of a batch.
 struct Batch<'b> {
     targets: HashMap<String, Target>,
+    /// The deliveries that come from their endpoint's line.
+    woken: HashSet<Uuid>,
     clients: Arc<Clients>,
     progress: &'b Progress,
     began: Instant,
@@ -47,18 +45,14 @@ impl Batch<'_> {
     fn now(&self) -> OffsetDateTime {
         self.claimed_at + self.began.elapsed()
     }
-
-    fn failing_for(&self, target: &Target) -> Option<Duration> {
-        target.health.failing_since.map(|since| Duration::try_from(self.now() - since).unwrap_or_default())
-    }
 }
 
 impl Endpoints {
     pub(super) async fn send_all(&self, messages: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let (began, Some(first)) = (Instant::now(), messages.first()) else { return Vec::new() };
         // A slow database is not the endpoints' fault, so it must not end in timeouts that use attempts.
-        let targets = match timeout_at(progress.deadline(), self.read_targets(messages)).await {
-            Ok(Ok(targets)) => targets,
+        let (targets, woken) = match timeout_at(progress.deadline(), self.read(messages)).await {
+            Ok(Ok(found)) => found,
             Ok(Err(error)) => {
                 let outage =
                     SendResult::refused(ErrorKind::Sink, format!("cannot read the endpoints: {error}"));
@@ -66,8 +60,14 @@ impl Endpoints {
             }
             Err(_) => return vec![Report::new(SendResult::Unsent, began); messages.len()],
         };
-        let batch =
-            &Batch { targets, clients: self.clients.get(), progress, began, claimed_at: first.claimed_at };
+        let batch = &Batch {
+            targets,
+            woken,
+            clients: self.clients.get(),
+            progress,
+            began,
+            claimed_at: first.claimed_at,
+        };
         let send = |message| async move {
             let Ok(target) = Target::of(message, &batch.targets) else {
                 return Report::new(SendResult::Unsent, began);
@@ -85,51 +85,67 @@ impl Endpoints {
                 report.seen = SendResult::refused(ErrorKind::Message, error);
             }
         }
-        self.record_health(batch).await;
         reports
     }
 
-    async fn read_targets(&self, messages: &[Message<'_>]) -> Result<HashMap<String, Target>, StoreError> {
-        // Ids are ASCII. Other text could fail the whole query in a database with another encoding.
-        let ids =
-            messages.iter().filter_map(|message| message.destination.as_deref()).filter(|id| id.is_ascii());
-        let ids = ids.collect::<HashSet<_>>().into_iter().map(str::to_owned).collect();
-        let endpoints = self.store.routing()?.endpoints(ids).await?.into_iter();
-        Ok(endpoints
-            .map(|endpoint| (endpoint.health.id.clone(), Target::new(endpoint, &self.options)))
-            .collect())
+    /// Returns the messages' endpoints by id, and the ids of the messages that were woken from a line.
+    async fn read(
+        &self,
+        messages: &[Message<'_>],
+    ) -> Result<(HashMap<String, Target>, HashSet<Uuid>), StoreError> {
+        let deliveries = || {
+            messages.iter().filter_map(|message| Some((message.event.id, message.destination.as_deref()?)))
+        };
+        let endpoints =
+            read_endpoints(&*self.store, &self.limiter, deliveries().map(|(_, endpoint)| endpoint)).await?;
+        let target = |endpoint: Endpoint| (endpoint.health.id.clone(), Target::new(endpoint, &self.options));
+        let targets = endpoints.into_iter().map(target).collect();
+        // Only the row can show that another relay has woken a delivery.
+        let with_line: Vec<Uuid> = {
+            let lines = &self.limiter.state().lines;
+            deliveries().filter(|(_, endpoint)| lines.contains(endpoint)).map(|(id, _)| id).collect()
+        };
+        let mut woken = HashSet::new();
+        if !with_line.is_empty() {
+            let snoozes = self.store.snooze_errors(&with_line).await?.into_iter();
+            woken.extend(snoozes.filter(|(_, error)| error == WAITING_FOR_ENDPOINT).map(|(id, _)| id));
+            let lines = &mut self.limiter.state().lines;
+            deliveries()
+                .filter(|(id, _)| woken.contains(id))
+                .for_each(|(_, endpoint)| lines.arrived(endpoint));
+        }
+        Ok((targets, woken))
     }
 
     async fn send(&self, message: &Message<'_>, target: &Target, batch: &Batch<'_>) -> Report {
-        let failing_for = batch.failing_for(target).filter(|time| *time >= BREAKER_DELAY);
+        let (seq, is_woken) = (message.event.seq, batch.woken.contains(&message.event.id));
         let slot = tokio::select! {
             biased;
             () = batch.progress.stopped() => return Report::new(SendResult::Unsent, Instant::now()),
-            slot = self.limiter.slot(&target.health.id, failing_for.map(|_| batch.began)) => slot,
+            slot = self.limiter.slot(&target.health, seq, is_woken) => slot,
         };
         let sent = Instant::now();
         // A relay that was suspended gets here before anything has stopped its batch.
         if batch.progress.is_over() {
             return Report::new(SendResult::Unsent, sent);
         }
-        let Some(slot) = slot else {
-            let error = format!(
-                "{ENDPOINT_IS_FAILING}: {}",
-                target.health.last_error.as_deref().unwrap_or("no details")
-            );
-            let snooze =
-                SendError::new(ErrorKind::Place, error).until(failing_for.map(|time| time / SNOOZE_DIVISOR));
-            return Report::new(SendResult::Refused(snooze), sent);
-        };
+        let join_line = || SendResult::refused(ErrorKind::Place, WAITING_FOR_ENDPOINT);
+        let Some(slot) = slot else { return Report::new(join_line(), sent) };
         let result = match &target.address {
             Ok(address) => self.post(message, address, batch).await,
             Err(error) => Ok(SendResult::refused(ErrorKind::Unclear, error.as_str())),
         };
-        // A message that cannot be encoded or counts as unsent says nothing about the endpoint.
-        if let Some(result) = result.as_ref().ok().filter(|result| **result != SendResult::Unsent) {
-            slot.finish(result.error());
-        }
-        Report::new(result.unwrap_or_else(|error| SendResult::Refused(error.into())), sent)
+        let result = match result {
+            // A message that cannot be encoded or counts as unsent says nothing about the endpoint.
+            Err(error) => error.into(),
+            Ok(SendResult::Unsent) => SendResult::Unsent,
+            Ok(result) => match slot.finish(seq, &result, batch.progress.max_delay) {
+                Consequence::Counts => result,
+                Consequence::FailedProbe => failed_probe(result),
+                Consequence::JoinsLine => join_line(),
+            },
+        };
+        Report::new(result, sent)
     }
 
     async fn post(
@@ -161,37 +177,14 @@ impl Endpoints {
             }
         })
     }
+}
 
-    /// Writes the latest result of each endpoint, if it may change the endpoint's row.
-    async fn record_health(&self, batch: &Batch<'_>) {
-        let disable_after = self.options.disable_after;
-        let change = |target: &Target| {
-            // Another batch may have had a later result while this one was waiting for a slow endpoint.
-            let latest = self.limiter.latest(&target.health.id).filter(|latest| latest.at >= batch.began)?;
-            let (error, failing_for) = (latest.error, batch.failing_for(target));
-            let is_overdue = failing_for.zip(disable_after).is_some_and(|(time, limit)| time >= limit);
-            let is_changed = error != target.health.last_error || error.is_some() != failing_for.is_some();
-            // Another batch may have written the opposite result after this one read the row.
-            let is_row_stale = latest.flipped_at.is_some_and(|at| at >= batch.began);
-            (is_changed || is_overdue || is_row_stale)
-                .then(|| EndpointResult { id: target.health.id.clone(), error })
-        };
-        let results: Vec<_> = batch.targets.values().filter_map(change).collect();
-        if results.is_empty() {
-            return;
-        }
-        let store = Arc::clone(&self.store);
-        let write = tokio::spawn(async move {
-            match async { store.routing()?.record_endpoint_results(results, disable_after).await }.await {
-                Ok(disabled) => disabled
-                    .iter()
-                    .for_each(|endpoint| warn!(endpoint, "disabled an endpoint that keeps failing")),
-                Err(error) => warn!(%error, "cannot record the health of endpoints"),
-            }
-        });
-        // The write continues after the deadline, but the batch's results must not wait for it then.
-        let _ = timeout_at(batch.progress.deadline(), write).await;
+/// Marks the error of a probe, so that a repair of the endpoint can find the delivery.
+fn failed_probe(mut result: SendResult) -> SendResult {
+    if let SendResult::Refused(SendError { error, .. }) | SendResult::Silent { error } = &mut result {
+        *error = format!("{ENDPOINT_IS_FAILING}: {error}");
     }
+    result
 }
 
 fn response_result(response: &Response, now: OffsetDateTime) -> SendResult {

@@ -1,15 +1,18 @@
-//! Checks an endpoint's row, and builds its requests.
+//! Reads and checks an endpoint's row, and builds its requests.
 //!
 //! Customers can read these errors in the delivery log. They contain no secrets, no part of a URL except its origin, and nothing
 //! about the relay's network or configuration.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use outbox_store::routing::{Endpoint, EndpointHealth, ORIGIN_HEADER, TENANT_HEADER};
+use outbox_store::{Store, StoreError};
 use reqwest::{Request, Url};
 use time::OffsetDateTime;
+use tokio::time::Instant;
 
 use super::EndpointOptions;
+use super::limiter::Limiter;
 use crate::Message;
 use crate::error::Unsendable;
 use crate::headers::CONTENT_TYPE;
@@ -30,6 +33,23 @@ pub(super) struct Target {
 pub(super) struct Address {
     pub(super) origin: String,
     template: Template,
+}
+
+/// Reads those of the endpoints that exist, and passes their health to the limiter.
+pub(super) async fn read_endpoints(
+    store: &dyn Store,
+    limiter: &Limiter,
+    ids: impl Iterator<Item = &str>,
+) -> Result<Vec<Endpoint>, StoreError> {
+    // Ids are ASCII. Other text could fail the whole query in a database with another encoding.
+    let ids: HashSet<&str> = ids.filter(|id| id.is_ascii()).collect();
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let began = Instant::now();
+    let endpoints = store.routing()?.endpoints(ids.into_iter().map(str::to_owned).collect()).await?;
+    limiter.state().lanes.update(&endpoints, began);
+    Ok(endpoints)
 }
 
 impl Target {

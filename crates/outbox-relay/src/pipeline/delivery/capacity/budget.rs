@@ -32,6 +32,9 @@ const BATCHES_IN_FLIGHT: usize = 2;
 /// The keys in flight share this many times `batch` events among them.
 const SHARED_BATCHES: usize = 4;
 
+/// With lines, one key gets at most the unused part of those events, divided by this number.
+const MIN_KEYS_PER_ROOM: usize = 4;
+
 /// A queue never holds more than this many times `batch` events or `batch_bytes` of payload.
 const MAX_BATCHES_IN_FLIGHT: usize = 6;
 
@@ -67,6 +70,7 @@ pub(super) struct InFlight {
 #[derive(Debug)]
 pub(super) struct Budget {
     mode: SendMode,
+    has_lines: bool,
     batch: usize,
     batch_bytes: u64,
     claim_work: Duration,
@@ -77,10 +81,11 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn new(queue: &ResolvedQueue, mode: SendMode) -> Self {
+    pub(super) fn new(queue: &ResolvedQueue, mode: SendMode, has_lines: bool) -> Self {
         let max_work = if mode == SendMode::OnePerKey { MAX_BROKER_CLAIM_WORK } else { MAX_CLAIM_WORK };
         Self {
             mode,
+            has_lines,
             batch: queue.policy.batch.max(1) as usize,
             batch_bytes: queue.policy.batch_bytes,
             claim_work: max_work.min(queue.publish_timeout / CLAIM_WORK_DIVISOR),
@@ -109,7 +114,7 @@ impl Budget {
         if self.is_at_hard_limit(in_flight) {
             return None;
         }
-        let per_key = self.events_per_key(in_flight.keys);
+        let per_key = self.events_per_key(in_flight.keys).min(self.max_events_per_key(in_flight));
         // A claim costs about the same for two events as for one.
         let full_claim = (self.concurrency() * per_key).max(2).min(self.batch);
         let room = (BATCHES_IN_FLIGHT * full_claim).saturating_sub(in_flight.events);
@@ -150,6 +155,13 @@ impl Budget {
         }
     }
 
+    /// Returns the limit that keeps a key's later events, which stay in flight behind a slow request, from filling the budget.
+    /// Queues without lines postpone them instead.
+    fn max_events_per_key(&self, in_flight: &InFlight) -> usize {
+        let room = (SHARED_BATCHES * self.batch).saturating_sub(in_flight.events + in_flight.slow_events);
+        if self.has_lines { (room / MIN_KEYS_PER_ROOM).max(1) } else { self.batch }
+    }
+
     fn events_per_key(&self, keys_in_flight: usize) -> usize {
         if self.mode == SendMode::Pipelined {
             return self.batch;
@@ -183,7 +195,7 @@ mod tests {
             limits: None,
             alert_after_waiting: None,
         };
-        let mut budget = Budget::new(&queue, mode);
+        let mut budget = Budget::new(&queue, mode, false);
         budget.record_latency(Duration::from_millis(latency_ms));
         budget
     }

@@ -30,6 +30,8 @@ const BUSY_KEY_EVENTS: usize = 8;
 pub(super) struct Capacity {
     queue: Arc<Queue>,
     mode: SendMode,
+    /// Whether the sink sets aside what its destinations cannot take, so that the queue need not postpone anything.
+    has_lines: bool,
     state: Mutex<State>,
     /// Signals that events were settled, which frees both capacity and keys.
     freed: watch::Sender<()>,
@@ -61,15 +63,15 @@ pub(super) struct Reservation {
 }
 
 impl Capacity {
-    pub(super) fn new(queue: Arc<Queue>) -> Arc<Self> {
+    pub(super) fn new(queue: Arc<Queue>, has_lines: bool) -> Arc<Self> {
         let mode = queue.sink.sink.send_mode();
         let state = State {
-            budget: Budget::new(&queue.settings, mode),
+            budget: Budget::new(&queue.settings, mode, has_lines),
             batches: HashMap::new(),
             targets: SlowTargets::default(),
             claimed_at: Instant::now(),
         };
-        Arc::new(Self { queue, mode, state: Mutex::new(state), freed: watch::Sender::new(()) })
+        Arc::new(Self { queue, mode, has_lines, state: Mutex::new(state), freed: watch::Sender::new(()) })
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<()> {
@@ -215,7 +217,7 @@ impl Reservation {
         let mut seen = HashSet::new();
         move |target| {
             let mut state = capacity.state.lock();
-            if !capacity.is_slow(&state, target) {
+            if capacity.has_lines || !capacity.is_slow(&state, target) {
                 return None;
             }
             let is_first = seen.insert(Arc::clone(target)) && !state.targets.has_events_in_flight(target);

@@ -1,0 +1,23 @@
+//! The [`LineWaker`] trait.
+
+use async_trait::async_trait;
+use outbox_store::StoreError;
+
+/// Moves the [lines](outbox_store::lines) of one queue, and records the health of their endpoints. The queue's claim loop drives it.
+///
+/// All methods can be cancelled.
+#[async_trait]
+pub trait LineWaker: Send + Sync {
+    /// Makes as many waiting deliveries due as their endpoints have room for. It returns at once if there is nothing to do, and
+    /// logs its errors.
+    async fn wake(&mut self);
+
+    /// Waits until [`LineWaker::wake`] may have something to do, which takes at most a second.
+    async fn changed(&mut self);
+
+    /// Looks at every line, for a queue that has nothing due or in flight. Returns whether the queue must claim again.
+    async fn wake_idle_queue(&mut self) -> Result<bool, StoreError>;
+
+    /// Records the remaining results, after the queue's last batch has ended.
+    async fn finish(&mut self);
+}

@@ -1,0 +1,10 @@
+-- Lists the endpoints that are paused now. It runs as the owner, so that grants which name only the columns of earlier releases
+-- remain sufficient.
+create or replace function {schema}.outbox_endpoint_pauses_v1() returns table (id text, paused_until timestamptz)
+  language plpgsql stable security definer
+  set search_path = pg_catalog, pg_temp
+as $outbox$
+begin
+  perform {schema}.outbox_require_privilege('SELECT');
+  return query select e.id, e.paused_until from {schema}.outbox_endpoints e where failing_since is not null and e.paused_until > now();
+end $outbox$;

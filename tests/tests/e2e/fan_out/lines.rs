@@ -1,0 +1,158 @@
+//! Tests how deliveries wait for endpoints that are busy, paused or repaired.
+
+use anyhow::{Context, Result};
+use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::endpoints::assert_contains;
+use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
+
+use super::endpoints::{SLOW_RETRIES, ago, start};
+use super::{add_endpoint, drain, event};
+
+const IN_LINE: &str =
+    "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND last_error = 'waiting for its endpoint'";
+const DELIVERED: &str = "SELECT count(*) FROM outbox_deliveries WHERE status = 'delivered'";
+
+async fn enqueue(fixture: &mut Fixture, count: u32) -> Result<()> {
+    fixture.enqueue((0..count).map(|key| event(&key.to_string(), "Paid")).collect()).await
+}
+
+/// Counts the updates of deliveries in the table `writes`.
+async fn count_writes(fixture: &mut Fixture) -> Result<()> {
+    let trigger = match fixture.engine() {
+        Engine::Postgres => {
+            "CREATE FUNCTION count_write() RETURNS trigger LANGUAGE plpgsql
+               AS 'BEGIN INSERT INTO public.writes VALUES (new.seq); RETURN NULL; END';
+             CREATE TRIGGER count_write AFTER UPDATE ON outbox_tasks FOR EACH ROW WHEN (new.queue = 'customers')
+               EXECUTE FUNCTION count_write()"
+        }
+        Engine::Sqlite => {
+            "CREATE TRIGGER count_write AFTER UPDATE ON outbox_tasks WHEN new.queue = 'customers'
+             BEGIN INSERT INTO writes VALUES (new.seq); END"
+        }
+    };
+    fixture.execute(&format!("CREATE TABLE writes (seq bigint); {trigger}")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_is_set_aside_so_that_another_customer_goes_first() -> Result<()> {
+    on_both_engines(async |engine| {
+        let (mut fixture, receiver) = start(engine, &["slow"]).await?;
+        add_endpoint(&mut fixture, "other", "rival", &receiver.url("other"), None).await?;
+        enqueue(&mut fixture, 3000).await?;
+        fixture.enqueue(vec![event("1", "Paid").header("tenant", "rival")]).await?;
+        let relay = fixture.relay("relay")?;
+        fixture
+            .until(&format!("{DELIVERED} AND endpoint_id = 'other'"), 1, HANG_TIMEOUT)
+            .await
+            .with_context(|| relay.log())?;
+        // Without a line, the other customer's delivery is claimed only once the burst has at most a few batches left.
+        fixture
+            .until(&format!("SELECT count(*) FROM ({IN_LINE} HAVING count(*) > 1000) long"), 1, HANG_TIMEOUT)
+            .await?;
+        assert_eq!(fixture.number("SELECT max(retry_count) + CAST(0 AS bigint) FROM outbox_tasks").await?, 0);
+
+        fixture.until("SELECT count(*) FROM outbox_relays", 1, HANG_TIMEOUT).await?;
+        assert_contains(
+            &fixture.outbox(&["why"])?,
+            &["waiting for their turn at 1 healthy endpoint (slow)", "Endpoint slow has"],
+        );
+        let last = fixture
+            .texts("SELECT CAST(id AS text) FROM outbox_tasks WHERE last_error IS NOT NULL ORDER BY seq DESC")
+            .await?;
+        for command in [&["why", &last[0]][..], &["show", &last[0]], &["list", "--endpoint", "slow"]] {
+            let output = fixture.outbox(command)?;
+            let year = outbox_store::lines::LineId::of("slow").time().year();
+            assert!(!output.contains(&format!(" {year}-")), "{output}");
+        }
+        fixture.outbox(&["check"]).map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retry_after_pauses_an_endpoint_without_writes_until_its_url_changes() -> Result<()> {
+    on_both_engines(async |engine| {
+        let (mut fixture, receiver) = start(engine, &["busy"]).await?;
+        count_writes(&mut fixture).await?;
+        enqueue(&mut fixture, 100).await?;
+        // Each run is a new relay, so only the row can tell it about the pause.
+        for _ in 0..3 {
+            drain(&fixture, &SLOW_RETRIES)?;
+            assert_eq!(fixture.number(IN_LINE).await?, 99);
+            assert_eq!(
+                fixture.number("SELECT count(*) FROM writes").await?,
+                200,
+                "one claim and one settle each"
+            );
+        }
+        assert_eq!(receiver.take().len(), 1);
+        let listed: serde_json::Value =
+            serde_json::from_str(&fixture.outbox(&["endpoints", "--format", "json"])?)?;
+        assert!(listed[0]["waiting"] == 100 && listed[0]["paused_until"].is_string(), "{listed}");
+
+        let relay = fixture.relay("relay")?;
+        fixture.execute(&format!("UPDATE outbox_endpoints SET url = '{}'", receiver.url("healthy"))).await?;
+        fixture.until(DELIVERED, 99, HANG_TIMEOUT).await.with_context(|| relay.log())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_outage_ends_with_a_new_url_or_with_a_success_after_retry_now() -> Result<()> {
+    on_both_engines(async |engine| {
+        for has_new_url in [true, false] {
+            let (mut fixture, receiver) = start(engine, &["error-once"]).await?;
+            fixture
+                .execute(&format!("UPDATE outbox_endpoints SET failing_since = {}", ago(engine, 86_400)))
+                .await?;
+            enqueue(&mut fixture, 30).await?;
+            enqueue(&mut fixture, 30).await?;
+            drain(&fixture, &SLOW_RETRIES)?;
+            assert_eq!(fixture.number(DELIVERED).await?, 0);
+            if has_new_url {
+                fixture
+                    .execute(&format!("UPDATE outbox_endpoints SET url = '{}'", receiver.url("healthy")))
+                    .await?;
+            } else {
+                // The probe's success must bring the rest, including the earlier probe.
+                let id = fixture
+                    .texts("SELECT CAST(id AS text) FROM outbox_tasks WHERE held_since IS NOT NULL")
+                    .await?;
+                fixture.outbox(&["retry-now", "--id", &id[0]])?;
+            }
+            drain(&fixture, &SLOW_RETRIES)?;
+            assert_eq!(fixture.number(DELIVERED).await?, 60, "new URL: {has_new_url}");
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_line_of_an_endpoint_that_is_gone_becomes_dead_letters() -> Result<()> {
+    on_both_engines(async |engine| {
+        let (mut fixture, receiver) = start(engine, &[]).await?;
+        for id in ["deleted", "disabled", "moved", "reassigned"] {
+            add_endpoint(&mut fixture, id, "acme", &receiver.url("busy"), None).await?;
+        }
+        enqueue(&mut fixture, 10).await?;
+        let settings = [SLOW_RETRIES[0], SLOW_RETRIES[1], "queues.customers.batch=3"];
+        drain(&fixture, &settings)?;
+        assert_eq!(fixture.number(IN_LINE).await?, 36);
+        fixture
+            .execute(
+                "DELETE FROM outbox_endpoints WHERE id = 'deleted';
+                 UPDATE outbox_endpoints SET disabled_at = created_at WHERE id = 'disabled';
+                 UPDATE outbox_endpoints SET queue = 'other' WHERE id = 'moved';
+                 UPDATE outbox_endpoints SET tenant = 'rival', url = url || 'new' WHERE id = 'reassigned'",
+            )
+            .await?;
+        drain(&fixture, &settings)?;
+        assert_eq!(
+            (fixture.number(IN_LINE).await?, fixture.count("FAILED").await?, receiver.take().len()),
+            (0, 36, 4)
+        );
+        Ok(())
+    })
+    .await
+}
