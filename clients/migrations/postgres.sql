@@ -54,7 +54,7 @@ declare
     , (44, '0044_functions', false, '', null)
     , (45, '0045_functions', false, '', null)
     , (46, '0046_functions', false, '', null)
-    , (47, '0047_endpoint_lines', false, '', $outbox_sql${include migrations/postgres/0047_endpoint_lines.sql}$outbox_sql$)
+    , (47, '0047_endpoint_lines', false, 'outbox_tasks outbox_deliveries outbox_endpoints', $outbox_sql${include migrations/postgres/0047_endpoint_lines.sql}$outbox_sql$)
     , (48, '0048_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
@@ -104,7 +104,8 @@ begin
   elsif v_locks <> '{}' then
     execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock_tables.sql}$outbox_sql$, '{tables}', (
       select string_agg(relname, ' ' order by place)
-      from unnest(string_to_array(v_tables, ' ')) with ordinality as listed (relname, place) where relname = any(v_locks)));
+      from unnest(string_to_array(v_tables || ' outbox_deliveries outbox_endpoints', ' ')) with ordinality as listed (relname, place)
+      where relname = any(v_locks)));
   end if;
   for migration in v_migrations(v_applied) loop
     if migration.sql is not null then execute migration.sql; end if;

@@ -105,8 +105,8 @@ impl RoutingStore for Shared {
         })
     }
 
-    async fn lines_must_wait(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
-        let query = self.query(&self.statements.lines_must_wait).bind(queue).bind(i64::from(max_due));
+    async fn is_backed_up(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
+        let query = self.query(&self.statements.is_backed_up).bind(queue).bind(i64::from(max_due));
         Ok(read(&self.rows(&self.quick, query).await?, |row| row.try_get(0))?.pop().unwrap_or_default())
     }
 

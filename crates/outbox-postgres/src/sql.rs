@@ -79,7 +79,7 @@ statements! {
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],
     limits: [limits, limits_return_tokens, limits_set],
     routing: [copies_insert, endpoint_counts, endpoint_health, endpoint_subscriptions, endpoints,
-        endpoints_access, endpoints_record, endpoints_resume, endpoints_waiting, lines, lines_must_wait, lines_wake],
+        endpoints_access, endpoints_record, endpoints_resume, endpoints_waiting, lines, is_backed_up, lines_wake],
     schedules: [schedule_definition, schedule_register, schedule_retry_early, schedule_runs, schedule_save,
         schedule_waiting_retry, schedules, schedules_confirm],
     settle: [relocate, settle, settle_part, snooze_errors],

@@ -8,9 +8,9 @@ use outbox_store::StoreError;
 /// All methods can be cancelled.
 #[async_trait]
 pub trait LineWaker: Send + Sync {
-    /// Makes as many waiting deliveries due as their endpoints have room for. It returns at once if there is nothing to do, and
-    /// logs its errors.
-    async fn wake(&mut self);
+    /// Makes as many waiting deliveries due as their endpoints have room for. Returns whether there were any. It makes no
+    /// query if there is nothing to do, and logs its errors.
+    async fn wake(&mut self) -> bool;
 
     /// Waits until [`LineWaker::wake`] may have something to do, which takes at most a second.
     async fn changed(&mut self);

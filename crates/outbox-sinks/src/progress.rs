@@ -20,8 +20,6 @@ use crate::{Message, Report};
 pub struct Progress {
     deadline: Instant,
     is_ordered: bool,
-    #[cfg_attr(not(feature = "http"), expect(dead_code, reason = "only customers' endpoints are paused"))]
-    pub(crate) max_delay: Duration,
     shared: Arc<Shared>,
 }
 
@@ -46,12 +44,7 @@ impl Progress {
     /// Creates the tracker for a batch with the given deadline.
     #[must_use]
     pub fn new(deadline: Instant) -> Self {
-        Self {
-            deadline,
-            is_ordered: true,
-            max_delay: outbox_store::RetryPolicy::MAX_DELAY,
-            shared: Arc::default(),
-        }
+        Self { deadline, is_ordered: true, shared: Arc::default() }
     }
 
     /// Sets whether messages with the same key must be sent in order, which is the default.
@@ -59,13 +52,6 @@ impl Progress {
     #[must_use]
     pub fn ordered(self, is_ordered: bool) -> Self {
         Self { is_ordered, ..self }
-    }
-
-    /// Sets the longest delay that a receiver may request.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_max_delay(self, max_delay: Duration) -> Self {
-        Self { max_delay: max_delay.min(self.max_delay), ..self }
     }
 
     pub(crate) fn is_ordered(&self) -> bool {

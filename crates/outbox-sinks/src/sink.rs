@@ -92,10 +92,15 @@ pub trait Sink: Send + Sync {
         false
     }
 
-    /// Returns the waker for a queue, if the sink sets aside in lines what its destinations cannot take. `max_delay` is the queue's
-    /// `retry.max`.
+    /// Returns the waker for a queue, if the sink sets aside in lines what its destinations cannot take. `max_pause` is the queue's
+    /// `retry.max`, and `is_drain` means that the relay exits once nothing is due.
     #[doc(hidden)]
-    fn line_waker(&self, _queue: &QueuePolicy, _max_delay: Duration) -> Option<Box<dyn LineWaker>> {
+    fn line_waker(
+        &self,
+        _queue: &QueuePolicy,
+        _max_pause: Duration,
+        _is_drain: bool,
+    ) -> Option<Box<dyn LineWaker>> {
         None
     }
 

@@ -26,8 +26,9 @@ pub const ENDPOINT_IS_FAILING: &str = "the endpoint is failing";
 /// An endpoint that has been failing for this long gets only probes: single requests with pauses between them.
 pub const PROBE_AFTER: Duration = Duration::from_secs(10);
 
-/// The largest number of endpoints that one call of [`RoutingStore::resume_repaired_endpoints`] handles.
-pub const MAX_RESUMED_ENDPOINTS: u32 = 100;
+/// The largest number of endpoints that one call of [`RoutingStore::resume_repaired_endpoints`] handles. It reads the whole
+/// backlog of each.
+pub const MAX_RESUMED_ENDPOINTS: u32 = 10;
 
 /// A copy of an event for another queue.
 #[derive(Clone, Debug)]
@@ -220,7 +221,7 @@ pub trait RoutingStore: Send + Sync {
     async fn lines(&self, queue: &str, from: LineId, limit: u32) -> Result<Vec<Line>, StoreError>;
 
     /// Returns whether the queue is paused or has `max_due` unclaimed due rows, so that woken deliveries would only pile up.
-    async fn lines_must_wait(&self, queue: &str, max_due: u32) -> Result<bool, StoreError>;
+    async fn is_backed_up(&self, queue: &str, max_due: u32) -> Result<bool, StoreError>;
 
     /// Makes the first deliveries of these lines due, and returns one result for each. Skips locked rows.
     async fn wake_lines(&self, queue: &str, wakes: Vec<Wake>) -> Result<Vec<Woken>, StoreError>;

@@ -75,11 +75,11 @@ async fn a_line_uses_no_attempts_and_is_woken_oldest_first() {
         }
 
         assert_eq!(wake(&relay, "a", 2).await, Woken { count: 2, last_seq: seqs[2] });
-        assert!(routing.lines_must_wait("q", 2).await.unwrap() && !routing.lines_must_wait("q", 3).await.unwrap());
+        assert!(routing.is_backed_up("q", 2).await.unwrap() && !routing.is_backed_up("q", 3).await.unwrap());
         assert_eq!(relay.drain().await, ["0", "2"]);
         assert_eq!([wake(&relay, "a", 2).await.count, wake(&relay, "a", 2).await.count], [1, 0]);
         store.set_paused("q", true).await.unwrap();
-        assert!(routing.lines_must_wait("q", 3).await.unwrap());
+        assert!(routing.is_backed_up("q", 3).await.unwrap());
     })
     .await;
 }

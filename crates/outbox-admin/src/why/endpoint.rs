@@ -133,7 +133,7 @@ fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<
         }
         None => {
             let text = format!(
-                "{details} The relay keeps retrying, and other endpoints are not affected. The backlog follows the first success. To try again at once, run `{}`.",
+                "{details} The relay keeps retrying, and other endpoints are not affected. Its waiting deliveries are sent after the next successful request. To try again at once, run `{}`.",
                 CommandLine::for_change(ChangeKind::RetryNow).option("endpoint", "ID")
             );
             let title = format!("Queue {name:?}: {count}{names}");
@@ -178,9 +178,7 @@ fn in_line(view: &View, queue: &str) -> Option<Reason> {
         counted(total, "healthy endpoint")
     );
     let details: String = lines.iter().take(MAX_NAMED_ENDPOINTS).filter_map(one).collect();
-    let text = format!(
-        "{details}The relay sends them as fast as each endpoint responds, and other customers are not affected."
-    );
+    let text = format!("{details}The relay sends them as fast as each endpoint responds.");
     let reason = Reason::new(ReasonCode::EndpointDelayed, Severity::Notice, title, text);
     Some(reason.holding(queue, 0).command(&CommandLine::new("endpoints").option("id", &oldest.id)))
 }

@@ -64,6 +64,9 @@ pub(super) const TABLES: &[&str] = &[
     "outbox_schedule_runs",
 ];
 
+/// The relations for customers' webhooks, which are locked after [`TABLES`]. Locking the view also locks `outbox_tasks`.
+pub(super) const WEBHOOK_RELATIONS: &[&str] = &["outbox_deliveries", "outbox_endpoints"];
+
 /// Defines a [`Change::Sql`] migration from its file. It locks all [`TABLES`] unless `locks` lists fewer.
 macro_rules! migration {
     ($version:literal, $name:literal, breaking: $breaking:literal) => {
@@ -131,7 +134,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 44, name: "0044_functions", breaking: false, change: Change::Functions },
     Migration { version: 45, name: "0045_functions", breaking: false, change: Change::Functions },
     Migration { version: 46, name: "0046_functions", breaking: false, change: Change::Functions },
-    migration!(47, "0047_endpoint_lines", breaking: false, locks: &[]),
+    migration!(47, "0047_endpoint_lines", breaking: false, locks: &["outbox_tasks", "outbox_deliveries", "outbox_endpoints"]),
     Migration { version: 48, name: "0048_functions", breaking: false, change: Change::Functions },
 ];
 

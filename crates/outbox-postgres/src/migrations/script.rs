@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use outbox_store::StoreError;
 
-use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newest};
+use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS, newest};
 use crate::sql::Schema;
 
 /// Creates the schema and the `outbox_migrations` table, unless they exist.
@@ -113,7 +113,7 @@ pub(super) fn transaction_body(pending: &[&Migration]) -> String {
 
 fn lock_tables(pending: &[&Migration]) -> String {
     let is_needed = |table: &&str| pending.iter().any(|migration| migration.change.locks().contains(table));
-    let tables: Vec<&str> = TABLES.iter().copied().filter(is_needed).collect();
+    let tables: Vec<&str> = TABLES.iter().chain(WEBHOOK_RELATIONS).copied().filter(is_needed).collect();
     if tables.is_empty() {
         return String::new();
     }

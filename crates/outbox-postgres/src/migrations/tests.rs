@@ -8,7 +8,7 @@ use outbox_tests::postgres::{Options, Postgres, shared, until_true};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
 use super::infer_applied;
-use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES};
+use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS};
 use super::migrator::Migrator;
 use super::script;
 use crate::PostgresOptions;
@@ -98,7 +98,11 @@ impl Database {
               and mode !~ '^(AccessShare|Row)' and relname <> all($1)
             order by 1";
         self.run(&format!("{BEFORE}; {sql}")).await.unwrap();
-        let declared: Vec<&str> = locks.iter().copied().filter(|table| TABLES.contains(table)).collect();
+        let declared: Vec<&str> = locks
+            .iter()
+            .copied()
+            .filter(|table| TABLES.contains(table) || WEBHOOK_RELATIONS.contains(table))
+            .collect();
         let found =
             sqlx::query_scalar(VIOLATIONS).bind(declared).fetch_all(&mut self.connection).await.unwrap();
         self.run("commit").await.unwrap();

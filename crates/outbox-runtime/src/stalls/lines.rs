@@ -21,7 +21,8 @@ const MAX_READ_IN_FLIGHT: u32 = 5000;
 pub struct LineProgress {
     /// The lines whose endpoints can be read, oldest first.
     pub lines: Vec<(Line, EndpointHealth)>,
-    /// The first delivery of the oldest line that has no reason to stand still. Its age is the time for which it has done so.
+    /// The first delivery of the oldest line whose endpoint could take requests, but has none in flight. Its age is the time for which
+    /// the line has not moved.
     pub(super) idle: Option<OutstandingRow>,
 }
 
@@ -59,7 +60,7 @@ impl LineProgress {
         let lines =
             lines.into_iter().filter_map(with_endpoint).map(|(endpoint, line)| (line, endpoint)).collect();
         let mut progress = Self { lines, idle: None };
-        let live = processes.iter().filter(|process| process.is_alive());
+        let live = processes.iter().filter(|process| process.is_alive() && process.sink_of(queue).is_some());
         let observed: Vec<_> =
             live.filter_map(|process| process.report.observations.idle_lines.get(queue).copied()).collect();
         let observation = progress.find_idle(&busy_tenants, &observed, now);

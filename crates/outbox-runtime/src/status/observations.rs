@@ -20,7 +20,8 @@ pub struct Observations {
     /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) endpoints: BTreeMap<String, EndpointSummary>,
-    /// For each queue that delivers to endpoints, the first row of the oldest line that has no reason to stand still.
+    /// For each queue that delivers to endpoints, the first row of the oldest line whose tenant has nothing in flight. Earlier
+    /// releases, which wake no lines, have no entry.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) idle_lines: BTreeMap<String, Option<FirstRow>>,
 }

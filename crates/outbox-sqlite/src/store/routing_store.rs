@@ -173,8 +173,8 @@ impl RoutingStore for SqliteStore {
         .await
     }
 
-    async fn lines_must_wait(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
-        let (sql, queue) = (include_str!("../sql/routing/lines_must_wait.sql"), queue.to_owned());
+    async fn is_backed_up(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
+        let (sql, queue) = (include_str!("../sql/routing/is_backed_up.sql"), queue.to_owned());
         self.read(move |conn| {
             Ok(conn
                 .prepare_cached(sql)?

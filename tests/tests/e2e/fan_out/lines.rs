@@ -98,6 +98,26 @@ async fn retry_after_pauses_an_endpoint_without_writes_until_its_url_changes() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_gives_a_failing_endpoint_only_one_probe_from_its_line() -> Result<()> {
+    let (mut fixture, receiver) = start(Engine::Sqlite, &["error"]).await?;
+    fixture
+        .execute(&format!("UPDATE outbox_endpoints SET failing_since = {}", ago(Engine::Sqlite, 86_400)))
+        .await?;
+    enqueue(&mut fixture, 30).await?;
+    // The pauses end at once, and the failed probes do not come back.
+    drain(
+        &fixture,
+        &[
+            "queues.customers.retry.initial=1ms",
+            "queues.customers.retry.max=1ms",
+            "queues.customers.max_retries=0",
+        ],
+    )?;
+    assert_eq!((receiver.take().len(), fixture.number(IN_LINE).await?), (1, 29));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_outage_ends_with_a_new_url_or_with_a_success_after_retry_now() -> Result<()> {
     on_both_engines(async |engine| {
         for has_new_url in [true, false] {

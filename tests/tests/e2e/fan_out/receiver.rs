@@ -91,7 +91,10 @@ async fn respond(State(requests): State<Requests>, uri: Uri, headers: HeaderMap,
         "error" => (StatusCode::INTERNAL_SERVER_ERROR, TOKEN).into_response(),
         "busy" => (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "600")]).into_response(),
         "redirect" => (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, "/followed")]).into_response(),
-        "slow" => tokio::time::sleep(std::time::Duration::from_millis(900)).await.into_response(),
+        "slow" => {
+            tokio::time::sleep(std::time::Duration::from_millis(900)).await;
+            StatusCode::OK.into_response()
+        }
         "hang" => std::future::pending().await,
         _ => StatusCode::OK.into_response(),
     }

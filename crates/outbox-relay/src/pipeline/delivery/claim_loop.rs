@@ -1,6 +1,7 @@
 //! The claim loop of one queue. It claims batches and spawns a delivery task for each one. The loop waits
 //! when the sink is unavailable or has no free capacity.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,7 +91,8 @@ impl QueueLoop {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
         let misconfiguration = Arc::new(Misconfiguration::new(&queue, mode == Mode::Once));
-        let line_waker = queue.sink.sink.line_waker(&queue.settings.policy, queue.settings.retry.max);
+        let line_waker =
+            queue.sink.sink.line_waker(&queue.settings.policy, queue.settings.retry.max, mode == Mode::Once);
         let capacity = Capacity::new(Arc::clone(&queue), line_waker.is_some());
         let (in_flight, settled) = (JoinSet::new(), capacity.subscribe());
         Self {
@@ -331,8 +333,7 @@ impl QueueLoop {
         let began = Instant::now();
         tokio::select! {
             () = self.shared.stop.cancelled() => return,
-            () = self.claimer.wait(at_most) => {}
-            () = lines_changed(&mut self.line_waker) => {}
+            _ = unless_woken(&mut self.line_waker, self.claimer.wait(at_most)) => {}
         }
         // Avoid a busy loop if `claimer.wait` keeps returning immediately.
         self.pause_until(began + MIN_DELAY).await;
@@ -347,12 +348,14 @@ impl QueueLoop {
         let more = async {
             tokio::join!(claimer.wait(at_most), sleep(pause));
         };
-        tokio::select! {
-            () = self.shared.stop.cancelled() => {}
-            _ = self.settled.changed() => {}
-            () = more => {}
-            () = lines_changed(&mut self.line_waker) => {}
-        }
+        let settled = &mut self.settled;
+        let settled_or_more = async {
+            tokio::select! {
+                _ = settled.changed() => {}
+                () = more => {}
+            }
+        };
+        self.shared.stop.run_until_cancelled(unless_woken(&mut self.line_waker, settled_or_more)).await;
     }
 
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
@@ -382,9 +385,8 @@ impl QueueLoop {
 
     async fn join_one_or_stop(&mut self) -> anyhow::Result<()> {
         tokio::select! {
-            joined = self.in_flight.join_next() => self.propagate_panic(joined),
+            joined = unless_woken(&mut self.line_waker, self.in_flight.join_next()) => self.propagate_panic(joined.flatten()),
             () = self.shared.stop.cancelled() => Ok(()),
-            () = lines_changed(&mut self.line_waker) => Ok(()),
         }
     }
 
@@ -421,11 +423,24 @@ impl QueueLoop {
     }
 }
 
-/// Waits until a line may be able to move.
-async fn lines_changed(waker: &mut Option<Box<dyn LineWaker>>) {
-    match waker {
-        Some(waker) => waker.changed().await,
-        None => std::future::pending().await,
+/// Keeps the queue's lines moving during `wait`. Returns `None` as soon as a delivery was woken, so that it can be claimed.
+async fn unless_woken<T>(waker: &mut Option<Box<dyn LineWaker>>, wait: impl Future<Output = T>) -> Option<T> {
+    let Some(waker) = waker else { return Some(wait.await) };
+    let mut wait = pin!(wait);
+    loop {
+        tokio::select! {
+            output = &mut wait => return Some(output),
+            () = waker.changed() => {}
+        }
+        // Cancelling the wake's query would close its connection.
+        let mut wake = waker.wake();
+        tokio::select! {
+            has_woken = &mut wake => if has_woken { return None },
+            output = &mut wait => {
+                wake.await;
+                return Some(output);
+            }
+        }
     }
 }
 

@@ -75,9 +75,7 @@ impl SinkCall {
             let deadline = lease_limit.min(now + start_time + timeout);
             ((deadline - timeout).max(now + start_time / MAX_START_TIME_REDUCTION), deadline)
         };
-        let progress = Progress::new(deadline)
-            .ordered(queue.policy.ordering == Ordering::Key)
-            .with_max_delay(queue.retry.max);
+        let progress = Progress::new(deadline).ordered(queue.policy.ordering == Ordering::Key);
         let delays = OwnDelays { next_check: Some(now + DELAY_CHECK_INTERVAL), periods: Vec::new() };
         Some(Self { progress, stop_at, delays: Mutex::new(delays) })
     }

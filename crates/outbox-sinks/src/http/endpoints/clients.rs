@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use reqwest::Client;
 use tokio::time::Instant;
 
-use super::lanes::MAX_REQUESTS_PER_ENDPOINT;
+use super::connections::MAX_REQUESTS_PER_ENDPOINT;
 use crate::error::OptionError;
 use crate::http::Config;
 use crate::http::connection::{IDLE_TIMEOUT, client};

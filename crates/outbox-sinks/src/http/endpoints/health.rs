@@ -1,5 +1,6 @@
 //! An endpoint's health, as one relay knows it: its row, and the results that are not recorded there yet.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use outbox_store::routing::{Endpoint, EndpointResult, PROBE_AFTER};
@@ -10,6 +11,17 @@ const PAUSE_DIVISOR: u32 = 10;
 
 /// The longest pause, unless the endpoint requests a longer one.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// A hash of the columns whose change makes an endpoint's earlier results obsolete.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Version(u64);
+
+impl Version {
+    pub(super) fn of(row: &Endpoint) -> Self {
+        let columns = (&row.url, &row.secret, &row.health.queue, row.health.disabled_at);
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(columns))
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Health {

@@ -9,7 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::lanes::{Lanes, Request};
+use super::connections::{Connections, MAX_REQUESTS_PER_ENDPOINT, Request};
+use super::health::Version;
 use super::lines::Lines;
 use crate::SendResult;
 
@@ -24,7 +25,7 @@ pub(super) struct Limiter {
 }
 
 pub(super) struct State {
-    pub(super) lanes: Lanes,
+    pub(super) connections: Connections,
     pub(super) lines: Lines,
 }
 
@@ -32,7 +33,19 @@ pub(super) struct State {
 pub(super) struct Slot<'l> {
     limiter: &'l Limiter,
     endpoint: &'l EndpointHealth,
+    seq: i64,
     request: Request,
+}
+
+/// Whether a delivery may go ahead of its endpoint's line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// It comes from the line, so it may.
+    Woken,
+    /// Its key has several deliveries in the batch, which would all be requeued. A few of these keys may go ahead.
+    InRun,
+    /// It may only if it is older than the line.
+    New,
 }
 
 /// What a request's result means for its delivery.
@@ -42,13 +55,14 @@ pub(super) enum Consequence {
     Counts,
     /// The failure uses an attempt, but its backoff ends when the endpoint is repaired.
     FailedProbe,
-    /// The failure says nothing new, so the delivery joins the line without using an attempt.
+    /// The endpoint was already paused, or was repaired during the request. The
+    /// delivery joins the line without using an attempt.
     JoinsLine,
 }
 
 impl Limiter {
-    pub(super) fn new(connections: usize) -> Self {
-        let state = Mutex::new(State { lanes: Lanes::new(connections), lines: Lines::default() });
+    pub(super) fn new(concurrency: usize) -> Self {
+        let state = Mutex::new(State { connections: Connections::new(concurrency), lines: Lines::default() });
         Self { state, freed: Notify::new(), changed: watch::Sender::new(()) }
     }
 
@@ -60,27 +74,34 @@ impl Limiter {
         self.changed.subscribe()
     }
 
-    /// Waits briefly for a connection. Returns `None` if the delivery must join the line. `is_woken` means that it comes from there.
+    /// Waits briefly for a connection for the delivery `seq`. Returns `None` if the delivery must join the line.
     pub(super) async fn slot<'l>(
         &'l self,
         endpoint: &'l EndpointHealth,
         seq: i64,
-        is_woken: bool,
+        turn: Turn,
     ) -> Option<Slot<'l>> {
         let (deadline, mut waiter) = (Instant::now() + MAX_CONNECTION_WAIT, None);
         loop {
             let freed = self.freed.notified();
             {
-                let State { lanes, lines } = &mut *self.state();
-                let is_behind = !is_woken && lines.starts_before(&endpoint.id, seq);
-                if is_behind || lanes.get(endpoint).is_closed() {
+                let State { connections, lines } = &mut *self.state();
+                let may_pass_line = match turn {
+                    Turn::Woken => true,
+                    Turn::InRun => {
+                        waiter.is_some() || connections.get(endpoint).waiting < MAX_REQUESTS_PER_ENDPOINT
+                    }
+                    Turn::New => false,
+                };
+                let is_behind = !may_pass_line && lines.starts_before(&endpoint.id, seq);
+                if is_behind || connections.get(endpoint).is_closed() {
                     break;
                 }
-                if let Some(request) = lanes.start(endpoint) {
-                    return Some(Slot { limiter: self, endpoint, request });
+                if let Some(request) = connections.start(endpoint) {
+                    return Some(Slot { limiter: self, endpoint, seq, request });
                 }
                 if waiter.is_none() {
-                    lanes.get(endpoint).waiting += 1;
+                    connections.get(endpoint).waiting += 1;
                     waiter = Some(Waiter { limiter: self, endpoint });
                 }
             }
@@ -94,8 +115,12 @@ impl Limiter {
 
     fn join_line(&self, endpoint: &EndpointHealth, seq: i64) {
         if self.state().lines.join(&endpoint.id, seq) {
-            self.changed.send_replace(());
+            self.announce_change();
         }
+    }
+
+    pub(super) fn announce_change(&self) {
+        self.changed.send_replace(());
     }
 }
 
@@ -107,30 +132,31 @@ struct Waiter<'l> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.limiter.state().lanes.get(self.endpoint).waiting -= 1;
+        self.limiter.state().connections.get(self.endpoint).waiting -= 1;
     }
 }
 
 impl Slot<'_> {
-    /// Applies the result of the request for the delivery `seq`. `max_pause` limits the pause after a failure.
-    pub(super) fn finish(self, seq: i64, result: &SendResult, max_pause: Duration) -> Consequence {
+    /// Applies the result of a request to this `version` of the endpoint.
+    pub(super) fn finish(self, result: &SendResult, version: Version) -> Consequence {
         let retry_after = match result {
             SendResult::Refused(error) => error.retry_after.filter(|delay| !delay.is_zero()),
             _ => None,
         };
         let consequence = {
-            let lanes = &mut self.limiter.state().lanes;
-            let health = &lanes.get(self.endpoint).health;
-            let (is_failing, was_paused) = (health.is_failing(), health.paused_until().is_some());
+            let connections = &mut self.limiter.state().connections;
+            let traffic = connections.get(self.endpoint);
+            let is_obsolete =
+                traffic.version != version || self.request.is_probe && !traffic.health.is_failing();
+            let was_paused = traffic.health.paused_until().is_some();
             match result.error() {
                 None => {
-                    lanes.succeed(self.endpoint, self.request);
+                    connections.succeed(self.endpoint, self.request);
                     Consequence::Counts
                 }
-                // The endpoint was repaired during the request, which may have gone to its old URL.
-                Some(_) if self.request.is_probe && !is_failing => Consequence::JoinsLine,
+                Some(_) if is_obsolete => Consequence::JoinsLine,
                 Some(error) => {
-                    lanes.fail(self.endpoint, self.request, error, retry_after, max_pause);
+                    connections.fail(self.endpoint, self.request, error, retry_after);
                     match self.request.is_probe {
                         true => Consequence::FailedProbe,
                         false if was_paused && retry_after.is_some() => Consequence::JoinsLine,
@@ -140,7 +166,7 @@ impl Slot<'_> {
             }
         };
         if consequence == Consequence::JoinsLine {
-            self.limiter.join_line(self.endpoint, seq);
+            self.limiter.join_line(self.endpoint, self.seq);
         }
         consequence
     }
@@ -149,12 +175,12 @@ impl Slot<'_> {
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
         let mut state = self.limiter.state();
-        state.lanes.end(self.endpoint, self.request);
-        let has_work = !state.lines.is_empty() || state.lanes.has_unrecorded();
+        state.connections.end(self.endpoint, self.request);
+        let has_work = !state.lines.is_empty() || state.connections.get(self.endpoint).health.is_unrecorded();
         drop(state);
         self.limiter.freed.notify_waiters();
         if has_work {
-            self.limiter.changed.send_replace(());
+            self.limiter.announce_change();
         }
     }
 }

@@ -6,18 +6,28 @@ use tokio::time::advance;
 
 use super::Consequence::{Counts, JoinsLine};
 use super::*;
+use crate::http::endpoints::lines::ServedQueue;
 use crate::{ErrorKind, SendError};
 
 const DAY: Duration = Duration::from_hours(24);
 const SECOND: Duration = Duration::from_secs(1);
 const ACCEPTED: SendResult = SendResult::Accepted { receipt: None };
 
-/// Lets the limiter read an endpoint of the queue `q`.
-fn read(limiter: &Limiter, id: &str, tenant: &str, failing_for: Option<Duration>) -> EndpointHealth {
+fn new_limiter(connections: usize) -> Limiter {
+    let limiter = Limiter::new(connections);
+    limiter.state().connections.max_pauses.insert(queue().name, DAY);
+    limiter
+}
+
+fn queue() -> ServedQueue {
+    ServedQueue { name: "q".to_owned(), batch: 500, is_drain: false }
+}
+
+fn row(id: &str, tenant: &str, url: &str, failing_for: Option<Duration>) -> Endpoint {
     let read_at = OffsetDateTime::UNIX_EPOCH;
     let health = EndpointHealth {
         id: id.to_owned(),
-        queue: "q".to_owned(),
+        queue: queue().name,
         tenant: tenant.to_owned(),
         event_types: None,
         disabled_at: None,
@@ -25,13 +35,22 @@ fn read(limiter: &Limiter, id: &str, tenant: &str, failing_for: Option<Duration>
         last_error: None,
         paused_until: None,
     };
-    let row = Endpoint { health: health.clone(), url: String::new(), secret: String::new(), read_at };
-    limiter.state().lanes.update(&[row], Instant::now());
-    health
+    Endpoint { health, url: url.to_owned(), secret: String::new(), read_at }
+}
+
+fn version(url: &str) -> Version {
+    Version::of(&row("", "", url, None))
+}
+
+/// Lets the limiter read an endpoint with the URL `old`.
+fn read(limiter: &Limiter, id: &str, tenant: &str, failing_for: Option<Duration>) -> EndpointHealth {
+    let rows = [row(id, tenant, "old", failing_for)];
+    limiter.state().connections.update(&rows, Instant::now());
+    rows[0].health.clone()
 }
 
 fn take<'l>(limiter: &'l Limiter, endpoint: &'l EndpointHealth) -> Option<Slot<'l>> {
-    limiter.slot(endpoint, 1, true).now_or_never().flatten()
+    limiter.slot(endpoint, 1, Turn::Woken).now_or_never().flatten()
 }
 
 fn take_all<'l>(limiter: &'l Limiter, endpoint: &'l EndpointHealth) -> Vec<Slot<'l>> {
@@ -43,7 +62,7 @@ async fn warm_up(limiter: &Limiter, endpoint: &EndpointHealth, response_time: Du
     for _ in 0..16 {
         let slot = take(limiter, endpoint).unwrap();
         advance(response_time).await;
-        slot.finish(1, &ACCEPTED, DAY);
+        slot.finish(&ACCEPTED, version("old"));
     }
 }
 
@@ -52,13 +71,13 @@ fn failure(retry_after: Option<Duration>) -> SendResult {
 }
 
 fn pause(limiter: &Limiter, endpoint: &EndpointHealth) -> Option<Duration> {
-    limiter.state().lanes.get(endpoint).health.paused_until().map(|end| end - Instant::now())
+    limiter.state().connections.get(endpoint).health.paused_until().map(|end| end - Instant::now())
 }
 
 /// Wakes all chosen deliveries, as if every line were long. Returns their numbers.
 fn wake(limiter: &Limiter) -> Vec<(String, u32)> {
-    let State { lanes, lines } = &mut *limiter.state();
-    let chosen = lines.choose(lanes, "q", 500);
+    let State { connections, lines } = &mut *limiter.state();
+    let chosen = lines.choose(connections, &queue());
     let wake = |(endpoint, wake): (String, Wake)| {
         lines.woke(&endpoint, wake, Woken { count: wake.limit, last_seq: wake.from_seq });
         (endpoint, wake.limit)
@@ -68,49 +87,54 @@ fn wake(limiter: &Limiter) -> Vec<(String, u32)> {
 
 #[tokio::test(start_paused = true)]
 async fn an_endpoint_earns_concurrency_by_succeeding_and_loses_it_by_failing() {
-    let limiter = Limiter::new(256);
+    let limiter = new_limiter(256);
     let endpoint = read(&limiter, "a", "acme", None);
     for expected in [1, 2, 4, 8, 16, 16] {
         let slots = take_all(&limiter, &endpoint);
         assert_eq!(slots.len(), expected);
-        slots.into_iter().for_each(|slot| assert_eq!(slot.finish(1, &ACCEPTED, DAY), Consequence::Counts));
+        slots
+            .into_iter()
+            .for_each(|slot| assert_eq!(slot.finish(&ACCEPTED, version("old")), Consequence::Counts));
     }
-    take(&limiter, &endpoint).unwrap().finish(1, &failure(None), DAY);
+    take(&limiter, &endpoint).unwrap().finish(&failure(None), version("old"));
     assert_eq!(take_all(&limiter, &endpoint).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_tenant_gets_at_most_half_of_the_free_connections_and_so_do_all_failing_endpoints() {
-    for (tenants, failing_for, expected) in [(1, None, 8), (100, None, 16), (100, Some(DAY), 8)] {
-        let limiter = Limiter::new(16);
+    for (tenants, failing_for, expected) in
+        [(1, None, 8), (100, None, 16), (100, Some(DAY), 8), (1, Some(DAY), 4)]
+    {
+        let limiter = new_limiter(16);
         let read = |id: usize| read(&limiter, &id.to_string(), &(id % tenants).to_string(), failing_for);
         let endpoints: Vec<_> = (0..100).map(read).collect();
         assert_eq!(Vec::from_iter(endpoints.iter().filter_map(|one| take(&limiter, one))).len(), expected);
     }
-    let limiter = Limiter::new(1);
+    let limiter = new_limiter(1);
     assert!(take(&limiter, &read(&limiter, "a", "acme", Some(DAY))).is_some());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_delivery_joins_the_line_after_a_short_wait_and_later_ones_join_at_once() {
-    let limiter = Limiter::new(16);
+    let limiter = new_limiter(16);
     let endpoint = read(&limiter, "a", "acme", None);
     let (first, began) = (take(&limiter, &endpoint), Instant::now());
-    assert!(limiter.slot(&endpoint, 10, false).await.is_none());
+    assert!(limiter.slot(&endpoint, 10, Turn::New).await.is_none());
     assert_eq!(began.elapsed(), MAX_CONNECTION_WAIT);
     drop(first);
-    let is_sent = |seq, is_woken| limiter.slot(&endpoint, seq, is_woken).now_or_never().unwrap().is_some();
-    assert_eq!([is_sent(11, false), is_sent(9, false), is_sent(11, true)], [false, true, true]);
+    let is_sent = |seq, turn| limiter.slot(&endpoint, seq, turn).now_or_never().unwrap().is_some();
+    assert!(!is_sent(11, Turn::New));
+    assert!(is_sent(9, Turn::New) && is_sent(11, Turn::Woken) && is_sent(11, Turn::InRun));
 }
 
 #[tokio::test(start_paused = true)]
 async fn retry_after_pauses_the_endpoint_and_only_the_first_such_failure_uses_an_attempt() {
-    let limiter = Limiter::new(256);
+    let limiter = new_limiter(256);
     let endpoint = read(&limiter, "a", "acme", None);
     warm_up(&limiter, &endpoint, Duration::ZERO).await;
     let results = [failure(Some(5 * SECOND)), failure(Some(2 * DAY)), ACCEPTED, failure(None)];
     let slots = take_all(&limiter, &endpoint).into_iter().zip(&results);
-    let consequences: Vec<_> = slots.map(|(slot, result)| slot.finish(1, result, DAY)).collect();
+    let consequences: Vec<_> = slots.map(|(slot, result)| slot.finish(result, version("old"))).collect();
     assert_eq!(consequences, [Counts, JoinsLine, Counts, Counts]);
     read(&limiter, "a", "acme", None);
     assert_eq!(
@@ -126,9 +150,9 @@ async fn a_failed_probe_pauses_for_a_tenth_of_the_outage_but_at_most_a_minute() 
     for (failing_for, expected) in
         [(9 * SECOND, None), (50 * SECOND, Some(5 * SECOND)), (DAY, Some(60 * SECOND))]
     {
-        let limiter = Limiter::new(16);
+        let limiter = new_limiter(16);
         let endpoint = read(&limiter, "a", "acme", Some(failing_for));
-        let consequence = take(&limiter, &endpoint).unwrap().finish(1, &failure(None), DAY);
+        let consequence = take(&limiter, &endpoint).unwrap().finish(&failure(None), version("old"));
         assert_eq!(
             (pause(&limiter, &endpoint), consequence == Consequence::FailedProbe),
             (expected, expected.is_some())
@@ -138,20 +162,20 @@ async fn a_failed_probe_pauses_for_a_tenth_of_the_outage_but_at_most_a_minute() 
 
 #[tokio::test(start_paused = true)]
 async fn a_probe_that_hangs_at_the_old_url_neither_delays_nor_pauses_a_repaired_endpoint() {
-    let limiter = Limiter::new(16);
+    let limiter = new_limiter(16);
     let endpoint = read(&limiter, "a", "acme", Some(DAY));
     let probe = take(&limiter, &endpoint).unwrap();
-    assert!(limiter.slot(&endpoint, 2, false).now_or_never().unwrap().is_none());
-    read(&limiter, "a", "acme", None);
+    assert!(limiter.slot(&endpoint, 2, Turn::New).now_or_never().unwrap().is_none());
+    limiter.state().connections.update(&[row("a", "acme", "new", None)], Instant::now());
     assert_eq!(wake(&limiter), [("a".to_owned(), 1)]);
-    assert_eq!(probe.finish(1, &failure(Some(DAY)), DAY), Consequence::JoinsLine);
+    assert_eq!(probe.finish(&failure(Some(DAY)), version("old")), Consequence::JoinsLine);
     assert_eq!(pause(&limiter, &endpoint), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wake_fills_the_room_of_each_endpoint_only_once() {
     for (response_ms, failing_for, expected) in [(300, None, 16), (40, None, 48), (0, Some(DAY), 1)] {
-        let limiter = Limiter::new(256);
+        let limiter = new_limiter(256);
         warm_up(&limiter, &read(&limiter, "a", "acme", None), Duration::from_millis(response_ms)).await;
         read(&limiter, "a", "acme", failing_for);
         limiter.state().lines.found("a", 1);
@@ -159,8 +183,8 @@ async fn a_wake_fills_the_room_of_each_endpoint_only_once() {
         assert_eq!(wake(&limiter), []);
         advance(SECOND).await;
         {
-            let State { lanes, lines } = &mut *limiter.state();
-            lines.forget_woken(lanes, "q", false);
+            let State { connections, lines } = &mut *limiter.state();
+            lines.forget_overdue(connections, &queue());
         }
         assert_eq!(wake(&limiter).len(), 1, "another relay has claimed the woken deliveries");
     }
@@ -168,7 +192,7 @@ async fn a_wake_fills_the_room_of_each_endpoint_only_once() {
 
 #[tokio::test(start_paused = true)]
 async fn lines_take_turns_for_their_tenants_share() {
-    let limiter = Limiter::new(2);
+    let limiter = new_limiter(2);
     for id in ["a", "b", "c"] {
         read(&limiter, id, "acme", None);
         limiter.state().lines.found(id, 1);
@@ -181,4 +205,20 @@ async fn lines_take_turns_for_their_tenants_share() {
     }
     woken.sort();
     assert_eq!(woken, ["a", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fast_line_is_not_woken_ahead_while_another_has_no_connection() {
+    let limiter = new_limiter(1);
+    let fast = read(&limiter, "fast", "acme", None);
+    warm_up(&limiter, &fast, Duration::from_millis(40)).await;
+    limiter.state().lines.found("fast", 1);
+    assert_eq!(wake(&limiter), [("fast".to_owned(), 3)]);
+    (0..3).for_each(|_| limiter.state().lines.arrived("fast"));
+    let last = take(&limiter, &fast);
+    read(&limiter, "other", "rival", None);
+    limiter.state().lines.found("other", 1);
+    assert_eq!(wake(&limiter), []);
+    drop(last);
+    assert_eq!(wake(&limiter), [("other".to_owned(), 1)]);
 }

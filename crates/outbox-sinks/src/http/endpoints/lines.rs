@@ -1,12 +1,12 @@
 //! The lines that this relay knows of, and how many deliveries to wake from each.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use outbox_store::lines::{LineId, Wake, Woken};
 use tokio::time::Instant;
 
-use super::lanes::{Lane, Lanes};
+use super::connections::{Connections, Traffic};
 
 /// A healthy endpoint also gets the deliveries that it can finish in this time, because waking and claiming more takes time.
 const WAKE_AHEAD_TIME: Duration = Duration::from_millis(100);
@@ -28,8 +28,8 @@ pub(super) struct Lines(HashMap<String, Line>);
 struct Line {
     /// The lowest `seq` in the line. It is `None` once a wake has reached the end, so that new deliveries stop joining.
     start: Option<i64>,
-    /// The number of woken deliveries that have not arrived in a batch.
-    woken: usize,
+    /// One entry for each woken delivery that has not arrived in a batch, with the time of its wake.
+    woken: Vec<Instant>,
     /// When deliveries were last woken.
     woken_at: Option<Instant>,
     joined_at: Option<Instant>,
@@ -37,8 +37,18 @@ struct Line {
     not_before: Option<Instant>,
 }
 
-fn is_within(time: Duration, of: Option<Instant>) -> bool {
-    of.is_some_and(|at| at.elapsed() < time)
+/// A queue whose lines this relay wakes.
+pub(super) struct ServedQueue {
+    pub(super) name: String,
+    pub(super) batch: u32,
+    /// Whether the relay exits once nothing is due. A failing endpoint then gets only one probe.
+    pub(super) is_drain: bool,
+}
+
+impl ServedQueue {
+    fn may_wake(&self, traffic: &Traffic) -> bool {
+        traffic.queue == self.name && !traffic.is_closed() && !(self.is_drain && traffic.has_failed_probe())
+    }
 }
 
 impl Lines {
@@ -72,66 +82,86 @@ impl Lines {
     /// Notes that a batch has a delivery that was woken from the endpoint's line.
     pub(super) fn arrived(&mut self, endpoint: &str) {
         if let Some(line) = self.0.get_mut(endpoint) {
-            line.woken = line.woken.saturating_sub(1);
+            // The oldest entries remain, so that those of deliveries that never arrive expire.
+            line.woken.pop();
         }
     }
 
-    /// Stops expecting the woken deliveries of a queue that are overdue, or all of them if nothing is due or in flight.
-    pub(super) fn forget_woken(&mut self, lanes: &Lanes, queue: &str, is_idle: bool) {
-        self.0.retain(|endpoint, line| {
-            let lane = lanes.find(endpoint);
-            if lane.is_some_and(|lane| lane.queue == queue)
-                && (is_idle || !is_within(ARRIVAL_TIMEOUT, line.woken_at))
+    /// Stops expecting the overdue deliveries that were woken in a queue.
+    pub(super) fn forget_overdue(&mut self, connections: &Connections, queue: &ServedQueue) {
+        for (endpoint, line) in &mut self.0 {
+            if !line.woken.is_empty()
+                && connections.find(endpoint).is_some_and(|traffic| traffic.queue == queue.name)
             {
-                line.woken = 0;
+                line.woken.retain(|at| at.elapsed() < ARRIVAL_TIMEOUT);
             }
-            lane.is_some()
+        }
+    }
+
+    /// Forgets the lines that cannot move before `time`, because dead endpoints can have thousands. A later listing finds them again.
+    pub(super) fn forget_paused(&mut self, connections: &Connections, time: Instant) {
+        self.0.retain(|endpoint, _| {
+            connections.find(endpoint).is_some_and(|traffic| traffic.health.paused_until() < Some(time))
         });
     }
 
     /// Returns the next time at which a line of the queue may move, although no request has ended.
-    pub(super) fn next_change(&self, lanes: &Lanes, queue: &str) -> Option<Instant> {
-        let times = self.with_lanes(lanes).filter(|(_, _, lane)| lane.queue == queue);
+    pub(super) fn next_change(&self, connections: &Connections, queue: &ServedQueue) -> Option<Instant> {
+        let lines = self.with_traffic(connections).filter(|(_, _, traffic)| traffic.queue == queue.name);
+        let times = lines.flat_map(|(_, line, traffic)| {
+            [
+                line.not_before,
+                traffic.health.paused_until(),
+                line.woken.first().map(|at| *at + ARRIVAL_TIMEOUT),
+            ]
+        });
         let now = Instant::now();
-        times
-            .filter_map(|(_, line, lane)| line.not_before.max(lane.health.paused_until()))
-            .filter(|at| *at > now)
-            .min()
+        times.flatten().filter(|at| *at > now).min()
     }
 
     /// Returns whether the queue has a line that lacks only a connection.
-    pub(super) fn has_open_line(&self, lanes: &Lanes, queue: &str) -> bool {
-        self.with_lanes(lanes)
-            .any(|(_, line, lane)| lane.queue == queue && line.start.is_some() && !lane.is_closed())
+    pub(super) fn has_open_line(&self, connections: &Connections, queue: &ServedQueue) -> bool {
+        self.with_traffic(connections)
+            .any(|(_, line, traffic)| line.start.is_some() && queue.may_wake(traffic))
     }
 
-    fn with_lanes<'a>(&'a self, lanes: &'a Lanes) -> impl Iterator<Item = (&'a String, &'a Line, &'a Lane)> {
-        self.0.iter().filter_map(|(endpoint, line)| Some((endpoint, line, lanes.find(endpoint)?)))
+    fn with_traffic<'a>(
+        &'a self,
+        connections: &'a Connections,
+    ) -> impl Iterator<Item = (&'a String, &'a Line, &'a Traffic)> {
+        self.0.iter().filter_map(|(endpoint, line)| Some((endpoint, line, connections.find(endpoint)?)))
     }
 
-    /// Chooses up to `max` deliveries to wake in a queue. The line that has waited the longest gets free connections first.
-    pub(super) fn choose(&self, lanes: &Lanes, queue: &str, mut max: usize) -> Vec<(String, Wake)> {
-        let (mut load, now) = (lanes.load().clone(), Instant::now());
-        let mut reserve = |lane: &Lane, wanted: usize| {
-            let count = wanted.min(load.room(&lane.tenant, lane.health.is_failing()));
-            load.take(&lane.tenant, lane.health.is_failing(), count);
-            count
-        };
+    /// Chooses the deliveries to wake in a queue, so that at most a batch is on its way. The line that has waited the longest gets
+    /// free connections first.
+    pub(super) fn choose(&self, connections: &Connections, queue: &ServedQueue) -> Vec<(String, Wake)> {
+        let (mut load, now, mut max) = (connections.load().clone(), Instant::now(), queue.batch as usize);
         let mut candidates = Vec::new();
-        for (endpoint, line, lane) in self.with_lanes(lanes) {
-            if line.woken > 0 {
-                reserve(lane, line.woken.min(lane.room()));
+        for (endpoint, line, traffic) in self.with_traffic(connections) {
+            if !line.woken.is_empty() {
+                load.take(&traffic.tenant, traffic.health.is_failing(), line.woken.len().min(traffic.room()));
+                max = max.saturating_sub(if traffic.queue == queue.name { line.woken.len() } else { 0 });
             }
-            if lane.queue == queue && !lane.is_closed() && line.not_before <= Some(now) {
-                candidates.push((endpoint, line, lane));
+            if queue.may_wake(traffic) && line.not_before <= Some(now) {
+                candidates.push((endpoint, line, traffic));
             }
         }
         candidates.sort_unstable_by_key(|(_, line, _)| line.woken_at);
-        let mut wakes = Vec::new();
-        for (endpoint, line, lane) in candidates {
-            let expected = line.woken + lane.waiting;
-            let free = reserve(lane, lane.room().saturating_sub(expected).min(max));
-            let ahead = (lane.in_flight() + free) * windows_ahead(lane);
+        let (mut wakes, mut starved_tenants) = (Vec::new(), HashSet::new());
+        for (endpoint, line, traffic) in candidates {
+            let expected = line.woken.len() + traffic.waiting;
+            let free = load.take(
+                &traffic.tenant,
+                traffic.health.is_failing(),
+                traffic.room().saturating_sub(expected).min(max),
+            );
+            if traffic.in_flight() + expected + free == 0 {
+                starved_tenants.insert(&traffic.tenant);
+            }
+            // Deliveries that are woken ahead would take each freed connection before a starved line could get it.
+            let must_yield =
+                starved_tenants.contains(&traffic.tenant) || load.is_full() && !starved_tenants.is_empty();
+            let ahead = if must_yield { 0 } else { (traffic.in_flight() + free) * windows_ahead(traffic) };
             let limit = free.max((free + ahead).saturating_sub(expected)).min(max);
             if limit > 0 {
                 max -= limit;
@@ -149,14 +179,17 @@ impl Lines {
     /// Applies the result of a wake.
     pub(super) fn woke(&mut self, endpoint: &str, wake: Wake, woken: Woken) {
         let (Some(line), now) = (self.0.get_mut(endpoint), Instant::now()) else { return };
-        line.woken += woken.count as usize;
+        line.woken.extend(std::iter::repeat_n(now, woken.count as usize));
         if woken.count > 0 {
             line.woken_at = Some(now);
         }
         if woken.count == wake.limit {
             // A delivery with a lower `seq` may have joined in the meantime.
             line.start = line.start.filter(|start| *start < wake.from_seq).or(Some(woken.last_seq + 1));
-        } else if wake.from_seq > 0 || line.woken > 0 || is_within(SETTLE_TIME, line.joined_at) {
+        } else if wake.from_seq > 0
+            || !line.woken.is_empty()
+            || line.joined_at.is_some_and(|at| at.elapsed() < SETTLE_TIME)
+        {
             (line.start, line.not_before) = (None, Some(now + SETTLE_POLL_INTERVAL));
         } else {
             self.0.remove(endpoint);
@@ -165,8 +198,8 @@ impl Lines {
 }
 
 /// Returns how many whole windows of requests the endpoint can finish in [`WAKE_AHEAD_TIME`].
-fn windows_ahead(lane: &Lane) -> usize {
-    let response_time = lane.response_time.filter(|_| !lane.health.is_failing());
+fn windows_ahead(traffic: &Traffic) -> usize {
+    let response_time = traffic.response_time.filter(|_| !traffic.health.is_failing());
     response_time
         .map_or(0, |time| WAKE_AHEAD_TIME.div_duration_f64(time.max(Duration::from_millis(1))) as usize)
 }

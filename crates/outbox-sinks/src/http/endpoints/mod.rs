@@ -4,11 +4,11 @@
 //! are read for each batch, so that a change needs no restart.
 //!
 //! A delivery that its endpoint cannot take now joins the endpoint's [line](outbox_store::lines). [`limiter`] decides that from the
-//! requests in flight ([`lanes`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
+//! requests in flight ([`connections`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
 
 mod clients;
+mod connections;
 mod health;
-mod lanes;
 mod limiter;
 mod lines;
 mod options;
@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use self::clients::Clients;
 use self::limiter::Limiter;
+use self::lines::ServedQueue;
 pub use self::options::EndpointOptions;
 use self::waker::Waker;
 use crate::answer::answers;
@@ -71,19 +72,26 @@ impl Sink for Endpoints {
     }
 
     fn is_slow(&self, _queue: &str, destination: &str) -> bool {
-        self.limiter.state().lanes.is_slow(destination)
+        self.limiter.state().connections.is_slow(destination)
     }
 
     fn reports_causes(&self) -> bool {
         true
     }
 
-    fn line_waker(&self, queue: &QueuePolicy, max_delay: Duration) -> Option<Box<dyn LineWaker>> {
+    fn line_waker(
+        &self,
+        queue: &QueuePolicy,
+        max_pause: Duration,
+        is_drain: bool,
+    ) -> Option<Box<dyn LineWaker>> {
+        self.limiter.state().connections.max_pauses.insert(queue.name.clone(), max_pause);
         let disable = self
             .options
             .disable_after
-            .map(|after| DisableRule { after, max_gap: after.saturating_add(max_delay) });
-        Some(Box::new(Waker::new(Arc::clone(&self.limiter), Arc::clone(&self.store), queue, disable)))
+            .map(|after| DisableRule { after, max_gap: after.saturating_add(max_pause) });
+        let served = ServedQueue { name: queue.name.clone(), batch: queue.batch.max(1), is_drain };
+        Some(Box::new(Waker::new(Arc::clone(&self.limiter), Arc::clone(&self.store), served, disable)))
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::limiter::Consequence;
+use super::limiter::{Consequence, Turn};
 use super::target::{Address, Target, blocked, read_endpoints};
 use super::{Clients, Endpoints};
 use crate::batch::deliver_all_keys;
@@ -34,6 +34,8 @@ struct Batch<'b> {
     targets: HashMap<String, Target>,
     /// The deliveries that come from their endpoint's line.
     woken: HashSet<Uuid>,
+    /// The keys that have several deliveries, which are sent one after another.
+    keys_with_runs: HashSet<(&'b str, &'b str)>,
     clients: Arc<Clients>,
     progress: &'b Progress,
     began: Instant,
@@ -60,14 +62,10 @@ impl Endpoints {
             }
             Err(_) => return vec![Report::new(SendResult::Unsent, began); messages.len()],
         };
-        let batch = &Batch {
-            targets,
-            woken,
-            clients: self.clients.get(),
-            progress,
-            began,
-            claimed_at: first.claimed_at,
-        };
+        let (mut seen, keys) = (HashSet::new(), messages.iter().map(|message| message.event.key()));
+        let keys_with_runs = keys.filter(|key| progress.is_ordered() && !seen.insert(*key)).collect();
+        let (clients, claimed_at) = (self.clients.get(), first.claimed_at);
+        let batch = &Batch { targets, woken, keys_with_runs, clients, progress, began, claimed_at };
         let send = |message| async move {
             let Ok(target) = Target::of(message, &batch.targets) else {
                 return Report::new(SendResult::Unsent, began);
@@ -84,6 +82,10 @@ impl Endpoints {
             if let Err(error) = Target::of(message, &batch.targets) {
                 report.seen = SendResult::refused(ErrorKind::Message, error);
             }
+        }
+        // Woken deliveries that became dead letters have made room without a request.
+        if !batch.woken.is_empty() {
+            self.limiter.announce_change();
         }
         reports
     }
@@ -118,11 +120,15 @@ impl Endpoints {
     }
 
     async fn send(&self, message: &Message<'_>, target: &Target, batch: &Batch<'_>) -> Report {
-        let (seq, is_woken) = (message.event.seq, batch.woken.contains(&message.event.id));
+        let turn = match batch.woken.contains(&message.event.id) {
+            true => Turn::Woken,
+            false if batch.keys_with_runs.contains(&message.event.key()) => Turn::InRun,
+            false => Turn::New,
+        };
         let slot = tokio::select! {
             biased;
             () = batch.progress.stopped() => return Report::new(SendResult::Unsent, Instant::now()),
-            slot = self.limiter.slot(&target.health, seq, is_woken) => slot,
+            slot = self.limiter.slot(&target.health, message.event.seq, turn) => slot,
         };
         let sent = Instant::now();
         // A relay that was suspended gets here before anything has stopped its batch.
@@ -139,7 +145,7 @@ impl Endpoints {
             // A message that cannot be encoded or counts as unsent says nothing about the endpoint.
             Err(error) => error.into(),
             Ok(SendResult::Unsent) => SendResult::Unsent,
-            Ok(result) => match slot.finish(seq, &result, batch.progress.max_delay) {
+            Ok(result) => match slot.finish(&result, target.version) {
                 Consequence::Counts => result,
                 Consequence::FailedProbe => failed_probe(result),
                 Consequence::JoinsLine => join_line(),

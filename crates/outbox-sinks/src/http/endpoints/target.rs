@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 use tokio::time::Instant;
 
 use super::EndpointOptions;
+use super::health::Version;
 use super::limiter::Limiter;
 use crate::Message;
 use crate::error::Unsendable;
@@ -26,6 +27,7 @@ const SENT_HEADERS: [&str; 4] =
 /// An endpoint as one batch has read it.
 pub(super) struct Target {
     pub(super) health: EndpointHealth,
+    pub(super) version: Version,
     /// The error says why no request can be sent.
     pub(super) address: Result<Address, String>,
 }
@@ -48,13 +50,17 @@ pub(super) async fn read_endpoints(
     }
     let began = Instant::now();
     let endpoints = store.routing()?.endpoints(ids.into_iter().map(str::to_owned).collect()).await?;
-    limiter.state().lanes.update(&endpoints, began);
+    limiter.state().connections.update(&endpoints, began);
     Ok(endpoints)
 }
 
 impl Target {
     pub(super) fn new(endpoint: Endpoint, options: &EndpointOptions) -> Self {
-        Self { address: Address::new(&endpoint.url, endpoint.secret, options), health: endpoint.health }
+        Self {
+            version: Version::of(&endpoint),
+            address: Address::new(&endpoint.url, endpoint.secret, options),
+            health: endpoint.health,
+        }
     }
 
     /// Returns the endpoint of a message, or why the message must become a dead letter.

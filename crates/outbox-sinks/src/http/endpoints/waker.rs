@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::lines::{Line, LineId, Wake};
-use outbox_store::routing::{DisableRule, MAX_RESUMED_ENDPOINTS};
-use outbox_store::{LogLimit, QueuePolicy, Store, StoreError};
+use outbox_store::routing::{DisableRule, EndpointResult, MAX_RESUMED_ENDPOINTS};
+use outbox_store::{LogLimit, Store, StoreError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::limiter::{Limiter, State};
+use super::lines::ServedQueue;
 use super::target::read_endpoints;
 use crate::LineWaker;
 
@@ -20,23 +21,25 @@ use crate::LineWaker;
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LISTED_LINES: u32 = 1000;
 
-/// The shortest time between two writes of results, and between two batches from the lines of endpoints that are gone.
+/// The shortest time between two writes of results, and between two listings that make deliveries due.
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct Waker {
     limiter: Arc<Limiter>,
     store: Arc<dyn Store>,
-    queue: String,
-    batch: u32,
+    queue: ServedQueue,
     disable: Option<DisableRule>,
     changed: watch::Receiver<()>,
     /// The earliest time for the next write of results.
     record_at: Instant,
+    /// The earliest time for the next wake, after an error.
+    wake_at: Instant,
     list_at: Instant,
     /// Where the next listing continues.
     list_from: LineId,
-    /// Whether no line may be woken until the next listing.
-    must_wait: bool,
+    /// Whether the queue was paused or had a backlog of due rows at the last listing. Woken deliveries that have not arrived are
+    /// then still on their way, and no others take their place.
+    is_backed_up: bool,
     log_limit: LogLimit,
 }
 
@@ -44,179 +47,205 @@ impl Waker {
     pub(super) fn new(
         limiter: Arc<Limiter>,
         store: Arc<dyn Store>,
-        policy: &QueuePolicy,
+        queue: ServedQueue,
         disable: Option<DisableRule>,
     ) -> Self {
+        let now = Instant::now();
         Self {
             changed: limiter.subscribe(),
             limiter,
             store,
-            queue: policy.name.clone(),
-            batch: policy.batch.max(1),
+            queue,
             disable,
-            record_at: Instant::now(),
-            list_at: Instant::now(),
+            record_at: now,
+            wake_at: now,
+            list_at: now,
             list_from: LineId::FIRST,
-            must_wait: false,
+            is_backed_up: false,
             log_limit: LogLimit::default(),
         }
     }
 
     fn has_unrecorded(&self) -> bool {
-        !self.limiter.state().lanes.unrecorded(&self.queue).is_empty()
+        self.limiter.state().connections.with_unrecorded(&self.queue.name).next().is_some()
     }
 
-    /// Records results and resumes repaired endpoints. Returns whether there were any of those.
-    async fn record(&mut self) -> bool {
-        let result = self.try_record().await;
-        self.record_at = Instant::now() + if result.is_ok() { WRITE_INTERVAL } else { LIST_INTERVAL };
+    /// Logs a failure to change the rows of endpoints, and delays the next attempt. Deliveries continue in the meantime.
+    fn report<T: Default>(&mut self, result: Result<T, StoreError>) -> T {
         result.unwrap_or_else(|error| {
+            self.record_at = Instant::now() + LIST_INTERVAL;
             if self.log_limit.is_due() {
-                warn!(queue = self.queue, %error, "cannot record the health of endpoints");
+                warn!(queue = self.queue.name, %error, "cannot record the health of endpoints");
             }
-            false
+            T::default()
         })
     }
 
-    async fn try_record(&self) -> Result<bool, StoreError> {
-        let store = self.store.routing()?;
-        let (results, until) = {
-            let state = self.limiter.state();
-            (state.lanes.unrecorded(&self.queue), Instant::now())
+    /// Resumes some repaired endpoints. Returns whether there were any.
+    async fn resume(&mut self) -> bool {
+        let result = async { self.store.routing()?.resume_repaired_endpoints().await }.await;
+        let count = self.report(result);
+        if count == MAX_RESUMED_ENDPOINTS {
+            self.list_at = self.list_at.min(Instant::now() + WRITE_INTERVAL);
+        }
+        count > 0
+    }
+
+    /// Writes the unrecorded results. Returns whether that has resumed any endpoint.
+    async fn record(&mut self) -> bool {
+        self.record_at = Instant::now() + WRITE_INTERVAL;
+        let result = self.try_record().await;
+        self.report(result)
+    }
+
+    async fn try_record(&mut self) -> Result<bool, StoreError> {
+        let ids = Vec::from_iter(
+            self.limiter.state().connections.with_unrecorded(&self.queue.name).map(|(id, _)| id.clone()),
+        );
+        // This drops the results of endpoints that have changed.
+        read_endpoints(&*self.store, &self.limiter, ids.iter().map(String::as_str)).await?;
+        let (results, until): (Vec<_>, _) = {
+            let connections = &self.limiter.state().connections;
+            let results = connections
+                .with_unrecorded(&self.queue.name)
+                .flat_map(|(id, traffic)| traffic.health.unrecorded(id));
+            (results.collect(), Instant::now())
         };
+        if results.is_empty() {
+            return Ok(false);
+        }
         let mut recorded: HashSet<String> = results.iter().map(|result| result.id.clone()).collect();
-        let mut write = async |results: Vec<_>| {
-            if !results.is_empty() {
-                let exceptions = store.record_endpoint_results(results, self.disable).await?;
-                exceptions
-                    .disabled
-                    .iter()
-                    .for_each(|endpoint| warn!(endpoint, "disabled an endpoint that keeps failing"));
-                recorded.retain(|id| !exceptions.locked.contains(id));
-            }
-            Ok::<_, StoreError>(())
-        };
         // A failure removes the mark of a repair, so failures come last.
         let (successes, failures) = results.into_iter().partition(|result| result.error.is_none());
-        write(successes).await?;
-        let mut has_resumed = false;
-        loop {
-            let count = store.resume_repaired_endpoints().await?;
-            has_resumed |= count > 0;
-            if count < MAX_RESUMED_ENDPOINTS {
-                break;
-            }
-        }
-        write(failures).await?;
-        let lanes = &mut self.limiter.state().lanes;
-        recorded.iter().for_each(|id| lanes.mark_recorded(id, until));
+        let mut locked = self.write(successes).await?;
+        let has_resumed = self.resume().await;
+        locked.extend(self.write(failures).await?);
+        recorded.retain(|id| !locked.contains(id));
+        let connections = &mut self.limiter.state().connections;
+        recorded.iter().for_each(|id| connections.mark_recorded(id, until));
         Ok(has_resumed)
     }
 
-    /// Looks up the next lines and their endpoints. Returns the number of deliveries that it has woken because their endpoint is
-    /// gone. They become dead letters.
-    async fn list(&mut self, is_idle: bool) -> Result<u32, StoreError> {
-        let store = self.store.routing()?;
-        let listed = store.lines(&self.queue, self.list_from, MAX_LISTED_LINES).await?;
+    /// Writes results, and returns the endpoints that were skipped because they are locked.
+    async fn write(&self, results: Vec<EndpointResult>) -> Result<Vec<String>, StoreError> {
+        if results.is_empty() {
+            return Ok(Vec::new());
+        }
+        let recorded = self.store.routing()?.record_endpoint_results(results, self.disable).await?;
+        recorded
+            .disabled
+            .iter()
+            .for_each(|endpoint| warn!(endpoint, "disabled an endpoint that keeps failing"));
+        Ok(recorded.locked)
+    }
+
+    /// Looks up the next lines and their endpoints. Returns whether it has woken deliveries whose endpoint is gone, so that they
+    /// become dead letters.
+    async fn list(&mut self) -> Result<bool, StoreError> {
+        let (store, ServedQueue { name, batch, .. }) = (self.store.routing()?, &self.queue);
+        let listed = store.lines(name, self.list_from, MAX_LISTED_LINES).await?;
         let last_of_full_page = listed.last().filter(|_| listed.len() == MAX_LISTED_LINES as usize);
         self.list_from = last_of_full_page.map_or(LineId::FIRST, |line| LineId(line.id.0 + 1));
-        self.must_wait = !listed.is_empty() && store.lines_must_wait(&self.queue, self.batch).await?;
-        if self.must_wait {
-            return Ok(0);
-        }
-        let ids = listed.iter().map(|line| line.endpoint.as_str());
-        let endpoints = read_endpoints(&*self.store, &self.limiter, ids).await?;
+        self.is_backed_up = !listed.is_empty() && store.is_backed_up(name, *batch).await?;
+        let endpoints =
+            read_endpoints(&*self.store, &self.limiter, listed.iter().map(|line| &*line.endpoint)).await?;
         let served = endpoints.iter().map(|endpoint| &endpoint.health);
-        let served = served.filter(|endpoint| endpoint.disabled_at.is_none() && endpoint.queue == self.queue);
+        let served = served.filter(|endpoint| endpoint.disabled_at.is_none() && endpoint.queue == *name);
         let served: HashSet<&str> = served.map(|endpoint| endpoint.id.as_str()).collect();
         let (found, gone): (Vec<&Line>, _) = listed
             .iter()
             .partition(|line| served.contains(&*line.endpoint) && line.id == LineId::of(&line.endpoint));
         {
-            let State { lanes, lines } = &mut *self.limiter.state();
-            lines.forget_woken(lanes, &self.queue, is_idle);
+            let State { connections, lines } = &mut *self.limiter.state();
             found.iter().for_each(|line| lines.found(&line.endpoint, line.first_seq));
+            lines.forget_paused(connections, Instant::now() + LIST_INTERVAL);
         }
-        if gone.is_empty() {
-            return Ok(0);
+        if gone.is_empty() || self.is_backed_up {
+            return Ok(false);
         }
-        let limit = self.batch.div_ceil(gone.len() as u32);
+        let limit = batch.div_ceil(gone.len() as u32);
         let wakes = gone.iter().map(|line| Wake { line: line.id, from_seq: line.first_seq, limit });
-        Ok(store.wake_lines(&self.queue, wakes.collect()).await?.iter().map(|woken| woken.count).sum())
+        Ok(store.wake_lines(name, wakes.collect()).await?.iter().any(|woken| woken.count > 0))
     }
 
-    /// Wakes the deliveries for which endpoints have room, and returns their number.
-    async fn wake_known_lines(&self) -> Result<u32, StoreError> {
+    /// Wakes the deliveries for which endpoints have room. Returns whether there were any.
+    async fn wake_known_lines(&self) -> Result<bool, StoreError> {
         let chosen = {
-            let State { lanes, lines } = &*self.limiter.state();
-            let has_lines = !self.must_wait && !lines.is_empty();
-            if has_lines { lines.choose(lanes, &self.queue, self.batch as usize) } else { Vec::new() }
+            let State { connections, lines } = &mut *self.limiter.state();
+            if !self.is_backed_up {
+                lines.forget_overdue(connections, &self.queue);
+            }
+            if lines.is_empty() { Vec::new() } else { lines.choose(connections, &self.queue) }
         };
         if chosen.is_empty() {
-            return Ok(0);
+            return Ok(false);
         }
         let wakes = chosen.iter().map(|(_, wake)| *wake).collect();
-        let results = self.store.routing()?.wake_lines(&self.queue, wakes).await?;
+        let results = self.store.routing()?.wake_lines(&self.queue.name, wakes).await?;
         let lines = &mut self.limiter.state().lines;
         for ((endpoint, wake), woken) in chosen.iter().zip(&results) {
             lines.woke(endpoint, *wake, *woken);
         }
-        Ok(results.iter().map(|woken| woken.count).sum())
+        Ok(results.iter().any(|woken| woken.count > 0))
     }
 
-    async fn try_wake(&mut self) -> Result<(), StoreError> {
+    async fn try_wake(&mut self) -> Result<bool, StoreError> {
         let now = Instant::now();
-        let is_list_due = now >= self.list_at;
-        if now >= self.record_at && (is_list_due || self.has_unrecorded()) {
-            self.record().await;
+        let mut has_woken = now >= self.record_at && self.has_unrecorded() && self.record().await;
+        if now >= self.list_at {
+            self.list_at = now + LIST_INTERVAL;
+            has_woken |= self.resume().await;
+            if self.list().await? {
+                (has_woken, self.list_at) = (true, Instant::now() + WRITE_INTERVAL);
+            }
         }
-        if is_list_due {
-            let has_more = self.list(false).await? > 0;
-            self.list_at = Instant::now() + if has_more { WRITE_INTERVAL } else { LIST_INTERVAL };
-        }
-        self.wake_known_lines().await.map(drop)
+        Ok(self.wake_known_lines().await? || has_woken)
     }
 }
 
 #[async_trait]
 impl LineWaker for Waker {
-    async fn wake(&mut self) {
+    async fn wake(&mut self) -> bool {
         self.changed.mark_unchanged();
-        if let Err(error) = self.try_wake().await {
-            (self.must_wait, self.list_at) = (true, Instant::now() + LIST_INTERVAL);
-            if self.log_limit.is_due() {
-                warn!(queue = self.queue, %error, "cannot wake the deliveries that wait for their endpoints");
-            }
+        if Instant::now() < self.wake_at {
+            return false;
         }
+        self.try_wake().await.unwrap_or_else(|error| {
+            self.wake_at = Instant::now() + LIST_INTERVAL;
+            if self.log_limit.is_due() {
+                warn!(queue = self.queue.name, %error, "cannot wake the deliveries that wait for their endpoints");
+            }
+            false
+        })
     }
 
     async fn changed(&mut self) {
         let line_at = {
-            let State { lanes, lines } = &*self.limiter.state();
-            lines.next_change(lanes, &self.queue)
+            let State { connections, lines } = &*self.limiter.state();
+            lines.next_change(connections, &self.queue)
         };
         let record_at = self.has_unrecorded().then_some(self.record_at);
         let next = line_at.into_iter().chain(record_at).fold(self.list_at, Ord::min);
-        let _ = timeout_at(next, self.changed.changed()).await;
+        let _ = timeout_at(next.max(self.wake_at), self.changed.changed()).await;
     }
 
     async fn wake_idle_queue(&mut self) -> Result<bool, StoreError> {
-        if self.record().await {
+        if self.record().await || self.resume().await {
             return Ok(true);
         }
         self.list_from = LineId::FIRST;
         loop {
-            if self.list(true).await? + self.wake_known_lines().await? > 0 {
+            if self.list().await? || self.wake_known_lines().await? {
                 return Ok(true);
             }
             if self.list_from == LineId::FIRST {
                 break;
             }
         }
-        // The sink's other queues may be using all connections.
+        // The sink's other queues may be using all connections, or another relay may have claimed the woken deliveries.
         let has_open_line = {
-            let State { lanes, lines } = &*self.limiter.state();
-            !self.must_wait && lines.has_open_line(lanes, &self.queue)
+            let State { connections, lines } = &*self.limiter.state();
+            !self.is_backed_up && lines.has_open_line(connections, &self.queue)
         };
         if has_open_line {
             self.changed().await;
@@ -225,8 +254,6 @@ impl LineWaker for Waker {
     }
 
     async fn finish(&mut self) {
-        if self.has_unrecorded() {
-            self.record().await;
-        }
+        self.record().await;
     }
 }

@@ -136,10 +136,12 @@ impl Budget {
 
     fn is_at_hard_limit(&self, in_flight: &InFlight) -> bool {
         let others = MAX_BATCHES_IN_FLIGHT - 1;
+        // With lines, nothing is postponed, so even a small `batch` must leave room for one event per connection.
+        let max_events = others * self.batch + if self.has_lines { self.concurrency() } else { 0 };
         let is_throttled = in_flight.is_only_postponing
             || (self.mode == SendMode::Pipelined && in_flight.batches >= BATCHES_IN_FLIGHT);
         (is_throttled && in_flight.since_claim < THROTTLED_CLAIM_INTERVAL)
-            || in_flight.events + in_flight.slow_events > others * self.batch
+            || in_flight.events + in_flight.slow_events > max_events
             || in_flight.retained_bytes > self.batch_bytes.saturating_mul(others as u64)
             || in_flight.batches >= self.max_connections()
             || in_flight.batches + in_flight.slow_batches >= self.max_connections().saturating_mul(2)
