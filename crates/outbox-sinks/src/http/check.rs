@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::Endpoint;
-use super::errors::{describe, error_kind, hint, is_connection_lost, status_text};
+use super::errors::{describe, error_kind, hint, is_connect_failure, status_text};
 use crate::error::Unreachable;
 use crate::{ErrorKind, SendError};
 
@@ -35,7 +35,7 @@ pub(super) async fn health(endpoint: &Endpoint, deadline: Instant) -> Result<Str
 pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), Unreachable> {
     let end = deadline.min(Instant::now() + endpoint.connect_timeout + CONNECT_TIMEOUT_MARGIN);
     match timeout_at(end, endpoint.unpooled_client.execute(endpoint.template.probe())).await {
-        Ok(Err(error)) if !is_connection_lost(&error) => Err(describe(&endpoint.origin, &error).into()),
+        Ok(Err(error)) if is_connect_failure(&error) => Err(describe(&endpoint.origin, &error).into()),
         _ => Ok(()),
     }
 }

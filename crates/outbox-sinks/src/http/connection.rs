@@ -14,6 +14,9 @@ use crate::error::OptionError;
 /// that moment is lost. A shorter timeout makes the client close the connection first.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The client's default of 100 is too few for servers that set many cookies.
+const MAX_RESPONSE_HEADERS: usize = 1000;
+
 /// The HTTP clients and request settings for one webhook URL.
 pub(super) struct Endpoint {
     pub(super) client: Client,
@@ -49,6 +52,11 @@ pub(super) fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Res
     crate::install_crypto_provider();
     let builder = Client::builder()
         .http1_only()
+        // The status decides the result, so a malformed header must not turn an accepted request into a failure.
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true)
+        .http1_max_headers(MAX_RESPONSE_HEADERS)
         .redirect(Policy::none())
         .referer(false)
         .retry(reqwest::retry::never())

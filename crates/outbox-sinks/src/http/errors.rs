@@ -1,6 +1,6 @@
 //! Converts HTTP responses and transport errors to send results.
 
-use std::error::Error as _;
+use std::error::Error;
 use std::time::Duration;
 
 use reqwest::StatusCode;
@@ -52,19 +52,24 @@ pub(super) fn response_result(
 /// If the connection was established, the event may have arrived and may even have caused the failure.
 pub(super) fn transport_error_result(origin: &str, error: &reqwest::Error) -> SendResult {
     let text = describe(origin, error);
-    if is_connection_lost(error) {
-        SendResult::Silent { error: text }
-    } else {
+    if is_connect_failure(error) {
         SendResult::refused(ErrorKind::Sink, text)
+    } else {
+        SendResult::Silent { error: text }
     }
 }
 
 /// Returns whether a connection was established but closed before the response arrived.
 pub(super) fn is_connection_lost(error: &reqwest::Error) -> bool {
-    !is_connect_failure(error)
+    !is_connect_failure(error) && !is_invalid_response(error)
 }
 
-fn is_connect_failure(error: &reqwest::Error) -> bool {
+/// Returns whether the server responded with something that cannot be parsed. Resending would only repeat the request.
+pub(super) fn is_invalid_response(error: &reqwest::Error) -> bool {
+    find_cause(error).is_some_and(hyper::Error::is_parse)
+}
+
+pub(super) fn is_connect_failure(error: &reqwest::Error) -> bool {
     error.is_connect() || private_address(error).is_some() || is_refused_by_tls(error)
 }
 
@@ -83,6 +88,8 @@ pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
     }
     let what = if is_connect_failure(error) {
         "cannot connect to"
+    } else if is_invalid_response(error) {
+        "cannot parse the response from"
     } else {
         "connection lost while waiting for a response from"
     };
@@ -124,14 +131,11 @@ pub(super) fn causes(error: &reqwest::Error) -> String {
 }
 
 pub(super) fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        if let Some(private) = error.downcast_ref() {
-            return Some(private);
-        }
-        cause = error.source();
-    }
-    None
+    find_cause(error)
+}
+
+fn find_cause<T: Error + 'static>(error: &reqwest::Error) -> Option<&T> {
+    std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
 }
 
 /// Formats a status with its standard reason phrase. The phrase that the receiver sent is ignored, because it

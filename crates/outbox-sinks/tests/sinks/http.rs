@@ -260,6 +260,31 @@ async fn an_overloaded_receiver_gets_fewer_requests_and_no_attempt_is_counted() 
 }
 
 #[tokio::test]
+async fn a_success_with_malformed_or_many_headers_is_accepted() {
+    let many: &str = "set-cookie: a=b\r\n".repeat(500).leak();
+    for headers in
+        ["folded: a;\r\n  b\r\n", "space : a\r\n", "no colon\r\n", "a(b): c\r\n", "a: \x01\r\n", many]
+    {
+        let (url, log) = receiver(move |_| Reply::Status(200, headers)).await;
+        assert_eq!(
+            sink(&url, "").publish(&messages(&events(&["a"])), soon()).await,
+            [acked()],
+            "{headers:?}"
+        );
+        assert_eq!(log.count(), 1, "{headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_response_that_cannot_be_parsed_causes_no_immediate_resend() {
+    let (url, log) = receiver(|_| Reply::Status(200, "content-length: 3\r\n")).await;
+    let answers = sink(&url, "").publish(&messages(&events(&["a"])), soon()).await;
+    let error = &refusal(&answers[0]).error;
+    assert!(error.contains("cannot parse the response") && error.contains("content-length"), "{error}");
+    assert_eq!(log.count(), 1);
+}
+
+#[tokio::test]
 async fn redirects_are_not_followed() {
     let (url, log) = receiver(|_| Reply::Status(307, "location: /elsewhere\r\n")).await;
     let answers = sink(&url, "").publish(&messages(&events(&["a"])), soon()).await;
@@ -290,7 +315,7 @@ async fn the_connectivity_check_ignores_the_response() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let sink = sink(&format!("http://{}/", listener.local_addr().unwrap()), r#", "connect_timeout": "1h""#);
     // The receiver responds with an error, closes the connection, or stays silent.
-    for response in [Some("HTTP/1.1 503 X\r\n\r\n"), Some(""), None] {
+    for response in [Some("HTTP/1.1 503 X\r\n\r\n"), Some("not HTTP\r\n"), Some(""), None] {
         let deadline = soon();
         let receiver = async {
             let (mut stream, _) = listener.accept().await.unwrap();

@@ -207,6 +207,12 @@ fn transport_error(origin: &str, error: &reqwest::Error) -> String {
     if errors::private_address(error).is_some() {
         return blocked(origin);
     }
-    let what = if errors::is_connection_lost(error) { "lost the connection to" } else { "cannot connect to" };
+    let what = if errors::is_connect_failure(error) {
+        "cannot connect to"
+    } else if errors::is_invalid_response(error) {
+        "cannot parse the response from"
+    } else {
+        "lost the connection to"
+    };
     storable(&format!("{what} {origin}{}", errors::causes(error)), MAX_ERROR_BYTES).into_owned()
 }
