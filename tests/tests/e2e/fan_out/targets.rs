@@ -86,6 +86,23 @@ async fn an_event_that_cannot_be_routed_becomes_a_dead_letter_without_copies() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_copies_of_a_unique_job_are_merged() -> Result<()> {
+    on_both_engines(async |engine| {
+        let mut fixture = fixture(engine, &Receiver::start().await?, "fan_out.jobs = true").await?;
+        for key in ["a", "a", "b", "a"] {
+            fixture.outbox(&["enqueue", "--type", "reindex", "--unique", key, "--payload", "1"])?;
+        }
+        drain(&fixture, &[])?;
+        fixture.outbox(&["work", "jobs", "--once", "--", "true"])?;
+        let merged = "SELECT aggregate_id FROM outbox_tasks WHERE receipt LIKE 'merged into %'";
+        assert_eq!(fixture.texts(merged).await?, ["reindex/a"; 2]);
+        assert_eq!(fixture.count("PUBLISHED").await?, 8);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replay_creates_only_the_missing_copies() -> Result<()> {
     on_both_engines(async |engine| {
         let receiver = Receiver::start().await?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use outbox_schema::UNIQUE_JOB_TYPE;
-use outbox_store::contract::{NewRow, Relay, When, Writer, insert, row};
+use outbox_store::contract::{Available, NewRow, Relay, When, Writer, insert, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::schedules::WaitingRetry;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
@@ -241,7 +241,13 @@ impl<'a> Case<'a> {
             Vec::from_iter(added.iter().map(|row| (&row.key, row.id))),
             Vec::from_iter(missing.map(|(source, copy)| (&source.key, copy.id)))
         );
-        self.model.commit(QUEUES[1], added.iter().map(|row| (row.seq, row.key.clone(), false)).collect());
+        for row in added {
+            // The copy of a unique job is a delayed row that is already due, so that it can be merged.
+            let is_unique = row.key.starts_with(UNIQUE_PREFIX);
+            assert_eq!(row.available, if is_unique { Available::Due } else { Available::Ready }, "{row:?}");
+            self.model.commit(QUEUES[1], vec![(row.seq, row.key.clone(), is_unique)]);
+            self.model.made_due(&[row.seq]);
+        }
     }
 
     pub(super) async fn begin(&mut self) {

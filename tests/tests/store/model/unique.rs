@@ -23,7 +23,7 @@ impl Case<'_> {
             let same_key = started.iter().filter(|job| (&job.queue, &job.key) == (&row.queue, &row.key));
             let receipts: Vec<_> = same_key.map(|job| Some(format!("merged into {}", job.id))).collect();
             if now(row).is_some_and(|row| row.status == "PENDING") {
-                // A copy of a unique job is inserted as a ready row, which hides it from the search.
+                // A manual change can make a unique job ready, which hides it from the search.
                 assert!(receipts.is_empty() || row.available == Available::Ready, "{row:?} was not merged");
                 continue;
             }

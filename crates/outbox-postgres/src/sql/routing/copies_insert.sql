@@ -2,11 +2,13 @@
 -- consumers see a copy's seq, which must not be assigned again after a crash.
 with copies as (
   insert into {schema}.outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type,
-    headers, destination, priority)
+    headers, destination, priority, available_at)
   select c.id, c.queue, coalesce('endpoint:' || c.endpoint, source.aggregate_type),
     case when c.endpoint is null then source.aggregate_id else source.aggregate_type || '/' || source.aggregate_id end,
     source.event_type, source.payload, source.payload_bytes, source.content_type, c.headers::json,
-    case when c.keeps_destination then source.destination else c.endpoint end, source.priority
+    case when c.keeps_destination then source.destination else c.endpoint end, source.priority,
+    -- Only unique jobs with an available_at are merged. The insert trigger replaces this time with the current one.
+    case when c.endpoint is null and source.aggregate_type = 'outbox-unique' then now() end
   from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::boolean[], $7::text[])
     with ordinality c(id, source_id, source_seq, queue, headers, keeps_destination, endpoint, position)
   cross join lateral (select * from {schema}.outbox_tasks where id = c.source_id and seq = c.source_seq offset 0) source
