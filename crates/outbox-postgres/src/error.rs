@@ -17,6 +17,11 @@ const LOGIN_HINT: &str = "check the user and password in the database URL (store
 #[error("{0}")]
 struct TooManyConnections(String);
 
+/// A statement failed because of the server's own state, whichever rows it had.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct ServerFault(String);
+
 /// The state of a connection after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionState {
@@ -115,6 +120,10 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
             "{message}; run `outbox check` to list the privileges that the relay's database role is missing. \
              See \"Privileges\" in docs/databases/postgres.md"
         )),
+        // A system error such as failed I/O, a corrupt table or index, or an exhausted sequence.
+        _ if code.starts_with("58") || matches!(code, "XX001" | "XX002" | "2200H") => {
+            StoreError::Failed(Box::new(ServerFault(message.to_owned())))
+        }
         _ if message.starts_with("operation is not allowed on this node") => StoreError::Unfit(format!(
             "{message}; this is a Citus worker node, so run the command with \
              PGOPTIONS='-c citus.enable_ddl_propagation=off'. See \"Citus\" in docs/scaling.md"

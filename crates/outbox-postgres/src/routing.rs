@@ -11,6 +11,7 @@ use outbox_store::routing::{
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
+use crate::error::ServerFault;
 use crate::shared::{PgQuery, Shared};
 use crate::wire::{big_count, count, millis, optional_time, read, time_at};
 
@@ -32,7 +33,12 @@ impl RoutingStore for Shared {
             .bind(column(&copies, |copy| self.storable(&copy.headers)))
             .bind(column(&copies, |copy| copy.keeps_destination))
             .bind(column(&copies, |copy| copy.endpoint.as_deref()));
-        self.rows(&self.quick, query).await.map(drop)
+        match self.rows(&self.quick, query).await {
+            Err(StoreError::Failed(error)) if error.is::<ServerFault>() => {
+                Err(StoreError::Unavailable(error))
+            }
+            result => result.map(drop),
+        }
     }
 
     fn max_copies(&self) -> usize {

@@ -10,7 +10,7 @@ use futures_util::future::OptionFuture;
 use outbox_sinks::{Answer, ErrorKind, Message, Progress, Report, Scope, SendResult, Sink};
 use outbox_store::jobs::JobStore;
 use outbox_store::routing::RoutingStore;
-use outbox_store::{Event, Published, Store, StoreError};
+use outbox_store::{Published, Store, StoreError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::copies::{Routed, Subscribers};
@@ -18,9 +18,6 @@ use crate::filter::{FanOutSettings, deleting_job_queue};
 
 /// The payload size at which a transaction gets no further copies.
 const MAX_TRANSACTION_BYTES: usize = 16 << 20;
-
-/// After this many events have failed one by one, the database is taken to reject all of them.
-const MAX_FAILED_EVENTS: usize = 10;
 
 pub struct FanOut {
     pub settings: Arc<FanOutSettings>,
@@ -131,43 +128,37 @@ impl Sink for FanOut {
             }
         }
         // One row can fail a whole statement, for example through an application's trigger. Halving isolates that row.
-        let (mut parts, mut failures) = (vec![events], Vec::<(usize, StoreError)>::new());
-        while let Some(mut part) =
-            parts.pop().filter(|_| !progress.is_over() && failures.len() < MAX_FAILED_EVENTS)
-        {
-            let is_held_up =
-                |event: &Event| failures.iter().any(|(index, _)| batch[*index].event.key() == event.key());
-            part.retain(|routed| !(self.settings.is_ordered && is_held_up(routed.event)));
+        let (mut parts, mut rejected_keys) = (vec![events], HashSet::new());
+        while let Some(mut part) = parts.pop().filter(|_| !progress.is_over()) {
+            part.retain(|routed| !(self.settings.is_ordered && rejected_keys.contains(&routed.event.key())));
             let accept = |index: usize, receipt| {
                 reports[index].seen = SendResult::Accepted { receipt: Some(receipt) };
                 progress.accepted(index, reports[index].clone());
             };
             let result = timeout_at(progress.deadline(), self.copy(&part, progress, accept)).await;
             part.retain(|routed| !reports[routed.index].seen.is_accepted());
-            match result
-                .unwrap_or_else(|_| Err(StoreError::Unavailable("no response before the deadline".into())))
-            {
-                Ok(()) => {}
-                Err(StoreError::Failed(_)) if part.len() > 1 => {
+            let error = match result {
+                Ok(Ok(())) => continue,
+                Ok(Err(StoreError::Failed(_))) if part.len() > 1 => {
                     parts.extend([part.split_off(part.len() / 2), part]);
+                    continue;
                 }
-                Err(error) => {
-                    parts.truncate(if matches!(error, StoreError::Failed(_)) { usize::MAX } else { 0 });
-                    failures.extend(part.first().map(|routed| (routed.index, error)));
-                }
-            }
-        }
-        let has_copied = reports.iter().any(|report| report.seen.is_accepted());
-        let is_only_failure = failures.len() == 1;
-        for (index, error) in failures {
-            // On a quiet queue, a retry has no other events beside it to show that the database accepts copies.
-            let keeps_failing_alone = is_only_failure && batch[index].event.retry_count > 0;
-            let kind = if (has_copied || keeps_failing_alone) && matches!(error, StoreError::Failed(_)) {
-                ErrorKind::Unclear
-            } else {
-                ErrorKind::Sink
+                Ok(Err(error)) => error,
+                // Isolating many rows can take until the deadline, although the database responds.
+                Err(_) if !rejected_keys.is_empty() => break,
+                Err(_) => StoreError::Unavailable("no response before the deadline".into()),
             };
-            reports[index].seen = SendResult::refused(kind, format!("cannot copy the event: {error}"));
+            let Some(routed) = part.first() else { break };
+            // An event is not the cause of an error that also occurs without rows.
+            let is_rejected = matches!(error, StoreError::Failed(_))
+                && (!rejected_keys.is_empty()
+                    || matches!(timeout_at(progress.deadline(), self.try_statements()).await, Ok(Ok(()))));
+            let kind = if is_rejected { ErrorKind::Unclear } else { ErrorKind::Sink };
+            reports[routed.index].seen = SendResult::refused(kind, format!("cannot copy the event: {error}"));
+            if !is_rejected {
+                break;
+            }
+            rejected_keys.insert(routed.event.key());
         }
         reports
     }

@@ -68,3 +68,28 @@ impl From<Error> for StoreError {
 pub(crate) fn is_busy(error: &rusqlite::Error) -> bool {
     matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked))
 }
+
+#[cfg(test)]
+mod tests {
+    use rusqlite::ffi;
+
+    use super::*;
+
+    #[test]
+    fn a_problem_with_the_file_is_not_a_rejected_statement() {
+        let is_rejected = |code| {
+            let error = Error::from(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None));
+            matches!(error.0, StoreError::Failed(_))
+        };
+        for code in [
+            ffi::SQLITE_FULL,
+            ffi::SQLITE_IOERR_WRITE,
+            ffi::SQLITE_READONLY,
+            ffi::SQLITE_CORRUPT,
+            ffi::SQLITE_BUSY,
+        ] {
+            assert!(!is_rejected(code), "{code}");
+        }
+        assert!(is_rejected(ffi::SQLITE_CONSTRAINT_TRIGGER));
+    }
+}

@@ -191,6 +191,7 @@ pub struct RecordedResults {
 #[async_trait]
 pub trait RoutingStore: Send + Sync {
     /// Inserts the copies in order and in one durable transaction. Skips those that exist or have no source any more.
+    /// [`StoreError::Failed`] can cost a source event an attempt, so a failure of the server or its disk must be another error.
     async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError>;
 
     /// Returns the largest number of copies for one transaction.

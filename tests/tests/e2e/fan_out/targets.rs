@@ -1,6 +1,7 @@
 //! Tests which copies fan-out makes for sinks and job queues, and what they contain.
 
 use anyhow::Result;
+use outbox_store::SINK_IS_DOWN;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 
@@ -23,6 +24,19 @@ async fn fixture(engine: Engine, receiver: &Receiver, source: &str) -> Result<Fi
         receiver.url("hook")
     );
     Fixture::new(engine, config).await
+}
+
+/// Returns a statement that makes the database reject the copies of the type `Rejected` in the queue `jobs`.
+fn reject_copies(engine: Engine) -> &'static str {
+    match engine {
+        Engine::Postgres => {
+            "ALTER TABLE outbox_tasks ADD CHECK (queue <> 'jobs' OR event_type <> 'Rejected')"
+        }
+        Engine::Sqlite => {
+            "CREATE TRIGGER reject BEFORE INSERT ON outbox_tasks
+             WHEN NEW.queue = 'jobs' AND NEW.event_type = 'Rejected' BEGIN SELECT RAISE(ABORT, 'no'); END"
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,16 +152,7 @@ async fn a_copy_that_the_database_rejects_holds_up_only_its_key_until_it_is_a_de
     on_both_engines(async |engine| {
         let source = "fan_out.jobs = true\nretry.initial = \"1h\"\nretry.max = \"1h\"";
         let mut fixture = fixture(engine, &Receiver::start().await?, source).await?;
-        let reject = match engine {
-            Engine::Postgres => {
-                "ALTER TABLE outbox_tasks ADD CHECK (queue <> 'jobs' OR event_type <> 'Rejected')"
-            }
-            Engine::Sqlite => {
-                "CREATE TRIGGER reject BEFORE INSERT ON outbox_tasks
-                 WHEN NEW.queue = 'jobs' AND NEW.event_type = 'Rejected' BEGIN SELECT RAISE(ABORT, 'no'); END"
-            }
-        };
-        fixture.execute(reject).await?;
+        fixture.execute(reject_copies(engine)).await?;
         let events = [("1", "Before"), ("1", "Rejected"), ("2", "Other"), ("1", "After"), ("2", "Last")];
         fixture.enqueue(events.map(|(key, name)| event(key, name)).into()).await?;
         let _relay = fixture.relay("relay")?;
@@ -168,4 +173,59 @@ async fn a_copy_that_the_database_rejects_holds_up_only_its_key_until_it_is_a_de
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_rejected_copies_each_use_an_attempt_and_hold_up_no_other_key() -> Result<()> {
+    on_both_engines(async |engine| {
+        let source = "fan_out.jobs = true\nretry.initial = \"1h\"\nretry.max = \"1h\"";
+        let mut fixture = fixture(engine, &Receiver::start().await?, source).await?;
+        fixture.execute(reject_copies(engine)).await?;
+        let rejected = (0..50).map(|key| event(&key.to_string(), "Rejected"));
+        fixture.enqueue(rejected.chain([event("other", "Valid")]).collect()).await?;
+        drain(&fixture, &[])?;
+        assert_eq!(fixture.texts(COPIES).await?, ["jobs Valid"]);
+        assert_eq!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count = 1").await?, 50);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failure_of_the_whole_database_uses_no_attempt() -> Result<()> {
+    let raise = |condition: &str, level: &str| {
+        let statements = vec![
+            format!(
+                "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE {condition}; END$$"
+            ),
+            format!(
+                "CREATE TRIGGER fail BEFORE INSERT ON outbox_tasks FOR EACH {level} EXECUTE FUNCTION fail()"
+            ),
+        ];
+        (Engine::Postgres, statements)
+    };
+    let broken =
+        "CREATE TRIGGER fail BEFORE INSERT ON outbox_tasks BEGIN INSERT INTO missing VALUES (1); END";
+    for (engine, fault) in [
+        raise("disk_full", "ROW"),
+        raise("read_only_sql_transaction", "ROW"),
+        raise("io_error", "ROW"),
+        // PostgreSQL rejects every write with this condition when it runs out of transaction ids.
+        raise("program_limit_exceeded", "STATEMENT"),
+        (Engine::Sqlite, vec![broken.to_owned()]),
+    ] {
+        let source = "fan_out.jobs = true\nmax_retries = 0";
+        let mut fixture = fixture(engine, &Receiver::start().await?, source).await?;
+        fixture.enqueue(vec![event("1", "Paid"), event("2", "Paid")]).await?;
+        for statement in &fault {
+            fixture.execute(statement).await?;
+        }
+        let _relay = fixture.relay("relay")?;
+        let has_error = "SELECT count(last_error) FROM outbox_tasks WHERE aggregate_id = '1'";
+        fixture.until(has_error, 1, HANG_TIMEOUT).await?;
+        let sources = fixture.texts(SOURCES).await?;
+        assert!(sources[0].contains(SINK_IS_DOWN), "{fault:?}: {sources:?}");
+        assert_eq!(fixture.count("FAILED").await?, 0, "{fault:?}");
+    }
+    Ok(())
 }
