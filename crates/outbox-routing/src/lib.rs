@@ -11,6 +11,7 @@
 mod copies;
 pub mod fields;
 mod filter;
+mod missing_tenants;
 mod sink;
 
 pub use filter::{FanOutSettings, FanOutTarget, Filter, deleting_job_queue};

@@ -9,22 +9,28 @@ use async_trait::async_trait;
 use futures_util::future::OptionFuture;
 use outbox_sinks::{Answer, ErrorKind, Message, Progress, Report, Scope, SendResult, Sink};
 use outbox_store::jobs::JobStore;
-use outbox_store::routing::RoutingStore;
+use outbox_store::routing::{MissingTenants, RoutingStore};
 use outbox_store::{Published, Store, StoreError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::copies::{Routed, Subscribers};
 use crate::filter::{FanOutSettings, deleting_job_queue};
+use crate::missing_tenants::MissingTenantLog;
 
 /// The payload size at which a transaction gets no further copies.
 const MAX_TRANSACTION_BYTES: usize = 16 << 20;
 
 pub struct FanOut {
-    pub settings: Arc<FanOutSettings>,
-    pub store: Arc<dyn Store>,
+    settings: Arc<FanOutSettings>,
+    store: Arc<dyn Store>,
+    missing_tenants: MissingTenantLog,
 }
 
 impl FanOut {
+    pub fn new(settings: Arc<FanOutSettings>, store: Arc<dyn Store>) -> Self {
+        Self { settings, store, missing_tenants: MissingTenantLog::default() }
+    }
+
     /// Reads the endpoints of the events' tenants, by target and tenant.
     async fn subscribers(
         &self,
@@ -89,6 +95,14 @@ impl FanOut {
         Ok(())
     }
 
+    fn record_missing_tenants(&self, message: &Message<'_>, routed: &Routed<'_>) {
+        for target in routed.targets.iter().map(|index| &self.settings.targets[*index]) {
+            if let (Some(header), None) = (&target.tenant_header, routed.tenant(target)) {
+                self.missing_tenants.record(message, target, header);
+            }
+        }
+    }
+
     /// Runs the sink's statements without rows, which shows a missing table or privilege.
     async fn try_statements(&self) -> Result<(), StoreError> {
         let store = self.store.routing()?;
@@ -136,7 +150,9 @@ impl Sink for FanOut {
                 progress.accepted(index, reports[index].clone());
             };
             let result = timeout_at(progress.deadline(), self.copy(&part, progress, accept)).await;
-            part.retain(|routed| !reports[routed.index].seen.is_accepted());
+            for routed in part.extract_if(.., |routed| reports[routed.index].seen.is_accepted()) {
+                self.record_missing_tenants(&batch[routed.index], &routed);
+            }
             let error = match result {
                 Ok(Ok(())) => continue,
                 Ok(Err(StoreError::Failed(_))) if part.len() > 1 => {
@@ -169,6 +185,10 @@ impl Sink for FanOut {
 
     fn reports_causes(&self) -> bool {
         true
+    }
+
+    fn missing_tenants(&self) -> Vec<MissingTenants> {
+        self.missing_tenants.summaries()
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::QueuePolicy;
+use outbox_store::routing::MissingTenants;
 use tokio::time::Instant;
 
 use crate::{Answer, ErrorKind, LineWaker, Message, Progress, Report, Scope, SendError};
@@ -127,6 +128,12 @@ pub trait Sink: Send + Sync {
     #[doc(hidden)]
     fn order_warning(&self, _destination: &str) -> Option<String> {
         None
+    }
+
+    /// Returns the events that fan-out could not copy to any endpoint because they named no tenant, for the heartbeat.
+    #[doc(hidden)]
+    fn missing_tenants(&self) -> Vec<MissingTenants> {
+        Vec::new()
     }
 
     /// Checks the sink's health for `/readyz` and `outbox check`, and returns a one-line summary.

@@ -29,6 +29,7 @@ pub enum ReasonCode {
     Limited,
     LongRunning,
     Misconfigured,
+    MissingTenant,
     MixedConsumers,
     NoProgress,
     NoRelay,
@@ -78,7 +79,9 @@ impl ReasonCode {
             RejectedTokens | WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored
             | Failed | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused
             | ScheduleSkipping | ScheduleNotStarted | Snoozed | BrokenAdoption | UnfinishedAction
-            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing => Impact::Nothing,
+            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing | MissingTenant => {
+                Impact::Nothing
+            }
         }
     }
 
@@ -108,7 +111,7 @@ impl ReasonCode {
             ActionRunning | BrokenAdoption | LastAttempt | MixedConsumers | Paused | PriorityIgnored
             | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused | SinkPartlyDown
             | UnfinishedAction | RejectedTokens | EndpointDeadLetters | EndpointDelayed
-            | EndpointDisabled | EndpointFailing => false,
+            | EndpointDisabled | EndpointFailing | MissingTenant => false,
         }
     }
 
@@ -124,7 +127,7 @@ impl ReasonCode {
             | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
             | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping
             | ScheduleNotStarted | Snoozed | BrokenAdoption | RejectedTokens | EndpointDeadLetters
-            | EndpointDelayed | EndpointDisabled | EndpointFailing | EndpointOutage => false,
+            | EndpointDelayed | EndpointDisabled | EndpointFailing | EndpointOutage | MissingTenant => false,
         }
     }
 }

@@ -12,7 +12,7 @@ use outbox_store::QueueStats;
 use super::action::{running_cancel, unfinished_actions};
 use super::code::ReasonCode;
 use super::endpoint::{endpoint_reasons, failed_deliveries};
-use super::fan_out::mixed_sinks;
+use super::fan_out::{missing_tenants, mixed_sinks};
 use super::job::job_reasons;
 use super::key::key_reasons;
 use super::limit::{key_limit, mention_limits, queue_limit};
@@ -110,6 +110,7 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
                 .extend(missing_relay(view, queue).or_else(|| sink_down(view, queue).filter(|_| is_waiting)));
             reasons.extend(stuck_claims(view, queue));
             reasons.extend(mixed_sinks(view, queue));
+            reasons.extend(missing_tenants(view, queue));
         }
     }
     let (cancel, limit) = (running_cancel(view, queue), queue_limit(view, queue));

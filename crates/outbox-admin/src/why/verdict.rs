@@ -138,7 +138,7 @@ impl QueueState {
             EndpointOutage => Self::Stalled,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | UnfinishedAction
+            | ScheduleNotStarted | BrokenAdoption | MissingTenant | RejectedTokens | UnfinishedAction
             | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
             | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled

@@ -27,7 +27,7 @@ impl PreparedSink {
             }
             SinkKind::FanOut(settings) => {
                 let settings = Arc::clone(settings);
-                Self::NeedsStore(Box::new(|store| Arc::new(FanOut { settings, store })))
+                Self::NeedsStore(Box::new(|store| Arc::new(FanOut::new(settings, store))))
             }
         })
     }

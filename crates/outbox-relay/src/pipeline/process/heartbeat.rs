@@ -126,6 +126,7 @@ impl Heartbeats {
                 report.error_kind = Some(error_kind_name(error.kind).to_owned());
             }
             sink.sink.kind().clone_into(&mut report.kind);
+            report.missing_tenants = sink.sink.missing_tenants();
             report.within =
                 sink.latency.lock().percentiles().map(|(p50, p99)| (p50.as_secs_f64(), p99.as_secs_f64()));
             (name.clone(), report)
