@@ -65,7 +65,7 @@ pub(super) fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Res
         .pool_max_idle_per_host(idle)
         // Allow private IP addresses when a proxy is configured. The client then connects only to the proxy,
         // which is trusted and may be on a private network.
-        .dns_resolver(Resolver { allow_private: config.allow_private_addresses || config.proxy.is_some() });
+        .dns_resolver(Resolver::new(config.allow_private_addresses || config.proxy.is_some()));
     let builder = with_proxy(name, builder, config)?;
     let builder = with_tls(name, builder, config, url)?;
     Ok(builder.build().map_err(|error| {

@@ -1,15 +1,22 @@
-//! Blocks connections to non-public addresses, to protect against server-side request forgery (SSRF).
+//! Resolves host names, and blocks non-public addresses to protect against server-side request forgery (SSRF).
 
-use std::fmt;
+use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::{fmt, io, thread};
 
+use futures_util::FutureExt;
+use futures_util::future::Shared;
+use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use tokio::sync::oneshot;
 
-/// Limits the DNS lookups in progress to half of the runtime's blocking threads, which SQLite needs too. A lookup that
-/// hangs keeps its thread after its request has timed out.
-static LOOKUPS: Semaphore = Semaphore::const_new(256);
+/// Bounds the threads of one resolver. By default, a sink starts at most 256 hanging lookups per 5 s, and glibc gives up on each
+/// within about 30 s, so slow names do not reach this limit.
+const MAX_LOOKUPS: usize = 2048;
+
+/// The result of a lookup in progress.
+type Lookup = Shared<oneshot::Receiver<Result<Vec<SocketAddr>, String>>>;
 
 /// The error for a host that is, or resolves to, a non-public address.
 #[derive(Debug)]
@@ -37,20 +44,47 @@ impl std::error::Error for PrivateAddress {}
 /// A DNS resolver that filters out non-public addresses unless they are allowed.
 ///
 /// The client connects to exactly the returned addresses, so DNS rebinding cannot bypass the filter.
+///
+/// A lookup cannot be cancelled, and a customer's name server decides how long it takes. Each name therefore gets a thread of its
+/// own, instead of waiting for a pool that other names and SQLite need too.
+#[derive(Clone)]
 pub(super) struct Resolver {
-    pub(super) allow_private: bool,
+    allow_private: bool,
+    look_up: fn(&str) -> io::Result<Vec<SocketAddr>>,
+    lookups: Arc<Mutex<HashMap<String, Lookup>>>,
+}
+
+impl Resolver {
+    pub(super) fn new(allow_private: bool) -> Self {
+        let look_up = |host: &str| Ok((host, 0).to_socket_addrs()?.collect());
+        Self { allow_private, look_up, lookups: Arc::default() }
+    }
+
+    /// Starts a lookup, or joins the one that is in progress for the name.
+    fn start(&self, name: &str) -> io::Result<Lookup> {
+        let mut lookups = self.lookups.lock();
+        if let Some(lookup) = lookups.get(name) {
+            return Ok(lookup.clone());
+        }
+        if lookups.len() >= MAX_LOOKUPS {
+            return Err(io::Error::other("too many DNS lookups are in progress"));
+        }
+        let (sender, receiver) = oneshot::channel();
+        let (resolver, host) = (self.clone(), name.to_owned());
+        thread::Builder::new().name("dns-lookup".to_owned()).spawn(move || {
+            let found = (resolver.look_up)(&host).map_err(|error| error.to_string());
+            resolver.lookups.lock().remove(&host);
+            let _ = sender.send(found);
+        })?;
+        Ok(lookups.entry(name.to_owned()).or_insert(receiver.shared()).clone())
+    }
 }
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
-        let allow_private = self.allow_private;
+        let (allow_private, lookup) = (self.allow_private, self.start(name.as_str()));
         Box::pin(async move {
-            let (host, permit) = (name.as_str().to_owned(), LOOKUPS.acquire().await?);
-            let look_up = move || {
-                let _permit = permit;
-                (host, 0).to_socket_addrs()
-            };
-            let found: Vec<SocketAddr> = spawn_blocking(look_up).await??.collect();
+            let found = lookup?.await??;
             let usable: Vec<SocketAddr> =
                 found.iter().copied().filter(|at| allow_private || !is_private(at.ip())).collect();
             match found.first() {
@@ -125,6 +159,12 @@ fn embedded_v4(address: Ipv6Addr) -> Option<Ipv4Addr> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
+
+    use parking_lot::RwLock;
+    use tokio::time::timeout;
+
     use super::*;
 
     #[test]
@@ -195,12 +235,37 @@ mod tests {
 
     #[tokio::test]
     async fn the_resolver_rejects_private_addresses_unless_allowed() {
-        let resolve = |allow_private| Resolver { allow_private }.resolve("localhost".parse().unwrap());
+        let resolve = |allow_private| Resolver::new(allow_private).resolve("localhost".parse().unwrap());
         let error = resolve(false).await.err().expect("localhost is private");
         assert!(
             error.is::<PrivateAddress>() && error.to_string().contains("allow_private_addresses"),
             "{error}"
         );
         assert!(resolve(true).await.unwrap().all(|at| at.ip().is_loopback()));
+    }
+
+    #[tokio::test]
+    #[allow(clippy::await_holding_lock, reason = "the lock makes the lookups hang")]
+    async fn hanging_lookups_delay_no_other_name_and_take_one_thread_per_name() {
+        static GATE: RwLock<()> = RwLock::new(());
+        static SLOW_LOOKUPS: AtomicUsize = AtomicUsize::new(0);
+        let look_up = |host: &str| {
+            if host.starts_with("slow") {
+                SLOW_LOOKUPS.fetch_add(1, Ordering::Relaxed);
+                drop(GATE.read());
+            }
+            Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()])
+        };
+        let (resolver, closed) = (Resolver { look_up, ..Resolver::new(true) }, GATE.write());
+        let resolve = |name: &str| resolver.resolve(name.parse().unwrap());
+        let slow: Vec<_> =
+            (0..900).map(|n| tokio::spawn(resolve(&format!("slow{}.test", n % 300)))).collect();
+        assert!(timeout(Duration::from_secs(60), resolve("fast.test")).await.unwrap().is_ok());
+        drop(closed);
+        for lookup in slow {
+            assert!(lookup.await.unwrap().is_ok());
+        }
+        assert_eq!(SLOW_LOOKUPS.load(Ordering::Relaxed), 300);
+        assert!(resolver.lookups.lock().is_empty(), "results must not be cached");
     }
 }
