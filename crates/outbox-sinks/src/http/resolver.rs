@@ -129,6 +129,7 @@ fn is_private_v4(address: Ipv4Addr) -> bool {
         || (a == 100 && (64..128).contains(&b)) // carrier-grade NAT
         || (a == 192 && b == 0 && c == 0) // reserved for IETF protocols
         || (a == 198 && (18..20).contains(&b)) // reserved for benchmarking
+        || address == Ipv4Addr::new(168, 63, 129, 16) // Azure's host service, which only its own machines reach
         || a >= 224 // multicast, reserved, broadcast
 }
 
@@ -177,6 +178,9 @@ mod tests {
             "172.31.255.255",
             "192.168.1.1",
             "169.254.169.254",
+            "168.63.129.16",
+            "::ffff:168.63.129.16",
+            "64:ff9b::a83f:8110",
             "0.0.0.0",
             "100.64.0.1",
             "192.0.0.1",
@@ -207,6 +211,7 @@ mod tests {
             "8.8.8.8",
             "100.63.0.1",
             "100.128.0.1",
+            "168.63.129.17",
             "172.15.0.1",
             "172.32.0.1",
             "192.0.1.1",
