@@ -1,6 +1,7 @@
 //! Converts HTTP responses and transport errors to send results.
 
 use std::error::Error;
+use std::io;
 use std::time::Duration;
 
 use reqwest::StatusCode;
@@ -8,9 +9,25 @@ use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
-use super::resolver::PrivateAddress;
+use super::resolver::{PrivateAddress, Unresolved};
 use crate::options::tls_hint;
 use crate::{ErrorKind, SendError, SendResult};
+
+/// Fragments of transport errors, each with the cause that a customer is shown. The first match counts.
+const CUSTOMER_CAUSES: [(&[&str], &str); 9] = [
+    (&["not valid for name", "NotValidForName"], "the certificate is not valid for this host"),
+    (&["certificate expired", "certificate: Expired"], "the certificate has expired"),
+    (&["UnknownIssuer"], "the certificate's issuer is not trusted, or its chain is incomplete"),
+    (&["invalid peer certificate"], "the certificate is invalid"),
+    (
+        &["fatal alert", "corrupt message", "peer is incompatible", "peer misbehaved", "tls handshake"],
+        "the TLS handshake failed",
+    ),
+    (&["dns error"], "the DNS lookup failed"),
+    (&["timed out", "deadline has elapsed"], "timed out"),
+    (&["content-length", "transfer-encoding"], "Content-Length or Transfer-Encoding is invalid"),
+    (&["head is too large"], "the headers are too large"),
+];
 
 /// Returns the error kind for a non-2xx status.
 pub(super) fn error_kind(status: StatusCode) -> ErrorKind {
@@ -130,7 +147,25 @@ pub(super) fn causes(error: &reqwest::Error) -> String {
     text
 }
 
-pub(super) fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
+/// Formats an error's cause as `: cause` for a customer, or returns an empty string if the cause is unknown.
+///
+/// The error's own text is never used, because it can quote the server, for example the names in its certificate.
+pub(super) fn customer_cause(error: &reqwest::Error) -> String {
+    if let Some(code) = find_cause(error).and_then(io::Error::raw_os_error) {
+        return format!(": {}", io::Error::from_raw_os_error(code));
+    }
+    let causes = causes(error);
+    let known =
+        CUSTOMER_CAUSES.iter().find(|(fragments, _)| fragments.iter().any(|part| causes.contains(part)));
+    known.map(|(_, cause)| format!(": {cause}")).unwrap_or_default()
+}
+
+/// Returns whether a host name is private or unknown. A customer who could tell the two apart could discover internal names.
+pub(super) fn lacks_public_address(error: &reqwest::Error) -> bool {
+    private_address(error).is_some() || find_cause::<Unresolved>(error).is_some()
+}
+
+fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
     find_cause(error)
 }
 
@@ -238,5 +273,25 @@ mod tests {
             None,
             "the date is in the past"
         );
+    }
+
+    #[tokio::test]
+    async fn a_customer_is_not_shown_the_names_in_a_certificate() {
+        crate::install_crypto_provider();
+        let made = rcgen::generate_simple_self_signed(vec!["<img src=x>".to_owned()]).unwrap();
+        let key = rustls::pki_types::PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config = config.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}/", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let mut connection = rustls::ServerConnection::new(config.into()).unwrap();
+            let _ = connection.complete_io(&mut listener.accept().unwrap().0);
+        });
+        let trusted = reqwest::Certificate::from_der(made.cert.der()).unwrap();
+        let client = reqwest::Client::builder().no_proxy().tls_certs_only([trusted]).build().unwrap();
+        let error = client.get(url).send().await.unwrap_err();
+        assert!(causes(&error).contains("<img"), "{error:?}");
+        assert_eq!(customer_cause(&error), ": the certificate is not valid for this host");
     }
 }

@@ -41,6 +41,11 @@ impl fmt::Display for PrivateAddress {
 
 impl std::error::Error for PrivateAddress {}
 
+/// The error of a failed lookup while non-public addresses are blocked.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unresolved(String);
+
 /// A DNS resolver that filters out non-public addresses unless they are allowed.
 ///
 /// The client connects to exactly the returned addresses, so DNS rebinding cannot bypass the filter.
@@ -84,7 +89,11 @@ impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         let (allow_private, lookup) = (self.allow_private, self.start(name.as_str()));
         Box::pin(async move {
-            let found = lookup?.await??;
+            let found = match lookup?.await? {
+                Ok(found) => found,
+                Err(error) if allow_private => return Err(error.into()),
+                Err(error) => return Err(Unresolved(error).into()),
+            };
             let usable: Vec<SocketAddr> =
                 found.iter().copied().filter(|at| allow_private || !is_private(at.ip())).collect();
             match found.first() {
@@ -247,6 +256,24 @@ mod tests {
             "{error}"
         );
         assert!(resolve(true).await.unwrap().all(|at| at.ip().is_loopback()));
+    }
+
+    #[tokio::test]
+    async fn a_private_name_and_an_unknown_name_both_lack_a_public_address() {
+        crate::install_crypto_provider();
+        // The addresses are filtered out or missing, so the client never connects.
+        let look_up = |host: &str| match host {
+            "private.test" => Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]),
+            _ => Err(io::Error::other("no such name")),
+        };
+        for (host, allow_private) in
+            [("private.test", false), ("unknown.test", false), ("unknown.test", true)]
+        {
+            let resolver = Resolver { look_up, ..Resolver::new(allow_private) };
+            let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).dns_resolver(resolver);
+            let error = client.build().unwrap().get(format!("http://{host}/")).send().await.unwrap_err();
+            assert_eq!(crate::http::errors::lacks_public_address(&error), !allow_private, "{error:?}");
+        }
     }
 
     #[tokio::test]

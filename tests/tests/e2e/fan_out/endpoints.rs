@@ -221,6 +221,8 @@ async fn each_kind_of_failure_uses_an_attempt_of_only_its_endpoint_and_reveals_n
             "url retrying 1 the endpoint's URL is invalid",
         ];
         assert_contain(&attempted, &expected);
+        assert!(attempted[5].contains("refused (os error"), "{}", attempted[5]);
+        assert!(attempted[8].ends_with(": the TLS handshake failed"), "{}", attempted[8]);
         assert_eq!(waiting.len(), 8);
         let latest = "SELECT endpoint_id FROM outbox_deliveries WHERE next_attempt_at IS NOT NULL
                       ORDER BY next_attempt_at DESC LIMIT 1";

@@ -204,7 +204,12 @@ fn response_result(response: &Response, now: OffsetDateTime) -> SendResult {
 }
 
 fn transport_error(origin: &str, error: &reqwest::Error) -> String {
-    if errors::private_address(error).is_some() {
+    tracing::debug!(
+        origin,
+        cause = errors::causes(error).trim_start_matches(": "),
+        "a request to an endpoint failed"
+    );
+    if errors::lacks_public_address(error) {
         return blocked(origin);
     }
     let what = if errors::is_connect_failure(error) {
@@ -214,5 +219,5 @@ fn transport_error(origin: &str, error: &reqwest::Error) -> String {
     } else {
         "lost the connection to"
     };
-    storable(&format!("{what} {origin}{}", errors::causes(error)), MAX_ERROR_BYTES).into_owned()
+    storable(&format!("{what} {origin}{}", errors::customer_cause(error)), MAX_ERROR_BYTES).into_owned()
 }

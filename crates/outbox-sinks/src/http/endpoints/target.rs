@@ -112,7 +112,7 @@ impl Address {
 }
 
 pub(super) fn blocked(origin: &str) -> String {
-    format!("{origin} is blocked, because it is not a public address")
+    format!("{origin} is blocked or unknown: no public address was found for its host")
 }
 
 #[cfg(test)]
