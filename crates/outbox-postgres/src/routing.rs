@@ -1,19 +1,21 @@
 //! Implements [`RoutingStore`] for PostgreSQL.
 
 use async_trait::async_trait;
-use outbox_store::StoreError;
+use bytes::Bytes;
 use outbox_store::lines::{Line, LineId, Wake, Woken};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
     EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
-    RoutingStore, Subscription,
+    RoutingStore, SourceEvent, Subscription,
 };
+use outbox_store::{Event, Payload, StoreError};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
+use uuid::Uuid;
 
 use crate::error::ServerFault;
 use crate::shared::{PgQuery, Shared};
-use crate::wire::{big_count, count, millis, optional_time, read, time_at};
+use crate::wire::{big_count, bytes_at, count, millis, optional_time, read, time_at};
 
 /// Keeps a statement well within the timeout of the pool for short statements.
 const MAX_COPIES: usize = 2000;
@@ -43,6 +45,13 @@ impl RoutingStore for Shared {
 
     fn max_copies(&self) -> usize {
         MAX_COPIES
+    }
+
+    async fn source_events(&self, ids: Vec<Uuid>) -> Result<Vec<SourceEvent>, StoreError> {
+        read(
+            &self.rows(&self.slow, self.query(&self.statements.source_events).bind(ids)).await?,
+            source_event,
+        )
     }
 
     async fn subscriptions(
@@ -215,6 +224,23 @@ impl Shared {
 /// Returns one field of each item, as an array parameter.
 fn column<'i, I, T>(items: &'i [I], value: impl Fn(&'i I) -> T) -> Vec<T> {
     items.iter().map(value).collect()
+}
+
+fn source_event(row: &PgRow) -> Result<SourceEvent, sqlx::Error> {
+    let event = Event {
+        id: row.try_get("id")?,
+        aggregate_type: row.try_get("aggregate_type")?,
+        event_type: row.try_get("event_type")?,
+        payload: match (row.try_get("is_json")?, row.try_get("is_binary")?) {
+            (true, _) => Payload::Json(Bytes::new()),
+            (false, true) => Payload::Binary(Bytes::new()),
+            (false, false) => Payload::Tombstone,
+        },
+        content_type: row.try_get("content_type")?,
+        headers: bytes_at(row, "headers")?.map(|text| String::from_utf8_lossy(text).into_owned()),
+        ..Event::bare(row.try_get("seq")?, row.try_get::<String, _>("aggregate_id")?)
+    };
+    Ok(SourceEvent { event, payload_bytes: big_count(row, "payload_size")? as usize })
 }
 
 fn health(row: &PgRow) -> Result<EndpointHealth, sqlx::Error> {

@@ -68,8 +68,8 @@ macro_rules! statements {
 }
 
 statements! {
-    actions: [action_add_events, action_apply_next, action_begin, action_events, action_open,
-        action_remaining, action_set_state, action_undone, actions, change_events, queue_forget,
+    actions: [action_add_events, action_add_progress, action_apply_next, action_begin, action_events,
+        action_open, action_remaining, action_set_state, action_undone, actions, change_events, queue_forget,
         seq_advance_counters, seq_counter, seq_highest, seq_lock, seq_missing_privileges, seq_set,
         set_paused],
     adoption: [adoption_blockers, adoption_tables, adoptions, adoptions_exist],
@@ -79,7 +79,8 @@ statements! {
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],
     limits: [limits, limits_return_tokens, limits_set],
     routing: [copies_insert, endpoint_counts, endpoint_health, endpoint_subscriptions, endpoints,
-        endpoints_access, endpoints_record, endpoints_resume, endpoints_waiting, lines, is_backed_up, lines_wake],
+        endpoints_access, endpoints_record, endpoints_resume, endpoints_waiting, is_backed_up, lines, lines_wake,
+        source_events],
     schedules: [schedule_definition, schedule_register, schedule_retry_early, schedule_runs, schedule_save,
         schedule_waiting_retry, schedules, schedules_confirm],
     settle: [relocate, settle, settle_part, snooze_errors],

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use outbox_runtime::routing::copy_id;
 use outbox_runtime::trace_context::{TRACEPARENT, TRACESTATE};
 use outbox_sinks::Message;
-use outbox_store::routing::{NewCopy, ORIGIN_HEADER, TENANT_HEADER};
+use outbox_store::routing::{EndpointHealth, NewCopy, ORIGIN_HEADER, TENANT_HEADER};
 use outbox_store::{Event, REPLAY_HEADER};
 use serde::Serializer;
 
@@ -42,16 +42,7 @@ impl<'m> Routed<'m> {
         let event = message.event;
         let headers = own_headers(message);
         let targets = settings.select(message.queue, event, &headers)?;
-        for FanOutTarget { queue, tenant_header, .. } in
-            targets.iter().map(|target| &settings.targets[*target])
-        {
-            let added = queue.len() + tenant_header.as_ref().map_or(0, |_| MAX_ENDPOINT_KEY_BYTES);
-            if added + event.aggregate_type.len() + event.aggregate_id.len() > MAX_KEY_BYTES {
-                return Err(format!(
-                    "the key is too long for a copy in queue {queue:?}; use a shorter aggregate_id"
-                ));
-            }
-        }
+        targets.iter().try_for_each(|target| check_key_length(event, &settings.targets[*target]))?;
         Ok(Self { index, event, headers, targets })
     }
 
@@ -101,6 +92,46 @@ impl<'m> Routed<'m> {
         let matching = endpoints.iter().filter(|(_, types)| types.as_ref().is_none_or(wants));
         matching.map(|(endpoint, _)| copy(&headers, Some(endpoint))).collect()
     }
+}
+
+/// The part of a fan-out that leads to one endpoint.
+pub struct EndpointRoute<'t> {
+    target: &'t FanOutTarget,
+    subscribers: HashMap<String, Subscribers>,
+}
+
+impl<'t> EndpointRoute<'t> {
+    /// `target` must be the endpoint's queue, and must deliver to endpoints.
+    #[must_use]
+    pub fn new(target: &'t FanOutTarget, endpoint: &EndpointHealth) -> Self {
+        let types = endpoint.event_types.as_ref().map(|json| serde_json::from_str(json).unwrap_or_default());
+        Self {
+            target,
+            subscribers: HashMap::from([(endpoint.tenant.clone(), vec![(endpoint.id.clone(), types)])]),
+        }
+    }
+
+    /// Returns the delivery that the fan-out makes of an event for this endpoint, if it makes one.
+    pub fn delivery(&self, message: &Message<'_>) -> Result<Option<NewCopy>, String> {
+        let routed =
+            Routed { index: 0, event: message.event, headers: own_headers(message), targets: Vec::new() };
+        // The filter comes last, so that it cannot fail on another tenant's event.
+        match routed.copies(self.target, &self.subscribers).pop() {
+            Some(copy) if self.target.matches(message.queue, routed.event, &routed.headers)? => {
+                check_key_length(routed.event, self.target).map(|()| Some(copy))
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+fn check_key_length(event: &Event, target: &FanOutTarget) -> Result<(), String> {
+    let FanOutTarget { queue, tenant_header, .. } = target;
+    let added = queue.len() + tenant_header.as_ref().map_or(0, |_| MAX_ENDPOINT_KEY_BYTES);
+    if added + event.aggregate_type.len() + event.aggregate_id.len() > MAX_KEY_BYTES {
+        return Err(format!("the key is too long for a copy in queue {queue:?}; use a shorter aggregate_id"));
+    }
+    Ok(())
 }
 
 /// Keeps the order of the headers, and any that are repeated.

@@ -99,12 +99,8 @@ impl FanOutSettings {
     ) -> Result<Vec<usize>, String> {
         let values = LazyCell::new(|| values(Fields::of(queue, &event.id.to_string(), event), headers));
         let mut selected = Vec::new();
-        for (index, FanOutTarget { queue: target, filter, .. }) in self.targets.iter().enumerate() {
-            let result =
-                filter.0.as_ref().map_or(Ok(Value::from(true)), |expression| expression.eval(&*values));
-            let failed =
-                |error| format!("the filter queues.{queue}.fan_out.{target} failed: {}", first_line(&error));
-            selected.extend(result.map_err(failed)?.is_true().then_some(index));
+        for (index, target) in self.targets.iter().enumerate() {
+            selected.extend(target.evaluate(queue, || values.clone())?.then_some(index));
         }
         if selected.is_empty() && !self.drops_unmatched {
             return Err(format!(
@@ -112,6 +108,25 @@ impl FanOutSettings {
             ));
         }
         Ok(selected)
+    }
+}
+
+impl FanOutTarget {
+    /// Returns whether the filter matches an event, regardless of the other targets.
+    pub(crate) fn matches(
+        &self,
+        queue: &str,
+        event: &Event,
+        headers: &[(&str, &str)],
+    ) -> Result<bool, String> {
+        self.evaluate(queue, || values(Fields::of(queue, &event.id.to_string(), event), headers))
+    }
+
+    fn evaluate(&self, queue: &str, values: impl FnOnce() -> Value) -> Result<bool, String> {
+        let Some(expression) = &self.filter.0 else { return Ok(true) };
+        expression.eval(values()).map(|result| result.is_true()).map_err(|error| {
+            format!("the filter queues.{queue}.fan_out.{} failed: {}", self.queue, first_line(&error))
+        })
     }
 }
 

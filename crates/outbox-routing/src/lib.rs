@@ -14,5 +14,6 @@ mod filter;
 mod missing_tenants;
 mod sink;
 
+pub use copies::EndpointRoute;
 pub use filter::{FanOutSettings, FanOutTarget, Filter, deleting_job_queue};
 pub use sink::FanOut;

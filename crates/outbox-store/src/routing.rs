@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::StoreError;
 use crate::lines::{Line, LineId, Wake, Woken};
+use crate::{Event, StoreError};
 
 /// The header of a copy that has the id of its source event.
 pub const ORIGIN_HEADER: &str = "x-outbox-origin";
@@ -64,6 +64,15 @@ pub struct MissingTenants {
     /// When the latest one was claimed, by the database's clock.
     #[serde(with = "time::serde::timestamp")]
     pub last_at: OffsetDateTime,
+}
+
+/// An event that may need a copy.
+#[derive(Clone, Debug)]
+pub struct SourceEvent {
+    /// The event. Its payload is empty, but of the right kind.
+    pub event: Event,
+    /// The approximate size of the payload.
+    pub payload_bytes: usize,
 }
 
 /// The events that an enabled endpoint wants.
@@ -213,6 +222,9 @@ pub trait RoutingStore: Send + Sync {
 
     /// Returns the largest number of copies for one transaction.
     fn max_copies(&self) -> usize;
+
+    /// Returns those of the events that exist, in the given order.
+    async fn source_events(&self, ids: Vec<Uuid>) -> Result<Vec<SourceEvent>, StoreError>;
 
     /// Returns the enabled endpoints of these tenants in a queue, sorted by id within each tenant.
     async fn subscriptions(&self, queue: &str, tenants: Vec<String>)

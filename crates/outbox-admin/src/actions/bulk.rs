@@ -10,6 +10,7 @@ use outbox_store::{
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::backfill::Backfill;
 use super::runner::{PAGE_SIZE, Plan, action_store};
 use super::{endpoints, moves, queues, restore, retention};
 use crate::access::admin;
@@ -159,6 +160,11 @@ pub fn plan(change: &Change, mut ids: Vec<Uuid>, skipped: u64, options: &BulkOpt
     Plan::New(new, vec![(change.clone(), ids)])
 }
 
+/// Plans an action that creates an endpoint's missing deliveries. The audit log records it as a replay.
+pub fn plan_backfill(backfill: Backfill, options: &BulkOptions<'_>) -> Plan {
+    Plan::Backfill(new_action(ChangeKind::Replay, options), backfill)
+}
+
 pub(super) fn new_action(change: ChangeKind, options: &BulkOptions<'_>) -> NewAction {
     let mut new = NewAction::default();
     (new.who, new.what) = (options.who.to_owned(), ActionKind::Change(change).name().to_owned());
@@ -185,7 +191,10 @@ pub async fn plan_resume(
     action: &Action,
 ) -> anyhow::Result<(Plan, Vec<String>)> {
     let (store, no, mut warnings) = (action_store(admin)?, action.no, Vec::new());
-    ensure!(action.can_resume, "action {no} cannot be resumed: it is done, was aborted or has expired");
+    ensure!(
+        action.can_resume,
+        "action {no} cannot be resumed: it is done, was aborted or has expired, or it has no stored selection"
+    );
     if ActionKind::of(action) == ActionKind::MOVE {
         for group in store.remaining_events(no).await?.chunk_by(|one, other| one.1 == other.1) {
             let ids: Vec<Uuid> = group.iter().map(|(id, _)| *id).collect();

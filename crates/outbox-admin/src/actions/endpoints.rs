@@ -1,6 +1,6 @@
 //! Checks the endpoint that a filter names, and suggests how to repair an endpoint.
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{ChangeKind, EventFilter, Store, StoreError};
 
@@ -36,6 +36,21 @@ async fn find(store: &dyn Store, id: &str) -> Result<Option<EndpointHealth>, Sto
     Ok(store.routing()?.endpoint_health(&filter, 1).await?.pop())
 }
 
+/// Returns the endpoint, or explains why it cannot get new deliveries.
+pub async fn require_enabled(store: &dyn Store, id: &str) -> anyhow::Result<EndpointHealth> {
+    let table = store.routing()?.endpoints_table().await?;
+    let endpoint = find(store, id).await?;
+    let endpoint = endpoint
+        .with_context(|| format!("found no endpoint {id:?}: see `{}`", CommandLine::new("endpoints")))?;
+    if endpoint.state() == EndpointState::Disabled {
+        bail!(
+            "the endpoint {id:?} is disabled, so it gets no new deliveries. To enable it, run: {}",
+            enable_sql(id, &table)
+        );
+    }
+    Ok(endpoint)
+}
+
 /// Explains why a filter has matched nothing, if its endpoint is unknown or belongs to another queue than the filter's. The
 /// deliveries of a deleted or moved endpoint remain, so an endpoint that has deliveries is always accepted.
 pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::Result<()> {
@@ -51,7 +66,11 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
         return Ok(());
     }
     match endpoint {
-        Some(endpoint) => bail!("the endpoint {id:?} belongs to queue {:?}: omit --queue", endpoint.queue),
+        Some(endpoint) => bail!(
+            "the endpoint {id:?} belongs to queue {:?}: omit --queue. Only `outbox replay` accepts a source queue, and it needs the \
+             configuration with that queue's fan_out",
+            endpoint.queue
+        ),
         None => {
             bail!("found no endpoint {id:?} and no deliveries to it: see `{}`", CommandLine::new("endpoints"))
         }

@@ -1,5 +1,6 @@
 //! The actions that change events or queues, and are recorded in the audit log.
 
+pub mod backfill;
 pub mod bulk;
 pub mod endpoints;
 mod moves;

@@ -95,11 +95,16 @@ pub fn shortfall(action: &Action) -> Option<String> {
 
 /// Says how far an unfinished action got, and how to finish it.
 pub(super) fn resume_hint(action: &Action) -> String {
-    format!(
-        "{} (to finish it, run `{}`)",
-        progress(action),
-        CommandLine::new("actions resume").operand(action.no)
-    )
+    format!("{} (to finish it, run `{}`)", progress(action), finishing_command(action))
+}
+
+/// Returns the command that finishes an action. One without a stored selection is repeated with its recorded times, because a
+/// relative time would no longer cover the same events.
+pub fn finishing_command(action: &Action) -> CommandLine {
+    match action.can_resume {
+        true => CommandLine::new("actions resume").operand(action.no),
+        false => CommandLine::new(&action.what).with_recorded(&action.filter),
+    }
 }
 
 fn progress(action: &Action) -> String {

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::backfill::Backfill;
 use super::outcome::{resume_hint, undone_action};
 use crate::action_kind::ActionKind;
 
@@ -43,6 +44,8 @@ pub enum Plan {
     New(NewAction, Vec<(Change, Vec<Uuid>)>),
     /// The number of an unfinished action. Any other process that is working on it will stop.
     Resume(i64),
+    /// A new action that creates an endpoint's missing deliveries. It stores no selection, so it cannot be resumed.
+    Backfill(NewAction, Backfill),
 }
 
 /// An action that this process is about to work on.
@@ -52,6 +55,8 @@ pub struct Runner {
     /// The action's record, with the counts kept up to date.
     action: Action,
     renewed_at: Instant,
+    /// Replaces the stored selection.
+    backfill: Option<Backfill>,
 }
 
 impl Runner {
@@ -67,6 +72,11 @@ impl Runner {
                     "action {no} has just ended"
                 );
                 return Self::load(store, lease).await;
+            }
+            Plan::Backfill(mut new, backfill) => {
+                new.total = backfill.missing();
+                let lease = ActionLease::new(store.open_action(&new, runner).await?, runner);
+                return Ok(Self { backfill: Some(backfill), ..Self::load(store, lease).await? });
             }
         };
         new.total = new.skipped + groups.iter().map(|(_, ids)| ids.len() as u64).sum::<u64>();
@@ -90,7 +100,7 @@ impl Runner {
     async fn load(store: &dyn ActionStore, lease: ActionLease) -> anyhow::Result<Self> {
         let action =
             store.action(lease.no).await?.with_context(|| format!("there is no action {}", lease.no))?;
-        Ok(Self { lease, action, renewed_at: Instant::now() })
+        Ok(Self { lease, action, renewed_at: Instant::now(), backfill: None })
     }
 
     /// Returns the action's record as it was when this process started on it.
@@ -155,7 +165,12 @@ impl Runner {
                 stop.run_until_cancelled(sleep(RENEW_INTERVAL.min(next_batch_at - started))).await;
                 continue;
             }
-            match store.apply_next(self.lease, self.batch_size()).await {
+            let limit = self.batch_size();
+            let applied = match &mut self.backfill {
+                Some(backfill) => backfill.apply_next(store, self.lease, limit).await,
+                None => store.apply_next(self.lease, limit).await,
+            };
+            match applied {
                 Ok(None) => return Ok(ActionUpdate::Interrupt),
                 Ok(Some((processed, changed))) => {
                     self.action.events += changed;

@@ -58,6 +58,17 @@ impl ActionStore for PostgresStore {
         Ok(read(&shared.rows(&shared.slow, query).await?, counts)?.pop())
     }
 
+    async fn add_progress(
+        &self,
+        lease: ActionLease,
+        processed: u64,
+        changed: u64,
+    ) -> Result<bool, StoreError> {
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_add_progress).bind(lease.no).bind(lease.runner);
+        shared.boolean(&shared.slow, query.bind(bigint(processed)).bind(bigint(changed))).await
+    }
+
     async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError> {
         let shared = &self.shared;
         let query = shared

@@ -253,9 +253,11 @@ Example:
 Replayed events keep their ids, so consumers may drop them as duplicates. --new-ids avoids this.
 Once an event is delivered again, --since and --until match its new delivery time.
 If the command is interrupted, run it again to resume the replay.
+With --endpoint and a --queue that fans out, it creates only the deliveries that this endpoint has missed.
 
-Example:
-  outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"")]
+Examples:
+  outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"
+  outbox replay --queue default --endpoint acme --since 2h")]
     Replay(ReplayArgs),
     /// Cancel waiting events so that they are not delivered
     #[command(after_help = "\

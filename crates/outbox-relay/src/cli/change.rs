@@ -23,7 +23,7 @@ use super::out::{self, Format};
 use crate::config::ResolvedConfig;
 
 /// On a terminal, changing more events than this requires confirmation.
-const CONFIRMATION_THRESHOLD: usize = 100;
+const CONFIRMATION_THRESHOLD: u64 = 100;
 
 /// Selects the events, asks for confirmation if necessary, applies the change and prints the result. If the same command
 /// has an unfinished action, resumes that instead.
@@ -63,9 +63,7 @@ pub(super) async fn change(
         store.close().await;
         return print_dry_run(args.format, &kind, ids.len() as u64);
     }
-    if !args.yes && ids.len() > CONFIRMATION_THRESHOLD && !confirm(&kind, ids.len() as u64)? {
-        return Err(anyhow!("aborted: no events were changed").into());
-    }
+    confirm(args, &kind, ids.len() as u64)?;
     let recorded = options.filter(&filter, group).options("to", kind.to()).recorded();
     let options = BulkOptions { who: &bulk::operator_name(), filter: &recorded, command: &command, rate };
     let action = run(admin, Runner::start(admin, bulk::plan(&kind, ids, 0, &options)).await?).await?;
@@ -133,7 +131,7 @@ async fn resume(
     report(args.format, &action, 0, None)
 }
 
-fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failure> {
+pub(super) fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failure> {
     match format {
         Format::Json => out::json(&json!({ "events": events })),
         Format::Table => {
@@ -142,14 +140,22 @@ fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failu
     }
 }
 
-fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(true);
+/// Fails if the change needs a confirmation, and the operator does not give it.
+pub(super) fn confirm(args: &ChangeArgs, kind: &Change, count: u64) -> Result<(), Failure> {
+    if args.yes
+        || count <= CONFIRMATION_THRESHOLD
+        || !io::stdin().is_terminal()
+        || !io::stderr().is_terminal()
+    {
+        return Ok(());
     }
     out::ask(format_args!("{}? [y/N] ", proposed_change(kind.kind(), count)));
     let mut result = String::new();
     io::stdin().lock().read_line(&mut result).map_err(anyhow::Error::from)?;
-    Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
+    match result.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(anyhow!("aborted: no events were changed").into()),
+    }
 }
 
 /// Returns the policies of the configured queues that have a sink.

@@ -29,6 +29,7 @@ mod queues;
 #[cfg(test)]
 mod reference;
 mod relays;
+mod replay;
 mod run;
 mod schedules;
 mod selection;
@@ -150,10 +151,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Endpoints(args) => endpoint_list::list(&settings, &args).await,
         Command::List(args) => events::list(&settings, args).await,
         Command::Show(args) => events::show(&settings, args).await,
-        Command::Replay(args) => {
-            let kind = if args.new_ids { Change::Copy } else { Change::Replay };
-            change::change(&settings, kind, &args.change, args.rate).await
-        }
+        Command::Replay(args) => replay::replay(&settings, &args).await,
         Command::RetryNow(args) => change::change(&settings, Change::RetryNow, &args, None).await,
         Command::Cancel(args) => {
             let kind = if args.running { Change::CancelRunning } else { Change::Cancel };

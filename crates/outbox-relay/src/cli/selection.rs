@@ -47,7 +47,7 @@ pub(super) struct FilterArgs {
     /// Match the deliveries to this customer endpoint. For only one of its keys, use --key endpoint:ID/TYPE/ID instead
     #[arg(long, value_name = "ID", value_parser = filter::endpoint, conflicts_with = "key")]
     #[arg(help_heading = FILTER_HEADING)]
-    endpoint: Option<String>,
+    pub(super) endpoint: Option<String>,
 
     /// Match events whose last error contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
 use outbox_admin::status::view::Configured;
+use outbox_routing::FanOutSettings;
 use outbox_runtime::hints::{closest, quoted, suggestion};
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_runtime::settings::{
@@ -75,6 +76,14 @@ impl ResolvedConfig {
         let mut names: Vec<&str> = pushed.chain(self.job_queues.keys()).map(String::as_str).collect();
         names.sort_unstable();
         names
+    }
+
+    /// Returns the fan-out of a queue, if it has one.
+    pub(crate) fn fan_out(&self, queue: &str) -> Option<&FanOutSettings> {
+        match &self.sinks.get(&fan_out::sink_name(queue))?.kind {
+            SinkKind::FanOut(settings) => Some(settings),
+            _ => None,
+        }
     }
 
     /// Returns the settings that the diagnosis needs.

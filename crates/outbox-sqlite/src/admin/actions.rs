@@ -68,6 +68,17 @@ pub(crate) fn apply_next(
     Ok(Some((ids.len() as u64, changed)))
 }
 
+/// Adds to an action's counts. Returns false if the lease is not valid.
+pub(crate) fn add_progress(
+    conn: &Connection,
+    lease: ActionLease,
+    processed: u64,
+    changed: u64,
+) -> Result<bool, Error> {
+    let mut statement = conn.prepare_cached(include_str!("../sql/actions/action_add_progress.sql"))?;
+    Ok(statement.query_row(params![lease.no, lease.runner, processed, changed], |row| row.get(0))?)
+}
+
 /// Changes the state of an unfinished action, and the hold on its queues. Returns whether the update applied. If it
 /// ends the action, the caller deletes the selection, which may be too large for one transaction.
 pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdate) -> Result<bool, Error> {

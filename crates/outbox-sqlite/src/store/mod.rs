@@ -576,6 +576,15 @@ impl ActionStore for SqliteStore {
         Ok(counts)
     }
 
+    async fn add_progress(
+        &self,
+        lease: ActionLease,
+        processed: u64,
+        changed: u64,
+    ) -> Result<bool, StoreError> {
+        self.write(move |conn| actions::add_progress(conn, lease, processed, changed)).await
+    }
+
     async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError> {
         let (update, ends_action) = (update.clone(), !update.keeps_selection());
         let is_updated = self.write(move |conn| actions::update(conn, lease, &update)).await?;

@@ -1,15 +1,16 @@
 //! Implements [`RoutingStore`] for SQLite.
 
 use async_trait::async_trait;
-use outbox_store::StoreError;
 use outbox_store::lines::{Line, LineId, Wake, Woken};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
     EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
-    RoutingStore, Subscription,
+    RoutingStore, SourceEvent, Subscription,
 };
+use outbox_store::{Payload, StoreError};
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::{ROWS_PER_TRANSACTION, SqliteStore};
 use crate::error::Error;
@@ -53,6 +54,18 @@ impl RoutingStore for SqliteStore {
 
     fn max_copies(&self) -> usize {
         ROWS_PER_TRANSACTION as usize
+    }
+
+    async fn source_events(&self, ids: Vec<Uuid>) -> Result<Vec<SourceEvent>, StoreError> {
+        let sql = include_str!("../sql/routing/source_event.sql");
+        self.read(move |conn| {
+            let mut found = Vec::new();
+            for id in &ids {
+                found.extend(query_all(conn, sql, [id.to_string()], source_event)?);
+            }
+            Ok(found)
+        })
+        .await
     }
 
     async fn subscriptions(
@@ -248,6 +261,16 @@ impl RoutingStore for SqliteStore {
         self.read(move |conn| query_all(conn, include_str!("../sql/routing/endpoint_counts.sql"), [], counts))
             .await
     }
+}
+
+fn source_event(row: &Row<'_>) -> Result<SourceEvent, Error> {
+    let mut event = rows::event(row, row.get("seq")?, false)?;
+    rows::classify(&mut event);
+    let payload_bytes = event.payload.len();
+    if let Payload::Json(bytes) | Payload::Text(bytes) | Payload::Binary(bytes) = &mut event.payload {
+        drop(std::mem::take(bytes));
+    }
+    Ok(SourceEvent { event, payload_bytes })
 }
 
 fn health(row: &Row<'_>) -> Result<EndpointHealth, Error> {

@@ -117,6 +117,14 @@ pub trait ActionStore: Send + Sync {
     /// or `None` if none are left.
     async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError>;
 
+    /// Records the progress of an action that stores no selection. The counts are added even if the lease is not valid.
+    async fn add_progress(
+        &self,
+        lease: ActionLease,
+        processed: u64,
+        changed: u64,
+    ) -> Result<bool, StoreError>;
+
     /// Changes the state of an unfinished action.
     async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError>;
 

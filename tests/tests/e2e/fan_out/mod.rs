@@ -1,5 +1,6 @@
 //! Tests fan-out and customers' webhook endpoints. Every URL that a relay reads belongs to a socket of the test.
 
+mod backfill;
 mod config;
 mod endpoints;
 mod lines;

@@ -14,7 +14,10 @@ use super::{ENDPOINTS_CONFIG, add_endpoint, drain, event};
 const MIGRATION: &str = include_str!("../../../../migrations/postgres/0038_routing.sql");
 
 /// Creates a role with the privileges that `grants` returns for its name. Returns the name and the role's URL.
-async fn create_role(url: &str, grants: impl Fn(&str) -> Result<String>) -> Result<(String, String)> {
+pub(super) async fn create_role(
+    url: &str,
+    grants: impl Fn(&str) -> Result<String>,
+) -> Result<(String, String)> {
     let role = format!("role_{}", rand::random::<u32>());
     sql(&mut connect(url).await?, &format!("CREATE ROLE {role} LOGIN; {}", grants(&role)?)).await?;
     let url = url.replace("postgres@", &format!("{role}@"));
