@@ -5,6 +5,7 @@ mod config;
 mod endpoints;
 mod lines;
 mod receiver;
+mod resend;
 mod roles;
 mod targets;
 
