@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use outbox_store::routing::{Endpoint, EndpointHealth, EndpointResult};
+use outbox_store::routing::{Endpoint, EndpointHealth};
 use tokio::time::Instant;
 
 use super::health::{Health, Version};
