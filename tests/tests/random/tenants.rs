@@ -129,9 +129,11 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
     fixture
         .execute(&format!(
             "UPDATE outbox_tasks SET available_at = updated_at + {day}
-             WHERE destination = 'ep{REPAIRED}' AND status = 'PENDING' AND last_error LIKE 'the endpoint is failing%';
-             UPDATE outbox_endpoints SET url = '{url}/{REPAIRED}' WHERE id = 'ep{REPAIRED}'"
+             WHERE destination = 'ep{REPAIRED}' AND status = 'PENDING' AND last_error LIKE 'the endpoint is failing%'"
         ))
+        .await?;
+    fixture
+        .execute(&format!("UPDATE outbox_endpoints SET url = '{url}/{REPAIRED}' WHERE id = 'ep{REPAIRED}'"))
         .await?;
     let total = attempts.iter().map(Vec::len).sum::<usize>().try_into()?;
     fixture.until(delivered, total, HANG_TIMEOUT).await.with_context(|| relays[0].log())?;

@@ -18,19 +18,17 @@ async fn enqueue(fixture: &mut Fixture, count: u32) -> Result<()> {
 
 /// Counts the updates of deliveries in the table `writes`.
 async fn count_writes(fixture: &mut Fixture) -> Result<()> {
-    let trigger = match fixture.engine() {
-        Engine::Postgres => {
-            "CREATE FUNCTION count_write() RETURNS trigger LANGUAGE plpgsql
-               AS 'BEGIN INSERT INTO public.writes VALUES (new.seq); RETURN NULL; END';
-             CREATE TRIGGER count_write AFTER UPDATE ON outbox_tasks FOR EACH ROW WHEN (new.queue = 'customers')
-               EXECUTE FUNCTION count_write()"
-        }
-        Engine::Sqlite => {
-            "CREATE TRIGGER count_write AFTER UPDATE ON outbox_tasks WHEN new.queue = 'customers'
-             BEGIN INSERT INTO writes VALUES (new.seq); END"
-        }
-    };
-    fixture.execute(&format!("CREATE TABLE writes (seq bigint); {trigger}")).await
+    fixture.execute("CREATE TABLE writes (seq bigint)").await?;
+    let mut action = "BEGIN INSERT INTO writes VALUES (new.seq); END";
+    if fixture.engine() == Engine::Postgres {
+        let function = "CREATE FUNCTION count_write() RETURNS trigger LANGUAGE plpgsql
+                        AS 'BEGIN INSERT INTO public.writes VALUES (new.seq); RETURN NULL; END'";
+        fixture.execute(function).await?;
+        action = "EXECUTE FUNCTION count_write()";
+    }
+    let trigger =
+        "CREATE TRIGGER count_write AFTER UPDATE ON outbox_tasks FOR EACH ROW WHEN (new.queue = 'customers')";
+    fixture.execute(&format!("{trigger} {action}")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,14 +157,14 @@ async fn the_line_of_an_endpoint_that_is_gone_becomes_dead_letters() -> Result<(
         let settings = [SLOW_RETRIES[0], SLOW_RETRIES[1], "queues.customers.batch=3"];
         drain(&fixture, &settings)?;
         assert_eq!(fixture.number(IN_LINE).await?, 36);
-        fixture
-            .execute(
-                "DELETE FROM outbox_endpoints WHERE id = 'deleted';
-                 UPDATE outbox_endpoints SET disabled_at = created_at WHERE id = 'disabled';
-                 UPDATE outbox_endpoints SET queue = 'other' WHERE id = 'moved';
-                 UPDATE outbox_endpoints SET tenant = 'rival', url = url || 'new' WHERE id = 'reassigned'",
-            )
-            .await?;
+        for change in [
+            "DELETE FROM outbox_endpoints WHERE id = 'deleted'",
+            "UPDATE outbox_endpoints SET disabled_at = created_at WHERE id = 'disabled'",
+            "UPDATE outbox_endpoints SET queue = 'other' WHERE id = 'moved'",
+            "UPDATE outbox_endpoints SET tenant = 'rival', url = url || 'new' WHERE id = 'reassigned'",
+        ] {
+            fixture.execute(change).await?;
+        }
         drain(&fixture, &settings)?;
         assert_eq!(
             (fixture.number(IN_LINE).await?, fixture.count("FAILED").await?, receiver.take().len()),

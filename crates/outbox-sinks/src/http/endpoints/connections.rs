@@ -13,6 +13,9 @@ use crate::sink::SLOW_RESPONSE_TIME;
 
 pub(super) const MAX_REQUESTS_PER_ENDPOINT: usize = 16;
 
+/// A healthy endpoint also gets the deliveries that it can finish in this time, because waking and claiming more takes time.
+const WAKE_AHEAD_TIME: Duration = Duration::from_millis(100);
+
 /// How long an idle endpoint is remembered.
 const RETENTION_TIME: Duration = Duration::from_secs(120);
 
@@ -53,7 +56,7 @@ pub(super) struct Traffic {
     /// The number of deliveries that wait for a connection.
     pub(super) waiting: usize,
     /// The moving average of the response time.
-    pub(super) response_time: Option<Duration>,
+    response_time: Option<Duration>,
     /// How many requests may be in flight. It is above 1 only if the latest one succeeded.
     window: usize,
     /// The start time of each request in flight, oldest first.
@@ -156,6 +159,16 @@ impl Traffic {
     pub(super) fn room(&self) -> usize {
         let window = if self.health.needs_probe() { 1 } else { self.window };
         if self.is_closed() { 0 } else { window.saturating_sub(self.in_flight.len()) }
+    }
+
+    pub(super) fn healthy_response_time(&self) -> Option<Duration> {
+        self.response_time.filter(|_| !self.health.is_failing())
+    }
+
+    /// Returns how many whole windows of requests the endpoint can finish in [`WAKE_AHEAD_TIME`].
+    pub(super) fn windows_ahead(&self) -> usize {
+        let time = self.healthy_response_time().map(|time| time.max(Duration::from_millis(1)));
+        time.map_or(0, |time| WAKE_AHEAD_TIME.div_duration_f64(time) as usize)
     }
 
     fn record_response_time(&mut self, request: Request) {

@@ -9,13 +9,17 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::connections::{Connections, MAX_REQUESTS_PER_ENDPOINT, Request};
+use super::connections::{Connections, MAX_REQUESTS_PER_ENDPOINT, Request, Traffic};
 use super::health::Version;
 use super::lines::Lines;
 use crate::SendResult;
 
 /// A delivery that gets no connection in this time joins the line, so that it does not keep the queue from claiming others.
-const MAX_CONNECTION_WAIT: Duration = Duration::from_millis(250);
+const MAX_WAIT: Duration = Duration::from_millis(250);
+
+/// The same limit for an endpoint that responds faster than [`MAX_WAIT`]. A queue claims up to a second of work, so a shorter limit
+/// would send every backlog through the lines, which triples its writes.
+const MAX_PROMPT_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct Limiter {
     state: Mutex<State>,
@@ -37,15 +41,28 @@ pub(super) struct Slot<'l> {
     request: Request,
 }
 
-/// Whether a delivery may go ahead of its endpoint's line.
+/// Where a delivery stands in relation to its endpoint's line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// It comes from the line, so it may.
+    /// It comes from the line.
     Woken,
-    /// Its key has several deliveries in the batch, which would all be requeued. A few of these keys may go ahead.
+    /// Its key has several deliveries in the batch, which would all be requeued if it joined the line.
     InRun,
-    /// It may only if it is older than the line.
+    /// Any other delivery.
     New,
+}
+
+impl Turn {
+    /// Returns whether the delivery may wait for a connection although the line has older ones.
+    fn may_pass_line(self, traffic: &Traffic) -> bool {
+        // Without this share, a fast endpoint with steady traffic would never leave its line. The other half is for the line.
+        let share = traffic.windows_ahead() / 2 * MAX_REQUESTS_PER_ENDPOINT;
+        match self {
+            Self::Woken => true,
+            Self::InRun => traffic.waiting < share.max(MAX_REQUESTS_PER_ENDPOINT),
+            Self::New => traffic.waiting < share,
+        }
+    }
 }
 
 /// What a request's result means for its delivery.
@@ -81,33 +98,33 @@ impl Limiter {
         seq: i64,
         turn: Turn,
     ) -> Option<Slot<'l>> {
-        let (deadline, mut waiter) = (Instant::now() + MAX_CONNECTION_WAIT, None);
+        let (began, mut waiter) = (Instant::now(), None);
         loop {
             let freed = self.freed.notified();
-            {
+            let deadline = {
                 let State { connections, lines } = &mut *self.state();
-                let may_pass_line = match turn {
-                    Turn::Woken => true,
-                    Turn::InRun => {
-                        waiter.is_some() || connections.get(endpoint).waiting < MAX_REQUESTS_PER_ENDPOINT
-                    }
-                    Turn::New => false,
-                };
-                let is_behind = !may_pass_line && lines.starts_before(&endpoint.id, seq);
-                if is_behind || connections.get(endpoint).is_closed() {
+                let traffic = connections.get(endpoint);
+                let is_behind = waiter.is_none()
+                    && !turn.may_pass_line(traffic)
+                    && lines.starts_before(&endpoint.id, seq);
+                let is_prompt = traffic.healthy_response_time().is_some_and(|time| time < MAX_WAIT);
+                let deadline = began + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
+                if is_behind || traffic.is_closed() {
                     break;
                 }
                 if let Some(request) = connections.start(endpoint) {
                     return Some(Slot { limiter: self, endpoint, seq, request });
                 }
+                if Instant::now() >= deadline {
+                    break;
+                }
                 if waiter.is_none() {
                     connections.get(endpoint).waiting += 1;
                     waiter = Some(Waiter { limiter: self, endpoint });
                 }
-            }
-            if timeout_at(deadline, freed).await.is_err() {
-                break;
-            }
+                deadline
+            };
+            let _ = timeout_at(deadline, freed).await;
         }
         self.join_line(endpoint, seq);
         None

@@ -120,11 +120,23 @@ async fn a_delivery_joins_the_line_after_a_short_wait_and_later_ones_join_at_onc
     let endpoint = read(&limiter, "a", "acme", None);
     let (first, began) = (take(&limiter, &endpoint), Instant::now());
     assert!(limiter.slot(&endpoint, 10, Turn::New).await.is_none());
-    assert_eq!(began.elapsed(), MAX_CONNECTION_WAIT);
+    assert_eq!(began.elapsed(), MAX_WAIT);
     drop(first);
     let is_sent = |seq, turn| limiter.slot(&endpoint, seq, turn).now_or_never().unwrap().is_some();
     assert!(!is_sent(11, Turn::New));
     assert!(is_sent(9, Turn::New) && is_sent(11, Turn::Woken) && is_sent(11, Turn::InRun));
+}
+
+#[tokio::test(start_paused = true)]
+async fn deliveries_for_a_prompt_endpoint_wait_longer_and_may_pass_its_line() {
+    let limiter = new_limiter(256);
+    let endpoint = read(&limiter, "a", "acme", None);
+    warm_up(&limiter, &endpoint, Duration::from_millis(40)).await;
+    let (_in_flight, began) = (take_all(&limiter, &endpoint), Instant::now());
+    limiter.state().lines.found("a", 1);
+    let wait = async |seq| limiter.slot(&endpoint, seq, Turn::New).map(|_| began.elapsed()).await;
+    let waits = futures_util::future::join_all((2..22).map(wait)).await;
+    assert_eq!(waits, [&[MAX_PROMPT_WAIT; 16][..], &[Duration::ZERO; 4]].concat());
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,9 +8,6 @@ use tokio::time::Instant;
 
 use super::connections::{Connections, Traffic};
 
-/// A healthy endpoint also gets the deliveries that it can finish in this time, because waking and claiming more takes time.
-const WAKE_AHEAD_TIME: Duration = Duration::from_millis(100);
-
 /// A delivery that has joined a line is in the database after this time at the latest, unless the database is slow.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
@@ -161,7 +158,7 @@ impl Lines {
             // Deliveries that are woken ahead would take each freed connection before a starved line could get it.
             let must_yield =
                 starved_tenants.contains(&traffic.tenant) || load.is_full() && !starved_tenants.is_empty();
-            let ahead = if must_yield { 0 } else { (traffic.in_flight() + free) * windows_ahead(traffic) };
+            let ahead = if must_yield { 0 } else { (traffic.in_flight() + free) * traffic.windows_ahead() };
             let limit = free.max((free + ahead).saturating_sub(expected)).min(max);
             if limit > 0 {
                 max -= limit;
@@ -195,11 +192,4 @@ impl Lines {
             self.0.remove(endpoint);
         }
     }
-}
-
-/// Returns how many whole windows of requests the endpoint can finish in [`WAKE_AHEAD_TIME`].
-fn windows_ahead(traffic: &Traffic) -> usize {
-    let response_time = traffic.response_time.filter(|_| !traffic.health.is_failing());
-    response_time
-        .map_or(0, |time| WAKE_AHEAD_TIME.div_duration_f64(time.max(Duration::from_millis(1))) as usize)
 }
