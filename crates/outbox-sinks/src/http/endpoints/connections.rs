@@ -3,6 +3,7 @@
 //! An endpoint starts with one request at a time, and earns another with each success. See [`Pool::room`] for the shares.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::routing::{Endpoint, EndpointHealth};
@@ -55,6 +56,8 @@ pub(super) struct Traffic {
     pub(super) health: Health,
     /// The number of deliveries that wait for a connection.
     pub(super) waiting: usize,
+    /// The first of those deliveries holds this lock, and the others wait for it in turn.
+    pub(super) first_waiter: Arc<tokio::sync::Mutex<()>>,
     /// The moving average of the response time.
     response_time: Option<Duration>,
     /// How many requests may be in flight. It is above 1 only if the latest one succeeded.
@@ -133,6 +136,7 @@ impl Traffic {
             version: Version::default(),
             health: Health::new(now),
             waiting: 0,
+            first_waiter: Arc::default(),
             response_time: None,
             window: 1,
             in_flight: Vec::new(),

@@ -2,6 +2,8 @@
 //!
 //! All of its state is a hint. The rows are the only record of lines and pauses, so any relay can continue after another has died.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::routing::EndpointHealth;
@@ -39,6 +41,12 @@ pub(super) struct Slot<'l> {
     endpoint: &'l EndpointHealth,
     seq: i64,
     request: Request,
+}
+
+enum Admission {
+    Send(Request),
+    Wait { until: Instant },
+    JoinLine,
 }
 
 /// Where a delivery stands in relation to its endpoint's line.
@@ -98,36 +106,59 @@ impl Limiter {
         seq: i64,
         turn: Turn,
     ) -> Option<Slot<'l>> {
-        let (began, mut waiter) = (Instant::now(), None);
-        loop {
-            let freed = self.freed.notified();
-            let deadline = {
-                let State { connections, lines } = &mut *self.state();
-                let traffic = connections.get(endpoint);
-                let is_behind = waiter.is_none()
-                    && !turn.may_pass_line(traffic)
-                    && lines.starts_before(&endpoint.id, seq);
-                let is_prompt = traffic.healthy_response_time().is_some_and(|time| time < MAX_WAIT);
-                let deadline = began + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
-                if is_behind || traffic.is_closed() {
-                    break;
-                }
-                if let Some(request) = connections.start(endpoint) {
-                    return Some(Slot { limiter: self, endpoint, seq, request });
-                }
-                if Instant::now() >= deadline {
-                    break;
-                }
-                if waiter.is_none() {
-                    connections.get(endpoint).waiting += 1;
-                    waiter = Some(Waiter { limiter: self, endpoint });
-                }
-                deadline
-            };
-            let _ = timeout_at(deadline, freed).await;
+        let began = Instant::now();
+        let request = match self.admit(endpoint, began, Some((seq, turn))) {
+            Admission::Send(request) => Some(request),
+            Admission::Wait { until } => self.wait(endpoint, began, until).await,
+            Admission::JoinLine => None,
+        };
+        if request.is_none() {
+            self.join_line(endpoint, seq);
         }
-        self.join_line(endpoint, seq);
-        None
+        request.map(|request| Slot { limiter: self, endpoint, seq, request })
+    }
+
+    /// Decides about a delivery that has been waiting since `began`. `arrival` has the `seq` and turn of one that has just arrived.
+    fn admit(&self, endpoint: &EndpointHealth, began: Instant, arrival: Option<(i64, Turn)>) -> Admission {
+        let State { connections, lines } = &mut *self.state();
+        let traffic = connections.get(endpoint);
+        let is_behind =
+            |(seq, turn): (i64, Turn)| lines.starts_before(&endpoint.id, seq) && !turn.may_pass_line(traffic);
+        if traffic.is_closed() || arrival.is_some_and(is_behind) {
+            return Admission::JoinLine;
+        }
+        let is_prompt = traffic.healthy_response_time().is_some_and(|time| time < MAX_WAIT);
+        let until = began + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
+        match connections.start(endpoint) {
+            Some(request) => Admission::Send(request),
+            None if Instant::now() < until => Admission::Wait { until },
+            None => Admission::JoinLine,
+        }
+    }
+
+    /// Waits for a connection. Only the first waiting delivery of each endpoint is notified of freed connections.
+    async fn wait(
+        &self,
+        endpoint: &EndpointHealth,
+        began: Instant,
+        mut deadline: Instant,
+    ) -> Option<Request> {
+        let waiter = Waiter::new(self, endpoint);
+        let (mut become_first, mut first) = (pin!(waiter.first.lock()), None);
+        loop {
+            if first.is_none() {
+                first = timeout_at(deadline, &mut become_first).await.ok();
+            }
+            let freed = self.freed.notified();
+            match self.admit(endpoint, began, None) {
+                Admission::Send(request) => return Some(request),
+                Admission::Wait { until } => deadline = until,
+                Admission::JoinLine => return None,
+            }
+            if first.is_some() {
+                let _ = timeout_at(deadline, freed).await;
+            }
+        }
     }
 
     fn join_line(&self, endpoint: &EndpointHealth, seq: i64) {
@@ -145,6 +176,17 @@ impl Limiter {
 struct Waiter<'l> {
     limiter: &'l Limiter,
     endpoint: &'l EndpointHealth,
+    /// See [`Traffic::first_waiter`].
+    first: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl<'l> Waiter<'l> {
+    fn new(limiter: &'l Limiter, endpoint: &'l EndpointHealth) -> Self {
+        let connections = &mut limiter.state().connections;
+        let traffic = connections.get(endpoint);
+        traffic.waiting += 1;
+        Self { limiter, endpoint, first: Arc::clone(&traffic.first_waiter) }
+    }
 }
 
 impl Drop for Waiter<'_> {
