@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use outbox_store::lines::{Line, LineId, Wake, Woken};
+use outbox_store::lines::{Line, LineId, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
     EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
@@ -131,7 +131,9 @@ impl RoutingStore for Shared {
             .bind(queue)
             .bind(column(&wakes, |wake| wake.line.time()))
             .bind(column(&wakes, |wake| wake.from_seq))
-            .bind(column(&wakes, |wake| i32::try_from(wake.limit).unwrap_or(i32::MAX)));
+            .bind(column(&wakes, |wake| i32::try_from(wake.limit).unwrap_or(i32::MAX)))
+            .bind(column(&wakes, |wake| wake.is_probe))
+            .bind(PROBE_CANDIDATES.cast_signed());
         read(&self.rows(&self.quick, query).await?, |row| {
             Ok(Woken { count: count(row, "woken_count")?, last_seq: row.try_get("last_seq")? })
         })

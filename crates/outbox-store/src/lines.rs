@@ -14,6 +14,9 @@ use crate::{Event, Verdict};
 /// The `last_error` of a delivery that is in a line, or was woken from one. The view `outbox_deliveries` matches this text.
 pub const WAITING_FOR_ENDPOINT: &str = "waiting for its endpoint";
 
+/// The number of deliveries among which a probe is chosen.
+pub const PROBE_CANDIDATES: u32 = 100;
+
 /// The number of bits of an endpoint's hash that identify its line. They keep every line before the year 10000.
 const HASH_BITS: u32 = 44;
 
@@ -95,6 +98,9 @@ pub struct Wake {
     pub from_seq: i64,
     /// The largest number of deliveries to wake.
     pub limit: u32,
+    /// Whether to wake the least attempted of the newest [`PROBE_CANDIDATES`] deliveries instead. The endpoint may be rejecting only
+    /// the oldest ones, and they would otherwise keep it from ever getting another.
+    pub is_probe: bool,
 }
 
 /// The result of a [`Wake`].

@@ -243,8 +243,9 @@ pub trait RoutingStore: Send + Sync {
         disable: Option<DisableRule>,
     ) -> Result<RecordedResults, StoreError>;
 
-    /// Makes the failed probes of repaired endpoints due, and returns the number of these endpoints. A new URL or secret also
-    /// counts as a repair. Other retries keep their backoff, so that successes cannot use up the attempts of a rejected event.
+    /// Makes the failed probes of repaired endpoints due, and returns the number of these endpoints. After a new URL or secret,
+    /// all retries become due. After a success, the others keep their backoff, so that successes cannot use up the attempts of a
+    /// rejected event.
     async fn resume_repaired_endpoints(&self) -> Result<u32, StoreError>;
 
     /// Returns up to `limit` lines of a queue in the order of their ids, starting at `from`.

@@ -29,7 +29,7 @@ async fn settled(h: &dyn SqlHarness, deliveries: &[(&str, Verdict)]) -> (Relay, 
 }
 
 async fn wake(relay: &Relay, endpoint: &str, limit: u32) -> Woken {
-    let wake = Wake { line: LineId::of(endpoint), from_seq: 0, limit };
+    let wake = Wake { line: LineId::of(endpoint), from_seq: 0, limit, is_probe: false };
     relay.store.routing().unwrap().wake_lines("q", vec![wake]).await.unwrap()[0]
 }
 
@@ -85,6 +85,18 @@ async fn a_line_uses_no_attempts_and_is_woken_oldest_first() {
 }
 
 #[tokio::test]
+async fn a_probe_is_the_newest_of_the_least_attempted_deliveries() {
+    on_each_engine(async |h| {
+        let (relay, seqs) = settled(h, &["a"; 3].map(|id| (id, join_line()))).await;
+        h.sql(&format!("UPDATE outbox_tasks SET retry_count = 1 WHERE seq = {}", seqs[2])).await;
+        let probe = Wake { line: LineId::of("a"), from_seq: 0, limit: 1, is_probe: true };
+        let woken = relay.store.routing().unwrap().wake_lines("q", vec![probe; 4]).await.unwrap();
+        assert_eq!(Vec::from_iter(woken.iter().map(|woken| woken.last_seq)), [seqs[1], seqs[0], seqs[2], 0]);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_wake_skips_locked_rows() {
     on_each_postgres(async |h| {
         let (mut relay, seqs) = settled(h, &[("a", join_line()), ("a", join_line())]).await;
@@ -123,14 +135,16 @@ async fn a_pause_outlasts_older_results_but_not_retry_now() {
 }
 
 #[tokio::test]
-async fn a_repair_ends_the_backoff_of_only_the_endpoints_failed_probes() {
-    // Each case has the days of failures, the change that ends them instead of a success, and whether that is a repair.
-    for (days, change, is_repair) in [(0, None, false), (1, None, true), (1, Some("url = 'corrected'"), true)]
+async fn a_success_resumes_an_endpoints_failed_probes_and_a_change_all_its_retries() {
+    // Each case has the days of failures, the change that ends them instead of a success, and the resumed deliveries.
+    for (days, change, resumed) in
+        [(0, None, &[][..]), (1, None, &["0"]), (0, Some("url = 'corrected'"), &["0", "1"])]
     {
         on_each_engine(async |h| {
             add_endpoint(h, "a", "q", "acme").await;
             let probe = || Verdict::Retry { after: DAY, error: format!("{ENDPOINT_IS_FAILING}: HTTP 500") };
-            let (mut relay, _) = settled(h, &[("a", probe()), ("a", retry()), ("b", probe())]).await;
+            let (mut relay, _) =
+                settled(h, &[("a", probe()), ("a", retry()), ("b", probe()), ("a", join_line())]).await;
             let store = &*h.store().await;
             record(store, Some("HTTP 500"), Duration::ZERO).await;
             // A negative age keeps a slow test from reaching the time that makes a repair.
@@ -139,10 +153,10 @@ async fn a_repair_ends_the_backoff_of_only_the_endpoints_failed_probes() {
                 Some(change) => h.sql(&format!("UPDATE outbox_endpoints SET {change}")).await,
                 None => assert_eq!(record(store, None, Duration::ZERO).await.failing_since, None),
             }
-            for expected in [u32::from(is_repair), 0] {
+            for expected in [u32::from(!resumed.is_empty()), 0] {
                 assert_eq!(store.routing().unwrap().resume_repaired_endpoints().await.unwrap(), expected);
             }
-            assert_eq!(relay.drain().await, if is_repair { &["0"][..] } else { &[] });
+            assert_eq!(relay.drain().await, resumed);
         })
         .await;
     }

@@ -1,7 +1,7 @@
 //! Implements [`RoutingStore`] for SQLite.
 
 use async_trait::async_trait;
-use outbox_store::lines::{Line, LineId, Wake, Woken};
+use outbox_store::lines::{Line, LineId, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
     EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
@@ -145,19 +145,19 @@ impl RoutingStore for SqliteStore {
         let search = |conn: &Connection| {
             let sql = include_str!("../sql/routing/endpoints_repaired.sql");
             query_all(conn, sql, [MAX_RESUMED_ENDPOINTS], |row| {
-                let (id, sql) = (text(row, 0)?, include_str!("../sql/routing/endpoint_failed_probes.sql"));
-                let values = params![text(row, 1)?, id, ENDPOINT_IS_FAILING];
-                let probes = query_all(conn, sql, values, |row| Ok(row.get::<_, i64>(0)?))?;
-                Ok((id, probes))
+                let (id, sql) = (text(row, 0)?, include_str!("../sql/routing/endpoint_resumable.sql"));
+                let values = params![text(row, 1)?, id, ENDPOINT_IS_FAILING, row.get::<_, bool>(2)?];
+                let retries = query_all(conn, sql, values, |row| Ok(row.get::<_, i64>(0)?))?;
+                Ok((id, retries))
             })
         };
         let repaired = self.read(search).await?;
         let count = repaired.len() as u32;
-        for (id, probes) in repaired {
+        for (id, retries) in repaired {
             self.write(move |conn| {
                 let mut end_backoff = conn.prepare_cached(include_str!("../sql/routing/end_backoff.sql"))?;
                 let now = rows::now(conn)?;
-                for seq in probes {
+                for seq in retries {
                     end_backoff.execute([seq, now])?;
                 }
                 let sql =
@@ -198,16 +198,18 @@ impl RoutingStore for SqliteStore {
 
     /// Ignores `from_seq`, because SQLite keeps no dead index entries.
     async fn wake_lines(&self, queue: &str, wakes: Vec<Wake>) -> Result<Vec<Woken>, StoreError> {
-        let (sql, queue) = (include_str!("../sql/routing/line_wake.sql"), queue.to_owned());
+        let queue = queue.to_owned();
         self.write(move |conn| {
             let now = rows::now(conn)?;
-            let wake =
-                |wake: &Wake| {
-                    let seqs = query_all(conn, sql, params![queue, wake.line.0, wake.limit, now], |row| {
-                        Ok(row.get(0)?)
-                    })?;
-                    Ok(Woken { count: seqs.len() as u32, last_seq: seqs.into_iter().max().unwrap_or(0) })
+            let wake = |wake: &Wake| {
+                let (sql, limit) = match wake.is_probe {
+                    true => (include_str!("../sql/routing/line_wake_probe.sql"), PROBE_CANDIDATES),
+                    false => (include_str!("../sql/routing/line_wake.sql"), wake.limit),
                 };
+                let values = params![queue, wake.line.0, limit, now];
+                let seqs = query_all(conn, sql, values, |row| Ok(row.get(0)?))?;
+                Ok(Woken { count: seqs.len() as u32, last_seq: seqs.into_iter().max().unwrap_or(0) })
+            };
             wakes.iter().map(wake).collect()
         })
         .await

@@ -5,6 +5,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::Phase;
+use crate::lines::LineId;
 use crate::routing::ENDPOINT_KEY_PREFIX;
 
 /// The state of an event as shown to operators.
@@ -316,7 +317,7 @@ pub struct StoredEvent {
     #[serde(with = "time::serde::rfc3339")]
     pub created_at: OffsetDateTime,
     /// When the event is due, if it is delayed or scheduled for a retry.
-    #[serde(with = "time::serde::rfc3339::option")]
+    #[serde(serialize_with = "serialize_due_at")]
     pub due_at: Option<OffsetDateTime>,
     /// Whether the event is waiting for an earlier event with the same ordering key.
     pub is_behind: bool,
@@ -338,6 +339,15 @@ pub struct StoredEvent {
     /// Where the sink stored the event. If an operator discarded or cancelled the event, the value is
     /// [`DISCARDED`](crate::DISCARDED) or [`CANCELLED`](crate::CANCELLED) instead.
     pub receipt: Option<String>,
+}
+
+/// Writes null for an event in an endpoint's line, which has no due time.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn serialize_due_at<S: serde::Serializer>(
+    due_at: &Option<OffsetDateTime>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    time::serde::rfc3339::option::serialize(&due_at.filter(|time| LineId::at(*time).is_none()), serializer)
 }
 
 impl StoredEvent {
@@ -397,7 +407,7 @@ impl StoredEvent {
     #[doc(hidden)]
     #[must_use]
     pub fn is_in_line(&self) -> bool {
-        self.is_snoozed && self.due_at.and_then(crate::lines::LineId::at).is_some()
+        self.is_snoozed && self.due_at.and_then(LineId::at).is_some()
     }
 
     /// Returns the ordering key formatted for display, such as `Order/101`.

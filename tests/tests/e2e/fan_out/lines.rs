@@ -57,10 +57,15 @@ async fn a_burst_is_set_aside_so_that_another_customer_goes_first() -> Result<()
         let last = fixture
             .texts("SELECT CAST(id AS text) FROM outbox_tasks WHERE last_error IS NOT NULL ORDER BY seq DESC")
             .await?;
-        for command in [&["why", &last[0]][..], &["show", &last[0]], &["list", "--endpoint", "slow"]] {
+        for command in
+            [&["why", &last[0]][..], &["show", &last[0]], &["list", "--endpoint", "slow", "--format", "json"]]
+        {
             let output = fixture.outbox(command)?;
             let year = outbox_store::lines::LineId::of("slow").time().year();
-            assert!(!output.contains(&format!(" {year}-")), "{output}");
+            assert!(
+                !output.contains(&format!(" {year}-")) && !output.contains(&format!("\"{year}-")),
+                "{output}"
+            );
         }
         fixture.outbox(&["check"]).map(drop)
     })
@@ -90,7 +95,7 @@ async fn retry_after_pauses_an_endpoint_without_writes_until_its_url_changes() -
 
         let relay = fixture.relay("relay")?;
         fixture.execute(&format!("UPDATE outbox_endpoints SET url = '{}'", receiver.url("healthy"))).await?;
-        fixture.until(DELIVERED, 99, HANG_TIMEOUT).await.with_context(|| relay.log())
+        fixture.until(DELIVERED, 100, HANG_TIMEOUT).await.with_context(|| relay.log())
     })
     .await
 }
@@ -113,6 +118,25 @@ async fn a_drain_gives_a_failing_endpoint_only_one_probe_from_its_line() -> Resu
     )?;
     assert_eq!((receiver.take().len(), fixture.number(IN_LINE).await?), (1, 29));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_events_do_not_keep_an_endpoint_from_getting_the_others() -> Result<()> {
+    on_both_engines(async |engine| {
+        let (mut fixture, receiver) = start(engine, &["picky"]).await?;
+        fixture
+            .execute(&format!("UPDATE outbox_endpoints SET failing_since = {}", ago(engine, 86_400)))
+            .await?;
+        fixture.enqueue((0..40).map(|key| event(&format!("rejected-{key}"), "Rejected")).collect()).await?;
+        enqueue(&mut fixture, 20).await?;
+        drain(&fixture, &SLOW_RETRIES)?;
+        assert_eq!(receiver.take_types(), ["picky Rejected"]);
+        fixture.execute(&format!("UPDATE outbox_endpoints SET paused_until = {}", ago(engine, 1))).await?;
+        drain(&fixture, &SLOW_RETRIES)?;
+        assert!(fixture.number(DELIVERED).await? > 0);
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -168,7 +192,7 @@ async fn the_line_of_an_endpoint_that_is_gone_becomes_dead_letters() -> Result<(
         drain(&fixture, &settings)?;
         assert_eq!(
             (fixture.number(IN_LINE).await?, fixture.count("FAILED").await?, receiver.take().len()),
-            (0, 36, 4)
+            (0, 40, 4)
         );
         Ok(())
     })

@@ -81,6 +81,7 @@ impl Receiver {
 
 async fn respond(State(requests): State<Requests>, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
     let name = uri.path().split('/').nth(1).unwrap_or_default();
+    let is_rejected = headers.get("outbox-event-type").is_some_and(|name| name == "Rejected");
     let is_first = {
         let mut requests = requests.lock().expect("lock poisoned");
         requests.push(Request { name: name.to_owned(), headers, body });
@@ -88,6 +89,7 @@ async fn respond(State(requests): State<Requests>, uri: Uri, headers: HeaderMap,
     };
     match name {
         "error-once" if is_first => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        "picky" if is_rejected => StatusCode::BAD_REQUEST.into_response(),
         "error" => (StatusCode::INTERNAL_SERVER_ERROR, TOKEN).into_response(),
         "busy" => (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "600")]).into_response(),
         "redirect" => (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, "/followed")]).into_response(),

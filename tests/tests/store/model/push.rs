@@ -274,7 +274,7 @@ impl PushCase<'_> {
         });
         let seqs: Vec<i64> = line.map(|(seq, _)| *seq).take(limit as usize).collect();
         self.case.log_step(format!("relay {relay} wakes {seqs:?}"));
-        let wake = Wake { line: LineId::of(&endpoint), from_seq: 0, limit };
+        let wake = Wake { line: LineId::of(&endpoint), from_seq: 0, limit, is_probe: false };
         let woken =
             store.routing().expect("routing").wake_lines(&policy.name, vec![wake]).await.expect("wake");
         assert_eq!(woken, [Woken { count: seqs.len() as u32, last_seq: seqs.last().copied().unwrap_or(0) }]);

@@ -166,6 +166,7 @@ impl Lines {
                     line: LineId::of(endpoint),
                     from_seq: line.start.unwrap_or(0),
                     limit: limit as u32,
+                    is_probe: traffic.health.needs_probe(),
                 };
                 wakes.push((endpoint.clone(), wake));
             }
@@ -181,8 +182,10 @@ impl Lines {
             line.woken_at = Some(now);
         }
         if woken.count == wake.limit {
-            // A delivery with a lower `seq` may have joined in the meantime.
-            line.start = line.start.filter(|start| *start < wake.from_seq).or(Some(woken.last_seq + 1));
+            // A probe comes from the end of the line, and a delivery with a lower `seq` may have joined in the meantime.
+            if !wake.is_probe && line.start.is_none_or(|start| start >= wake.from_seq) {
+                line.start = Some(woken.last_seq + 1);
+            }
         } else if wake.from_seq > 0
             || !line.woken.is_empty()
             || line.joined_at.is_some_and(|at| at.elapsed() < SETTLE_TIME)

@@ -115,10 +115,12 @@ impl Waker {
             return Ok(false);
         }
         let mut recorded: HashSet<String> = results.iter().map(|result| result.id.clone()).collect();
-        // A failure removes the mark of a repair, so failures come last.
-        let (successes, failures) = results.into_iter().partition(|result| result.error.is_none());
+        // A result can overwrite the mark of a repair, so resume the endpoints before each kind is written.
+        let (successes, failures): (Vec<_>, _) =
+            results.into_iter().partition(|result| result.error.is_none());
+        let mut has_resumed = !successes.is_empty() && self.resume().await;
         let mut locked = self.write(successes).await?;
-        let has_resumed = self.resume().await;
+        has_resumed |= self.resume().await;
         locked.extend(self.write(failures).await?);
         recorded.retain(|id| !locked.contains(id));
         let connections = &mut self.limiter.state().connections;
@@ -164,7 +166,8 @@ impl Waker {
             return Ok(false);
         }
         let limit = batch.div_ceil(gone.len() as u32);
-        let wakes = gone.iter().map(|line| Wake { line: line.id, from_seq: line.first_seq, limit });
+        let wakes =
+            gone.iter().map(|line| Wake { line: line.id, from_seq: line.first_seq, limit, is_probe: false });
         Ok(store.wake_lines(name, wakes.collect()).await?.iter().any(|woken| woken.count > 0))
     }
 
