@@ -190,9 +190,10 @@ async fn the_line_of_an_endpoint_that_is_gone_becomes_dead_letters() -> Result<(
             fixture.execute(change).await?;
         }
         drain(&fixture, &settings)?;
+        // Disabling and a new URL also end the backoff of the delivery that got the 429.
         assert_eq!(
             (fixture.number(IN_LINE).await?, fixture.count("FAILED").await?, receiver.take().len()),
-            (0, 40, 4)
+            (0, 38, 4)
         );
         Ok(())
     })
