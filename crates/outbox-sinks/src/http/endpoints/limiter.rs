@@ -80,8 +80,7 @@ pub(super) enum Consequence {
     Counts,
     /// The failure uses an attempt, but its backoff ends when the endpoint is repaired.
     FailedProbe,
-    /// The endpoint was already paused, or was repaired during the request. The
-    /// delivery joins the line without using an attempt.
+    /// The endpoint was already paused, or was repaired during the request. The delivery joins the line without using an attempt.
     JoinsLine,
 }
 
