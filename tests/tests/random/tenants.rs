@@ -25,7 +25,7 @@ use uuid::Uuid;
 const TENANTS: usize = 7;
 /// The endpoint of this tenant always works.
 const HEALTHY: usize = 0;
-/// The endpoint of this tenant has been failing for a day, and gets a new URL in the end.
+/// The endpoint of this tenant has been failing for a day, and requests an hour's pause. It gets a new URL in the end.
 const REPAIRED: usize = 1;
 const ROUNDS: u32 = 60;
 
@@ -66,7 +66,10 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
     let server = |tenant: usize| servers[tenant].lock().expect("lock poisoned");
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
-    let router = Router::new().route("/{tenant}", post(respond)).with_state(Arc::clone(&servers));
+    let router = Router::new()
+        .route("/{tenant}", post(respond))
+        .fallback(async || (StatusCode::NOT_FOUND, [(RETRY_AFTER, "3600")]))
+        .with_state(Arc::clone(&servers));
     tokio::spawn(axum::serve(listener, router).into_future());
 
     let is_ordered = rng.random_bool(0.75);
@@ -125,13 +128,6 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
         .await
         .with_context(|| relays[0].log())?;
     (0..TENANTS).for_each(|tenant| server(tenant).behaviour = Accept);
-    // After a real outage, the failed probes would have such a long backoff.
-    fixture
-        .execute(&format!(
-            "UPDATE outbox_tasks SET available_at = updated_at + {day}
-             WHERE destination = 'ep{REPAIRED}' AND status = 'PENDING' AND last_error LIKE 'the endpoint is failing%'"
-        ))
-        .await?;
     fixture
         .execute(&format!("UPDATE outbox_endpoints SET url = '{url}/{REPAIRED}' WHERE id = 'ep{REPAIRED}'"))
         .await?;

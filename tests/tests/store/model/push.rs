@@ -25,6 +25,8 @@ struct PushCase<'a> {
     batches: Vec<Batch>,
     /// Whether the relays claim less than a batch, as they do for a slow sink.
     limits_claims: bool,
+    /// Whether many rows join the lines of endpoints.
+    has_lines: bool,
 }
 
 /// Runs random steps, then drains the queues and compares the database with the model.
@@ -37,7 +39,8 @@ pub(super) async fn run(mut case: Case<'_>) {
     }
     case.change_limits().await;
     let limits_claims = case.rng.random_bool(0.6);
-    let mut push = PushCase { case, batches: Vec::new(), limits_claims };
+    let has_lines = case.rng.random_bool(0.3);
+    let mut push = PushCase { case, batches: Vec::new(), limits_claims, has_lines };
     let large = push.case.policy.batch <= 2 && push.case.rng.random_bool(0.05);
     if large {
         push.case.insert_backlog(MAX_WINDOW_BATCHES * push.case.policy.batch).await;
@@ -51,6 +54,9 @@ pub(super) async fn run(mut case: Case<'_>) {
             push.case.change_manually(&[]).await;
         }
         push.step().await;
+        if has_lines && push.case.rng.random_bool(0.2) {
+            push.wake_line().await;
+        }
     }
     push.finish().await;
 }
@@ -75,8 +81,7 @@ impl PushCase<'_> {
             78..80 => self.split_any().await,
             80..83 => self.crash(),
             83..87 => self.expire().await,
-            87..92 => self.case.make_due().await,
-            92..94 => self.wake_line().await,
+            87..94 => self.case.make_due().await,
             94..96 => self.case.pause(!self.case.paused).await,
             96..98 => self.case.retry_or_discard().await,
             _ => self.case.compare().await,
@@ -153,8 +158,8 @@ impl PushCase<'_> {
                 continue;
             }
             let verdict = match self.case.rng.random_range(0..10) {
+                _ if self.has_lines && self.case.rng.random_bool(0.5) => join_line(),
                 0..6 => Verdict::Published { receipt: Some("r".to_owned()) },
-                6 if self.case.rng.random_bool(0.7) => join_line(),
                 6 | 7 => Verdict::Retry { after: HOUR, error: "nack".to_owned() },
                 8 if self.case.rng.random_bool(0.5) => {
                     Verdict::Hold { after: HOUR, error: "no topic".to_owned() }
@@ -305,6 +310,10 @@ impl PushCase<'_> {
     /// Drains both queues and checks the final state. The relays keep their scan cursors, so this fails if a
     /// cursor has skipped a row.
     async fn finish(&mut self) {
+        while self.has_lines && !self.batches.is_empty() {
+            self.settle_any().await;
+            self.wake_line().await;
+        }
         self.case.start_draining().await;
         self.expire().await;
         self.case.compare().await;
