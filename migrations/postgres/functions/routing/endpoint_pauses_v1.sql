@@ -4,7 +4,10 @@ create or replace function {schema}.outbox_endpoint_pauses_v1() returns table (i
   language plpgsql stable security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
+declare v_caller name := coalesce(nullif(current_setting('role'), 'none'), session_user);
 begin
-  perform {schema}.outbox_require_privilege('SELECT');
+  if not has_column_privilege(v_caller, quote_ident({schema_literal}) || '.outbox_endpoints', 'failing_since', 'SELECT') then
+    raise exception 'permission denied for table outbox_endpoints' using errcode = 'insufficient_privilege';
+  end if;
   return query select e.id, e.paused_until from {schema}.outbox_endpoints e where failing_since is not null and e.paused_until > now();
 end $outbox$;
