@@ -5,6 +5,8 @@ declare
   v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries '
     'outbox_snoozes outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits outbox_schedules '
     'outbox_schedule_definitions outbox_schedule_runs';
+  -- The relations for customers' webhooks, which are locked after those tables.
+  v_webhook_relations text := 'outbox_deliveries outbox_endpoints';
   -- A migration without SQL installs the functions.
   v_migrations cursor (applied bigint[]) for select * from (values
     (null::bigint, null::text, null::boolean, null::text, null::text)
@@ -104,7 +106,7 @@ begin
   elsif v_locks <> '{}' then
     execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock_tables.sql}$outbox_sql$, '{tables}', (
       select string_agg(relname, ' ' order by place)
-      from unnest(string_to_array(v_tables || ' outbox_deliveries outbox_endpoints', ' ')) with ordinality as listed (relname, place)
+      from unnest(string_to_array(v_tables || ' ' || v_webhook_relations, ' ')) with ordinality as listed (relname, place)
       where relname = any(v_locks)));
   end if;
   for migration in v_migrations(v_applied) loop

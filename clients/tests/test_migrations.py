@@ -97,12 +97,13 @@ def test_every_migration_of_the_binary_is_packaged(create, dialect):
     if dialect == "sqlite":
         return
     tables = re.findall(r"outbox_\w+", re.search(r"v_tables text := (.*?);", template, re.S)[1])
+    relations = tables + re.search(r"v_webhook_relations text := '(.*?)';", template)[1].split()
     needed = set()
     for version, _, _, locks in reversed(re.findall(rf"{RECORD}, (v_tables|'[\w ]+')", template)[1:]):
         needed.update(tables if locks == "v_tables" else locks.strip("'").split())
         upgrade = database.outbox("migrate", "sql", "--after", str(int(version) - 1))
         expected = re.search(r"string_to_array\('([\w ]+)', ' '\)\) with ordinality", upgrade)[1].split()
-        assert [table for table in tables if table in needed] == expected, f"correct the locks {fix}"
+        assert [name for name in relations if name in needed] == expected, f"correct the locks {fix}"
 
 
 @pytest.mark.parametrize("release", [None, *RELEASES])
