@@ -35,7 +35,8 @@ const SHARED_BATCHES: usize = 4;
 /// With lines, one key gets at most the unused part of those events, divided by this number.
 const MIN_KEYS_PER_ROOM: usize = 4;
 
-/// A queue never holds more than this many times `batch` events or `batch_bytes` of payload.
+/// A queue never holds more than this many times `batch` events or `batch_bytes` of payload. With lines, it may
+/// also hold one event per connection.
 const MAX_BATCHES_IN_FLIGHT: usize = 6;
 
 /// The number of batches, and therefore broker connections, that a queue may use for prompt destinations. Slow
