@@ -65,7 +65,10 @@ pub struct Sweeper {
     failing: bool,
     /// Called before each store operation to signal that the sweeper is still alive.
     progress: Box<dyn Fn() + Send + Sync>,
+    on_result: ResultHandler,
 }
+
+type ResultHandler = Box<dyn Fn(&str, Option<&StoreError>) + Send + Sync>;
 
 /// Tracks when WAL checkpoints ran.
 #[derive(Debug, Default)]
@@ -93,7 +96,15 @@ impl Sweeper {
             checkpoint: CheckpointState::default(),
             failing: false,
             progress: Box::new(|| {}),
+            on_result: Box::new(|_, _| {}),
         }
+    }
+
+    /// Calls `handler` in every round with each queue's name and error, if any. The name is empty for the checkpoint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_result(self, handler: impl Fn(&str, Option<&StoreError>) + Send + Sync + 'static) -> Self {
+        Self { on_result: Box::new(handler), ..self }
     }
 
     /// Runs one round immediately and then one per interval, until `shutdown` is cancelled.
@@ -123,18 +134,19 @@ impl Sweeper {
     }
 
     /// Runs rounds until all due work is done, including a full orphan scan, and returns their combined
-    /// report. Stops early if a round has an error.
+    /// report. Stops early if a round has an error and neither deletes nor recovers a row.
     pub async fn sweep_once(&mut self) -> SweepReport {
         let mut total = SweepReport::default();
         self.next_orphan_scan = None;
         self.retention_scans.iter_mut().flatten().for_each(RetentionScan::restart);
         loop {
-            let report = self.round(&CancellationToken::new()).await;
+            let mut report = self.round(&CancellationToken::new()).await;
             let done = self.retention_scans.iter().flatten().all(RetentionScan::is_complete)
                 && self.orphan_cursors.iter().all(Option::is_none);
-            let failed = !report.errors.is_empty();
+            let is_stuck = !report.errors.is_empty() && report.purged + report.orphans == 0;
+            report.errors.retain(|error| !total.errors.contains(error));
             total.add(report);
-            if done || failed {
+            if done || is_stuck {
                 return total;
             }
         }
@@ -156,15 +168,13 @@ impl Sweeper {
             orphan_cursors.iter_mut().for_each(|from| _ = from.get_or_insert_with(keys));
         }
         for ((policy, from), scans) in self.queues.iter().zip(&mut orphan_cursors).zip(&mut retention_scans) {
-            if let Err(error) = self.sweep_queue(policy, from, scans, stop, &mut report).await {
-                self.record_error(&policy.name, &error, &mut report);
-            }
+            let result = self.sweep_queue(policy, from, scans, stop, &mut report).await;
+            self.record_result(&policy.name, result, &mut report);
         }
         (self.orphan_cursors, self.retention_scans) = (orphan_cursors, retention_scans);
-        if !stop.is_cancelled()
-            && let Err(error) = self.checkpoint().await
-        {
-            self.record_error("", &error, &mut report);
+        if !stop.is_cancelled() {
+            let result = self.checkpoint().await;
+            self.record_result("", result, &mut report);
         }
         if self.failing && report.errors.is_empty() {
             info!("sweep succeeded after earlier failures");
@@ -213,10 +223,15 @@ impl Sweeper {
         if is_store_unusable(&recovered) {
             return recovered;
         }
+        let mut result = swept.and(recovered);
         for scan in retention_scans {
-            self.purge(policy, scan, stop, report).await?;
+            let purged = self.purge(policy, scan, stop, report).await;
+            if is_store_unusable(&purged) {
+                return purged;
+            }
+            result = result.and(purged);
         }
-        swept.and(recovered)
+        result
     }
 
     async fn sweep_claims(
@@ -310,7 +325,9 @@ impl Sweeper {
         }
     }
 
-    fn record_error(&self, queue: &str, error: &StoreError, report: &mut SweepReport) {
+    fn record_result(&self, queue: &str, result: Result<(), StoreError>, report: &mut SweepReport) {
+        (self.on_result)(queue, result.as_ref().err());
+        let Err(error) = result else { return };
         counter!("outbox_sweep_errors_total").increment(1);
         if self.failing || !report.errors.is_empty() {
             debug!(queue, %error, "sweep failed again");

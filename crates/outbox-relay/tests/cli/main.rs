@@ -27,6 +27,7 @@ mod schedules;
 mod store_name;
 mod store_settings;
 mod suggestions;
+mod sweeps;
 mod traces;
 mod typed_input;
 mod undo;

@@ -13,6 +13,8 @@ use crate::status::DatabaseErrorReport;
 pub const CLAIMING: &str = "claiming";
 /// The name that heartbeats store for a failing settle.
 pub const SETTLING: &str = "settling";
+/// The name that heartbeats store for a failing sweep. It has no queue if the WAL checkpoint fails.
+pub const SWEEPING: &str = "sweeping";
 
 /// The backoff between retries of a failed database call.
 pub(crate) const RETRY_BACKOFF: ExponentialBackoff =
@@ -102,6 +104,11 @@ impl Failing {
         }
     }
 
+    /// A sweep's error does not expire, because the sweep is always attempted again, however long its interval is.
+    fn has_expired(&self, operation: &str) -> bool {
+        operation != SWEEPING && self.last.elapsed() >= MAX_ERROR_AGE
+    }
+
     /// Records a failure. Returns whether it makes the error persistent.
     pub(super) fn add(&mut self, error: &StoreError) -> bool {
         let now = Instant::now();
@@ -122,10 +129,13 @@ impl DatabaseErrors {
                 && self.failing.remove(&key()).is_some_and(|old| old.is_persistent);
         };
         let failing = self.failing.entry(key()).or_insert_with(Failing::new);
-        if failing.last.elapsed() >= MAX_ERROR_AGE {
+        if failing.has_expired(operation) {
             (failing.first, failing.is_persistent) = (Instant::now(), false);
         }
-        failing.add(error)
+        let became_persistent = failing.add(error);
+        // One failed sweep does no harm, because the next one catches up.
+        failing.is_persistent &= operation != SWEEPING || failing.count > 1;
+        became_persistent && failing.is_persistent
     }
 
     /// Decides how to retry and log a failure that was just recorded, and lets the failure count against readiness.
@@ -181,14 +191,16 @@ impl DatabaseErrors {
     /// Returns the errors for the next heartbeat.
     #[must_use]
     pub fn report(&self) -> Vec<DatabaseErrorReport> {
-        let is_current = |failing: &Failing| failing.is_persistent && failing.last.elapsed() < MAX_ERROR_AGE;
+        let is_current = |((operation, _), failing): &(&Key, &Failing)| {
+            failing.is_persistent && !failing.has_expired(operation)
+        };
         let report = |((operation, queue), failing): (&Key, &Failing)| DatabaseErrorReport {
             operation: (*operation).to_owned(),
             queue: Some(queue.clone()).filter(|queue| !queue.is_empty()),
             error: storable(&failing.error, MAX_ERROR_BYTES).into_owned(),
             failing_for: failing.first.elapsed().as_secs(),
         };
-        self.failing.iter().filter(|(_, one)| is_current(one)).take(MAX_REPORTED_ERRORS).map(report).collect()
+        self.failing.iter().filter(is_current).take(MAX_REPORTED_ERRORS).map(report).collect()
     }
 }
 
@@ -204,6 +216,17 @@ mod tests {
         assert!(errors.record(CLAIMING, "a", Some(&full)) && !errors.record(CLAIMING, "a", Some(&full)));
         assert!(!errors.record(CLAIMING, "b", None) && errors.report()[0].error.contains("disk full"));
         assert!(errors.record(CLAIMING, "a", None) && errors.report().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sweep_is_reported_from_its_second_failure_until_it_succeeds() {
+        let (mut errors, rejected) = (DatabaseErrors::default(), StoreError::Failed("foreign key".into()));
+        assert!(!errors.record(SWEEPING, "a", Some(&rejected)) && errors.report().is_empty());
+        tokio::time::advance(MAX_ERROR_AGE).await;
+        assert!(errors.record(SWEEPING, "a", Some(&rejected)));
+        tokio::time::advance(MAX_ERROR_AGE).await;
+        assert_eq!(errors.report()[0].queue.as_deref(), Some("a"));
+        assert!(errors.record(SWEEPING, "a", None) && errors.report().is_empty());
     }
 
     #[tokio::test(start_paused = true)]

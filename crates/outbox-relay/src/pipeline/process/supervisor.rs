@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use futures_util::future::join_all;
 use outbox_runtime::jobs::dispatch::DispatchTasks;
-use outbox_runtime::process::database_errors::is_transient;
+use outbox_runtime::process::database_errors::{SWEEPING, is_transient};
 use outbox_runtime::process::database_replaced;
 use outbox_runtime::schedule::Scheduler;
 use outbox_store::StoreError;
@@ -269,7 +269,9 @@ fn sweep(relay: &Relay) -> impl Future<Output = anyhow::Result<TaskEnd>> + Send 
     let shared = Arc::clone(&relay.shared);
     let policies = relay.queues.iter().map(|queue| Arc::clone(&queue.settings.policy)).collect();
     let allowance = relay.sweeper.interval * 2 + shared.store.longest_call();
-    let sweeper = Sweeper::new(Arc::clone(&shared.store), policies, relay.sweeper.clone());
+    let health = Arc::clone(&shared.health);
+    let sweeper = Sweeper::new(Arc::clone(&shared.store), policies, relay.sweeper.clone())
+        .on_result(move |queue, error| health.record_operation(SWEEPING, queue, error));
     async move {
         shared.health.record_progress(SWEEPER, allowance);
         let stop = shared.stop.clone();

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::state::{Queue, State};
+use crate::process::database_errors::SWEEPING;
 
 /// How long sweeping waits after workers were unable to send heartbeats, so that they can renew their leases.
 pub const SWEEP_DELAY: Duration = Duration::from_secs(5);
@@ -16,18 +17,20 @@ pub const SWEEP_DELAY: Duration = Duration::from_secs(5);
 const SQL_ACKS_BATCH_SIZE: u32 = 2000;
 
 /// Returns a sweeper for the queues' current policies.
-pub(super) fn sweeper(state: &State, settings: &SweeperSettings) -> Sweeper {
+pub(super) fn sweeper(state: &Arc<State>, settings: &SweeperSettings) -> Sweeper {
     let policies = state.queues.values().map(|queue| Arc::new(queue.policy.lock().1.for_queue(&queue.name)));
-    Sweeper::new(Arc::clone(&state.store), policies.collect(), settings.clone())
+    let sweeper = Sweeper::new(Arc::clone(&state.store), policies.collect(), settings.clone());
+    let state = Arc::clone(state);
+    sweeper.on_result(move |queue, error| _ = state.errors.lock().record(SWEEPING, queue, error))
 }
 
 /// Runs until the future is dropped.
-pub(super) async fn run(state: &State, settings: &SweeperSettings, sweep_delay: Duration) {
+pub(super) async fn run(state: &Arc<State>, settings: &SweeperSettings, sweep_delay: Duration) {
     tokio::join!(sweep(state, settings, sweep_delay), poll(state, settings.interval));
 }
 
 /// Runs a sweeper, and replaces it after a policy change or a database outage.
-async fn sweep(state: &State, settings: &SweeperSettings, delay: Duration) {
+async fn sweep(state: &Arc<State>, settings: &SweeperSettings, delay: Duration) {
     let mut is_up = state.store_is_up.subscribe();
     let delay = sleep(delay);
     tokio::pin!(delay);

@@ -41,7 +41,7 @@ pub(super) struct State {
     pub(super) policy_changed: Notify,
     /// False while workers cannot renew their leases because of the database.
     pub(super) store_is_up: watch::Sender<bool>,
-    /// The claims and reports that keep failing. Reports are recorded without a queue.
+    /// The claims, reports and sweeps that keep failing. Reports are recorded without a queue.
     pub(super) errors: Mutex<DatabaseErrors>,
     /// Whether a warning about an outage has been logged, and no recovery since.
     is_outage_logged: AtomicBool,
