@@ -1,10 +1,12 @@
 //! Sets up logging to standard error, as human-readable text or JSON.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
 
 use outbox_admin::terminal;
-use parking_lot::RwLock;
+use outbox_runtime::process::output::Output;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
@@ -54,33 +56,44 @@ pub(crate) fn init_without(format: LogFormat, level: LevelFilter, target: Option
     };
 }
 
-type LineHandler = Box<dyn Fn(&[u8]) + Send + Sync>;
+/// The longest time that an exit waits for a slow reader of standard error.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-static REDIRECT: RwLock<Option<LineHandler>> = RwLock::new(None);
+/// Makes a separate thread write standard error, so that a reader that hangs cannot block the process. Dropping this
+/// value flushes the log.
+pub(crate) struct BackgroundLog(&'static Output);
 
-/// While this value exists, log lines go to a function instead of standard error.
-pub(crate) struct Redirect(());
-
-impl Redirect {
-    pub(crate) fn to(handler: impl Fn(&[u8]) + Send + Sync + 'static) -> Self {
-        *REDIRECT.write() = Some(Box::new(handler));
-        Self(())
+impl BackgroundLog {
+    pub(crate) fn start() -> io::Result<Self> {
+        let output = Output::start_stderr()?;
+        // The default hook writes directly, so it could block forever or overtake the lines that led to the panic.
+        std::panic::set_hook(Box::new(|panic| {
+            let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+            let mut text = format!("thread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>"));
+            if backtrace.status() == BacktraceStatus::Captured {
+                text.push_str(&backtrace.to_string());
+            }
+            output.push(text.into_bytes());
+            // The process may be about to abort.
+            output.flush_blocking(FLUSH_TIMEOUT);
+        }));
+        Ok(Self(output))
     }
 }
 
-impl Drop for Redirect {
+impl Drop for BackgroundLog {
     fn drop(&mut self) {
-        *REDIRECT.write() = None;
+        self.0.flush_blocking(FLUSH_TIMEOUT);
     }
 }
 
-/// Writes log lines to standard error, or to the current [`Redirect`].
+/// Writes log lines to standard error, through the [`BackgroundLog`] if there is one.
 struct LogWriter;
 
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match &*REDIRECT.read() {
-            Some(handler) => handler(line),
+        match Output::stderr() {
+            Some(output) => output.push_log(line),
             None => io::stderr().write_all(line)?,
         }
         Ok(line.len())

@@ -51,7 +51,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 use crate::config::load::LoadedConfig;
 use crate::config::{ConfigError, ResolvedConfig};
-use crate::logging::{self, LogFormat};
+use crate::logging::{self, BackgroundLog, LogFormat};
 use args::{Cli, Command};
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use out::Format;
@@ -67,6 +67,11 @@ pub fn main() -> ExitCode {
     }
     // The engine's client logs its failed jobs itself, with their stack traces.
     logging::init_without(cli.log, level(&cli.command), is_engine.then_some(RETRY_LOG_TARGET));
+    // This is dropped last, so that it also flushes the final error.
+    let _background_log = match is_long_running(&cli.command).then(BackgroundLog::start).transpose() {
+        Ok(log) => log,
+        Err(error) => return report(cli.log, &Failure::Runtime(error.into())),
+    };
     out::init(cli.log);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -83,6 +88,15 @@ pub fn main() -> ExitCode {
             report(log, &failure)
         }
     }
+}
+
+/// Returns whether the command must keep working while its log is not read. The other commands write directly, which
+/// keeps their notes, prompts and results in order.
+fn is_long_running(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Run(_) | Command::Work(_) | Command::Engine | Command::Console(_) | Command::Dev(_)
+    )
 }
 
 /// Returns the default log level. Only `run` and `work` log at INFO. The other commands print their results

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::terminal::{escape, escape_json, escape_multiline};
+use outbox_runtime::process::output::Output;
 use parking_lot::Mutex;
 use serde_json::json;
 use time::OffsetDateTime;
@@ -70,7 +71,7 @@ pub(super) fn warning_after_parsing(text: String) {
     EARLY_WARNINGS.lock().push(text);
 }
 
-/// Writes directly to standard error, because `RUST_LOG` must not hide a command's notes. Write errors are
+/// Bypasses the log filter, because `RUST_LOG` must not hide a command's notes. Write errors are
 /// ignored, because there is nowhere to report them.
 fn log(level: &str, prefix: &str, text: impl Display) {
     let message = text.to_string();
@@ -82,7 +83,10 @@ fn log(level: &str, prefix: &str, text: impl Display) {
     } else {
         format!("{prefix}{}", escape(&message))
     };
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    match Output::stderr() {
+        Some(output) => output.push(format!("{line}\n").into_bytes()),
+        None => drop(writeln!(io::stderr().lock(), "{line}")),
+    }
 }
 
 /// Prints a prompt without a trailing newline.

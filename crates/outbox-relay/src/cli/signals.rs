@@ -1,10 +1,16 @@
 //! Handles SIGTERM, SIGINT and SIGHUP. The first signal starts a graceful shutdown, and a second forces an
 //! exit.
 
+use std::time::Duration;
+
+use outbox_runtime::process::output::Output;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::failure::{EXIT_RUNTIME, Failure};
+
+/// How long an exit that a second signal forces waits for the reader of the output.
+pub(super) const FORCED_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Returns a token that is cancelled on the first shutdown signal. On a second signal, the process exits
 /// immediately. Any in-flight events are then recovered when their lease expires.
@@ -59,6 +65,9 @@ async fn listen(mut signals: Signals, token: CancellationToken, cleanup: impl Fu
     let name = signals.next().await;
     tracing::warn!(signal = name, "forced exit; in-flight events will be recovered when their lease expires");
     cleanup.await;
+    if let Some(log) = Output::stderr() {
+        log.flush_blocking(FORCED_FLUSH_TIMEOUT);
+    }
     std::process::exit(EXIT_RUNTIME.into());
 }
 

@@ -18,6 +18,7 @@ mod job_controls;
 mod job_errors;
 mod jobs;
 mod limits;
+mod logs;
 #[cfg(feature = "http")]
 mod misconfigured;
 mod operate;

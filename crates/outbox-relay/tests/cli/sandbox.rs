@@ -1,6 +1,6 @@
 //! Runs the binary in a temporary directory and captures its output.
 
-use std::io::{BufRead, BufReader, PipeWriter, Write};
+use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 /// How long a test waits for output or a condition before failing.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A temporary working directory, isolated from the caller's `OUTBOX_*` variables.
+/// A temporary working directory, isolated from the caller's `OUTBOX_*` and `OTEL_*` variables.
 pub(crate) struct Sandbox {
     pub(crate) directory: TempDir,
 }
@@ -88,9 +88,9 @@ impl Sandbox {
 
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
-        let ours = std::env::vars_os()
-            .map(|(key, _)| key)
-            .filter(|key| key.to_string_lossy().starts_with("OUTBOX_"));
+        let ours = std::env::vars_os().map(|(key, _)| key).filter(|key| {
+            ["OUTBOX_", "OTEL_"].iter().any(|prefix| key.to_string_lossy().starts_with(prefix))
+        });
         for key in ours {
             command.env_remove(key);
         }
@@ -238,6 +238,11 @@ impl Running {
     #[track_caller]
     pub(crate) fn wait_for_log(&self, word: &str) -> String {
         wait_for(&self.stderr, word)
+    }
+
+    /// Starts to read the pipe of a command from [`Sandbox::start_into`].
+    pub(crate) fn read_log_from(&mut self, pipe: PipeReader) {
+        self.stderr = pump(BufReader::new(pipe));
     }
 
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {

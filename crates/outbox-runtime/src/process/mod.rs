@@ -1,10 +1,11 @@
-//! What every relay and worker process does besides its work: pacing its claims, and writing heartbeats and metrics.
+//! What every relay and worker process does besides its work: pacing its claims, and writing heartbeats, metrics and logs.
 
 pub mod claim_pacing;
 pub mod database_errors;
 mod database_file;
 mod gauges;
 mod heartbeat;
+pub mod output;
 mod queue_labels;
 mod running_time;
 pub mod schema;

@@ -23,13 +23,10 @@ use super::failure::Failure;
 use super::{database, endpoints, signals};
 use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
 use crate::health::Health;
-use crate::{http, logging};
+use crate::http;
 
 /// How long a shutdown waits for the reader of the worker's output.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The same limit for an exit that a second signal forces.
-const FORCED_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How long a worker waits for a program that a deployment may be replacing. It then exits, so that its supervisor
 /// and `outbox check` report the problem.
@@ -47,9 +44,6 @@ pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<()
     let secrets = secrets::collect(settings.store.url.expose(), std::env::vars_os(), args.hide_secrets);
     let executor = CommandExecutor::new(program, secrets, args.timeout, outage_timeout);
     let executor = Arc::new(executor.context("cannot start the threads that serve commands")?);
-    // Commands can fill standard error. Logging to it directly would then block the thread that sends heartbeats.
-    let logger = Arc::clone(&executor);
-    let _redirect = logging::Redirect::to(move |line| logger.push_log(line));
     let shutdown = signals::shutdown_with(kill_commands(Arc::clone(&executor)))?;
     let result = serve(settings, &args, &executor, &shutdown).await;
     if args.once {
@@ -76,7 +70,7 @@ fn reject_sink_queue(settings: &ResolvedConfig, name: &str) -> Result<(), Config
 }
 
 async fn kill_commands(executor: Arc<CommandExecutor>) {
-    let _ = timeout(FORCED_FLUSH_TIMEOUT, executor.flush()).await;
+    let _ = timeout(signals::FORCED_FLUSH_TIMEOUT, executor.flush()).await;
     executor.kill_before_exit();
 }
 

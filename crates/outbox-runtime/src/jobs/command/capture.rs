@@ -5,8 +5,8 @@ use std::os::fd::AsFd;
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::output::Output;
 use super::secrets::Secrets;
+use crate::process::output::Output;
 
 /// The default capacity of a pipe on Linux. Reading that much at once keeps short writes in one piece.
 const READ_BYTES: usize = 64 * 1024;

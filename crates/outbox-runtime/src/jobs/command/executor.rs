@@ -22,13 +22,13 @@ use tracing::warn;
 use super::capture::{Capture, LastLine, Tail};
 use super::cause::{cause, traced_cause};
 use super::outage::{Outage, ProgramFailure};
-use super::output::Output;
 use super::process_table;
 use super::program::{Program, Version};
 use super::secrets::Secrets;
 use super::session::{Pipes, Session, Sessions};
 use crate::jobs::dispatch::ClaimedJob;
 use crate::jobs::runner::JobControl;
+use crate::process::output::Output;
 
 /// The exit code that makes a job a dead letter (`EX_DATAERR` in `sysexits.h`).
 const EXIT_PERMANENT: i32 = 65;
@@ -57,7 +57,7 @@ pub struct CommandExecutor {
     sessions: Arc<Sessions>,
     _reaper: AbortOnDropHandle<()>,
     stdout: Output,
-    stderr: Output,
+    stderr: &'static Output,
     outage: Mutex<Outage>,
     /// The reason why the program cannot be started for any job.
     failure: Mutex<Option<ProgramFailure>>,
@@ -87,7 +87,7 @@ impl CommandExecutor {
             sessions,
             _reaper: AbortOnDropHandle::new(reaper),
             stdout: Output::start("stdout", io::stdout())?,
-            stderr: Output::start("stderr", io::stderr())?,
+            stderr: Output::start_stderr()?,
             outage: Mutex::new(Outage::new(outage_timeout)),
             failure: Mutex::default(),
         })
@@ -150,11 +150,6 @@ impl CommandExecutor {
         JobReport::REQUEUE
     }
 
-    /// Queues one of this process's log lines for standard error, without blocking.
-    pub fn push_log(&self, line: &[u8]) {
-        self.stderr.push_log(line);
-    }
-
     /// Kills all running commands. Call this only just before the process exits.
     pub fn kill_before_exit(&self) {
         self.sessions.kill_before_exit();
@@ -182,7 +177,7 @@ impl CommandExecutor {
         version: Version,
     ) -> JobReport {
         let (mut stdout, mut stderr) =
-            (Capture::new(stdout, &self.stdout), Capture::new(stderr, &self.stderr));
+            (Capture::new(stdout, &self.stdout), Capture::new(stderr, self.stderr));
         let input = async move {
             if let Some(payload) = job.event.payload.bytes() {
                 // The command need not read its input.

@@ -6,7 +6,6 @@ mod cause;
 mod cause_tests;
 mod executor;
 mod outage;
-mod output;
 mod process_table;
 mod program;
 mod secrets;
