@@ -92,7 +92,7 @@ def test_one_trace_has_the_producer_each_send_and_the_handler(sqlite, collector,
     assert len(collector.spans) == 5
     for span in [fan_out, failed, accepted, handler]:
         assert (span.trace_id, span.parent_span_id) == (producer.trace_id, producer.span_id)
-        assert span.kind == (Span.SPAN_KIND_CONSUMER if span is handler else Span.SPAN_KIND_PRODUCER)
+        assert span.kind == (Span.SPAN_KIND_CONSUMER if span is handler else Span.SPAN_KIND_CLIENT)
         is_error = span.status.code == Status.STATUS_CODE_ERROR
         assert is_error == ("error.type" in attributes(span)) == (span is failed)
     systems = [attributes(span)["messaging.system"] for span in [fan_out, failed, accepted, handler]]

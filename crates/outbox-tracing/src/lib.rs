@@ -9,12 +9,20 @@
 )]
 
 #[cfg(feature = "otlp")]
-mod collector;
+mod dropped;
+mod environment;
+#[cfg(feature = "otlp")]
+mod exporter;
 mod options;
 mod sends;
+#[cfg(feature = "otlp")]
+mod settings;
 #[cfg_attr(not(feature = "otlp"), path = "tracer_unavailable.rs")]
 mod tracer;
+#[cfg(feature = "otlp")]
+mod transport;
 
+pub use environment::unused_endpoint_notice;
 pub use options::TracingOptions;
 pub use sends::Sends;
 pub use tracer::Tracer;

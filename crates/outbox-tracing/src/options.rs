@@ -3,22 +3,25 @@
 use std::collections::BTreeMap;
 
 use outbox_sinks::secret::{Secret, SecretUrl};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 const OFF: &str = "off";
+pub(crate) const DEFAULT_SERVICE_NAME: &str = "outbox";
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TracingOptions {
-    /// The base URL of a collector that accepts OTLP over HTTP, or `"off"`.
+    /// The base URL of a collector that accepts OTLP over HTTP, `"env"` or `"off"`.
     pub endpoint: SecretUrl,
-    pub service_name: String,
+    /// Overrides the environment's service name, but only if it is set.
+    #[serde(serialize_with = "serialize_service_name")]
+    pub service_name: Option<String>,
     pub headers: BTreeMap<String, Secret>,
 }
 
 impl Default for TracingOptions {
     fn default() -> Self {
-        Self { endpoint: SecretUrl::new(OFF), service_name: "outbox".to_owned(), headers: BTreeMap::new() }
+        Self { endpoint: SecretUrl::new(OFF), service_name: None, headers: BTreeMap::new() }
     }
 }
 
@@ -27,4 +30,8 @@ impl TracingOptions {
     pub fn is_enabled(&self) -> bool {
         self.endpoint.expose() != OFF
     }
+}
+
+fn serialize_service_name<S: Serializer>(name: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(name.as_deref().unwrap_or(DEFAULT_SERVICE_NAME))
 }

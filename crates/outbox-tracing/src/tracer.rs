@@ -3,53 +3,65 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use opentelemetry::trace::{SpanContext, SpanKind, Status, TraceFlags};
+use opentelemetry::trace::{Link, SpanContext, SpanKind, Status, TraceFlags};
 use opentelemetry::{InstrumentationScope, KeyValue};
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::OTelSdkError;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, IdGenerator, RandomIdGenerator, SpanData, SpanEvents, SpanLinks,
     SpanProcessor,
 };
 use outbox_runtime::trace_context::TraceContext;
 use outbox_sinks::{ErrorKind, Message, SendResult, error_kind_name};
-use tokio::time::Instant;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use crate::collector::{Collector, Target};
+use crate::dropped::SpanCounts;
+use crate::exporter::{self, Exporter};
+use crate::settings::{self, ExportSettings};
+use crate::transport::Transport;
 use crate::{Sends, TracingOptions};
-
-/// Further spans are dropped while this many wait for the collector.
-const MAX_QUEUED_SPANS: usize = 8192;
-const MAX_SPANS_PER_REQUEST: usize = 512;
-const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Tracer {
     processor: Arc<BatchSpanProcessor>,
+    transport: Transport,
+    counts: Arc<SpanCounts>,
     scope: InstrumentationScope,
 }
 
 impl Tracer {
     pub fn validate(options: &TracingOptions) -> Result<(), String> {
-        Target::new(options).map(drop)
+        ExportSettings::new(options).map(drop)
     }
 
-    /// Starts the thread that exports the spans. Call this within the Tokio runtime.
+    /// Sends the collector an export without spans. Returns a description of the collector, or the problems.
+    pub async fn check(options: &TracingOptions) -> Result<String, Vec<String>> {
+        let settings = ExportSettings::new(options).map_err(|error| vec![error])?;
+        let (collector, result) = (settings.collector(), exporter::probe(&settings).await);
+        let mut problems = settings.ignored;
+        problems.extend(result.err().map(|error| {
+            format!("cannot export spans to {collector}: {error}; check tracing.endpoint and the collector")
+        }));
+        if problems.is_empty() { Ok(format!("{collector} accepts OTLP over HTTP")) } else { Err(problems) }
+    }
+
+    /// Starts the threads that export the spans.
     pub fn start(options: &TracingOptions, relay: &str) -> Result<Self, String> {
-        let version = env!("CARGO_PKG_VERSION");
-        let resource =
-            Resource::builder_empty().with_service_name(options.service_name.clone()).with_attributes([
-                KeyValue::new("service.version", version),
-                KeyValue::new("service.instance.id", relay.to_owned()),
-            ]);
-        let collector = Collector::new(Target::new(options)?, &resource.build())?;
+        let settings = ExportSettings::new(options)?;
+        for problem in &settings.ignored {
+            warn!(problem, "ignoring an OpenTelemetry variable");
+        }
+        let transport = Transport::new(&settings)?;
+        let counts = Arc::new(SpanCounts::new(settings.collector(), settings.max_queued_spans));
+        let exporter = Exporter::start(&transport, &settings::resource(options, relay), &counts)?;
         let config = BatchConfigBuilder::default()
-            .with_max_queue_size(MAX_QUEUED_SPANS)
-            .with_max_export_batch_size(MAX_SPANS_PER_REQUEST)
-            .with_scheduled_delay(EXPORT_INTERVAL);
+            .with_max_queue_size(settings.max_queued_spans)
+            .with_max_export_batch_size(settings.max_spans_per_request)
+            .with_scheduled_delay(settings.export_interval);
         Ok(Self {
-            processor: Arc::new(BatchSpanProcessor::new(collector, config.build())),
-            scope: InstrumentationScope::builder("outbox").with_version(version).build(),
+            processor: Arc::new(BatchSpanProcessor::new(exporter, config.build())),
+            transport,
+            counts,
+            scope: InstrumentationScope::builder("outbox").with_version(env!("CARGO_PKG_VERSION")).build(),
         })
     }
 
@@ -72,15 +84,23 @@ impl Tracer {
                 SendResult::Silent { .. } => Some(error_kind_name(None)),
                 _ => continue,
             };
+            if !self.counts.try_queue() {
+                continue;
+            }
             let ended = end_times.get_or_insert_with(|| sends.progress.end_times(sends.messages))[index];
             let (now, wall_clock) = (Instant::now(), SystemTime::now());
             let state = parent.state.and_then(|state| state.parse().ok()).unwrap_or_default();
-            let id = RandomIdGenerator::default().new_span_id();
+            let (trace_id, parent_id) = (parent.trace_id.into(), parent.span_id.into());
+            let creation = SpanContext::new(trace_id, parent_id, TraceFlags::SAMPLED, true, state);
+            let (id, state) = (RandomIdGenerator::default().new_span_id(), creation.trace_state().clone());
+            let mut links = SpanLinks::default();
+            links.links.push(Link::with_context(creation));
             self.processor.on_end(SpanData {
-                span_context: SpanContext::new(parent.trace_id.into(), id, TraceFlags::SAMPLED, false, state),
-                parent_span_id: parent.span_id.into(),
+                span_context: SpanContext::new(trace_id, id, TraceFlags::SAMPLED, false, state),
+                parent_span_id: parent_id,
                 parent_span_is_remote: true,
-                span_kind: SpanKind::Producer,
+                // The messaging conventions reserve `Producer` for a span whose context is put into the message.
+                span_kind: SpanKind::Client,
                 // A destination template can have any number of results, which would make too many names.
                 name: format!("send {}", message.queue).into(),
                 start_time: wall_clock - (now - report.sent),
@@ -88,7 +108,7 @@ impl Tracer {
                 attributes: attributes(sends, message, error_type),
                 dropped_attributes_count: 0,
                 events: SpanEvents::default(),
-                links: SpanLinks::default(),
+                links,
                 status: if error_type.is_some() { Status::error("") } else { Status::Unset },
                 instrumentation_scope: self.scope.clone(),
             });
@@ -97,11 +117,12 @@ impl Tracer {
 
     /// Exports the queued spans, for at most `time_left`.
     pub async fn shut_down(&self, time_left: Duration) {
-        let processor = Arc::clone(&self.processor);
-        let result = tokio::task::spawn_blocking(move || processor.shutdown_with_timeout(time_left)).await;
-        if let Ok(Err(OTelSdkError::Timeout(_))) = result {
-            warn!("dropped spans, because the collector did not respond before the shutdown");
-        }
+        self.transport.begin_shutdown();
+        let (processor, (done, is_done)) = (Arc::clone(&self.processor), oneshot::channel());
+        // The runtime would wait for its own blocking threads before the process could exit.
+        std::thread::spawn(move || done.send(processor.shutdown_with_timeout(time_left)));
+        let _ = timeout(time_left, is_done).await;
+        self.counts.report_at_shutdown();
     }
 }
 

@@ -17,6 +17,10 @@ impl Tracer {
         Self::validate(options).map(|()| unreachable!("no options are valid in this build"))
     }
 
+    pub async fn check(options: &TracingOptions) -> Result<String, Vec<String>> {
+        Err(Self::validate(options).err().into_iter().collect())
+    }
+
     pub fn record(&self, _sends: &Sends<'_>) {
         match self.0 {}
     }

@@ -11,6 +11,7 @@ use outbox_admin::wrap;
 use outbox_runtime::process::schema::require_current;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, SchemaState, Store};
+use outbox_tracing::{Tracer, unused_endpoint_notice};
 use outbox_worker_api::BearerTokens;
 use tokio::time::Instant;
 
@@ -38,6 +39,7 @@ pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(
         });
     }
     findings.extend(sinks(settings).await);
+    findings.extend(tracing(settings).await);
     print(&findings, format)?;
     if findings.iter().all(|finding| finding.ok) { Ok(()) } else { Err(Failure::Reported) }
 }
@@ -88,6 +90,18 @@ fn worker_api(settings: &ResolvedConfig) -> Result<String, ConfigError> {
         BearerTokens::open(path)?;
     }
     Ok(format!("configured for {}", api.listen))
+}
+
+/// Checks the collector. Its problems are only notes, because delivery does not depend on it.
+async fn tracing(settings: &ResolvedConfig) -> Vec<Finding> {
+    let problems = match &settings.tracing {
+        Some(options) => match Tracer::check(options).await {
+            Ok(detail) => return vec![Finding::passed("tracing", detail)],
+            Err(problems) => problems,
+        },
+        None => unused_endpoint_notice().into_iter().collect(),
+    };
+    problems.into_iter().map(|problem| Finding::note("tracing", problem)).collect()
 }
 
 /// Returns the findings, and the status snapshot if it could be loaded.

@@ -7,7 +7,7 @@ use anyhow::{Context, anyhow};
 use outbox_console::ConsoleSettings;
 use outbox_runtime::schedule::source_id;
 use outbox_store::Store;
-use outbox_tracing::Tracer;
+use outbox_tracing::{Tracer, unused_endpoint_notice};
 use outbox_worker_api::{BearerTokens, WorkerApi};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -132,6 +132,9 @@ fn announce(settings: &ResolvedConfig, listening: Option<SocketAddr>) {
     tracing::info!(relay = settings.relay, store = %settings.store.url, queues = names.join(","), "delivering");
     if let Some(address) = listening {
         tracing::info!(%address, "listening: /livez /readyz /metrics");
+    }
+    if let Some(reason) = unused_endpoint_notice().filter(|_| settings.tracing.is_none()) {
+        tracing::info!(reason, "not exporting spans");
     }
 }
 
