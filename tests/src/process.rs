@@ -43,6 +43,8 @@ pub fn spawn(command: Command) -> io::Result<Child> {
 pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
+    // Tests search the output of `outbox` for phrases, which must not be wrapped.
+    command.env("COLUMNS", "100000");
     command
 }
 

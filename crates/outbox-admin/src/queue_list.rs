@@ -8,12 +8,30 @@ use time::OffsetDateTime;
 use crate::format::{duration, number};
 use crate::status::job_json::add_figures;
 use crate::status::view::View;
+use crate::vocabulary::{Vocabulary, used_queues};
 use crate::why::endpoint::counts_json;
 use crate::why::sink::sink_error;
 use crate::why::verdict::QueueState;
 
-pub fn headings(view: &View) -> [&'static str; 11] {
-    let consumers = if view.jobs.is_empty() { "RELAYS" } else { "RELAYS/WORKERS" };
+/// The queue that the first migration registers.
+const DEFAULT_QUEUE: &str = "default";
+
+/// Returns whether the table omits the queue, because it exists only as the default and nothing uses it.
+pub fn is_unused_default(view: &View, stats: &QueueStats, state: QueueState) -> bool {
+    stats.queue == DEFAULT_QUEUE
+        && state == QueueState::NoRelay
+        && !view.configured.queues.contains(&stats.queue)
+        && used_queues(view).all(|used| used.queue != stats.queue)
+}
+
+/// Returns the headings for a table of these queues.
+pub fn headings(view: &View, queues: &[&str]) -> [String; 11] {
+    let words = Vocabulary::of(view, queues);
+    let consumers = match words {
+        Vocabulary::Job => "WORKERS",
+        Vocabulary::Event if queues.iter().any(|queue| view.jobs.contains_key(*queue)) => "RELAYS/WORKERS",
+        Vocabulary::Event => "RELAYS",
+    };
     [
         "QUEUE",
         "WAITING",
@@ -27,6 +45,7 @@ pub fn headings(view: &View) -> [&'static str; 11] {
         "SINK",
         "STATE",
     ]
+    .map(|heading| words.heading(heading))
 }
 
 /// A queue's delivery status, aggregated from relay heartbeats.

@@ -27,7 +27,7 @@ async fn every_database_command_works() -> Result<()> {
     sql(&mut db, &events).await?;
     run(&format!(
         "status; why; why default; why {ID}; list; show {ID} --payload; cancel --key Order/2; actions; actions undo 1;
-         failed list; failed groups; failed discard --all; failed restore --all; failed retry --all;
+         failed list; failed groups; failed discard --all; failed restore --all; failed retry --all; retry --all;
          pause default; move --key Order/3 --to other; resume default; run --once; replay --all; run --once;
          replay --all --new-ids; run --once; sweep; relays; forget other"
     ))?;

@@ -45,7 +45,7 @@ async fn the_endpoint_filter_selects_only_that_endpoints_deliveries() -> Result<
         assert_eq!(found("failed list --endpoint bad")?, json!(["endpoint:bad", "endpoint:bad"]));
         assert_eq!(found(&format!("list --endpoint good --id {SOURCE}"))?, json!([]));
         assert_eq!(found("list --key endpoint:good/Order/1")?, json!(["endpoint:good"]));
-        assert_contains(&text(&fixture, "failed groups --endpoint bad")?, &["--endpoint bad --error"]);
+        assert_contains(&text(&fixture, "failed groups --endpoint bad")?, &["--endpoint bad --group"]);
         assert_contains(&text(&fixture, "failed retry --endpoint bad")?, &["is disabled", "2 events"]);
         assert_eq!(changed("replay --endpoint good")?, 2);
         assert_eq!(changed("failed discard --endpoint bad-2 --dry-run")?, 2);

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::runner::PAGE_SIZE;
 use crate::command_line::CommandLine;
-use crate::format::{events_are, number};
+use crate::format::{counted_are, number};
 use crate::status::view::View;
 
 /// Rejects a target queue that is neither configured nor in the database, because the name is probably a
@@ -66,16 +66,17 @@ pub(super) async fn check_order(
 
 fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
     let Some(queue) = view.queue(name) else { return Ok(()) };
+    let noun = view.noun(name);
     ensure!(
         queue.paused || view.serving(name).next().is_none(),
-        "cannot move events out of queue {name:?} until the queue is paused, because the events could arrive out of order: \
+        "cannot move {noun}s out of queue {name:?} until the queue is paused, because the {noun}s could arrive out of order: \
          run `{}` first",
         CommandLine::new("pause").operand(name)
     );
     ensure!(
         queue.processing == 0,
-        "cannot move events out of queue {name:?}: {} in flight and could be overtaken by the moved events. Try again when no events are in flight",
-        events_are(queue.processing)
+        "cannot move {noun}s out of queue {name:?}: {} in flight and could be overtaken by the moved {noun}s. Try again when no {noun}s are in flight",
+        counted_are(queue.processing, noun)
     );
     Ok(())
 }

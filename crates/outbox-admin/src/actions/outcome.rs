@@ -1,10 +1,11 @@
 //! Describes a bulk action and its result, for both the CLI and the web console.
 
-use outbox_store::{Action, ActionState, ChangeKind, EventFilter};
+use outbox_store::{Action, ActionState, Change, ChangeKind, EventFilter};
 
 use crate::action_kind::{ActionKind, ScheduleAction};
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, events, number};
+use crate::vocabulary::Vocabulary;
 
 const UNDO_PREFIX: &str = "undo ";
 
@@ -66,7 +67,7 @@ pub fn summary(action: &Action) -> String {
     let Some(no) = undone_action(action) else { return completed_change(change, action.events) };
     let effect =
         if change == ChangeKind::Move { format!("moved {count} back") } else { format!("restored {count}") };
-    match shortfall(action) {
+    match shortfall(action, Vocabulary::Event) {
         None => format!("Undid action {no}: {effect}"),
         Some(_) if action.events == 0 => format!("Action {no} was not undone"),
         Some(_) => format!("Partly undid action {no}: {effect}"),
@@ -74,28 +75,29 @@ pub fn summary(action: &Action) -> String {
 }
 
 /// Explains why the action has not changed every selected event. Returns `None` if it is complete.
-pub fn shortfall(action: &Action) -> Option<String> {
+pub fn shortfall(action: &Action, words: Vocabulary) -> Option<String> {
     let no = action.no;
     let unfinished = match action.state {
         ActionState::Done => None,
         ActionState::Running => {
-            Some(format!("action {no} is still running in another process {}", progress(action)))
+            Some(format!("action {no} is still running in another process {}", progress(action, words)))
         }
-        _ if !action.can_resume => Some(format!("action {no} was aborted {}", progress(action))),
+        _ if !action.can_resume => Some(format!("action {no} was aborted {}", progress(action, words))),
         ActionState::Failed => Some(format!(
             "action {no} failed {}: {}",
-            resume_hint(action),
+            resume_hint(action, words),
             action.error.as_deref().unwrap_or_default()
         )),
-        _ => Some(format!("action {no} was interrupted {}", resume_hint(action))),
+        _ => Some(format!("action {no} was interrupted {}", resume_hint(action, words))),
     };
-    let problems: Vec<String> = unfinished.into_iter().chain(skipped(action)).collect();
+    let skipped = skipped(action).map(|text| words.reword(&text));
+    let problems: Vec<String> = unfinished.into_iter().chain(skipped).collect();
     (!problems.is_empty()).then(|| problems.join("; "))
 }
 
 /// Says how far an unfinished action got, and how to finish it.
-pub(super) fn resume_hint(action: &Action) -> String {
-    format!("{} (to finish it, run `{}`)", progress(action), finishing_command(action))
+pub(super) fn resume_hint(action: &Action, words: Vocabulary) -> String {
+    format!("{} (to finish it, run `{}`)", progress(action, words), finishing_command(action))
 }
 
 /// Returns the command that finishes an action. One without a stored selection is repeated with its recorded times, because a
@@ -107,11 +109,11 @@ pub fn finishing_command(action: &Action) -> CommandLine {
     }
 }
 
-fn progress(action: &Action) -> String {
+fn progress(action: &Action, words: Vocabulary) -> String {
     format!(
         "after {} of {}",
         number(action.events + action.skipped),
-        events(action.total.unwrap_or_default())
+        words.count(action.total.unwrap_or_default())
     )
 }
 
@@ -148,17 +150,22 @@ pub fn required_state(change: ChangeKind) -> &'static str {
     }
 }
 
-/// Returns an error message if an event given with `--id` was not selected. Without this check, a mistyped
-/// id would go unnoticed.
-pub fn missing_ids(change: ChangeKind, filter: &EventFilter, action: &Action) -> Option<String> {
-    let (named, count) = (filter.ids.len() as u64, action.total.unwrap_or_default());
-    if count >= named {
+/// Returns an error message if an event that was given by its id is not among the `selected` ones. Without this check, a
+/// mistyped id would go unnoticed.
+pub fn missing_ids(
+    changes: &[Change],
+    filter: &EventFilter,
+    selected: u64,
+    words: Vocabulary,
+) -> Option<String> {
+    let named = filter.ids.len() as u64;
+    if selected >= named {
         return None;
     }
-    let state = required_state(change);
-    let (skipped, named) = (number(named - count), number(named));
-    Some(format!(
-        "skipped {skipped} of {named} given ids: the event's state must be {state}, and the event must match any other filters. Check its state with `{}`",
-        CommandLine::new("show ID")
-    ))
+    let states: Vec<_> = changes.iter().map(|change| required_state(change.kind())).collect();
+    let (skipped, named, states) = (number(named - selected), number(named), states.join(" or "));
+    let problem = format!(
+        "skipped {skipped} of {named} given ids: the event's state must be {states}, and the event must match any other filters"
+    );
+    Some(format!("{}. Check its state with `{}`", words.reword(&problem), CommandLine::new("show ID")))
 }

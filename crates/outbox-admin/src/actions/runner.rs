@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::backfill::Backfill;
 use super::outcome::{resume_hint, undone_action};
 use crate::action_kind::ActionKind;
+use crate::vocabulary::Vocabulary;
 
 /// Maximum number of events changed per transaction. Relays cannot claim events from the affected queues
 /// until the transaction ends.
@@ -141,7 +142,7 @@ impl Runner {
             return Err(error).context(format!(
                 "action {} failed {}",
                 self.lease.no,
-                resume_hint(&self.action)
+                resume_hint(&self.action, Vocabulary::Event)
             ));
         }
         Ok(Self::load(store, self.lease).await?.action)

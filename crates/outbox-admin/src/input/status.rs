@@ -32,6 +32,14 @@ impl Status {
     }
 }
 
+/// Parses the states that `outbox retry` applies to.
+pub fn retryable(text: &str) -> Result<Status, &'static str> {
+    let is_retryable = |status: &Status| {
+        matches!(status, Status::State(EventState::Failed) | Status::Phase(Phase::Retrying | Phase::Snoozed))
+    };
+    Status::parse(text).ok().filter(is_retryable).ok_or("expected failed, retrying or snoozed")
+}
+
 /// Parses the name of a phase.
 pub fn phase(text: &str) -> Result<Phase, &'static str> {
     let found = Phase::ALL.into_iter().find(|phase| phase.name().eq_ignore_ascii_case(text.trim()));

@@ -15,7 +15,7 @@ const MAX_NAMED_KEYS: usize = 5;
 pub const WORKER_HEADINGS: [&str; 6] = ["Worker", "Relay", "Queues", "Running", "Longest run", "Last seen"];
 
 pub const TYPE_HEADINGS: [&str; 8] =
-    ["Type", "Acks", "Nacks", "Failed", "Snoozes", "p50", "p99", "Last error"];
+    ["Type", "Completed", "Errors", "Failed", "Snoozes", "p50", "p99", "Last error"];
 
 /// Explains why the reported results can be fewer than the jobs that have run.
 pub const COUNTS_NOTE: &str = "Counts of finished runs come from process reports. They lag by up to 10 s and can miss a crashed process's last runs.";

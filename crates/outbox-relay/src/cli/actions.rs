@@ -9,7 +9,7 @@ use outbox_admin::status::job_tables::policy_change;
 use outbox_admin::status::view::View;
 use outbox_store::{Action, ActionState, Store};
 
-use super::action_run::{report, run};
+use super::action_run::{Report, run, words_for_action};
 use super::change_args::ActionsCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
@@ -45,7 +45,7 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
                     ]
                 })
                 .collect();
-            out::table(["ID", "TIME", "USER", "ACTION", "EVENTS", "STATE", "FILTER", "UNDONE AT"], &rows)
+            out::table(["ID", "TIME", "USER", "ACTION", "CHANGED", "STATE", "FILTER", "UNDONE AT"], &rows)
         }
     }
 }
@@ -65,24 +65,27 @@ pub(super) async fn change(
         ActionsCommand::Resume { no } => {
             bulk::plan_resume(admin, &view, &bulk::find(admin, no).await?).await?
         }
-        ActionsCommand::Abort { no } => return abort(&*store, no, format).await,
+        ActionsCommand::Abort { no } => return abort(settings, &*store, no, format).await,
     };
     warnings.into_iter().for_each(out::note);
     let action = run(admin, Runner::start(admin, plan).await?).await?;
+    let words = words_for_action(settings, &*store, &action, format).await;
     store.close().await;
-    report(format, &action, 0, None)
+    Report::of(action, words).print(format)
 }
 
-async fn abort(store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {
+async fn abort(settings: &ResolvedConfig, store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {
     let was_unfinished = bulk::abort(admin(store)?, no).await?;
     let action = bulk::find(admin(store)?, no).await?;
+    let words = words_for_action(settings, store, &action, format).await;
     store.close().await;
     match format {
         _ if !was_unfinished => Err(anyhow!("action {no} has already ended").into()),
         Format::Json => out::json(&action),
         Format::Table => out::line(format_args!(
-            "Aborted action {no}, which has changed {} events",
-            changed_events(&action)
+            "Aborted action {no}, which has changed {} {}s",
+            changed_events(&action),
+            words.noun()
         )),
     }
 }

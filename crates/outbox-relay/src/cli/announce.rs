@@ -13,7 +13,7 @@ use crate::config::{ResolvedConfig, ResolvedStore};
 pub(super) fn database(settings: &ResolvedConfig) {
     let ResolvedStore { url, database, .. } = &settings.store;
     let location = database.location(url.expose()).unwrap_or_else(|| url.to_string());
-    out::note(format_args!("Database: {location}"));
+    out::single_line_note(format_args!("Database: {location}"));
 }
 
 /// Prints the time range that `--since` and `--until` select, if either is set. Also warns about filters that

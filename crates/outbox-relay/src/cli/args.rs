@@ -13,37 +13,27 @@ use uuid::Uuid;
 use super::adopt::AdoptArgs;
 use super::advance_seq::AdvanceSeqArgs;
 use super::announce;
-use super::change_args::{ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
+use super::change_args::{
+    ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs, hide_status, retry_status,
+};
 use super::endpoint_list::EndpointsArgs;
+use super::help;
 use super::init::InitArgs;
 use super::out::Format;
 use super::schedules::SchedulesArgs;
-use super::selection::{self, FILTER_HEADING, FilterArgs};
+use super::selection::{self, FILTER_HEADING, QueueName, SearchArgs};
 use super::work::WorkArgs;
 use crate::logging::LogFormat;
 
 const GLOBAL_HEADING: &str = "Global options";
 
-/// Deliver events from a transactional outbox table, at least once and in order per key
+/// Deliver events from a transactional outbox, and run background jobs from the same database
 #[derive(Debug, Parser)]
 #[command(
     name = "outbox",
     version = env!("VERSION_WITH_COMMIT"),
     max_term_width = 100,
     after_help = "\
-Try it:
-  outbox dev                     Run a self-contained demo
-
-Set it up:
-  outbox init                    Write a configuration file
-  outbox migrate up              Create the tables (to print the SQL: outbox migrate sql)
-  outbox check                   Check the configuration, database and sinks
-  outbox run                     Deliver events
-
-Operate it:
-  outbox why                     Explain why events are not being delivered
-  outbox failed groups           Show failed events grouped by error
-
 Settings are read from outbox.toml. OUTBOX_* variables override the file (OUTBOX_STORE__URL sets
 store.url), and --set overrides both.
 Exit codes: 0 success, 1 failure, 2 usage error, 78 configuration error."
@@ -87,7 +77,7 @@ impl Cli {
         let is_empty = |variable: &str| std::env::var_os(variable).is_some_and(|value| value.is_empty());
         let flags = [("config", "OUTBOX_CONFIG"), ("log", "OUTBOX_LOG")];
         let ignored = flags.into_iter().filter(|(_, variable)| is_empty(variable));
-        let command = ignored.fold(Self::command(), |command, (flag, _)| {
+        let command = ignored.fold(help::customize(Self::command()), |command, (flag, _)| {
             command.mut_arg(flag, |flag| flag.env(None::<&'static str>))
         });
         let cli = Self::parse_with(command, decode_arguments(std::env::args_os()))
@@ -137,7 +127,7 @@ Example:
     Migrate(MigrateCommand),
     /// Deliver the events of your application's existing outbox or jobs table
     Adopt(AdoptArgs),
-    /// Insert one event and print its id
+    /// Insert one event or job, and print its id
     #[command(after_help = "\
 Give both aggregate options. For a job without an ordering key, omit both and give --type, which is
 short for --event-type.
@@ -146,7 +136,7 @@ Examples:
   outbox enqueue --queue mail --type welcome --payload '{\"to\": \"a@example.org\"}'
   outbox enqueue --aggregate-type Order --aggregate-id 101 --payload '{\"total\": 42}'
   outbox enqueue --aggregate-type Order --aggregate-id 101 --payload @event.json --delay 5m
-  outbox enqueue --aggregate-type Invoice --aggregate-id 7 --key invoice:7:send-email")]
+  outbox enqueue --aggregate-type Invoice --aggregate-id 7 --idempotency-key invoice:7:send-email")]
     Enqueue(EnqueueArgs),
     /// Check the configuration, database, queues and sinks for problems
     #[command(after_help = "Exits with code 1 if any check fails.")]
@@ -155,8 +145,11 @@ Examples:
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Show queue status
+    /// Show the backlog, rate and state of each queue
     Status {
+        #[command(flatten)]
+        queue: QueueName,
+
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
@@ -165,23 +158,27 @@ Examples:
         #[arg(long)]
         watch: bool,
     },
-    /// Explain why events are not being delivered, and suggest fixes
+    /// Explain why events or jobs are waiting, and suggest fixes
     #[command(after_help = "\
 Examples:
   outbox why                                            # all problems, most severe first
   outbox why orders                                     # one queue
   outbox why Order/101                                  # one ordering key
-  outbox why 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90       # one event")]
+  outbox why 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90       # one event or job")]
     Why {
-        /// Explain only this queue, ordering key or event
+        /// Explain only this queue, ordering key, event or job
         #[arg(value_name = "QUEUE|KEY|ID", value_parser = selection::queue_or_id)]
         what: Option<String>,
+
+        /// Explain only this queue
+        #[arg(long, value_name = "NAME", conflicts_with = "what")]
+        queue: Option<String>,
 
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// List relays and the status of their sinks
+    /// List the relay and worker processes, with their versions and sinks
     Relays {
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
@@ -195,17 +192,17 @@ Examples:
     },
     /// Show each job queue's policy, and the last hour's results per job type
     #[command(after_help = "\
-P50 and P99 are run times. NACKS counts all failed attempts, and FAILED counts those that made the job a dead letter.
+P50 and P99 are run times. ERRORS counts all failed attempts, and FAILED counts those that made the job a dead letter.
 Workers report their results every 10 seconds, and when they exit.")]
     Jobs {
-        /// Show only this queue
-        queue: Option<String>,
+        #[command(flatten)]
+        queue: QueueName,
 
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// List the configured cron schedules with their last and next ticks
+    /// List, run, pause or resume cron schedules
     Schedules(SchedulesArgs),
     /// List customers' webhook endpoints and their health, failing and disabled ones first
     #[command(after_help = "\
@@ -223,33 +220,44 @@ Listening on a non-loopback address requires `console.token_file`.
 Example:
   outbox console --actions")]
     Console(ConsoleArgs),
-    /// List events, newest first
+    /// List events and jobs, newest first
     #[command(after_help = "\
 Examples:
   outbox list --key Order/101
   outbox list --queue webhooks --status failed --since yesterday
   outbox list --queue mail --attempts-left 1")]
     List(ListArgs),
-    /// Show an event's details, history and copies
+    /// Show the details, history and copies of an event or job
     Show(ShowArgs),
-    /// Recover expired claims and delete events past retention in the configured queues and all job queues, then exit
+    /// Recover expired claims and apply retention in the configured queues and all job queues, then exit
     Sweep {
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// List, retry or discard failed events (dead letters)
+    /// List, group, discard or restore failed events and jobs (dead letters)
     #[command(subcommand)]
     Failed(FailedCommand),
-    /// Retry events that are in backoff now, without waiting for their next attempt
-    #[command(after_help = "\
-The attempt counts stay unchanged. For dead letters, use `outbox failed retry`.
+    /// Retry dead letters, and end the backoff of events and jobs that wait for a retry
+    #[command(
+        mut_arg("status", retry_status),
+        after_help = "\
+Dead letters are queued first, and their attempt counts are reset. Events and jobs in backoff then become due, \
+and keep their counts. The audit log records these steps as the actions `retry` and `retry-now`. Neither can be undone.
 
-Example:
-  outbox retry-now --queue webhooks")]
+Examples:
+  outbox retry 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90
+  outbox retry --queue mail
+  outbox retry --status failed --type OrderShipped --error 422 --since yesterday"
+    )]
+    Retry(ChangeArgs),
+    /// End the backoff of events and jobs that wait for a retry. `outbox retry` also retries dead letters
+    #[command(hide = true)]
     RetryNow(ChangeArgs),
-    /// Queue delivered events for delivery again, oldest first
-    #[command(after_help = "\
+    /// Queue delivered events or completed jobs again, oldest first
+    #[command(
+        mut_arg("status", hide_status),
+        after_help = "\
 Replayed events keep their ids, so consumers may drop them as duplicates. --new-ids avoids this.
 Once an event is delivered again, --since and --until match its new delivery time.
 If the command is interrupted, run it again to resume the replay.
@@ -257,27 +265,28 @@ With --endpoint and a --queue that fans out, it creates only the deliveries that
 
 Examples:
   outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"
-  outbox replay --queue default --endpoint acme --since 2h")]
+  outbox replay --queue default --endpoint acme --since 2h"
+    )]
     Replay(ReplayArgs),
-    /// Cancel waiting events so that they are not delivered
+    /// Cancel waiting events or jobs, so that they are not delivered or run
     #[command(after_help = "\
 Relays claim nothing from the affected queues while the command runs. Afterwards, later events with the same key are delivered.
 The exit code is 1 if a selected event was already delivered or in flight.
 
 Examples:
   outbox cancel --type OrderCreated --since 14:00
-  outbox cancel --running --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
+  outbox cancel --running 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
     Cancel(CancelArgs),
-    /// Move waiting or failed events to another queue
+    /// Move waiting or failed events or jobs to another queue
     #[command(after_help = "\
 Example:
   outbox move --queue ordres --to orders")]
     Move(MoveArgs),
     /// Show the audit log of operator actions, or undo, resume or abort an action
     Actions(ActionsArgs),
-    /// Pause delivery of a queue on all relays and workers
+    /// Pause a queue on all relays and workers
     Pause(QueueArgs),
-    /// Resume delivery of a paused queue
+    /// Resume a paused queue
     Resume(QueueArgs),
     /// Remove an unused queue, and delete its delivered, discarded and cancelled events
     Forget(QueueArgs),
@@ -298,6 +307,8 @@ Examples:
     },
     /// Print the manual page (view it with `outbox man | man -l -`)
     Man,
+    /// List all commands, including those that `outbox --help` leaves out
+    Commands,
     /// Serve the worker of a client library, which controls this process through standard input
     #[command(hide = true)]
     Engine,
@@ -325,6 +336,7 @@ impl Command {
             Self::AdvanceSeq(args) => args.format,
             Self::Replay(ReplayArgs { change, .. })
             | Self::Move(MoveArgs { change, .. })
+            | Self::Retry(change)
             | Self::RetryNow(change)
             | Self::Cancel(CancelArgs { change, .. }) => change.format,
             Self::Pause(args) | Self::Resume(args) | Self::Forget(args) => args.format,
@@ -353,7 +365,7 @@ pub(super) struct ConsoleArgs {
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
     #[command(flatten)]
-    pub(super) events: FilterArgs,
+    pub(super) search: SearchArgs,
 
     /// Match this state (repeatable): waiting, ready, delayed, retrying, snoozed, running, in-flight, delivered (or
     /// completed), failed, discarded or cancelled. Cancelled events also count as discarded
@@ -369,7 +381,7 @@ pub(super) struct ListArgs {
     #[arg(long, value_name = "N", conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
     pub(super) attempts_left: Option<u32>,
 
-    /// Maximum number of events to show
+    /// Maximum number of rows to show
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(super) limit: u32,
 
@@ -380,7 +392,7 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
-    /// The event's id
+    /// The id of the event or job
     #[arg(value_parser = selection::id)]
     pub(super) id: Uuid,
 
@@ -446,7 +458,7 @@ pub(super) enum MigrateCommand {
        outbox enqueue [OPTIONS] --aggregate-type <TYPE> --aggregate-id <ID>"
 )]
 pub(super) struct EnqueueArgs {
-    /// The queue to add the event to
+    /// The queue to add the event or job to
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) queue: String,
 
@@ -484,12 +496,12 @@ pub(super) struct EnqueueArgs {
 
     /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the
     /// same idempotency key, nothing is inserted. The exit code is 1 if that event was cancelled or discarded
-    #[arg(long, value_name = "IDEMPOTENCY_KEY", allow_negative_numbers = true)]
-    pub(super) key: Option<String>,
+    #[arg(long, alias = "key", value_name = "KEY", allow_negative_numbers = true)]
+    pub(super) idempotency_key: Option<String>,
 
     /// Unique key of a job. When the job starts, waiting jobs with the same type and unique key are merged into it
     #[arg(long, value_name = "KEY", allow_negative_numbers = true, requires = "event_type",
-        conflicts_with_all = ["aggregate_type", "aggregate_id", "key", "priority"])]
+        conflicts_with_all = ["aggregate_type", "aggregate_id", "idempotency_key", "priority"])]
     pub(super) unique: Option<String>,
 
     /// Override the queue's max_retries for this event
@@ -510,12 +522,12 @@ fn header(text: &str) -> Result<(String, String), &'static str> {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FailedCommand {
-    /// List failed events, newest first
+    /// List dead letters, newest first
     List {
         #[command(flatten)]
-        events: FilterArgs,
+        search: SearchArgs,
 
-        /// Maximum number of events to show
+        /// Maximum number of rows to show
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u32,
 
@@ -523,26 +535,26 @@ pub(super) enum FailedCommand {
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Queue failed events for retry and reset their attempt counts
-    #[command(after_help = "\
-Examples:
-  outbox failed retry --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90
-  outbox failed retry --queue default
-  outbox failed retry --type OrderShipped --error 422 --since yesterday")]
+    /// Retry dead letters and reset their attempt counts. The same as `outbox retry --status failed`
+    #[command(hide = true, mut_arg("status", hide_status))]
     Retry(ChangeArgs),
-    /// Discard failed events, so that later events with the same key can be delivered
-    #[command(after_help = "\
+    /// Discard dead letters, so that later events and jobs with the same key can continue
+    #[command(
+        mut_arg("status", hide_status),
+        after_help = "\
 You can undo this with `outbox failed restore` until retention deletes the events.
 
 Example:
-  outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
+  outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90"
+    )]
     Discard(ChangeArgs),
-    /// Return discarded events to the failed list, and cancelled events to their queue
+    /// Return discarded dead letters to the failed list, and cancelled events and jobs to their queue
+    #[command(mut_arg("status", hide_status))]
     Restore(ChangeArgs),
-    /// Show failed events grouped by queue, event type and error
+    /// Show dead letters grouped by queue, type and error
     Groups {
         #[command(flatten)]
-        events: FilterArgs,
+        search: SearchArgs,
 
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]

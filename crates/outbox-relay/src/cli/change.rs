@@ -1,78 +1,302 @@
-//! Implements the commands that change events: retry, retry-now, discard, restore, cancel, move and replay.
+//! Implements the commands that change events: retry, discard, restore, cancel, move and replay.
 
 use std::io::{self, BufRead, IsTerminal};
 
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
-use outbox_admin::actions::bulk::{self, BulkOptions, Selection};
-use outbox_admin::actions::outcome::{missing_ids, proposed_change};
+use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::actions::outcome::{missing_ids, proposed_change, summary};
 use outbox_admin::actions::queues::job_queues;
-use outbox_admin::actions::runner::Runner;
+use outbox_admin::actions::runner::{Runner, action_store};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{events, number, timestamp};
+use outbox_admin::format::{counted, counted_are, number, timestamp};
+use outbox_admin::input::status::Status;
+use outbox_admin::queue_kinds::QueueKinds;
 use outbox_admin::status::view::View;
-use outbox_store::{Action, ActionState, Change, EventFilter, EventState, Phase, QueuePolicy, Store};
+use outbox_admin::vocabulary::Vocabulary;
+use outbox_store::{
+    Action, ActionState, AdminStore, Change, EventFilter, EventState, Phase, QueuePolicy, Store,
+};
 use serde_json::json;
+use uuid::Uuid;
 
-use super::action_run::{report, run};
-use super::announce;
+use super::action_run::{Report, run_until};
 use super::change_args::ChangeArgs;
-use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
+use super::selection::FilterArgs;
+use super::{announce, database, signals};
 use crate::config::ResolvedConfig;
 
 /// On a terminal, changing more events than this requires confirmation.
 const CONFIRMATION_THRESHOLD: u64 = 100;
 
-/// Selects the events, asks for confirmation if necessary, applies the change and prints the result. If the same command
-/// has an unfinished action, resumes that instead.
+/// Runs a command that applies one change.
 pub(super) async fn change(
     settings: &ResolvedConfig,
     kind: Change,
     args: &ChangeArgs,
     rate: Option<f64>,
 ) -> Result<(), Failure> {
+    apply(settings, &[kind], args, rate, false).await
+}
+
+/// Runs `outbox retry`.
+pub(super) async fn retry(settings: &ResolvedConfig, args: &ChangeArgs) -> Result<(), Failure> {
+    let kinds: &[Change] = match args.status {
+        // Dead letters go first. Otherwise a later event with the same key could leave its backoff and overtake them.
+        None => &[Change::Retry, Change::RetryNow],
+        Some(Status::Phase(_)) => &[Change::RetryNow],
+        Some(Status::State(_) | Status::Cancelled) => &[Change::Retry],
+    };
+    apply(settings, kinds, args, None, true).await
+}
+
+/// Selects the events of all changes, asks for confirmation if necessary, runs an action for each change, and prints the
+/// result. The first action that does not finish ends the command.
+async fn apply(
+    settings: &ResolvedConfig,
+    kinds: &[Change],
+    args: &ChangeArgs,
+    rate: Option<f64>,
+    lists_actions: bool,
+) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let admin = admin(&*store)?;
-    let options = CommandLine::for_change(kind.kind()).flag("all", args.all);
-    let command = format!(
-        "{} {}",
-        kind.name(),
-        args.events
-            .as_typed(options.clone())
-            .options("status", args.phase.map(Phase::name))
-            .options("to", kind.to())
-            .recorded()
-    );
-    if let Some(action) = unless_locked(admin, async { Ok(bulk::unfinished(admin, &command).await?) }).await?
-    {
-        return resume(settings, &*store, &action, &kind, args, rate).await;
-    }
-
-    announce::time_range(&args.events);
-    let (mut filter, group) = (args.events.filter(Vec::new()), args.events.group.as_deref());
-    filter.phase = args.phase;
-    let (configured, policies) = (settings.configured(), sink_queues(settings));
-    let selection = bulk::select(&*store, &configured, &policies, &kind, &filter, group);
-    let Selection { ids, endpoint_warning, warnings } = unless_locked(admin, selection).await?;
-    endpoint_warning.into_iter().for_each(out::warning);
-    warnings.into_iter().for_each(out::note);
+    let (admin, events) = (admin(&*store)?, args.filters());
+    let mut filter = events.filter(Vec::new());
+    filter.phase = args.phase();
+    let request = Request { settings, store: &*store, admin, args, events, filter, rate };
+    let (mut steps, words) = unless_locked(admin, request.select(kinds)).await?;
+    let (count, proposal) = (steps.iter().map(Step::count).sum(), proposal(&steps, words));
     if args.dry_run {
         store.close().await;
-        return print_dry_run(args.format, &kind, ids.len() as u64);
+        return print_dry_run(args.format, &proposal, count);
     }
-    confirm(args, &kind, ids.len() as u64)?;
-    let recorded = options.filter(&filter, group).options("to", kind.to()).recorded();
-    let options = BulkOptions { who: &bulk::operator_name(), filter: &recorded, command: &command, rate };
-    let action = run(admin, Runner::start(admin, bulk::plan(&kind, ids, 0, &options)).await?).await?;
-    let in_flight = bulk::in_flight(admin, &kind, &filter, group).await?;
-    if in_flight > 0 && args.format == Format::Table {
-        note_running_jobs(&*store, &kind, &filter).await?;
+    let is_new = steps.iter().all(|step| step.unfinished.is_none());
+    confirm(args, &proposal, steps.iter().filter(|step| step.unfinished.is_none()).map(Step::count).sum())?;
+    // A command without matches is still recorded, but only once.
+    match count {
+        0 if is_new => steps.truncate(1),
+        _ => steps.retain(|step| step.count() > 0 || step.unfinished.is_some()),
+    }
+
+    let problem = missing_ids(kinds, &request.filter, count, words).filter(|_| is_new);
+    let mut report = Report { actions: Vec::new(), lists_actions, words, in_flight: 0, problem };
+    request.run(steps, &mut report).await?;
+    match (kinds, &report.actions[..]) {
+        ([kind], _) if is_new => {
+            report.in_flight = bulk::in_flight(admin, kind, &request.filter, request.group()).await?;
+            if report.in_flight > 0 && args.format == Format::Table {
+                note_running_jobs(&*store, kind, &request.filter).await?;
+            }
+        }
+        ([kind], [resumed]) if resumed.state == ActionState::Done => {
+            request.note_new_matches(kind, words).await?;
+        }
+        _ => {}
     }
     store.close().await;
-    report(args.format, &action, in_flight, missing_ids(kind.kind(), &filter, &action))
+    report.print(args.format)
+}
+
+/// One of a command's changes, which becomes one action.
+struct Step<'a> {
+    kind: &'a Change,
+    /// The events to change, in `seq` order.
+    ids: Vec<Uuid>,
+    /// The unfinished action of an identical command, which is resumed instead of starting a new one.
+    unfinished: Option<Action>,
+}
+
+impl Step<'_> {
+    fn count(&self) -> u64 {
+        match &self.unfinished {
+            Some(action) => action.total.unwrap_or_default() - action.events - action.skipped,
+            None => self.ids.len() as u64,
+        }
+    }
+}
+
+/// Describes what the command is about to do, such as `Cancel 50 jobs`.
+fn proposal(steps: &[Step<'_>], words: Vocabulary) -> String {
+    match steps {
+        [failed, in_backoff] => {
+            format!(
+                "Retry {} and {} in backoff",
+                counted(failed.count(), "dead letter"),
+                words.count(in_backoff.count())
+            )
+        }
+        _ => {
+            steps.iter().map(|step| words.reword(&proposed_change(step.kind.kind(), step.count()))).collect()
+        }
+    }
+}
+
+/// A command line that changes events, and the database that it changes.
+struct Request<'a> {
+    settings: &'a ResolvedConfig,
+    store: &'a dyn Store,
+    admin: &'a dyn AdminStore,
+    args: &'a ChangeArgs,
+    events: FilterArgs,
+    filter: EventFilter,
+    rate: Option<f64>,
+}
+
+impl Request<'_> {
+    fn group(&self) -> Option<&str> {
+        self.events.group.as_deref()
+    }
+
+    /// Adds `--all` if there is no filter. That includes `outbox retry --status failed`, whose status selects the change.
+    fn with_all(&self, command: CommandLine) -> CommandLine {
+        command.flag("all", self.filter == EventFilter::default() && self.group().is_none())
+    }
+
+    /// Returns the text by which a repetition of this command finds its unfinished action.
+    fn identity(&self, kind: &Change) -> String {
+        let options = self.events.as_typed(self.with_all(CommandLine::for_change(kind.kind())));
+        let options = options.options("status", self.filter.phase.map(Phase::name)).options("to", kind.to());
+        format!("{} {}", kind.name(), options.recorded())
+    }
+
+    /// Finds the events of each change, and prints what the operator must know before they are changed. Nothing is changed
+    /// in between, so a retried dead letter that fails again at once keeps its new backoff.
+    async fn select<'k>(&self, kinds: &'k [Change]) -> anyhow::Result<(Vec<Step<'k>>, Vocabulary)> {
+        let mut steps = Vec::new();
+        for kind in kinds {
+            let unfinished = bulk::unfinished(self.admin, &self.identity(kind)).await?;
+            steps.push(Step { kind, ids: Vec::new(), unfinished });
+        }
+        if steps.iter().any(|step| step.unfinished.is_none()) {
+            announce::time_range(&self.events);
+        }
+        let (configured, policies) = (self.settings.configured(), sink_queues(self.settings));
+        let (mut endpoint_warning, mut warnings) = (None, Vec::new());
+        for step in &mut steps {
+            if let Some(action) = &step.unfinished {
+                let remaining = action_store(self.admin)?.remaining_events(action.no).await?;
+                step.ids = remaining.into_iter().map(|(id, _)| id).collect();
+                continue;
+            }
+            let selection =
+                bulk::select(self.store, &configured, &policies, step.kind, &self.filter, self.group())
+                    .await?;
+            (step.ids, endpoint_warning) = (selection.ids, endpoint_warning.or(selection.endpoint_warning));
+            warnings.extend(selection.warnings);
+        }
+        let ids: Vec<Uuid> = steps.iter().flat_map(|step| &step.ids).copied().collect();
+        let words = self.words(if ids.is_empty() { &self.filter.ids } else { &ids }).await?;
+        endpoint_warning.into_iter().for_each(out::warning);
+        warnings.iter().for_each(|warning| out::note(words.reword_warning(warning)));
+        for action in steps.iter().flat_map(|step| &step.unfinished) {
+            out::note(format_args!(
+                "This command resumes action {}, with the {}s that it selected at {}. To start over instead, first run `{}`.",
+                action.no,
+                words.noun(),
+                timestamp(action.at),
+                CommandLine::new("actions abort").operand(action.no)
+            ));
+        }
+        if let [kind] = kinds
+            && ids.is_empty()
+        {
+            self.suggest_retry(kind, words).await?;
+        }
+        Ok((steps, words))
+    }
+
+    /// Returns the words for these rows. JSON calls every row an event.
+    async fn words(&self, ids: &[Uuid]) -> anyhow::Result<Vocabulary> {
+        if self.args.format == Format::Json {
+            return Ok(Vocabulary::Event);
+        }
+        let kinds = QueueKinds::load(self.store, self.settings.configured()).await?;
+        Ok(kinds.words_for_ids(self.admin, ids, self.filter.queue.as_deref()).await?)
+    }
+
+    /// Points to `outbox retry` if a retry of only dead letters, or of only backoffs, has missed the other kind.
+    async fn suggest_retry(&self, kind: &Change, words: Vocabulary) -> anyhow::Result<()> {
+        let (other, state) = match kind {
+            _ if self.filter.phase.is_some() || self.args.format == Format::Json => return Ok(()),
+            Change::Retry => (Change::RetryNow, "in backoff"),
+            Change::RetryNow => (Change::Retry, "on the failed list"),
+            _ => return Ok(()),
+        };
+        let count = bulk::matching_ids(self.admin, &other, &self.filter, self.group()).await?.len() as u64;
+        if count > 0 {
+            let command = self.with_all(CommandLine::new("retry")).filter(&self.filter, self.group());
+            out::note(format_args!(
+                "{} {state} instead. To retry now, run `{command}`.",
+                counted_are(count, words.noun())
+            ));
+        }
+        Ok(())
+    }
+
+    /// Runs the steps in order, and adds their actions to `report`.
+    async fn run(&self, steps: Vec<Step<'_>>, report: &mut Report) -> Result<(), Failure> {
+        // One token serves all steps, so that a signal between two of them is not lost.
+        let (mut steps, mut token) = (steps.into_iter(), None);
+        for step in steps.by_ref() {
+            let name_done_step = |error: anyhow::Error| match report.actions.last() {
+                Some(done) => error.context(format!(
+                    "only the first step is done (action {}: {})",
+                    done.no,
+                    report.words.reword(&summary(done))
+                )),
+                None => error,
+            };
+            let runner = self.start(step, report.words).await.map_err(name_done_step)?;
+            let stop = token.take().map_or_else(signals::shutdown, Ok)?;
+            let action = run_until(self.admin, runner, token.insert(stop)).await.map_err(name_done_step)?;
+            let is_done = action.state == ActionState::Done;
+            report.actions.push(action);
+            if !is_done {
+                break;
+            }
+        }
+        if let Some(skipped) = steps.next() {
+            let waiting = counted_are(skipped.count(), report.words.noun());
+            report.problem =
+                Some(format!("{waiting} still in backoff: run this command again to finish both steps"));
+        }
+        Ok(())
+    }
+
+    /// Records the step's action, or takes over its unfinished one.
+    async fn start(&self, step: Step<'_>, words: Vocabulary) -> anyhow::Result<Runner> {
+        let Step { kind, ids, unfinished } = step;
+        if let Some(action) = unfinished {
+            let view = View::of(self.store, self.settings.configured()).await?;
+            let (plan, warnings) = bulk::plan_resume(self.admin, &view, &action).await?;
+            warnings.iter().for_each(|warning| out::note(words.reword_warning(warning)));
+            return Ok(Runner::start(self.admin, plan).await?.with_interval(bulk::interval(self.rate)));
+        }
+        let command = self.with_all(CommandLine::for_change(kind.kind())).filter(&self.filter, self.group());
+        let (filter, command) = (&command.options("to", kind.to()).recorded(), &self.identity(kind));
+        let options = BulkOptions { who: &bulk::operator_name(), filter, command, rate: self.rate };
+        Runner::start(self.admin, bulk::plan(kind, ids, 0, &options)).await
+    }
+
+    /// Events that a resumed cancel or discard has processed no longer match the filter, so any that do are new.
+    async fn note_new_matches(&self, kind: &Change, words: Vocabulary) -> Result<(), Failure> {
+        if !kind.is_cancel() && *kind != Change::Discard {
+            return Ok(());
+        }
+        let mut filter = self.filter.clone();
+        filter.states = vec![EventState::Waiting, EventState::Failed];
+        let new = bulk::matching_ids(self.admin, kind, &filter, self.group()).await?.len() as u64;
+        if new > 0 {
+            let new = words.count(new);
+            out::note(format_args!(
+                "The filter now also matches {new}. To change those too, run the command again."
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// Explains how a cancel treats running jobs, after it has left events in flight.
@@ -89,59 +313,15 @@ async fn note_running_jobs(store: &dyn Store, kind: &Change, filter: &EventFilte
     Ok(())
 }
 
-/// Resumes the unfinished action of an identical command.
-async fn resume(
-    settings: &ResolvedConfig,
-    store: &dyn Store,
-    action: &Action,
-    kind: &Change,
-    args: &ChangeArgs,
-    rate: Option<f64>,
-) -> Result<(), Failure> {
-    out::note(format_args!(
-        "This command resumes action {}, with the events that it selected at {}. To start over instead, first run `{}`.",
-        action.no,
-        timestamp(action.at),
-        CommandLine::new("actions abort").operand(action.no)
-    ));
-    if args.dry_run {
-        return print_dry_run(
-            args.format,
-            kind,
-            action.total.unwrap_or_default() - action.events - action.skipped,
-        );
-    }
-    let (admin, view) = (admin(store)?, View::of(store, settings.configured()).await?);
-    let (plan, warnings) = bulk::plan_resume(admin, &view, action).await?;
-    warnings.into_iter().for_each(out::note);
-    let action = run(admin, Runner::start(admin, plan).await?.with_interval(bulk::interval(rate))).await?;
-    // Events that these changes have processed no longer match the filter, so any that do are new.
-    if action.state == ActionState::Done && (kind.is_cancel() || *kind == Change::Discard) {
-        let mut filter = args.events.filter(vec![EventState::Waiting, EventState::Failed]);
-        filter.phase = args.phase;
-        let new = bulk::matching_ids(admin, kind, &filter, args.events.group.as_deref()).await?;
-        if !new.is_empty() {
-            let new = events(new.len() as u64);
-            out::note(format_args!(
-                "The filter now also matches {new}. To change those too, run the command again."
-            ));
-        }
-    }
-    store.close().await;
-    report(args.format, &action, 0, None)
-}
-
-pub(super) fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failure> {
+pub(super) fn print_dry_run(format: Format, proposal: &str, events: u64) -> Result<(), Failure> {
     match format {
         Format::Json => out::json(&json!({ "events": events })),
-        Format::Table => {
-            out::line(format_args!("Would {}", proposed_change(kind.kind(), events).to_lowercase()))
-        }
+        Format::Table => out::line(format_args!("Would {}", proposal.to_lowercase())),
     }
 }
 
 /// Fails if the change needs a confirmation, and the operator does not give it.
-pub(super) fn confirm(args: &ChangeArgs, kind: &Change, count: u64) -> Result<(), Failure> {
+pub(super) fn confirm(args: &ChangeArgs, proposal: &str, count: u64) -> Result<(), Failure> {
     if args.yes
         || count <= CONFIRMATION_THRESHOLD
         || !io::stdin().is_terminal()
@@ -149,12 +329,12 @@ pub(super) fn confirm(args: &ChangeArgs, kind: &Change, count: u64) -> Result<()
     {
         return Ok(());
     }
-    out::ask(format_args!("{}? [y/N] ", proposed_change(kind.kind(), count)));
+    out::ask(format_args!("{proposal}? [y/N] "));
     let mut result = String::new();
     io::stdin().lock().read_line(&mut result).map_err(anyhow::Error::from)?;
     match result.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(anyhow!("aborted: no events were changed").into()),
+        _ => Err(anyhow!("aborted: nothing was changed").into()),
     }
 }
 

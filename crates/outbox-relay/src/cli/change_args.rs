@@ -1,34 +1,54 @@
 //! Defines the options of the commands that change events and queues.
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Arg, ArgGroup, Args, Subcommand};
 use outbox_admin::actions::bulk;
-use outbox_admin::input::status;
+use outbox_admin::input::status::{self, Status};
 use outbox_store::Phase;
+use uuid::Uuid;
 
 use super::out::Format;
-use super::selection::{FILTER_HEADING, FilterArgs};
+use super::selection::{self, FILTER_HEADING, FilterArgs, QueueName};
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.
-const SELECTORS: [&str; 11] =
-    ["ids", "queue", "event_type", "key", "endpoint", "error", "group", "since", "until", "phase", "all"];
+const SELECTORS: [&str; 12] = [
+    "operands",
+    "ids",
+    "queue",
+    "event_type",
+    "key",
+    "endpoint",
+    "error",
+    "group",
+    "since",
+    "until",
+    "status",
+    "all",
+];
+
+/// The id of the group of [`SELECTORS`].
+pub(super) const SELECTOR_GROUP: &str = "which";
 
 /// Options of the commands that change events.
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true).multiple(true).args(SELECTORS)))]
+#[command(group(ArgGroup::new(SELECTOR_GROUP).required(true).multiple(true).args(SELECTORS)))]
 pub(super) struct ChangeArgs {
+    /// The same as --id
+    #[arg(value_name = "ID", value_parser = selection::id)]
+    operands: Vec<Uuid>,
+
     #[command(flatten)]
-    pub(super) events: FilterArgs,
+    events: FilterArgs,
 
-    /// Match unfinished events in this state: ready, delayed, retrying, snoozed or running
-    #[arg(long = "status", value_name = "STATE", value_parser = status::phase, help_heading = FILTER_HEADING)]
-    pub(super) phase: Option<Phase>,
+    /// Match this state: ready, delayed, retrying, snoozed or running
+    #[arg(long, value_name = "STATE", value_parser = unfinished_status, help_heading = FILTER_HEADING)]
+    pub(super) status: Option<Status>,
 
-    /// Select all events
-    #[arg(long, conflicts_with_all = &SELECTORS[..10], help_heading = FILTER_HEADING)]
+    /// Select all events and jobs
+    #[arg(long, conflicts_with_all = &SELECTORS[..SELECTORS.len() - 1], help_heading = FILTER_HEADING)]
     pub(super) all: bool,
 
-    /// Count the matching events without changing them
+    /// Count the matches without changing them
     #[arg(long)]
     pub(super) dry_run: bool,
 
@@ -39,6 +59,35 @@ pub(super) struct ChangeArgs {
     /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
+}
+
+impl ChangeArgs {
+    pub(super) fn filters(&self) -> FilterArgs {
+        let mut filters = self.events.clone();
+        filters.ids.extend(&self.operands);
+        filters
+    }
+
+    pub(super) fn phase(&self) -> Option<Phase> {
+        match self.status? {
+            Status::Phase(phase) => Some(phase),
+            Status::State(_) | Status::Cancelled => None,
+        }
+    }
+}
+
+fn unfinished_status(text: &str) -> Result<Status, &'static str> {
+    status::phase(text).map(Status::Phase)
+}
+
+/// Hides `--status` from a command that changes only finished events. Earlier releases offered it there.
+pub(super) fn hide_status(status: Arg) -> Arg {
+    status.hide(true)
+}
+
+/// Adapts `--status` to `outbox retry`.
+pub(super) fn retry_status(status: Arg) -> Arg {
+    status.value_parser(status::retryable).help("Match only this state: failed, retrying or snoozed")
 }
 
 #[derive(Debug, Args)]
@@ -116,11 +165,18 @@ pub(super) enum ActionsCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("operand", |operand| operand.required_unless_present("queue")))]
 pub(super) struct QueueArgs {
-    /// The queue's name
-    pub(super) queue: String,
+    #[command(flatten)]
+    queue: QueueName,
 
     /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
+}
+
+impl QueueArgs {
+    pub(super) fn queue(&self) -> &str {
+        self.queue.get().expect("clap requires the queue")
+    }
 }

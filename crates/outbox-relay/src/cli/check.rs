@@ -1,13 +1,11 @@
 //! `outbox check`: checks the configuration, database, queues and sinks.
 
-use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use outbox_admin::access::{result_or_lock, unless_blocked};
 use outbox_admin::check::{self, Finding};
 use outbox_admin::format::sentence;
 use outbox_admin::status::view::{View, with_timeout};
-use outbox_admin::wrap;
 use outbox_runtime::process::schema::require_current;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, SchemaState, Store};
@@ -57,13 +55,7 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
                 [state.to_owned(), finding.what.clone(), finding.detail.clone()]
             };
             let rows: Vec<[String; 3]> = findings.iter().map(row).collect();
-            // Scripts get one line per finding, so that they can search the output.
-            if !io::stdout().is_terminal() {
-                return out::table(["RESULT", "CHECK", "DETAILS"], &rows);
-            }
-            rows.iter()
-                .flat_map(|row| wrap::finding(row, wrap::terminal_width()))
-                .try_for_each(out::single_line)
+            out::table(["RESULT", "CHECK", "DETAILS"], &rows)
         }
     }
 }

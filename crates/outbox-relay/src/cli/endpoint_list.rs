@@ -32,7 +32,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: &EndpointsArgs) -> Res
         Format::Json => out::json(&list.as_json())?,
         Format::Table => {
             out::table(HEADINGS, &list.rows())?;
-            list.repair_notes().into_iter().for_each(out::note);
+            list.repair_notes().into_iter().for_each(out::single_line_note);
         }
     }
     list.warnings().chain(list.note()).for_each(out::note);

@@ -8,6 +8,7 @@ use anyhow::{Context, anyhow};
 use encoding_rs::{Encoding, UTF_8};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::input::filter::{state_label, state_name};
+use outbox_admin::queue_kinds::QueueKinds;
 use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent, UNIQUE_JOB_TYPE};
 use outbox_store::{EventFilter, EventState, StoredEvent, is_json};
 use tokio::time::timeout;
@@ -55,27 +56,31 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
 async fn report_duplicate(settings: &ResolvedConfig, id: Uuid) -> Result<(), Failure> {
     let command = |name: &str| CommandLine::new(name).option("id", id);
     let existing = timeout(LOOKUP_TIMEOUT, find(settings, id)).await.ok().and_then(Result::ok);
-    if let Some(Some(event)) = &existing
+    let (noun, deliver, be_delivered) = match existing {
+        Some(Some((_, true))) => ("job", "run", "run"),
+        _ => ("event", "deliver", "be delivered"),
+    };
+    if let Some(Some((event, _))) = &existing
         && event.state == EventState::Discarded
     {
         let (state, restore) = (state_label(event), command("failed restore"));
         let retry = if state == state_name(EventState::Discarded) {
-            format!(" and then `{}`", command("failed retry"))
+            format!(" and then `{}`", command("retry"))
         } else {
             String::new()
         };
         return Err(anyhow!(
-            "nothing was inserted: the {state} event {id} holds this idempotency key and will not be delivered. \
-             Use another --key, or run `{restore}`{retry} to deliver that event with its original payload"
+            "nothing was inserted: the {state} {noun} {id} holds this idempotency key and will not {be_delivered}. \
+             Use another --idempotency-key, or run `{restore}`{retry} to {deliver} that {noun} with its original payload"
         )
         .into());
     }
     out::note("already enqueued: nothing was inserted");
     match existing {
-        Some(Some(event)) if event.state == EventState::Failed => out::warning(format_args!(
-            "the dead letter {id} holds this idempotency key and will not be delivered. Use another --key, or run \
-             `{}` to deliver that event with its original payload",
-            command("failed retry")
+        Some(Some((event, _))) if event.state == EventState::Failed => out::warning(format_args!(
+            "the dead letter {id} holds this idempotency key and will not {be_delivered}. Use another \
+             --idempotency-key, or run `{}` to {deliver} that {noun} with its original payload",
+            command("retry")
         )),
         Some(_) => {}
         // A producer's role can insert events, but cannot read them.
@@ -88,12 +93,18 @@ async fn report_duplicate(settings: &ResolvedConfig, id: Uuid) -> Result<(), Fai
     Ok(())
 }
 
-async fn find(settings: &ResolvedConfig, id: Uuid) -> anyhow::Result<Option<StoredEvent>> {
+/// Returns the row with this id, and whether it is a job.
+async fn find(settings: &ResolvedConfig, id: Uuid) -> anyhow::Result<Option<(StoredEvent, bool)>> {
     let store = database::open_lazily(settings).await?;
     let admin = store.operate().context("this store does not support operator commands")?;
     let found = admin.find(&EventFilter::ids(vec![id]), 1, 1).await;
+    // The kind only selects the wording, so a role that cannot read the policies still gets the event.
+    let kinds = QueueKinds::load(&*store, settings.configured()).await;
     store.close().await;
-    Ok(found?.events.pop())
+    Ok(found?.events.pop().map(|event| {
+        let is_job = kinds.is_ok_and(|kinds| kinds.is_job(&event.queue, &event.aggregate_type));
+        (event, is_job)
+    }))
 }
 
 fn warn_about_likely_mistakes(settings: &ResolvedConfig, args: &EnqueueArgs) {
@@ -136,7 +147,7 @@ fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {
     if let Some(max_retries) = args.max_retries {
         event = event.max_retries(max_retries);
     }
-    if let Some(key) = args.key {
+    if let Some(key) = args.idempotency_key {
         event = event.idempotency_key(key);
     }
     if let Some(key) = args.unique {

@@ -7,14 +7,17 @@ use outbox_admin::actions::queues::{job_queues, require_known_queue};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::copies::{self, Copies};
 use outbox_admin::format::{counted, number, timestamp};
-use outbox_admin::input::filter::state_label;
+use outbox_admin::input::filter::{own_key, state_label};
+use outbox_admin::queue_kinds::QueueKinds;
 use outbox_admin::status::list;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
+use outbox_admin::vocabulary::Vocabulary;
 use outbox_admin::why::event_output;
 use outbox_admin::why::explain::EventDetails;
 use outbox_admin::why::job_details::hide_markers;
-use outbox_store::{EventState, Payload, Store, StoredEvent};
+use outbox_store::{EventState, Payload, Phase, Store, StoredEvent};
 use serde::Serialize;
+use time::OffsetDateTime;
 
 use super::args::{ListArgs, ShowArgs};
 use super::change::note_truncated;
@@ -28,31 +31,35 @@ use crate::config::ResolvedConfig;
 /// Runs `outbox list`.
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    announce::search(&args.events);
-    let mut filter = args.events.filter(Vec::new());
+    let events = args.search.filters();
+    announce::search(&events);
+    let mut filter = events.filter(Vec::new());
     (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
     let admin = admin(&*store)?;
-    let found = unless_locked(admin, async {
-        let group = args.events.group.as_deref();
+    let (found, kinds) = unless_locked(admin, async {
+        let group = events.group.as_deref();
         let mut found = list::find(admin, &filter, &args.states, group, args.limit).await?;
         if found.events.is_empty() {
-            warn_about_unknown_names(&*store, settings, &args.events).await;
+            warn_about_unknown_names(&*store, settings, &events).await;
         }
         for queue in job_queues(&*store).await? {
             found.events.iter_mut().filter(|event| event.queue == queue.name).for_each(hide_markers);
         }
-        Ok(found)
+        Ok((found, QueueKinds::load(&*store, settings.configured()).await?))
     })
     .await?;
     store.close().await;
+    let is_job = |event: &StoredEvent| kinds.is_job(&event.queue, &event.aggregate_type);
+    let words = match found.events.is_empty() {
+        true => kinds.words_for_queue(filter.queue.as_deref()),
+        false => Vocabulary::new(found.events.iter().all(is_job)),
+    };
     match args.format {
         Format::Json => out::json(&found.events)?,
         Format::Table => {
-            let rows: Vec<[String; 8]> = found.events.iter().map(row).collect();
-            out::table(
-                ["ID", "TIME", "STATE", "QUEUE", "KEY", "TYPE", "FAILED ATTEMPTS", "LAST ERROR OR RECEIPT"],
-                &rows,
-            )?;
+            let rows: Vec<[String; 8]> = found.events.iter().map(|event| row(event, is_job(event))).collect();
+            let last = if words == Vocabulary::Job { "ERROR OR RESULT" } else { "ERROR OR RECEIPT" };
+            out::table(["ID", "TIME", "STATE", "QUEUE", "KEY", "TYPE", "FAILURES", last], &rows)?;
         }
     }
     if found.is_complete {
@@ -60,9 +67,9 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     }
     if found.events.len() < args.limit as usize {
         let window = number(SEARCH_WINDOW.into());
-        out::note(format_args!(
+        out::note(words.reword(&format!(
             "Searched only the latest {window} events of each queue. Use --since and --until to search older events."
-        ));
+        )));
     } else {
         note_truncated(found.events.len(), None);
     }
@@ -84,7 +91,8 @@ pub(super) async fn warn_about_unknown_names(
     }
 }
 
-fn row(event: &StoredEvent) -> [String; 8] {
+fn row(event: &StoredEvent, is_job: bool) -> [String; 8] {
+    let phase = event.phase(OffsetDateTime::now_utc()).filter(|_| is_job);
     let note = match event.state {
         EventState::Delivered | EventState::Discarded => &event.receipt,
         _ => &event.last_error,
@@ -92,9 +100,9 @@ fn row(event: &StoredEvent) -> [String; 8] {
     [
         event.id.to_string(),
         timestamp(event.at()),
-        state_label(event).to_owned(),
+        Vocabulary::new(is_job).reword(phase.map_or(state_label(event), Phase::name)),
         event.queue.clone(),
-        event.key(),
+        own_key(event).unwrap_or_else(|| "-".to_owned()),
         event.event_type.clone().unwrap_or_else(|| "-".to_owned()),
         event.retry_count.to_string(),
         note.clone().unwrap_or_default(),
@@ -107,9 +115,11 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
     let Some(details) = EventDetails::of(admin(&*store)?, &view, args.id).await? else {
-        return Err(
-            anyhow!("event {} not found: it was never committed, or it has been deleted", args.id).into()
-        );
+        return Err(anyhow!(
+            "job or event {} not found: it was never committed, or it has been deleted",
+            args.id
+        )
+        .into());
     };
     let copies = Copies::of(&*store, &view, &details.history).await?;
     store.close().await;
@@ -136,8 +146,8 @@ struct ShownEvent {
 
 fn print(found: &EventDetails, copies: &Copies, view: &View, with_payload: bool) -> Result<(), Failure> {
     let (history, why) = (&found.history, found.why(view));
-    out::single_line(&why.title)?;
-    out::single_line(&why.text)?;
+    out::paragraph(0, &why.title)?;
+    out::paragraph(0, &why.text)?;
     let this_command = CommandLine::new("show").operand(history.event.id).to_string();
     if let Some(command) = why.command.as_ref().filter(|command| **command != this_command) {
         out::line(format_args!("  {command}"))?;

@@ -4,7 +4,10 @@ use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::input::filter::resolve_key;
+use outbox_admin::queue_kinds::QueueKinds;
 use outbox_admin::status::groups::{self, Group};
+use outbox_admin::vocabulary::Vocabulary;
+use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store};
 
 use super::args::FailedCommand;
@@ -19,8 +22,10 @@ use crate::config::ResolvedConfig;
 /// Runs `outbox failed`.
 pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {
     match command {
-        FailedCommand::List { events, limit, format } => list(settings, &events, limit, format).await,
-        FailedCommand::Groups { events, format } => groups(settings, &events, format).await,
+        FailedCommand::List { search, limit, format } => {
+            list(settings, &search.filters(), limit, format).await
+        }
+        FailedCommand::Groups { search, format } => groups(settings, &search.filters(), format).await,
         FailedCommand::Retry(args) => change(settings, Change::Retry, &args, None).await,
         FailedCommand::Discard(args) => change(settings, Change::Discard, &args, None).await,
         FailedCommand::Restore(args) => change(settings, Change::Restore, &args, None).await,
@@ -48,10 +53,7 @@ async fn list(
         Format::Json => out::json(&events)?,
         Format::Table => {
             let rows: Vec<[String; 8]> = events.iter().map(row).collect();
-            out::table(
-                ["ID", "SEQ", "QUEUE", "KEY", "EVENT TYPE", "FAILED ATTEMPTS", "FAILED AT", "ERROR"],
-                &rows,
-            )?;
+            out::table(["ID", "SEQ", "QUEUE", "KEY", "TYPE", "FAILURES", "FAILED AT", "ERROR"], &rows)?;
         }
     }
     if all > events.len() as u64 {
@@ -86,7 +88,10 @@ fn row(event: &FailedEvent) -> [String; 8] {
         event.id.to_string(),
         event.seq.to_string(),
         event.queue.clone(),
-        format!("{}/{}", event.aggregate_type, event.aggregate_id),
+        match event.aggregate_type.as_str() {
+            KEYLESS_JOB_TYPE => "-".to_owned(),
+            kind => format!("{kind}/{}", event.aggregate_id),
+        },
         event.event_type.clone().unwrap_or_else(|| "-".to_owned()),
         event.retry_count.to_string(),
         timestamp(event.failed_at),
@@ -100,28 +105,43 @@ async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) 
     announce::search(events);
     let filter = events.filter(Vec::new());
     let admin = admin(&*store)?;
-    let (groups, is_complete) = unless_locked(admin, async {
+    let ((groups, is_complete), kinds) = unless_locked(admin, async {
         let found = groups::groups(admin, &filter, events.group.as_deref()).await?;
         if found.0.is_empty() {
             warn_about_unknown_names(&*store, settings, events).await;
         }
-        Ok(found)
+        Ok((found, QueueKinds::load(&*store, settings.configured()).await?))
     })
     .await?;
     store.close().await;
+    let mut members = groups.iter().flat_map(|group| &group.events);
+    let words = match groups.is_empty() {
+        true => kinds.words_for_queue(filter.queue.as_deref()),
+        false => Vocabulary::new(members.all(|event| kinds.is_job(&event.queue, &event.aggregate_type))),
+    };
     if !is_complete {
-        out::note("There are too many failed events to group them all. Filter with --queue or --since.");
+        out::note(
+            words.reword(
+                "There are too many failed events to group them all. Filter with --queue or --since.",
+            ),
+        );
     }
     match format {
         Format::Json => out::json(&groups),
         Format::Table => {
             let rows: Vec<[String; 7]> = groups.iter().map(|group| group_row(group, &filter)).collect();
-            out::table(["EVENTS", "QUEUE", "EVENT TYPE", "ERROR", "FIRST", "LAST", "RETRY COMMAND"], &rows)
+            out::table(
+                [&words.heading("EVENTS"), "QUEUE", "TYPE", "ERROR", "FIRST", "LAST", "RETRY COMMAND"],
+                &rows,
+            )
         }
     }
 }
 
 fn group_row(group: &Group, within: &EventFilter) -> [String; 7] {
+    // The row shows the type and the error, so the command is kept short without them.
+    let mut filter = within.clone();
+    filter.queue = group.filter(within).queue;
     [
         number(group.count),
         group.queue.clone(),
@@ -129,6 +149,6 @@ fn group_row(group: &Group, within: &EventFilter) -> [String; 7] {
         group.error.clone(),
         timestamp(group.first),
         timestamp(group.last),
-        CommandLine::new("failed retry").filter(&group.filter(within), Some(&group.group_id)).to_string(),
+        CommandLine::new("failed retry").filter(&filter, Some(&group.group_id)).to_string(),
     ]
 }

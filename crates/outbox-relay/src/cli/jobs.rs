@@ -40,16 +40,16 @@ pub(super) async fn jobs(
         return out::json(&queues.iter().map(|queue| queue_json(&view, queue)).collect::<Vec<_>>());
     }
     if queues.is_empty() {
-        return out::line(format_args!(
-            "There are no job queues. To create one, run `{}`.",
-            work_command("QUEUE")
-        ));
+        return out::paragraph(
+            0,
+            format_args!("There are no job queues. To create one, run `{}`.", work_command("QUEUE")),
+        );
     }
     for queue in queues {
         print_queue(&view, queue)?;
         out::line("")?;
     }
-    out::line(COUNTS_NOTE)
+    out::paragraph(0, COUNTS_NOTE)
 }
 
 async fn load(settings: &ResolvedConfig) -> Result<View, Failure> {
@@ -69,23 +69,26 @@ fn unknown_queue(view: &View, name: &str) -> anyhow::Error {
 }
 
 fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> Result<(), Failure> {
-    out::table(headings.map(str::to_uppercase).each_ref().map(String::as_str), rows)
+    out::table(headings.map(str::to_uppercase), rows)
 }
 
 fn print_queue(view: &View, queue: &JobQueueView) -> Result<(), Failure> {
     let name = &queue.stats.queue;
     let stats = view.queue(name).cloned().unwrap_or_default();
-    out::single_line(format_args!(
-        "Queue {name:?}{}: {}, {} running, {} waiting, {} failed",
-        if stats.paused { " (paused)" } else { "" },
-        counted(queue.workers.len() as u64, "worker"),
-        number(queue.stats.running),
-        number(stats.pending),
-        number(stats.failed)
-    ))?;
-    out::single_line(format_args!("Policy: {}", job_tables::policy(queue)))?;
+    out::paragraph(
+        0,
+        format_args!(
+            "Queue {name:?}{}: {}, {} running, {} waiting, {} failed",
+            if stats.paused { " (paused)" } else { "" },
+            counted(queue.workers.len() as u64, "worker"),
+            number(queue.stats.running),
+            number(stats.pending),
+            number(stats.failed)
+        ),
+    )?;
+    out::paragraph(0, format_args!("Policy: {}", job_tables::policy(queue)))?;
     if let Some(keys) = job_tables::limited_keys(queue) {
-        out::single_line(format_args!("Keys at their limit: {keys}"))?;
+        out::paragraph(0, format_args!("Keys at their limit: {keys}"))?;
     }
     if let Some(waits) = job_tables::waits(queue) {
         out::line(format_args!("Wait for a worker: {waits}"))?;

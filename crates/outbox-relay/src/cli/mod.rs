@@ -19,6 +19,7 @@ mod enqueue;
 mod events;
 mod failed;
 mod failure;
+mod help;
 mod init;
 mod jobs;
 mod migrate;
@@ -117,7 +118,7 @@ fn report(log: LogFormat, failure: &Failure) -> ExitCode {
     };
     for line in lines {
         match log {
-            LogFormat::Human => out::note(format_args!("error: {line}")),
+            LogFormat::Human => out::error(line),
             LogFormat::Json => tracing::error!("{line}"),
         }
     }
@@ -132,6 +133,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Completions { shell } => return shell::completions(shell),
         Command::Man => return shell::man(),
+        Command::Commands => return shell::list_commands(),
         Command::Engine => return engine::engine().await,
         Command::Init(args) => return init::init(&args, cli.config.as_deref(), &cli.set),
         _ => {}
@@ -156,16 +158,19 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Migrate(command) => migrate::migrate(&settings, command).await,
         Command::Enqueue(args) => enqueue::enqueue(&settings, args).await,
         Command::Check { format } => check::check(&settings, format).await,
-        Command::Status { format, watch } => status::status(&settings, format, watch).await,
-        Command::Why { what, format } => why::why(&settings, what, format).await,
+        Command::Status { queue, format, watch } => {
+            status::status(&settings, queue.get(), format, watch).await
+        }
+        Command::Why { what, queue, format } => why::why(&settings, what, queue, format).await,
         Command::Relays { format } => relays::relays(&settings, format).await,
         Command::Workers { format } => jobs::workers(&settings, format).await,
-        Command::Jobs { queue, format } => jobs::jobs(&settings, queue.as_deref(), format).await,
+        Command::Jobs { queue, format } => jobs::jobs(&settings, queue.get(), format).await,
         Command::Schedules(args) => schedules::schedules(&settings, &args).await,
         Command::Endpoints(args) => endpoint_list::list(&settings, &args).await,
         Command::List(args) => events::list(&settings, args).await,
         Command::Show(args) => events::show(&settings, args).await,
         Command::Replay(args) => replay::replay(&settings, &args).await,
+        Command::Retry(args) => change::retry(&settings, &args).await,
         Command::RetryNow(args) => change::change(&settings, Change::RetryNow, &args, None).await,
         Command::Cancel(args) => {
             let kind = if args.running { Change::CancelRunning } else { Change::Cancel };
@@ -190,6 +195,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         | Command::Config(_)
         | Command::Completions { .. }
         | Command::Man
+        | Command::Commands
         | Command::Engine => Ok(()),
     }
 }
@@ -203,7 +209,7 @@ fn validate(loaded: &mut LoadedConfig, log: LogFormat) -> Result<ResolvedConfig,
     let settings = loaded.resolve()?;
     for warning in &loaded.warnings {
         match log {
-            LogFormat::Human => out::note(format_args!("warning: {warning}")),
+            LogFormat::Human => out::warning(warning),
             LogFormat::Json => tracing::warn!("{warning}"),
         }
     }

@@ -1,12 +1,13 @@
 //! Prints command output. Results go to standard output, and notes and prompts go to standard error. Control
-//! characters are always escaped.
+//! characters are always escaped. Tables, paragraphs and notes fit [`wrap::line_width`].
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::terminal::{escape, escape_json, escape_multiline};
+use outbox_admin::{table, wrap};
 use outbox_runtime::process::output::Output;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -34,6 +35,13 @@ pub(super) fn single_line(text: impl Display) -> Result<(), Failure> {
     line(escape(&text.to_string()))
 }
 
+/// Prints prose with this indent, on as many lines as it needs. Control characters are escaped.
+pub(super) fn paragraph(indent: usize, text: impl Display) -> Result<(), Failure> {
+    wrap::paragraph(&" ".repeat(indent), &text.to_string(), indent, wrap::line_width())
+        .iter()
+        .try_for_each(line)
+}
+
 /// Moves the cursor to the first line and clears the screen.
 pub(super) fn clear_screen() -> Result<(), Failure> {
     write("\x1b[H\x1b[2J")
@@ -56,14 +64,24 @@ pub(super) fn init(format: LogFormat) {
     std::mem::take(&mut *EARLY_WARNINGS.lock()).into_iter().for_each(warning);
 }
 
-/// Prints one line to standard error.
+/// Prints prose to standard error.
 pub(super) fn note(text: impl Display) {
-    log("INFO", "", text);
+    log("INFO", "", text, true);
 }
 
-/// Prints one line to standard error, marked as a warning.
+/// Prints exactly one line to standard error, such as a command to paste.
+pub(super) fn single_line_note(text: impl Display) {
+    log("INFO", "", text, false);
+}
+
+/// Prints a warning to standard error. It is wrapped only on a terminal, because a log needs one line per entry.
 pub(super) fn warning(text: impl Display) {
-    log("WARN", "warning: ", text);
+    log("WARN", "warning: ", text, io::stderr().is_terminal());
+}
+
+/// Prints an error as [`warning`] does.
+pub(super) fn error(text: impl Display) {
+    log("ERROR", "error: ", text, io::stderr().is_terminal());
 }
 
 /// Saves a warning about an argument, for [`init`] to print.
@@ -73,13 +91,15 @@ pub(super) fn warning_after_parsing(text: String) {
 
 /// Bypasses the log filter, because `RUST_LOG` must not hide a command's notes. Write errors are
 /// ignored, because there is nowhere to report them.
-fn log(level: &str, prefix: &str, text: impl Display) {
+fn log(level: &str, prefix: &str, text: impl Display, is_wrapped: bool) {
     let message = text.to_string();
     let line = if LOG_FORMAT.get() == Some(&LogFormat::Json) {
         let now = timestamp(OffsetDateTime::now_utc());
         let entry =
             json!({ "timestamp": now, "level": level, "message": message, "target": "outbox_relay::cli" });
         escape_json(&entry.to_string()).into_owned()
+    } else if is_wrapped {
+        wrap::paragraph(prefix, &message, prefix.len(), wrap::line_width()).join("\n")
     } else {
         format!("{prefix}{}", escape(&message))
     };
@@ -106,19 +126,10 @@ pub(super) fn json(value: &impl serde::Serialize) -> Result<(), Failure> {
     line(escape_json(&serde_json::to_string(value).map_err(anyhow::Error::from)?))
 }
 
-/// Prints a table in which each column is as wide as its longest cell.
-pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> Result<(), Failure> {
-    let mut widths = headings.map(|heading| heading.chars().count());
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(escape(cell).chars().count());
-        }
-    }
-    line(render(&widths, &headings))?;
-    rows.iter().try_for_each(|row| line(render(&widths, row)))
-}
-
-fn render<S: AsRef<str>>(widths: &[usize], cells: &[S]) -> String {
-    let padded = widths.iter().zip(cells).map(|(&width, cell)| format!("{:width$}", escape(cell.as_ref())));
-    padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+/// Prints a table.
+pub(super) fn table<const N: usize>(
+    headings: [impl AsRef<str>; N],
+    rows: &[[String; N]],
+) -> Result<(), Failure> {
+    table::lines(headings.each_ref().map(AsRef::as_ref), rows, wrap::line_width()).iter().try_for_each(line)
 }

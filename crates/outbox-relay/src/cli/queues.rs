@@ -1,8 +1,9 @@
 //! `outbox pause`, `resume` and `forget`: the commands that change whole queues.
 
+use outbox_admin::access::unless_blocked;
 use outbox_admin::actions::bulk;
 use outbox_admin::actions::queues::{self, Forgotten};
-use outbox_admin::format::events;
+use outbox_admin::queue_kinds::QueueKinds;
 use serde_json::json;
 
 use super::change_args::QueueArgs;
@@ -17,7 +18,7 @@ pub(super) async fn set_paused(
     args: &QueueArgs,
     paused: bool,
 ) -> Result<(), Failure> {
-    let (store, queue) = (database::migrated(settings).await?, args.queue.as_str());
+    let (store, queue) = (database::migrated(settings).await?, args.queue());
     announce::database(settings);
     let (configured, who) = (settings.configured(), bulk::operator_name());
     let action = queues::set_paused(&*store, &configured, queue, paused, &who).await?;
@@ -32,8 +33,10 @@ pub(super) async fn set_paused(
 
 /// Runs `outbox forget`.
 pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Result<(), Failure> {
-    let (store, queue) = (database::migrated(settings).await?, args.queue.as_str());
+    let (store, queue) = (database::migrated(settings).await?, args.queue());
     announce::database(settings);
+    let kinds = unless_blocked(&*store, QueueKinds::load(&*store, settings.configured())).await?;
+    let words = kinds.words_for_queue(Some(queue));
     let Forgotten { deleted, is_in_use } =
         queues::forget(&*store, settings.configured(), queue, &bulk::operator_name()).await?;
     store.close().await;
@@ -46,10 +49,10 @@ pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Resul
         return out::json(&json!({ "queue": queue, "deleted_events": deleted }));
     }
     if deleted > 0 {
-        out::note(format_args!(
-            "Deleted {} that had been delivered, discarded or cancelled.",
-            events(deleted)
-        ));
+        let deleted = words.count(deleted);
+        out::note(
+            words.reword(&format!("Deleted {deleted} that had been delivered, discarded or cancelled.")),
+        );
     }
     out::single_line(format_args!("{queue} removed"))
 }

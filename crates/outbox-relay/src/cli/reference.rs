@@ -13,9 +13,10 @@ fn the_cli_reference_is_up_to_date() {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
     // Read the shared options from `retry-now`, because that command has all of them and no others.
+    // The values of `--status` differ between commands, so it is not shared.
     let retry_now = root.find_subcommand("retry-now").expect("`retry-now` is a subcommand");
     let (filters, changes): (Vec<&Arg>, Vec<&Arg>) = local_arguments(retry_now)
-        .filter(|arg| arg.get_id() != "format")
+        .filter(|arg| !["format", "status"].contains(&arg.get_id().as_str()))
         .partition(|arg| arg.get_help_heading().is_some() && arg.get_id() != "all");
     let globals: Vec<&Arg> = root.get_arguments().filter(|arg| arg.is_global_set()).collect();
     let shared = [("[filters](#filters)", &filters[..]), ("[change options](#change-options)", &changes[..])];
@@ -28,7 +29,7 @@ fn the_cli_reference_is_up_to_date() {
 }
 
 fn local_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_arguments().filter(|arg| !arg.is_global_set() && arg.get_id() != "help")
+    command.get_arguments().filter(|arg| !arg.is_global_set() && !arg.is_hide_set() && arg.get_id() != "help")
 }
 
 /// Returns the Markdown blocks for every runnable command below `parent`. `shared` lists the groups of shared

@@ -1,7 +1,8 @@
-//! `outbox relays`: lists the relays and the status of their sinks.
+//! `outbox relays`: lists the relay and worker processes, and the status of their sinks.
 
 use outbox_admin::access::{admin, unless_blocked};
 use outbox_admin::format::{duration, number, timestamp};
+use outbox_admin::vocabulary::Vocabulary;
 use outbox_runtime::status::WORKERS_SINK;
 use outbox_runtime::status::{RelayState, RelayView};
 use serde_json::json;
@@ -20,8 +21,14 @@ pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<
     match format {
         Format::Json => out::json(&relays.iter().map(as_json).collect::<Vec<_>>()),
         Format::Table => {
-            let rows: Vec<[String; 7]> = relays.iter().map(row).collect();
-            out::table(["RELAY", "STATE", "VERSION", "STARTED", "DELIVERED", "QUEUES", "SINKS"], &rows)
+            let rows: Vec<[String; 8]> = relays.iter().map(row).collect();
+            let words =
+                Vocabulary::new(!relays.is_empty() && relays.iter().all(|relay| relay.report.is_worker));
+            let finished = words.heading("DELIVERED");
+            out::table(
+                ["PROCESS", "KIND", "STATE", "VERSION", "STARTED", &finished, "QUEUES", "SINKS"],
+                &rows,
+            )
         }
     }
 }
@@ -38,7 +45,7 @@ fn as_json(relay: &RelayView) -> serde_json::Value {
     })
 }
 
-fn row(relay: &RelayView) -> [String; 7] {
+fn row(relay: &RelayView) -> [String; 8] {
     let report = &relay.report;
     let state = match relay.state() {
         RelayState::Unresponsive | RelayState::Stopped => {
@@ -50,9 +57,11 @@ fn row(relay: &RelayView) -> [String; 7] {
         Some(error) => format!("{name} (unavailable: {error})"),
         None => name.clone(),
     });
-    let workers = report.queues.values().any(|queue| queue.jobs.is_some()).then(|| WORKERS_SINK.to_owned());
+    let serves_workers = !report.is_worker && report.queues.values().any(|queue| queue.jobs.is_some());
+    let workers = serves_workers.then(|| WORKERS_SINK.to_owned());
     [
         relay.heartbeat.relay.clone(),
+        if report.is_worker { "worker" } else { "relay" }.to_owned(),
         state,
         relay.heartbeat.version.clone().unwrap_or_else(|| "unknown (older release)".to_owned()),
         timestamp(relay.heartbeat.started_at),

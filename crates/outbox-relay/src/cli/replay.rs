@@ -7,16 +7,17 @@ use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::backfill::Backfill;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::endpoints;
-use outbox_admin::actions::outcome::finishing_command;
+use outbox_admin::actions::outcome::{finishing_command, proposed_change};
 use outbox_admin::actions::runner::Runner;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events, number};
+use outbox_admin::vocabulary::Vocabulary;
 use outbox_routing::{EndpointRoute, FanOutSettings};
 use outbox_sinks::Message;
-use outbox_store::{Change, Event, EventFilter, Published, QueuePolicy, Store};
+use outbox_store::{Change, ChangeKind, Event, EventFilter, Published, QueuePolicy, Store};
 use time::OffsetDateTime;
 
-use super::action_run::{report, run};
+use super::action_run::{Report, run};
 use super::change::{change, confirm, print_dry_run, sink_queues};
 use super::change_args::ReplayArgs;
 use super::failure::Failure;
@@ -34,7 +35,7 @@ struct Scope<'a> {
 
 /// Runs `outbox replay`.
 pub(super) async fn replay(settings: &ResolvedConfig, args: &ReplayArgs) -> Result<(), Failure> {
-    let filter = &args.change.events;
+    let filter = args.change.filters();
     let scope = filter.queue.as_deref().zip(filter.endpoint.as_deref());
     match scope.and_then(|(queue, endpoint)| Some(Scope { queue, fan_out: settings.fan_out(queue)?, endpoint })) {
         Some(_) if args.new_ids => Err(anyhow!(
@@ -51,16 +52,17 @@ pub(super) async fn replay(settings: &ResolvedConfig, args: &ReplayArgs) -> Resu
 async fn backfill(settings: &ResolvedConfig, scope: &Scope<'_>, args: &ReplayArgs) -> Result<(), Failure> {
     let (store, ReplayArgs { change: args, rate, .. }) = (database::migrated(settings).await?, args);
     announce::database(settings);
-    announce::time_range(&args.events);
-    let (admin, mut filter, group) =
-        (admin(&*store)?, args.events.filter(Vec::new()), args.events.group.as_deref());
-    filter.phase = args.phase;
+    let events = args.filters();
+    announce::time_range(&events);
+    let (admin, mut filter, group) = (admin(&*store)?, events.filter(Vec::new()), events.group.as_deref());
+    filter.phase = args.phase();
     let backfill = unless_locked(admin, select(settings, &store, scope, &filter, group)).await?;
+    let proposal = proposed_change(ChangeKind::Replay, backfill.missing());
     if args.dry_run {
         store.close().await;
-        return print_dry_run(args.format, &Change::Replay, backfill.missing());
+        return print_dry_run(args.format, &proposal, backfill.missing());
     }
-    confirm(args, &Change::Replay, backfill.missing())?;
+    confirm(args, &proposal, backfill.missing())?;
     let recorded = CommandLine::new("replay").filter(&filter, group).recorded();
     // No other replay has this text, so none can take the action for its own.
     let command = format!("backfill {recorded}");
@@ -70,7 +72,7 @@ async fn backfill(settings: &ResolvedConfig, scope: &Scope<'_>, args: &ReplayArg
     store.close().await;
     let is_unfinished = Some(action.events + action.skipped) < action.total;
     let fix = is_unfinished.then(|| format!("to finish it, run `{}`", finishing_command(&action)));
-    report(args.format, &action, 0, fix)
+    Report { problem: fix, ..Report::of(action, Vocabulary::Event) }.print(args.format)
 }
 
 /// Finds the endpoint's missing deliveries, and prints what the operator must know before they are created.

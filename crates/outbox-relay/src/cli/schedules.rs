@@ -9,7 +9,7 @@ use outbox_admin::status::schedule_list::SCHEDULE_HEADINGS;
 use outbox_admin::status::schedule_list::{Listed, rows};
 use outbox_admin::status::schedule_runs::{RunView, recent_runs};
 use outbox_runtime::schedule::{ScheduleSummary, Snapshot, schedule_store};
-use outbox_runtime::status::{RelayView, ScheduleView};
+use outbox_runtime::status::{RelayView, ScheduleState, ScheduleView};
 use outbox_store::Store;
 use serde_json::json;
 use time::OffsetDateTime;
@@ -39,7 +39,7 @@ pub(super) struct SchedulesArgs {
     #[arg(long, value_name = "TIME", value_parser = rfc3339)]
     after: Option<OffsetDateTime>,
 
-    /// Also list the schedules that are not in this configuration, such as those of Rust workers
+    /// Also list removed schedules. With --format json, also list the schedules that are not in this configuration
     #[arg(long)]
     all: bool,
 
@@ -162,10 +162,13 @@ async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs
         let relays = RelayView::all(admin(store)?).await?;
         Ok(ScheduleView::all(&configured, &relays, &Snapshot::read(schedule_store(store)?).await?))
     };
-    let (mut shown, hidden): (Vec<_>, Vec<_>) = unless_blocked(store, read)
-        .await?
-        .into_iter()
-        .partition(|view| args.all || configured.contains_key(&view.name));
+    let mut shown = unless_blocked(store, read).await?;
+    shown.retain(|view| match args.format {
+        _ if args.all => true,
+        Format::Table => view.state != ScheduleState::Removed,
+        // Programs written for earlier releases expect only the configured schedules.
+        Format::Json => configured.contains_key(&view.name),
+    });
     for view in &mut shown {
         let Some(own) = configured.get(&view.name).filter(|own| !own.agrees_with(&view.definition)) else {
             continue;
@@ -187,17 +190,14 @@ async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs
         Format::Json => {
             out::json(&with_ticks.map(|(view, next)| Listed::of(view, next)).collect::<Vec<_>>())?;
         }
-        Format::Table if shown.is_empty() => out::line(
-            "No schedule is configured. To add one, write a [schedules.NAME] table with `cron` and `queue`.",
+        Format::Table if shown.is_empty() => out::paragraph(
+            0,
+            "There are no schedules. Declare one in a worker, or write a [schedules.NAME] table with `cron` and `queue`.",
         )?,
         Format::Table => {
-            let headings = SCHEDULE_HEADINGS.map(str::to_uppercase);
             let rows: Vec<_> = with_ticks.flat_map(|(view, next)| rows(view, &next)).collect();
-            out::table(headings.each_ref().map(String::as_str), &rows)?;
+            out::table(SCHEDULE_HEADINGS.map(str::to_uppercase), &rows)?;
         }
-    }
-    if args.format == Format::Table && hidden.iter().any(ScheduleView::is_in_use) {
-        out::note("Other processes have more schedules. To list them, add --all.");
     }
     Ok(())
 }

@@ -24,10 +24,48 @@ pub(super) fn queue_or_id(text: &str) -> Result<String, Infallible> {
     Ok(if id(text).is_ok() { text.trim() } else { text }.to_owned())
 }
 
+/// A queue that can be given either as an operand or with `--queue`.
+#[derive(Debug, Args)]
+pub(super) struct QueueName {
+    /// The queue's name
+    #[arg(value_name = "QUEUE")]
+    operand: Option<String>,
+
+    /// The same as QUEUE
+    #[arg(long, value_name = "NAME", conflicts_with = "operand")]
+    queue: Option<String>,
+}
+
+impl QueueName {
+    pub(super) fn get(&self) -> Option<&str> {
+        self.operand.as_deref().or(self.queue.as_deref())
+    }
+}
+
+/// The filters of a command that lists events.
+#[derive(Debug, Args)]
+pub(super) struct SearchArgs {
+    /// The same as --queue
+    #[arg(value_name = "QUEUE", conflicts_with = "queue")]
+    operand: Option<String>,
+
+    #[command(flatten)]
+    events: FilterArgs,
+}
+
+impl SearchArgs {
+    pub(super) fn filters(&self) -> FilterArgs {
+        FilterArgs {
+            queue: self.operand.clone().or_else(|| self.events.queue.clone()),
+            ..self.events.clone()
+        }
+    }
+}
+
 /// Options that select events. An event must match all of them.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct FilterArgs {
-    /// Match this event id (repeatable)
+    /// Match this event or job id (repeatable)
     #[arg(long = "id", value_name = "ID", value_parser = id, help_heading = FILTER_HEADING)]
     pub(super) ids: Vec<Uuid>,
 
@@ -35,7 +73,7 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "NAME", help_heading = FILTER_HEADING)]
     pub(super) queue: Option<String>,
 
-    /// Match this event type
+    /// Match this event or job type
     #[arg(long = "type", value_name = "TYPE", help_heading = FILTER_HEADING)]
     pub(super) event_type: Option<String>,
 

@@ -1,4 +1,4 @@
-//! `outbox completions` and `outbox man`: generate shell completions and the manual page.
+//! `outbox completions`, `man` and `commands`: generate shell completions, the manual page and the list of commands.
 
 use std::io::{self, Write};
 
@@ -7,6 +7,12 @@ use clap_complete::Shell;
 
 use super::args::Cli;
 use super::failure::Failure;
+use super::{help, out};
+
+/// Runs `outbox commands`.
+pub(super) fn list_commands() -> Result<(), Failure> {
+    out::line(help::all_commands(&Cli::command()).trim_end())
+}
 
 /// Runs `outbox completions`.
 pub(super) fn completions(shell: Shell) -> Result<(), Failure> {
@@ -18,7 +24,7 @@ pub(super) fn completions(shell: Shell) -> Result<(), Failure> {
 /// Prints a single manual page that covers every command.
 pub(super) fn man() -> Result<(), Failure> {
     let mut page = Vec::new();
-    let mut command = Cli::command().disable_help_subcommand(true);
+    let mut command = help::customize(Cli::command()).disable_help_subcommand(true);
     command.build();
     let rendered = clap_mangen::Man::new(command.clone()).render(&mut page);
     rendered.and_then(|()| commands(&command, &mut page)).map_err(anyhow::Error::from)?;

@@ -16,7 +16,7 @@ pub(super) fn config(loaded: &LoadedConfig, format: Format) -> Result<(), Failur
         }
     }
     for warning in &loaded.warnings {
-        out::note(format_args!("warning: {warning}"));
+        out::warning(warning);
     }
     Ok(())
 }

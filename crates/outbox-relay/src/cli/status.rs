@@ -3,10 +3,13 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::format::timestamp;
-use outbox_admin::queue_list::{as_json, headings, row};
+use outbox_admin::queue_list::{as_json, headings, is_unused_default, row};
 use outbox_admin::status::job_tables::COUNTS_NOTE;
 use outbox_admin::status::view::View;
+use outbox_admin::vocabulary::Vocabulary;
 use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::endpoint::status_notes;
 use outbox_admin::why::rules::reasons;
@@ -23,11 +26,19 @@ use crate::config::ResolvedConfig;
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs `outbox status`.
-pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: bool) -> Result<(), Failure> {
+pub(super) async fn status(
+    settings: &ResolvedConfig,
+    only: Option<&str>,
+    format: Format,
+    watch: bool,
+) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
+    if let Some(queue) = only {
+        unless_locked(admin(&*store)?, require_known_queue(&*store, &settings.configured(), queue)).await?;
+    }
     loop {
         match load(settings, &*store).await {
-            Ok(view) => show(&view, format, watch)?,
+            Ok(view) => show(&view, only, format, watch)?,
             // Keep watching, because an outage is when the status matters most.
             Err(error) if watch => {
                 out::note(format_args!(
@@ -52,9 +63,11 @@ async fn load(settings: &ResolvedConfig, store: &dyn Store) -> anyhow::Result<Vi
     Ok(view)
 }
 
-fn show(view: &View, format: Format, watch: bool) -> Result<(), Failure> {
-    let found = reasons(view);
-    let queues = view.queues.iter().map(|stats| (stats, QueueState::of(view, &found, stats)));
+fn show(view: &View, only: Option<&str>, format: Format, watch: bool) -> Result<(), Failure> {
+    let mut found = reasons(view);
+    found.retain(|reason| only.is_none_or(|queue| view.affects(reason, queue)));
+    let selected = view.queues.iter().filter(|stats| only.is_none_or(|queue| queue == stats.queue));
+    let queues = selected.map(|stats| (stats, QueueState::of(view, &found, stats)));
     if watch && io::stdout().is_terminal() {
         out::clear_screen()?;
         out::line(timestamp(view.now))?;
@@ -67,13 +80,17 @@ fn show(view: &View, format: Format, watch: bool) -> Result<(), Failure> {
             out::json(&queues.map(|(stats, state)| as_json(view, stats, state)).collect::<Vec<_>>())
         }
         Format::Table => {
-            out::table(
-                headings(view),
-                &queues.map(|(stats, state)| row(view, stats, state)).collect::<Vec<_>>(),
-            )?;
+            let shown =
+                queues.filter(|(stats, state)| only.is_some() || !is_unused_default(view, stats, *state));
+            let (names, rows): (Vec<_>, Vec<_>) =
+                shown.map(|(stats, state)| (stats.queue.as_str(), row(view, stats, state))).unzip();
+            out::table(headings(view, &names), &rows)?;
             status_notes(&found).for_each(out::note);
-            if !view.jobs.is_empty() {
-                out::note(format_args!("DELIVERED: {COUNTS_NOTE}"));
+            if names.iter().any(|name| view.jobs.contains_key(*name)) {
+                out::note(format_args!(
+                    "{}: {COUNTS_NOTE}",
+                    Vocabulary::of(view, &names).heading("DELIVERED")
+                ));
             }
             Ok(())
         }

@@ -23,12 +23,17 @@ use crate::config::ResolvedConfig;
 pub(super) async fn why(
     settings: &ResolvedConfig,
     what: Option<String>,
+    queue: Option<String>,
     format: Format,
 ) -> Result<(), Failure> {
     let store = database::for_diagnosis(settings).await?;
     let (view, found) = diagnose(&*store, settings).await?;
-    let subject = match what.as_deref() {
-        Some(what) if !view.is_locked => subject(&*store, settings, &view, what).await?,
+    let subject = match (what.as_deref(), queue.as_deref()) {
+        (Some(what), _) if !view.is_locked => subject(&*store, settings, &view, what).await?,
+        (_, Some(queue)) if !view.is_locked => {
+            require_known_queue(&*store, &settings.configured(), queue).await?;
+            Subject::Queues(Some(queue))
+        }
         _ => Subject::Queues(None),
     };
     store.close().await;
@@ -56,7 +61,8 @@ async fn subject<'a>(
 ) -> Result<Subject<'a>, Failure> {
     if let Ok(id) = Uuid::parse_str(what.trim()) {
         let details = EventDetails::of(admin(store)?, view, id).await?;
-        let missing = || anyhow!("event {id} not found: it was never committed, or it has been deleted");
+        let missing =
+            || anyhow!("job or event {id} not found: it was never committed, or it has been deleted");
         return Ok(Subject::Event(details.ok_or_else(missing)?));
     }
     // A queue name or key may itself begin or end with a space, so try the exact text first.
@@ -89,12 +95,16 @@ fn print_event(view: &View, details: &EventDetails, is_key: bool, format: Format
         return out::json(&value);
     }
     if is_key {
-        out::single_line(format_args!(
-            "Key {} in queue {:?}, event {}:",
-            event.key(),
-            event.queue,
-            event.id
-        ))?;
+        out::paragraph(
+            0,
+            format_args!(
+                "Key {} in queue {:?}, {} {}:",
+                event.key(),
+                event.queue,
+                view.noun(&event.queue),
+                event.id
+            ),
+        )?;
     }
     print(&explanation.title, &explanation.text, explanation.command.as_deref())
 }
@@ -113,7 +123,7 @@ fn print_reasons(
     match Verdict::of(view, &found, only) {
         Verdict::Problems { .. } => Ok(()),
         Verdict::Healthy if !found.is_empty() => out::line("No other delivery problems found."),
-        verdict => out::single_line(verdict.headline()),
+        verdict => out::paragraph(0, verdict.headline()),
     }
 }
 
@@ -122,8 +132,8 @@ fn print_reason(reason: &Reason) -> Result<(), Failure> {
 }
 
 fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> {
-    out::single_line(title)?;
-    out::single_line(format_args!("  {text}"))?;
+    out::paragraph(0, title)?;
+    out::paragraph(2, text)?;
     command.map_or(Ok(()), |command| out::single_line(format_args!("  $ {command}")))
 }
 

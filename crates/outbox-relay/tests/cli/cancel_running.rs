@@ -26,7 +26,7 @@ fn only_the_flag_cancels_a_running_job() {
     assert!(refused.code == 1 && refused.stderr.contains("add --running"), "{refused:?}");
     assert_eq!(sandbox.column(&id, "status"), "PROCESSING");
 
-    assert_eq!(sandbox.run(&["cancel", "--running", "--id", &id]).success(), "Cancelled 1 event\n");
+    assert_eq!(sandbox.run(&["cancel", "--running", "--id", &id]).success(), "Cancelled 1 job\n");
     worker.wait_for_output("stopped");
     worker.wait_for_output("next");
     assert_eq!(sandbox.column(&id, "status || ' ' || receipt || ' ' || retry_count"), "FAILED cancelled 0");

@@ -1,4 +1,4 @@
-//! Tests `outbox enqueue --key` when an event that will not be delivered holds the key.
+//! Tests `outbox enqueue --idempotency-key` when an event that will not be delivered holds the key.
 
 use crate::sandbox::{Outcome, Sandbox};
 

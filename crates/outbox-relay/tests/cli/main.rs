@@ -22,6 +22,7 @@ mod logs;
 #[cfg(feature = "http")]
 mod misconfigured;
 mod operate;
+mod retry;
 mod running;
 mod sandbox;
 mod schedules;
@@ -32,5 +33,7 @@ mod sweeps;
 mod traces;
 mod typed_input;
 mod undo;
+mod vocabulary;
+mod width;
 mod work;
 mod worker_api;

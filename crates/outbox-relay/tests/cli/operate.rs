@@ -20,13 +20,20 @@ fn with_a_failed_event() -> Sandbox {
 const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 
 #[test]
-fn help_lists_commands_and_examples() {
+fn help_groups_the_commands_and_leaves_out_the_rare_ones() {
     let sandbox = Sandbox::new();
     let help = sandbox.run(&["--help"]).success();
-    for command in [
-        "dev", "run", "migrate", "enqueue", "check", "status", "sweep", "failed", "pause", "resume", "config",
-    ] {
-        assert!(help.contains(&format!("\n  {command} ")), "{command} is missing in:\n{help}");
+    let places = ["Set up:", "  init ", "Run:", "  work ", "Inspect:", "  why ", "Repair:", "  retry "]
+        .map(|start| help.find(&format!("\n{start}")).expect(start));
+    assert!(places.is_sorted() && help.lines().next().unwrap().contains("jobs"), "{help}");
+    let all = sandbox.run(&["commands"]).success();
+    let elsewhere = [
+        all,
+        sandbox.run(&["man"]).success().replace('\\', ""),
+        sandbox.run(&["completions", "bash"]).success(),
+    ];
+    for rare in ["sweep", "forget", "advance-seq"] {
+        assert!(!help.contains(rare) && elsewhere.iter().all(|text| text.contains(rare)), "{rare}");
     }
     assert!(sandbox.run(&["enqueue", "--help"]).success().contains("Examples:"));
     assert!(sandbox.run(&["--version"]).success().starts_with(concat!(

@@ -153,7 +153,7 @@ fn dev_prints_generated_and_manually_enqueued_events() {
     let refused = dev.wait_for_output("was rejected");
     let repaired = dev.wait_for_output("retrying");
     let id = refused.split_whitespace().nth(1).unwrap();
-    assert!(repaired.ends_with(&format!("outbox failed retry --id {id}")), "{repaired}");
+    assert!(repaired.ends_with(&format!("outbox retry {id}")), "{repaired}");
     assert!(dev.wait_for_output(id).starts_with("delivered"));
 
     let file = export.split("sqlite://").nth(1).unwrap().to_owned();

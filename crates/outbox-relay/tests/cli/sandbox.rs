@@ -13,6 +13,9 @@ use tempfile::TempDir;
 /// How long a test waits for output or a condition before failing.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// A line width at which nothing is wrapped, so that tests can search the output for phrases.
+const UNWRAPPED: &str = "100000";
+
 /// A temporary working directory, isolated from the caller's `OUTBOX_*` and `OTEL_*` variables.
 pub(crate) struct Sandbox {
     pub(crate) directory: TempDir,
@@ -94,7 +97,7 @@ impl Sandbox {
         for key in ours {
             command.env_remove(key);
         }
-        command.env_remove("RUST_LOG").env_remove("DATABASE_URL");
+        command.env_remove("RUST_LOG").env_remove("DATABASE_URL").env("COLUMNS", UNWRAPPED);
         command.current_dir(self.directory.path()).args(arguments);
         command
     }
@@ -120,7 +123,7 @@ impl Sandbox {
     pub(crate) fn paste(&self, line: &str) -> Outcome {
         let directory = std::path::Path::new(env!("CARGO_BIN_EXE_outbox")).parent().unwrap();
         let mut shell = Command::new("/bin/sh");
-        shell.env_clear().env("PATH", directory).current_dir(self.directory.path());
+        shell.env_clear().env("PATH", directory).env("COLUMNS", UNWRAPPED).current_dir(self.directory.path());
         outcome(&shell.args(["-c", line]).stdin(Stdio::null()).output().unwrap())
     }
 
@@ -212,7 +215,7 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-fn outcome(output: &Output) -> Outcome {
+pub(crate) fn outcome(output: &Output) -> Outcome {
     Outcome {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8(output.stdout.clone()).unwrap(),

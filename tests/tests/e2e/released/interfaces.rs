@@ -44,11 +44,18 @@ fn commands_keep_their_flags() -> Result<()> {
         }
         // In the help text, a flag is either first on its line or follows its short form, as in `-h, --help`.
         let defines_flag = |line: &str| line.split_whitespace().take(2).any(|word| word == flag);
-        if !helps[command].lines().any(defines_flag) {
+        if !helps[command].lines().any(defines_flag) && !accepts_hidden_flag(command, flag)? {
             broken.push(line);
         }
     }
     nothing_broken(&broken)
+}
+
+fn accepts_hidden_flag(command: &str, flag: &str) -> Result<bool> {
+    // The flag may take the first `--help` as its value.
+    let words: Vec<&str> = command.split(' ').skip(1).chain([flag, "--help", "--help"]).collect();
+    let output = outbox(&words)?;
+    Ok(output.contains("Global options:") || output.starts_with("error: a value is required"))
 }
 
 /// Returns whether a line of `settings.txt` is about a sink that the default test run does not build.

@@ -57,7 +57,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     ended?;
     produced?;
     repaired.unwrap_or(Ok(()))?;
-    out::note(demo.exit_message());
+    out::single_line_note(demo.exit_message());
     Ok(())
 }
 

@@ -28,9 +28,7 @@ pub(super) async fn repair(
         sleep(RETRY_DELAY).await;
         // The count is 0 if the user has already retried the event from a second terminal.
         if store.retry_failed(&Selection::Ids(std::mem::take(dead))).await? > 0 {
-            out::line(format_args!(
-                "retrying  now that the receiver is fixed: outbox failed retry --id {id}"
-            ))?;
+            out::line(format_args!("retrying  now that the receiver is fixed: outbox retry {id}"))?;
         }
     }
     Ok(())
