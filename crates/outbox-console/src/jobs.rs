@@ -47,19 +47,10 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
         schedules => view.survey.schedules.iter().map(|schedule| without_last_run(schedule_list::row(schedule, schedule.next_ticks(1).pop()))).collect::<Vec<_>>(),
         schedule_headings => without_last_run(SCHEDULE_HEADINGS),
         worker_headings => WORKER_HEADINGS,
-        type_headings => TYPE_HEADINGS.map(type_heading),
+        type_headings => TYPE_HEADINGS,
         counts_note => COUNTS_NOTE,
     };
     Ok(console.page("jobs.html", "jobs", &CommandLine::new("jobs"), &banner, failed, values))
-}
-
-/// Replaces the protocol's terms, which the command line shares with its JSON keys.
-fn type_heading(heading: &str) -> &str {
-    match heading {
-        "Acks" => "Completed",
-        "Nacks" => "Errors",
-        other => other,
-    }
 }
 
 /// The page is too narrow for every column. The schedule's own page has this one.

@@ -30,7 +30,6 @@ mod settings;
 mod state;
 mod throttle;
 mod traffic;
-mod vocabulary;
 
 use std::sync::Arc;
 
@@ -39,6 +38,7 @@ use axum::http::header;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use outbox_admin::vocabulary;
 use outbox_runtime::http_server::{self, Limits};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
