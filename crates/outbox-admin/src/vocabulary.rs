@@ -7,8 +7,9 @@ use crate::format::counted;
 use crate::status::view::View;
 
 /// The phrases that differ for jobs. They are replaced in this order, so longer phrases come first.
-const JOB_PHRASES: [(&str, &str); 12] = [
+const JOB_PHRASES: [(&str, &str); 13] = [
     ("be delivered", "run"),
+    ("delivery problems", "problems"),
     ("for delivery", "to run"),
     ("Delivered", "Completed"),
     ("delivered", "completed"),

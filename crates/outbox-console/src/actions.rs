@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::confirm::{ChangeRequest, Params, bad_request, has_shown, params, question};
+use super::fields::url;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
@@ -64,7 +65,7 @@ async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, 
 async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> Result<Response, PageError> {
     let queue = params.get("queue").map(String::as_str).unwrap_or_default();
     queues::set_paused(&*console.store, &console.configured, queue, paused, &console.operator()).await?;
-    Ok(console.redirect("/audit"))
+    Ok(console.redirect(&url("/queue", &[("name", queue.to_owned())])))
 }
 
 fn action_number(params: &Params) -> Result<i64, PageError> {

@@ -2,10 +2,9 @@
 
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{counted, duration, events};
+use outbox_admin::format::{duration, events};
 use outbox_admin::status::view::View;
-use outbox_admin::why::code::ReasonCode;
-use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
+use outbox_admin::why::reason::Reason;
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::verdict::{QueueState, Verdict};
 use outbox_runtime::status::{MINUTES, WORKERS_SINK};
@@ -13,6 +12,7 @@ use outbox_store::QueueStats;
 use serde::Serialize;
 
 use super::charts::{spark, throughput};
+use super::diagnosis::Diagnosis;
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
 use super::traffic::Traffic;
@@ -20,27 +20,18 @@ use super::vocabulary::{Vocabulary, used_queues};
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
-    let (active, rest): (Vec<_>, Vec<_>) = reasons(&view).into_iter().partition(Reason::is_delay);
-    let queues: Vec<QueueRow> = used_queues(&view).map(|queue| QueueRow::of(&view, &active, queue)).collect();
+    let reasons = reasons(&view);
+    let diagnosis = Diagnosis::of(&view, &reasons, None);
+    let queues: Vec<QueueRow> =
+        used_queues(&view).map(|queue| QueueRow::of(&view, &reasons, queue)).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let banner = banner(&view, &active, &queues);
-    let merged = merge_repeated(&active);
-    let reasons: Vec<ReasonRow<'_>> = merged.iter().map(|reason| ReasonRow::of(&view, reason)).collect();
-    let sections: Vec<Value> =
-        [false, true].into_iter().filter_map(|jobs| section(&view, &queues, jobs)).collect();
-    let values = context! { reasons, rest, sections };
+    let banner = banner(&view, &diagnosis, &queues);
+    let values = context! { problems => diagnosis.problems(&view), notes => diagnosis.notes(&view), queues };
     Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
 }
 
-/// Returns the table and the chart of either the job queues or the others. Returns `None` if there are none.
-fn section(view: &View, queues: &[QueueRow], are_jobs: bool) -> Option<Value> {
-    let queues: Vec<&QueueRow> = queues.iter().filter(|queue| queue.has_jobs == are_jobs).collect();
-    let chart = Traffic::of(view, queues.iter().map(|queue| queue.name.as_str())).chart(are_jobs);
-    (!queues.is_empty()).then(|| context! { queues, chart, are_jobs })
-}
-
-fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
-    if active.is_empty()
+fn banner(view: &View, diagnosis: &Diagnosis, queues: &[QueueRow]) -> Banner {
+    if !matches!(diagnosis.verdict, Verdict::Problems { .. })
         && view.relays.is_empty()
         && view.jobs.is_empty()
         && view.queues.iter().all(|queue| queue.last_seq == 0)
@@ -52,103 +43,19 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         );
     }
     let words = Vocabulary::of_all(view);
-    let failed: u64 = queues.iter().map(|queue| queue.failed).sum();
-    let verdict = Verdict::of(view, active, None);
-    if let Verdict::NoRelay(_) = verdict {
-        let failures = if failed > 0 { format!("{} failed. ", events(failed)) } else { String::new() };
-        let text = format!("{failures}Start a relay with: {}", CommandLine::new("run"));
-        return Banner::new("warn", verdict.headline(), text);
-    }
-    if active.is_empty() && failed > 0 {
-        let words =
-            Vocabulary::of(view, queues.iter().filter(|queue| queue.failed > 0).map(|queue| &queue.name));
-        let title = format!("{} failed. No other problems found.", words.count(failed));
-        return Banner::new(
-            "warn",
-            title,
-            words.reword("Review the errors, then retry or discard the events."),
-        );
-    }
-    if active.is_empty() {
-        let oldest = view.queues.iter().filter_map(|queue| queue.oldest_pending_age).max();
-        let waits = oldest.map_or_else(
-            || "No events are due.".to_owned(),
-            |age| format!("The oldest waiting event is {} old.", duration(age)),
-        );
-        let total = |jobs| queues.iter().filter(|queue| queue.has_jobs == jobs).map(|queue| queue.out).sum();
-        let (delivered, completed) = (events(total(false)), Vocabulary::Job.count(total(true)));
-        let finished = match words {
-            Vocabulary::Job => format!("Completed {completed}"),
-            Vocabulary::Event if view.jobs.is_empty() => format!("Delivered {delivered}"),
-            Vocabulary::Event => format!("Delivered {delivered} and completed {completed}"),
-        };
-        let text = format!("{finished} in the last hour. {}", words.reword(&waits));
-        return Banner::new("ok", verdict.headline(), text);
-    }
-    let healthy: Vec<&str> =
-        queues.iter().filter(|queue| queue.state == "flow").map(|queue| queue.name.as_str()).collect();
-    let others = match healthy.as_slice() {
-        [] => String::new(),
-        [one] => format!(" No delays were found in queue {one}."),
-        [first @ .., last] => {
-            format!(" No delays were found in queues {} and {last}.", first.join(", "))
-        }
+    let oldest = view.queues.iter().filter_map(|queue| queue.oldest_pending_age).max();
+    let waits = oldest.map_or_else(
+        || "No events are due.".to_owned(),
+        |age| format!("The oldest waiting event is {} old.", duration(age)),
+    );
+    let total = |jobs| queues.iter().filter(|queue| queue.has_jobs == jobs).map(|queue| queue.out).sum();
+    let (delivered, completed) = (events(total(false)), Vocabulary::Job.count(total(true)));
+    let finished = match words {
+        Vocabulary::Job => format!("Completed {completed}"),
+        Vocabulary::Event if view.jobs.is_empty() => format!("Delivered {delivered}"),
+        Vocabulary::Event => format!("Delivered {delivered} and completed {completed}"),
     };
-    Banner::new(
-        if matches!(verdict, Verdict::Problems { severity: Severity::Stopped, .. }) { "bad" } else { "warn" },
-        verdict.headline(),
-        format!("See below for causes and fixes.{others}"),
-    )
-}
-
-/// A problem as the template shows it, with an optional button that fixes it.
-#[derive(Serialize)]
-struct ReasonRow<'r> {
-    icon: &'static str,
-    cls: &'static str,
-    word: &'static str,
-    title: &'r str,
-    text: &'r str,
-    command: Option<&'r str>,
-    button: Option<String>,
-    fields: Vec<(&'static str, String)>,
-}
-
-impl<'r> ReasonRow<'r> {
-    fn of(view: &View, reason: &'r Reason) -> Self {
-        let (icon, cls, word) = match (reason.severity, reason.code) {
-            (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
-            (Severity::Notice, _) | (_, ReasonCode::BlockedKey | ReasonCode::Paused) => {
-                ("wait", "warn", "Waiting")
-            }
-            _ => ("warn", "warn", "Needs attention"),
-        };
-        let (button, fields) = match &reason.remedy {
-            Some(Remedy::Resume { queue }) => {
-                (format!("Resume {queue}"), vec![("what", "resume".to_owned()), ("queue", queue.clone())])
-            }
-            Some(Remedy::Move { queue, to, events: count }) => {
-                let fields = [("what", "move"), ("queue", queue), ("to", to)];
-                let fields = fields.map(|(name, value)| (name, value.to_owned()));
-                (format!("Move {} to {to}", counted(*count, view.noun(to))), fields.to_vec())
-            }
-            Some(Remedy::Retry { id }) => {
-                ("Retry".to_owned(), vec![("what", "retry".to_owned()), ("id", id.to_string())])
-            }
-            None => (String::new(), Vec::new()),
-        };
-        let button = (!button.is_empty()).then_some(button);
-        Self {
-            icon,
-            cls,
-            word,
-            title: &reason.title,
-            text: &reason.text,
-            command: reason.command.as_deref(),
-            button,
-            fields,
-        }
-    }
+    diagnosis.banner(words, format!("{finished} in the last hour. {}", words.reword(&waits)))
 }
 
 /// A row of the queue table.
@@ -170,15 +77,14 @@ struct QueueRow {
     failed: u64,
     #[serde(skip)]
     out: u64,
-    #[serde(skip)]
     has_jobs: bool,
 }
 
 impl QueueRow {
-    fn of(view: &View, active: &[Reason], stats: &QueueStats) -> Self {
+    fn of(view: &View, reasons: &[Reason], stats: &QueueStats) -> Self {
         let name = stats.queue.as_str();
         let has_jobs = view.jobs.contains_key(name);
-        let Traffic { finished: out, dead_letters: failed, waiting, ages, .. } = Traffic::of(view, [name]);
+        let Traffic { finished: out, dead_letters: failed, waiting, ages, .. } = Traffic::of(view, name);
         let mut into = [0; MINUTES];
         // Relays do not count enqueued events, so calculate the count as delivered + failed + growth of the
         // backlog.
@@ -190,7 +96,7 @@ impl QueueRow {
             true => Some(WORKERS_SINK),
             false => view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink),
         };
-        let (state, means, note, cls) = flow(QueueState::of(view, active, stats));
+        let (state, means, note, cls) = flow(QueueState::of(view, reasons, stats));
         let age_class =
             if stats.oldest_pending_age.is_some_and(|age| age.as_secs() > 60) { "warn" } else { "" };
         Self {
@@ -231,7 +137,7 @@ fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'stati
         QueueState::Paused => ("paused", "delivery paused to", "paused", "warn"),
         QueueState::NoWorker => ("nobody", "is waiting for", "no worker is running", "warn"),
         QueueState::NoRelay => ("nobody", "is served by", "no relay serves this queue", "warn"),
-        QueueState::Limited => ("blocked", "delivers within its limits to", "waiting for its limit", "warn"),
+        QueueState::Limited => ("flow", "delivers within its limits to", "waiting for its limit", ""),
         QueueState::SinkUnavailable
         | QueueState::Locked
         | QueueState::DatabaseError

@@ -8,6 +8,7 @@ mod audit;
 mod auth;
 mod charts;
 mod confirm;
+mod diagnosis;
 mod done;
 mod endpoints;
 mod event;
@@ -20,6 +21,8 @@ mod json;
 mod login;
 mod payload_search;
 mod phases;
+mod policy;
+mod queue;
 mod relays;
 mod render;
 mod request;
@@ -75,6 +78,7 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/failures", get(failures::page))
         .route("/relays", get(relays::page))
         .route("/jobs", get(jobs::page))
+        .route("/queue", get(queue::page))
         .route("/schedule", get(schedule::page))
         .route("/endpoints", get(endpoints::page))
         .route("/events", get(search::page))

@@ -6,6 +6,7 @@ use outbox_store::{AdminStore, Phase, PhaseCount, StoreError};
 use serde::Serialize;
 
 use super::fields::url;
+use super::vocabulary::Vocabulary;
 
 /// The number of rows that are scanned for a count, and at first for the list that it links to.
 pub(super) const LISTING_WINDOW: u32 = 5_000;
@@ -21,7 +22,7 @@ pub(super) struct StatusLink {
 }
 
 impl StatusLink {
-    pub(super) fn new(queue: &str, label: &str, status: &'static str) -> Self {
+    fn new(queue: &str, label: &str, status: &'static str) -> Self {
         let mut fields = vec![("queue", queue.to_owned()), ("status", status.to_owned())];
         fields.retain(|(_, value)| !value.is_empty());
         Self { label: label.to_owned(), status, href: url("/events", &fields), count: None }
@@ -49,4 +50,25 @@ pub(super) async fn links(
     let failed = StatusLink::new(queue, "Failed", "failed")
         .with_count(stats.failed.min(window), stats.failed >= window);
     Ok(admin.phase_counts(queue, LISTING_WINDOW).await?.into_iter().map(link).chain([failed]).collect())
+}
+
+/// Returns the links that switch between the states of the selected queue, or of all queues.
+pub(super) async fn tabs(
+    admin: &dyn AdminStore,
+    view: &View,
+    queue: &str,
+    words: Vocabulary,
+) -> Result<Vec<StatusLink>, StoreError> {
+    let link = |label: &str, status| StatusLink::new(queue, label, status);
+    let mut tabs = vec![link("All", "")];
+    // Counting every queue would slow down the default page.
+    if view.queue(queue).is_some() {
+        tabs.extend(links(admin, view, queue).await?);
+    } else {
+        let phases = Phase::ALL.into_iter().filter(|phase| *phase != Phase::Running || !view.jobs.is_empty());
+        tabs.extend(phases.map(|phase| link(&capitalized(phase.name()), phase.name())));
+        tabs.push(link("Failed", "failed"));
+    }
+    tabs.push(link(&words.reword("Delivered"), "delivered"));
+    Ok(tabs)
 }

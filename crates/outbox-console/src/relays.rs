@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use minijinja::context;
+use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, latency};
 use outbox_admin::status::view::View;
@@ -16,16 +16,22 @@ use super::vocabulary::Vocabulary;
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
-    let relays: Vec<RelayRow> = view
-        .relays
-        .iter()
-        .filter(|relay| !relay.is_finished_worker())
-        .map(|relay| RelayRow::of(&view, relay))
-        .collect();
-    let sinks: Vec<SinkRow> = view.relays.iter().filter(|relay| relay.is_alive()).flat_map(sinks).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { relays, sinks, has_jobs => !view.jobs.is_empty(), has_events => Vocabulary::of_all(&view) == Vocabulary::Event };
+    let values = context! { processes => tables(&view, None) };
     Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &banner(&view), failed, values))
+}
+
+/// Returns the values for `processes.html`: the relays and the sink of one queue, or all processes and sinks.
+pub(super) fn tables(view: &View, only: Option<&str>) -> Value {
+    let listed = || view.relays.iter().filter(|relay| only.is_none_or(|queue| relay.serves(queue)));
+    let relays = listed().filter(|relay| !relay.is_finished_worker());
+    let sinks = listed().filter(|relay| relay.is_alive()).flat_map(|relay| sinks(relay, only));
+    context! {
+        relays => relays.map(|relay| RelayRow::of(view, relay, only)).collect::<Vec<_>>(),
+        sinks => sinks.collect::<Vec<_>>(),
+        has_jobs => only.is_none() && !view.jobs.is_empty(),
+        has_events => Vocabulary::of(view, only) == Vocabulary::Event,
+    }
 }
 
 fn banner(view: &View) -> Banner {
@@ -83,15 +89,15 @@ struct RelayRow {
 }
 
 impl RelayRow {
-    fn of(view: &View, relay: &RelayView) -> Self {
+    fn of(view: &View, relay: &RelayView, only: Option<&str>) -> Self {
         let (icon, cls) = match relay.state() {
             RelayState::Running => ("ok", "ok"),
             RelayState::Stopped => ("wait", "mid"),
             _ => ("warn", "warn"),
         };
         let finished = |jobs| {
-            let queues = relay.report.queues.values().filter(|queue| queue.jobs.is_some() == jobs);
-            queues.map(|queue| queue.delivered).sum()
+            let queues = relay.report.queues.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
+            queues.filter(|(_, queue)| queue.jobs.is_some() == jobs).map(|(_, queue)| queue.delivered).sum()
         };
         Self {
             icon,
@@ -125,13 +131,15 @@ struct SinkRow {
     p99: String,
 }
 
-fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
+fn sinks(relay: &RelayView, only: Option<&str>) -> impl Iterator<Item = SinkRow> {
     let within = |seconds: Option<f64>| {
         seconds
             .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
             .map_or_else(|| "–".to_owned(), latency)
     };
-    relay.report.sinks.iter().map(move |(name, sink)| SinkRow {
+    let is_listed =
+        move |name: &str| only.is_none_or(|queue| relay.sink_of(queue).is_some_and(|(own, _)| own == name));
+    relay.report.sinks.iter().filter(move |(name, _)| is_listed(name)).map(move |(name, sink)| SinkRow {
         icon: if sink.error.is_some() { "bad" } else { "ok" },
         cls: if sink.error.is_some() { "bad" } else { "ok" },
         name: name.clone(),

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::Response;
-use minijinja::{Value, context};
+use minijinja::context;
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{capitalized, counted, events, number, timestamp};
+use outbox_admin::format::{counted, events, number, timestamp};
 use outbox_admin::input::filter::{own_key, state_name};
 use outbox_admin::status::groups;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::fields::{Fields, JobFields, invalid_value, status_name, url};
 use super::payload_search::{self, MAX_PAYLOAD_MIB, MAX_SEARCHED_EVENTS, Progress};
-use super::phases::{self, LISTING_WINDOW, StatusLink};
+use super::phases::{self, LISTING_WINDOW};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use super::rows::{MAX_PREVIEWED_BYTES, Row};
@@ -255,11 +255,10 @@ async fn list(
         has_keys => found.events.iter().any(|event| own_key(event).is_some()),
         shows_payloads,
         bulk => search.bulk_actions(words),
-        of_queue => filter.queue.as_ref().and_then(|name| view.queue(name)).map(pause_button),
         fields,
         job_fields => (filter.is_for_jobs() || !view.jobs.is_empty()).then_some(job_fields),
         names => view.queues.iter().map(|queue| queue.queue.as_str()).collect::<Vec<_>>(),
-        tabs => tabs(console, view, &fields.queue, words).await?,
+        tabs => phases::tabs(console.admin()?, view, &fields.queue, words).await?,
         status => status_name(filter).unwrap_or_default(),
         states => status_choices(view, filter, words),
         here => "/events",
@@ -296,37 +295,6 @@ fn is_type_name(search: &Search, found: &FoundEvents) -> bool {
         && filter.before.is_none()
         && !found.events.is_empty()
         && found.events.iter().all(|event| event.event_type == filter.text)
-}
-
-fn pause_button(queue: &QueueStats) -> Value {
-    let (what, label) = if queue.paused { ("resume", "Resume") } else { ("pause", "Pause") };
-    let name = &queue.queue;
-    context! {
-        label => format!("{label} {name}"),
-        command => CommandLine::new(what).operand(name),
-        fields => [("what", what), ("queue", name.as_str())],
-    }
-}
-
-/// Returns the links that switch between the states of the selected queue, or of all queues.
-async fn tabs(
-    console: &ConsoleRequest,
-    view: &View,
-    queue: &str,
-    words: Vocabulary,
-) -> Result<Vec<StatusLink>, PageError> {
-    let link = |label: &str, status| StatusLink::new(queue, label, status);
-    let mut tabs = vec![link("All", "")];
-    // Counting every queue would slow down the default page.
-    if view.queue(queue).is_some() {
-        tabs.extend(phases::links(console.admin()?, view, queue).await?);
-    } else {
-        let phases = Phase::ALL.into_iter().filter(|phase| *phase != Phase::Running || !view.jobs.is_empty());
-        tabs.extend(phases.map(|phase| link(&capitalized(phase.name()), phase.name())));
-        tabs.push(link("Failed", "failed"));
-    }
-    tabs.push(link(&words.reword("Delivered"), "delivered"));
-    Ok(tabs)
 }
 
 /// Returns the value and label of each choice for the State field.

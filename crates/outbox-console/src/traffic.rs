@@ -13,7 +13,7 @@ const ROW_MINUTES: usize = 5;
 /// One value per minute, oldest first. The last minute is incomplete.
 type Series = [u64; MINUTES];
 
-/// The last hour of some queues.
+/// The last hour of one queue.
 pub(super) struct Traffic {
     /// The first minute, since the Unix epoch.
     start: i64,
@@ -28,7 +28,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn of<'a>(view: &View, queues: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(super) fn of(view: &View, queue: &str) -> Self {
         let (now, zeros) = (OffsetDateTime::now_utc().unix_timestamp() / 60, [0; MINUTES]);
         let start = now + 1 - MINUTES as i64;
         let mut hour = Self {
@@ -39,16 +39,14 @@ impl Traffic {
             waiting: zeros,
             ages: zeros,
         };
-        for queue in queues {
-            for report in view.relays.iter().filter_map(|relay| relay.report.queues.get(queue)) {
-                for ((index, seen), minute) in report.hour(now).iter().enumerate().zip(start..) {
-                    hour.finished[index] += seen.0;
-                    hour.dead_letters[index] += seen.1;
-                    hour.failures[index] +=
-                        report.failed_attempts.get(&minute).map_or(seen.1, |count| seen.1.max(*count));
-                    hour.waiting[index] = seen.2.max(hour.waiting[index]);
-                    hour.ages[index] = seen.3.max(hour.ages[index]);
-                }
+        for report in view.relays.iter().filter_map(|relay| relay.report.queues.get(queue)) {
+            for ((index, seen), minute) in report.hour(now).iter().enumerate().zip(start..) {
+                hour.finished[index] += seen.0;
+                hour.dead_letters[index] += seen.1;
+                hour.failures[index] +=
+                    report.failed_attempts.get(&minute).map_or(seen.1, |count| seen.1.max(*count));
+                hour.waiting[index] = seen.2.max(hour.waiting[index]);
+                hour.ages[index] = seen.3.max(hour.ages[index]);
             }
         }
         hour

@@ -73,7 +73,7 @@ impl Console {
 
     /// Submits a form as a browser would, with the CSRF token.
     pub(crate) fn submit(&self, page: &str, fields: &str) -> (u16, String) {
-        let (_, form) = self.request("GET /events?queue=default", &[], "");
+        let (_, form) = self.request("GET /queue?name=default", &[], "");
         let token = &between(&form, "name=\"page_token\" value=\"", "\"")[0];
         let origin = format!("Origin: http://{}", self.address);
         self.request(&format!("POST {page}"), &[&origin], &format!("page_token={token}&{fields}"))
@@ -110,7 +110,7 @@ fn a_queue_is_paused_and_resumed_on_its_page() {
     let console = Console::serve(&["--actions"]);
     let (token, here) = (console.page_token(), format!("Origin: http://{}", console.address));
     for (button, what, is_paused) in [("Pause default", "pause", true), ("Resume default", "resume", false)] {
-        let page = console.get("/events?queue=default");
+        let page = console.get("/queue?name=default");
         assert!(page.contains(button) && page.contains(&format!("outbox {what} default")), "{page}");
         let body = format!("page_token={token}&what={what}&queue=default");
         assert_eq!(console.request("POST /do", &[&here], &body).0, 303);
@@ -158,6 +158,7 @@ fn event_data_is_escaped() {
         "/",
         "/failures",
         "/relays",
+        "/queue?name=default",
         "/events",
         "/events?type=%22%3E%3Cscript%3E",
         &format!("/event/{FAILED_ID}"),

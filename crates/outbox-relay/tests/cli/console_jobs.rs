@@ -101,8 +101,14 @@ fn pages_about_jobs_use_their_words_and_hide_generated_keys() {
     let list = console.get("/events");
     assert!(list.contains(": no route<"), "{list}");
     let completed = listed_ids(&console.get("/events?status=completed")).concat();
-    let pages =
-        ["/events", "/failures", "/jobs", "/ask?what=replay&queue=mail", &format!("/event/{completed}")];
+    let pages = [
+        "/events",
+        "/failures",
+        "/jobs",
+        "/queue?name=mail",
+        "/ask?what=replay&queue=mail",
+        &format!("/event/{completed}"),
+    ];
     for page in pages.map(|page| console.get(page)) {
         let text = visible_text(&page).to_lowercase();
         for word in ["event", "deliver", "generated-", "with key", "at line 7"] {

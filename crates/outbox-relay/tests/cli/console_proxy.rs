@@ -35,6 +35,7 @@ fn links_and_redirects_stay_under_the_sub_path() {
             "/failures",
             "/relays",
             "/jobs",
+            "/queue?name=default",
             "/events?queue=default",
             "/audit?before=9",
             "/done/1",

@@ -77,5 +77,8 @@ fn keys_at_their_limit_are_named_and_reported_once_they_stall() {
     );
     assert_contains(&text(&["why"]), &["Key Tenant/acme", "for a running job", &running]);
     assert_eq!(sandbox.run(&["check"]).code, 1);
-    assert_contains(&Console::start(sandbox, &[]).get("/jobs"), &["Keys at their limit: Tenant"]);
+    assert_contains(
+        &Console::start(sandbox, &[]).get("/queue?name=mail"),
+        &["Keys at their limit</dt><dd>Tenant"],
+    );
 }

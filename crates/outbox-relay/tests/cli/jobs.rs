@@ -140,12 +140,12 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
     sandbox.run(&["actions", "undo", "1"]).assert_error(1, &["cannot be undone"]);
 
     let console = Console::start(sandbox, &["--actions"]);
-    let page = console.get("/jobs");
+    let page = console.get("/queue?name=mail");
     assert_contains(
         &page,
         &["&lt;b&gt;", "&lt;i&gt;no route", "Wait for a worker", "lag by", "status=snoozed"],
     );
-    assert!(!page.contains("<b>") && !page.contains("<i>"), "{page}");
+    assert!(!page.contains("\"><b>") && !page.contains("<i>"), "{page}");
     assert_contains(
         &console.get(&format!("/event/{broken}")),
         &["2 of 2", "Attempt 1 failed: exit status 3"],

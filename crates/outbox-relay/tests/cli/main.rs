@@ -6,6 +6,7 @@ mod console;
 mod console_actions;
 mod console_jobs;
 mod console_proxy;
+mod console_queue;
 #[cfg(feature = "http")]
 mod dead_endpoints;
 mod events;

@@ -116,7 +116,7 @@ fn a_late_schedule_is_reported_until_it_runs() {
     assert_eq!(sandbox.run(&["check"]).code, 1);
     assert!(sandbox.json(&["schedules"])[0]["late_seconds"].as_u64().unwrap() > 86_400);
     let console = Console::start(sandbox, &[]);
-    assert!(console.get("/").contains(" late</h2>") && console.get("/jobs").contains(" late)"));
+    assert!(console.get("/").contains(" late.</h1>") && console.get("/jobs").contains(" late)"));
     console.sandbox.run(&["work", "other", "--once", "--", "true"]).success();
     assert_eq!(console.sandbox.json(&["why"]), json!([]));
 }

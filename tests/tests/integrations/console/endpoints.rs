@@ -82,6 +82,7 @@ async fn check_pages(console: &Console, error: &str) -> Result<()> {
     console.wait_for_heading("4 endpoints: 1 failing, 1 disabled.").await?;
     console.click("All").await?;
     console.wait_for_heading("2 events found.").await?;
+    console.click("Change all matches").await?;
     console.click("Retry failed events").await?;
     console.wait_for_heading("Retry 2 events?").await?;
     console.click("Retry 2 events").await?;

@@ -7,6 +7,7 @@ use outbox_tests::browser::Browser;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::http::free_address;
 use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
+use serde_json::json;
 use thirtyfour::prelude::*;
 
 use super::driver::{Console, open};
@@ -34,7 +35,8 @@ async fn rows_are_selected_and_long_names_fit_under_a_sub_path() -> Result<()> {
     let console = Console { driver: open(&browser).await?, address: format!("{address}/outbox") };
     let result = async {
         cancel_the_second_page(&mut fixture, &console).await?;
-        pages_fit(&mut fixture, &console, &long).await
+        pages_fit(&mut fixture, &console, &long).await?;
+        search_is_folded_on_a_phone(&console).await
     };
     let result = result.await;
     console.driver.clone().quit().await?;
@@ -70,6 +72,7 @@ async fn pages_fit(fixture: &mut Fixture, console: &Console, queue: &str) -> Res
         "/done/2".to_owned(),
         format!("/event/{id}"),
         format!("/events?queue={queue}"),
+        format!("/queue?name={queue}"),
         format!("/ask?what=move&id={id}"),
     ];
     for width in [1280, 800, 500] {
@@ -83,5 +86,26 @@ async fn pages_fit(fixture: &mut Fixture, console: &Console, queue: &str) -> Res
             );
         }
     }
+    Ok(())
+}
+
+async fn search_is_folded_on_a_phone(console: &Console) -> Result<()> {
+    let screen = json!({ "width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    console.driver.cdp().send_raw("Emulation.setDeviceMetricsOverride", screen).await?;
+    console.visit("/events").await?;
+    let visible = "return ['.filter', '[data-row]', '[rel=next]'].map(selector =>
+        [...document.querySelectorAll(selector)].filter(one => one.checkVisibility()).length)";
+    let folded = console.evaluate(visible).await?;
+    ensure!(folded == json!([0, 25, 0]), "{folded}");
+    let top =
+        console.evaluate("return document.querySelector('[data-row]').getBoundingClientRect().top").await?;
+    ensure!(top.as_f64().is_some_and(|top| top < 700.0), "the first row is at {top} px");
+    console.click("Filters").await?;
+    console.click("Show all 200").await?;
+    // The next refresh replaces the marked element.
+    console.evaluate("document.activeElement.blur(); document.querySelector('h1').id = 'old'").await?;
+    console.driver.query(By::Css("h1:not(#old)")).first().await?;
+    let unfolded = console.evaluate(visible).await?;
+    ensure!(unfolded == json!([1, 200, 1]), "{unfolded}");
     Ok(())
 }

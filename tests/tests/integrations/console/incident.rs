@@ -142,7 +142,8 @@ async fn dead_letters_are_resolved_in_the_web_console() -> Result<()> {
 
 async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Result<()> {
     console.visit("/").await?;
-    console.wait_for_heading("300 events failed. No other problems found.").await?;
+    // Dead letters alone make the headline amber.
+    console.driver.query(By::Css("#answer > svg.warn")).first().await?;
     console.click_in("nav", "Failed 300").await?;
     ensure!(console.driver.find_all(By::Css(".group")).await?.len() == 3);
     ensure!(

@@ -41,16 +41,19 @@ async fn check_pages(console: &Console, output: &str) -> Result<()> {
         for page in ["/", "/jobs"] {
             console.visit(page).await?;
             check_layout(console, width).await?;
-            let labels = texts(console, ".chart svg", "ariaLabel").await?;
-            ensure!(
-                labels.len() == 2
-                    && labels[0].starts_with("Completed jobs per minute: 1 in")
-                    && labels[1].starts_with("Failed attempts per minute: 2 in"),
-                "{labels:?}"
-            );
-            ensure!(texts(console, ".chart .y span", "innerText").await? == ["2", "1", "0", "2", "1", "0"]);
         }
-        console.click("2").await?;
+        console.click("mail").await?;
+        console.driver.query(By::Css(".subject")).first().await?;
+        check_layout(console, width).await?;
+        let labels = texts(console, ".chart svg[role=img]", "ariaLabel").await?;
+        ensure!(
+            labels.len() == 2
+                && labels[0].starts_with("Completed jobs per minute: 1 in")
+                && labels[1].starts_with("Failed attempts per minute: 2 in"),
+            "{labels:?}"
+        );
+        ensure!(texts(console, ".chart .y span", "innerText").await? == ["2", "1", "0", "2", "1", "0"]);
+        console.click("Retrying 2").await?;
         console.wait_for_heading("2 jobs found.").await?;
         check_layout(console, width).await?;
         let previews = texts(console, ".events code", "innerText").await?;
@@ -61,6 +64,7 @@ async fn check_pages(console: &Console, output: &str) -> Result<()> {
         ensure!(texts(console, ".output", "innerText").await? == [output]);
     }
     console.visit("/events").await?;
+    console.click("Filters").await?;
     console.driver.find(By::Name("payload")).await?.send_keys(format!("\"{MARKUP}\u{e007}")).await?;
     console.wait_for_heading("3 matches in the payloads of 3 jobs.").await?;
     check_layout(console, 360).await

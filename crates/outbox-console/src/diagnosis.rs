@@ -1,0 +1,97 @@
+//! Prepares a diagnosis for a page: the headline and its colour, the problems with their fixes, and the notes.
+
+use minijinja::{Value, context};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::counted;
+use outbox_admin::status::view::View;
+use outbox_admin::why::code::ReasonCode;
+use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
+use outbox_admin::why::verdict::Verdict;
+
+use super::render::Banner;
+use super::vocabulary::Vocabulary;
+
+/// The verdict on some queues, and the reasons that concern them.
+pub(super) struct Diagnosis {
+    pub(super) verdict: Verdict,
+    problems: Vec<Reason>,
+    notes: Vec<Reason>,
+}
+
+impl Diagnosis {
+    /// Returns the diagnosis of one queue, or of all queues if `only` is `None`.
+    pub(super) fn of(view: &View, reasons: &[Reason], only: Option<&str>) -> Self {
+        let relevant = reasons.iter().filter(|reason| only.is_none_or(|queue| view.affects(reason, queue)));
+        let (problems, notes): (Vec<_>, Vec<_>) = relevant.partition(|reason| reason.is_delay());
+        let verdict = Verdict::of(view, reasons, only);
+        Self { verdict, problems: merge_repeated(problems), notes: merge_repeated(notes) }
+    }
+
+    /// Returns the verdict as a banner. `summary` follows the headline if there is nothing to fix.
+    pub(super) fn banner(&self, words: Vocabulary, summary: String) -> Banner {
+        let headline = self.verdict.headline();
+        match self.verdict {
+            Verdict::Healthy => Banner::new("ok", words.reword(&headline), summary),
+            Verdict::NoRelay(_) => {
+                Banner::new("warn", headline, format!("Start a relay with: {}", CommandLine::new("run")))
+            }
+            Verdict::Problems { severity, .. } => {
+                Banner::new(icon(severity), headline, "See below for causes and fixes.")
+            }
+        }
+    }
+
+    /// Returns the problems for `diagnosis.html`. The first has no title if the headline already contains it.
+    pub(super) fn problems(&self, view: &View) -> Vec<Value> {
+        let headline = self.verdict.headline();
+        let problem = |(index, reason): (usize, &Reason)| {
+            context! {
+                icon => icon(reason.severity),
+                has_title => index > 0 || !headline.contains(&reason.title),
+                ..values(view, reason)
+            }
+        };
+        self.problems.iter().enumerate().map(problem).collect()
+    }
+
+    /// Returns the notes for `diagnosis.html`.
+    pub(super) fn notes(&self, view: &View) -> Vec<Value> {
+        self.notes.iter().map(|reason| values(view, reason)).collect()
+    }
+}
+
+/// Returns the name of a problem's icon, which is also the CSS class of its colour.
+fn icon(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Stopped => "bad",
+        Severity::NeedsAttention | Severity::Notice => "warn",
+    }
+}
+
+fn values(view: &View, reason: &Reason) -> Value {
+    context! {
+        title => reason.title,
+        text => reason.text,
+        queue => reason.queue,
+        command => reason.command,
+        has_dead_letters => matches!(reason.code, ReasonCode::Failed | ReasonCode::EndpointDeadLetters),
+        button => reason.remedy.as_ref().map(|remedy| button(view, remedy)),
+    }
+}
+
+fn button(view: &View, remedy: &Remedy) -> Value {
+    match remedy {
+        Remedy::Resume { queue } => context! {
+            label => format!("Resume {queue}"),
+            fields => [("what", "resume"), ("queue", queue.as_str())],
+        },
+        Remedy::Move { queue, to, events } => context! {
+            label => format!("Move {} to {to}", counted(*events, view.noun(to))),
+            fields => [("what", "move"), ("queue", queue.as_str()), ("to", to.as_str())],
+        },
+        Remedy::Retry { id } => context! {
+            label => "Retry",
+            fields => [("what", "retry".to_owned()), ("id", id.to_string())],
+        },
+    }
+}
