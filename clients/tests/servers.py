@@ -136,9 +136,7 @@ class Outbox:
 
     def run(self, *arguments):
         command = [os.environ["OUTBOX_BIN"], *arguments]
-        subprocess.run(
-            command, cwd=self.directory, env=RELAY_ENVIRONMENT, stdout=subprocess.DEVNULL, check=True
-        )
+        return subprocess.check_output(command, cwd=self.directory, env=RELAY_ENVIRONMENT)
 
     def start_relay(self):
         relay = self._start([os.environ["OUTBOX_BIN"], "run"], cwd=self.directory, env=RELAY_ENVIRONMENT)

@@ -203,7 +203,7 @@ def test_an_idle_connection_is_replaced_and_uses_keepalive(mock):
     assert mock.dropped == []
 
 
-def test_several_queues_share_an_engine_with_their_timeouts_policies_and_schedules(outbox):
+def test_several_queues_share_an_engine_with_their_timeouts_policies_and_schedules(outbox, caplog):
     async def hang(job):
         await asyncio.Event().wait()
 
@@ -238,6 +238,8 @@ def test_several_queues_share_an_engine_with_their_timeouts_policies_and_schedul
     assert outbox.row(hung, "status, last_error") == ("FAILED", "timed out after 0.1s")
     assert outbox.row(acked, "status") == ("PUBLISHED",)
     assert outbox.row(new, "status, retry_count") == ("PENDING", 0)
+    assert outbox.query("SELECT reason FROM outbox_snoozes") == [("no handler for job type 'new'",)]
+    assert "snoozing a job of an unknown type" in caplog.text
     assert "no handler for job type 'old'" in outbox.row(old, "last_error")[0]
     assert outbox.row(report, "receipt") == ("7",)
 

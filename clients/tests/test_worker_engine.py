@@ -1,5 +1,6 @@
 """The Python and TypeScript workers with `database`, which start `outbox engine` themselves."""
 
+import json
 import os
 import signal
 import time
@@ -96,6 +97,19 @@ def test_the_stored_policy_and_rate_limit_are_kept(sqlite, start_worker):
     worker.wait_until(lambda: sqlite.row(failing, "retry_count") == (1,))
     assert worker.stop() == 0
     assert [sqlite.row(job_id, "status")[0] for job_id in [failing, limited]] == ["FAILED", "PENDING"]
+
+
+def test_an_engine_appears_as_its_worker_also_after_a_restart(outbox, start_worker, language):
+    failing, worker = outbox.add_job("permanent"), start_worker(None, database=outbox)
+    worker.wait_until(lambda: outbox.row(failing, "status") == ("FAILED",))
+    os.kill(engine_of(worker), signal.SIGKILL)
+    worker.wait_for("restarting")
+    wait_until_done(worker, outbox, outbox.add_job("succeed"))
+    [listed] = worker.wait_until(lambda: json.loads(outbox.run("workers", "--format=json")))
+    [attempt] = json.loads(outbox.run("show", failing, "--format=json"))["tries"]
+    assert listed["worker"].endswith(f"-{worker.popen.pid}")
+    assert outbox.query("SELECT relay FROM outbox_relays") == [(listed["worker"],)] == [(attempt["worker"],)]
+    assert listed["language"] == {"python": "Python", "typescript": "Node"}[language]
 
 
 def test_missing_tables_stop_the_worker_with_the_fix(outbox, start_worker, tmp_path):

@@ -1,5 +1,6 @@
 """A shutdown of any worker keeps the outcome of every job that finishes."""
 
+import json
 import signal
 
 import pytest
@@ -40,6 +41,18 @@ def test_after_the_grace_period_only_handlers_that_saw_the_cancellation_are_requ
     release(unaware)
     assert worker.wait() == 0
     assert sqlite.row(unaware, "status") == ("PUBLISHED",)
+
+
+@all_workers
+def test_an_interrupted_run_is_recorded_and_runs_again(outbox, serve, start_worker, release):
+    job_id = outbox.add_job("wait")
+    worker = serve(outbox, grace=0)
+    wait_until_started(worker, job_id)
+    assert worker.stop() == 0
+    job = json.loads(outbox.run("show", job_id, "--format=json"))["job"]
+    assert (job["interrupted"], job["snooze_count"], job["attempt"]) == (True, 1, 1)
+    release(job_id)
+    wait_until_done(start_worker(outbox.api, database=outbox), outbox, job_id)
 
 
 @all_workers

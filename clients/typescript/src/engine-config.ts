@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { threadId } from "node:worker_threads";
 
 import { findBinary } from "./engine-binary.js";
 import { stringify } from "./json.js";
@@ -13,6 +14,9 @@ import * as validate from "./validate.js";
 type Table = Record<string, unknown>;
 
 const IN_MEMORY_URL = "sqlite::memory:";
+
+/** The count is global, because an application can load both the ES module and the CommonJS build. */
+const WORKER_COUNT = Symbol.for("outbox-client.workerCount");
 
 export interface EngineOptions {
   binary: string | null;
@@ -50,6 +54,7 @@ export function checkEngineOptions(
 /** Adds the queues and schedules, and finds the binary. */
 export function engineSettings(
   options: EngineOptions,
+  name: string,
   queues: string[],
   schedules: Map<string, Table>,
 ): EngineSettings {
@@ -59,12 +64,21 @@ export function engineSettings(
     throw new TypeError("database: the engine cannot open an in-memory database; use a file");
   }
   setOnce(config, ["workers", "queues"], queues, "Worker.handle");
-  for (const [name, schedule] of schedules) setOnce(config, ["schedules", name], schedule, "Worker.schedule");
+  for (const [key, schedule] of schedules) setOnce(config, ["schedules", key], schedule, "Worker.schedule");
   // Only a queue that has a table is declared, so the other queues keep their stored policies.
   for (const queue of Object.keys(config.queues ?? {})) {
     if (queues.includes(queue)) tableAt(config, ["queues", queue]).workers ??= true;
   }
-  return { ...options, binary: findBinary(options.binary), config };
+  const worker = { name, language: "Node", instance: nextInstance() };
+  return { ...options, binary: findBinary(options.binary), worker, config };
+}
+
+/** Each worker of a process needs its own heartbeat. The first one needs no suffix in its name. */
+function nextInstance(): string | undefined {
+  const counts = globalThis as { [WORKER_COUNT]?: number };
+  const number = (counts[WORKER_COUNT] = (counts[WORKER_COUNT] ?? 0) + 1);
+  if (threadId > 0) return `${threadId}.${number}`;
+  return number > 1 ? String(number) : undefined;
 }
 
 function parseDatabase(value: unknown): { url: string; schema?: string | null } {

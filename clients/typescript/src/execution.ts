@@ -37,13 +37,14 @@ export class Execution {
     this.#controller?.abort(this.#abortReason);
   }
 
-  async run(handlers: Handlers, log: Log): Promise<Outcome> {
+  async run(handlers: Handlers, log: Log, logUnknownType: Log): Promise<Outcome> {
     const [job, startedAt] = [this.#createJob(), performance.now()];
     const { id, queue, eventType: type, attempt } = job;
     const fields = () => ({ id, queue, type, attempt, seconds: Math.round(performance.now() - startedAt) / 1000 });
     const isNew = Date.now() - job.createdAt.getTime() < MAX_UNKNOWN_TYPE_AGE_MS;
     if (isNew && !handlers.has(queue, type) && handlers.hasDefinitions(queue)) {
-      log("warn", "snoozing a job of an unknown type", fields());
+      logUnknownType("warn", "snoozing a job of an unknown type", fields());
+      // `outbox why` recognizes the start of this reason.
       return snooze(UNKNOWN_TYPE_SNOOZE_SECONDS, `no handler for job type "${type}"`);
     }
     try {

@@ -21,6 +21,16 @@ export function createLog(onLog: Log | undefined, onWarning: Warn | undefined, p
   };
 }
 
+/** Passes on one entry per interval, and drops the others. */
+export function limited(log: Log, intervalMs: number): Log {
+  let dueAt = 0;
+  return (...entry) => {
+    if (performance.now() < dueAt) return;
+    dueAt = performance.now() + intervalMs;
+    log(...entry);
+  };
+}
+
 export function oneLine(message: string, fields: Record<string, unknown>): string {
   return `outbox-client: ${message} ${JSON.stringify(fields)}`;
 }

@@ -1,5 +1,7 @@
 // What the application's thread, which runs the handlers, exchanges with the thread that talks to the relay.
 
+import { isDeepStrictEqual } from "node:util";
+
 import type { Level } from "./log.js";
 
 export interface Settings {
@@ -28,6 +30,8 @@ export interface Endpoint {
 export interface EngineSettings {
   binary: string;
   application: string;
+  /** `instance` tells the workers of one process apart. */
+  worker: { name: string; language: string; instance: string | undefined };
   /** The tables of outbox.toml. */
   config: Record<string, unknown>;
 }
@@ -100,5 +104,13 @@ function sendable(text: string): string {
 }
 
 export const REQUEUE = snooze(0);
+
+/** The relay recognizes this reason, and records the interrupted run. */
+export const INTERRUPTED = snooze(0, "the worker shut down before the job finished");
+
+/** An outcome loses its identity on the way between the threads. */
+export function isRequeue(outcome: Outcome): boolean {
+  return isDeepStrictEqual(outcome, REQUEUE);
+}
 
 export const ACK: Outcome = { action: "ack" };

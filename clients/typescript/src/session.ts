@@ -10,7 +10,7 @@ import { Execution } from "./execution.js";
 import { Flags } from "./flags.js";
 import type { Handlers } from "./handlers.js";
 import { parse } from "./json.js";
-import { type Log, logFatal } from "./log.js";
+import { limited, type Log, logFatal } from "./log.js";
 import { ACK, type ClaimedJob, type FromThread, REQUEUE, type Settings, type ToThread } from "./messages.js";
 import { releasePermit } from "./poison.js";
 import threadPath from "./thread-path.cjs";
@@ -18,9 +18,12 @@ import threadPath from "./thread-path.cjs";
 /** The token of the job whose handler is running. */
 const current = new AsyncLocalStorage<string>();
 
+const UNKNOWN_TYPE_WARNING_INTERVAL_MS = 60_000;
+
 export class Session {
   readonly #thread: Thread;
   readonly #executions = new Map<string, Execution>();
+  readonly #logUnknownType: Log;
   #isNoticeScheduled = false;
 
   constructor(
@@ -28,6 +31,7 @@ export class Session {
     private readonly handlers: Handlers,
     private readonly log: Log,
   ) {
+    this.#logUnknownType = limited(log, UNKNOWN_TYPE_WARNING_INTERVAL_MS);
     const path = threadPath();
     if (!path || !existsSync(path)) {
       throw new WorkerError(
@@ -85,7 +89,7 @@ export class Session {
 
   async #execute(execution: Execution): Promise<void> {
     const { claimed, flags } = execution;
-    const outcome = flags.start() ? await execution.run(this.handlers, this.log) : REQUEUE;
+    const outcome = flags.start() ? await execution.run(this.handlers, this.log, this.#logUnknownType) : REQUEUE;
     this.#executions.delete(claimed.token);
     releasePermit(flags, this.settings.suspectPermit);
     if (outcome !== ACK) return this.#send({ type: "ended", token: claimed.token, outcome });

@@ -143,7 +143,7 @@ export class Worker {
     return {
       ...settings,
       once,
-      relay: "url" in relay ? relay : engineSettings(relay, served, this.#schedules.tables),
+      relay: "url" in relay ? relay : engineSettings(relay, settings.name, served, this.#schedules.tables),
       queues: served.map((name) => ({
         name,
         concurrency: queues.get(name)?.concurrency ?? concurrency,

@@ -1,6 +1,7 @@
 //! Builds the history on an event's page, with the error and output of each failed attempt.
 
 use outbox_admin::format::timestamp;
+use outbox_store::jobs::INTERRUPTED;
 use outbox_store::{EventHistory, EventState};
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -31,11 +32,14 @@ pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> 
     let event = &history.event;
     let mut steps = vec![Step::new(event.created_at, "new", "Enqueued".to_owned(), "")];
     // Count backwards, because old attempts are deleted, and an operator's retry resets the count.
-    for (attempt, later) in history.tries.iter().zip((0..history.tries.len()).rev()) {
+    for (index, attempt) in history.tries.iter().enumerate() {
+        let later = history.tries.len() - 1 - index;
+        let worker =
+            history.worker_of_try(index).map(|name| format!(" on worker {name}")).unwrap_or_default();
         let label = match (words, (event.retry_count as usize).saturating_sub(later)) {
             (Vocabulary::Event, _) => "Delivery error".to_owned(),
-            (Vocabulary::Job, 0) => "Earlier attempt failed".to_owned(),
-            (Vocabulary::Job, number) => format!("Attempt {number} failed"),
+            (Vocabulary::Job, 0) => format!("Earlier attempt failed{worker}"),
+            (Vocabulary::Job, number) => format!("Attempt {number} failed{worker}"),
         };
         let (summary, output) = split_error(&attempt.error);
         steps.push(Step::new(attempt.at, "bad", labelled(&label, summary), output));
@@ -60,10 +64,11 @@ pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> 
     steps.sort_by_key(|step| step.at);
     if event.state == EventState::Waiting && event.is_snoozed {
         let reason = history.snooze_reason.as_deref().unwrap_or_else(|| snooze_cause(event));
-        let label = event
-            .due_at
-            .filter(|_| !event.is_in_line())
-            .map_or_else(|| "Snoozed".to_owned(), |due| format!("Snoozed until {}", timestamp(due)));
+        let label = match event.due_at.filter(|_| !event.is_in_line()) {
+            _ if reason == INTERRUPTED => "Interrupted".to_owned(),
+            Some(due) => format!("Snoozed until {}", timestamp(due)),
+            None => "Snoozed".to_owned(),
+        };
         steps.push(Step { at: None, icon: "wait", cls: "mid", text: labelled(&label, reason), output: "" });
     } else if event.state == EventState::Waiting && history.tries.is_empty() && !summary.is_empty() {
         steps.push(Step { at: None, icon: "bad", cls: "mid", text: labelled("Last error", summary), output });

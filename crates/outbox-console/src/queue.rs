@@ -93,18 +93,9 @@ fn runs(queue: &JobQueueView) -> Value {
     let histograms = [("Run time", &run_times), ("Wait for a worker", &queue.report.waits)];
     context! {
         types => job_tables::type_rows(queue),
-        type_headings => TYPE_HEADINGS.map(type_heading),
+        type_headings => TYPE_HEADINGS,
         counts_note => COUNTS_NOTE,
         histograms => histograms.into_iter().filter_map(|(label, times)| histogram(label, times)).collect::<Vec<_>>(),
-    }
-}
-
-/// Replaces the protocol's terms, which the command line shares with its JSON keys.
-fn type_heading(heading: &str) -> &str {
-    match heading {
-        "Acks" => "Completed",
-        "Nacks" => "Errors",
-        other => other,
     }
 }
 

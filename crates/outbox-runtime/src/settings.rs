@@ -12,7 +12,13 @@ const MAX_BACKOFF: Duration = Duration::from_hours(366 * 24);
 /// Returns the default name of this process in claims and logs.
 #[must_use]
 pub fn host_and_pid() -> String {
-    format!("{}-{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id())
+    host_and(std::process::id())
+}
+
+/// Returns the default name of another process on this host.
+#[must_use]
+pub fn host_and(pid: u32) -> String {
+    format!("{}-{pid}", rustix::system::uname().nodename().to_string_lossy())
 }
 
 /// Describes each invalid backoff setting. Each description starts with `retry.`.

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from ._job import JobControl, Permanent
-from ._outcome import REQUEUE, Outcome
+from ._outcome import INTERRUPTED, REQUEUE, Outcome
 
 log = logging.getLogger("outbox_client")
 
@@ -48,6 +48,8 @@ class ClaimedJob:
         self._lock = threading.Lock()
         # What to report instead of the handler's outcome, after a cancellation.
         self._replacement: Outcome | None = None
+        # What to report if a cancellation without a replacement keeps the handler from finishing.
+        self._unfinished = REQUEUE
 
     @property
     def has_ended(self) -> bool:
@@ -70,7 +72,8 @@ class ClaimedJob:
     def end(self, outcome: Outcome, on_accepted: Callable[[], None] | None = None) -> None:
         """Takes the handler's outcome, and calls `on_accepted` first unless a cancellation replaces it."""
         with self._lock:
-            replacement = self._replacement or (REQUEUE if self.control.has_seen_cancellation else None)
+            unfinished = self._unfinished if self.control.has_seen_cancellation else None
+            replacement = self._replacement or unfinished
             is_late = self.outcome is not None
             self.outcome, self.ended_at = self.outcome or replacement or outcome, time.monotonic()
         try:
@@ -98,12 +101,17 @@ class ClaimedJob:
             self.end(REQUEUE)
         self._with_task(self._cancel_task)
 
+    def interrupt(self) -> None:
+        """Cancels the job because the worker is shutting down."""
+        self._unfinished = INTERRUPTED
+        self.cancel("the grace period of the shutdown has ended")
+
     def abandon(self) -> None:
         """Reports a cancelled job although its handler is still running."""
         with self._lock:
             if self.outcome:
                 return
-            self.outcome = self._replacement or REQUEUE
+            self.outcome = self._replacement or self._unfinished
         self.warn("cannot stop a job", "its handler is still running; make it check job.cancelled")
         self._on_outcome(self)
 

@@ -9,7 +9,7 @@ from ._api import WorkerError
 from ._claimed import log
 from ._connection import NETWORK_ERRORS, REQUEST_TIMEOUT, Address, Connection, Relay
 from ._engine_binary import find_binary
-from ._engine_options import EngineOptions
+from ._engine_options import EngineOptions, describe_worker
 from ._engine_process import EngineProcess
 
 _POLL_INTERVAL = 0.2
@@ -46,10 +46,11 @@ class Engine:
         self._has_served = False
         self._failures = 0
 
-    def run(self, queues: list[str]) -> None:
+    def run(self, queues: list[str], name: str) -> None:
         try:
+            worker = describe_worker(name)
             binary = find_binary(self._options.binary)
-            while (cause := self._run_process(binary, queues)) and not self._stopping.is_set():
+            while (cause := self._run_process(binary, queues, worker)) and not self._stopping.is_set():
                 if self._failures == _MAX_FAILURES:
                     # The restarts continue during the shutdown, in case outcomes can still be recorded.
                     self._on_error(WorkerError(f"cannot restart the engine, which keeps failing: {cause}"))
@@ -69,11 +70,11 @@ class Engine:
         # A probe that is in progress can delay the kill.
         self._stopped.wait(timeout + REQUEST_TIMEOUT)
 
-    def _run_process(self, binary: str, queues: list[str]) -> str | None:
+    def _run_process(self, binary: str, queues: list[str], worker: dict[str, str]) -> str | None:
         """Returns why the process has ended, or `None` if the worker has stopped it."""
         process, stop_timeout = None, 0.0
         try:
-            process = EngineProcess(binary, self._options.request(queues, self._relay.token))
+            process = EngineProcess(binary, self._options.request(queues, self._relay.token, worker))
             address = self._wait_until_ready(process)
             cause = self._serve(process, address) if address else "it is still waiting for the database"
             if self._stopping.is_set():

@@ -1,5 +1,6 @@
 """Builds the engine's configuration."""
 
+import itertools
 import json
 import os
 import sys
@@ -11,6 +12,8 @@ from . import _validate as validate
 from ._database_url import engine_url
 
 PROTOCOL = 1
+
+_worker_numbers = itertools.count(1)
 
 # A framework passes a function, which returns its current settings.
 Database = str | os.PathLike[str] | Callable[[], str | os.PathLike[str]]
@@ -49,7 +52,7 @@ class EngineOptions:
         config["store"]["url"] = self._url()
         return config
 
-    def request(self, queues: list[str], token: str | None) -> bytes:
+    def request(self, queues: list[str], token: str | None, worker: Mapping[str, str]) -> bytes:
         """Returns the line that starts the engine."""
         config = self.config()
         _table(config, "workers")["queues"] = queues
@@ -57,10 +60,16 @@ class EngineOptions:
             if "queues" in config and queue in _table(config, "queues"):
                 _table(config["queues"], queue).setdefault("workers", True)
         request = {"protocol": PROTOCOL, "token": token, "application": self._application, "config": config}
-        return json.dumps(request).encode() + b"\n"
+        return json.dumps({**request, "worker": worker}).encode() + b"\n"
 
     def _url(self) -> str:
         return engine_url(self._database() if callable(self._database) else self._database)
+
+
+def describe_worker(name: str) -> dict[str, str]:
+    """Call this once per worker, because each worker of a process needs its own heartbeat."""
+    worker, number = {"name": name, "language": "Python"}, next(_worker_numbers)
+    return worker if number == 1 else {**worker, "instance": str(number)}
 
 
 def _program_name() -> str:

@@ -5,6 +5,7 @@ import contextvars
 import inspect
 import random
 import threading
+import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from datetime import datetime, timedelta, timezone
@@ -15,11 +16,14 @@ from . import _django_connections as django
 from ._claimed import ClaimedJob
 from ._handler import Handler, call, call_async
 from ._job import Job, Snooze
-from ._outcome import ACK, ACKED_IN_SQL, MAX_TEXT_BYTES, REQUEUE, ack, describe, failure, snooze
+from ._outcome import ACK, ACKED_IN_SQL, INTERRUPTED, MAX_TEXT_BYTES, ack, describe, failure, snooze
 from ._settings import Settings
 
 # A job of an unknown type waits for a deployment to finish until it is this old.
 _MAX_UNKNOWN_TYPE_AGE = timedelta(hours=1)
+
+# The minimum seconds between a queue's warnings about such jobs.
+_UNKNOWN_TYPE_WARNING_INTERVAL = 60.0
 
 
 class Executor:
@@ -32,6 +36,7 @@ class Executor:
         self._threads = 0
         self._threads_lock = threading.Lock()
         self._ready: SimpleQueue[ClaimedJob | None] = SimpleQueue()
+        self._unknown_type_warning_at = 0.0
 
     def submit(self, jobs: list[ClaimedJob], used_slots: int) -> None:
         on_loop = []
@@ -68,9 +73,7 @@ class Executor:
             job = self._decode(claimed)
             handler = self._handlers.get(job.event_type) or self._find_handler(job)
             if not handler:
-                claimed.end(
-                    snooze(random.uniform(5, 15), reason=f"no handler for job type {job.event_type!r}")
-                )
+                self._snooze_unknown_type(claimed, job.event_type)
                 return
             timeout = handler.timeout or self._settings.timeout
             if not claimed.start(timeout):
@@ -85,6 +88,15 @@ class Executor:
         else:
             _succeed(claimed, handler, result)
         django.clean_up()
+
+    def _snooze_unknown_type(self, job: ClaimedJob, job_type: str) -> None:
+        with self._threads_lock:
+            if is_warning_due := time.monotonic() >= self._unknown_type_warning_at:
+                self._unknown_type_warning_at = time.monotonic() + _UNKNOWN_TYPE_WARNING_INTERVAL
+        if is_warning_due:
+            job.warn("snoozing a job of an unknown type", "no module that the worker imports defines the job")
+        # `outbox why` recognizes the start of this reason.
+        job.end(snooze(random.uniform(5, 15), reason=f"no handler for job type {job_type!r}"))
 
     def _decode(self, job: ClaimedJob) -> Job:
         if "payload_error" in job.fields:
@@ -148,7 +160,7 @@ class Executor:
             job.end(snooze(error.seconds, resets_lost_count=True, reason=error.reason))
         elif isinstance(error, asyncio.CancelledError) and self._is_stopping():
             # An application that exits cancels all tasks. That is not the job's fault.
-            job.end(REQUEUE)
+            job.end(INTERRUPTED)
         else:
             job.end(failure(error), lambda: job.log_failure(describe(error)[:MAX_TEXT_BYTES], error))
 

@@ -78,5 +78,7 @@ def _sendable(text: str) -> str:
 
 ACK = Outcome("ack", {})
 REQUEUE = snooze(0)
+# The relay recognizes this reason, and records the interrupted run.
+INTERRUPTED = snooze(0, reason="the worker shut down before the job finished")
 # Only the database knows whether an ack in SQL was committed. If it was, this nack has no effect.
 ACKED_IN_SQL = nack("the handler returned, but its ack was not committed; commit after acking the job")

@@ -12,7 +12,7 @@ from ._api import MAX_ITEMS_PER_REPORT, Api, Unavailable, WorkerError
 from ._claimed import ClaimedJob, log
 from ._claimer import Claimer
 from ._connection import Relay
-from ._outcome import ACKED_IN_SQL, REQUEUE
+from ._outcome import ACKED_IN_SQL, INTERRUPTED, REQUEUE
 from ._slots import Slots
 
 _MIN_RETRY_DELAY = 0.05
@@ -132,10 +132,11 @@ def _batches(jobs: list[ClaimedJob]) -> Iterator[tuple[str, _Batch]]:
 def _log(job: ClaimedJob, status: str) -> None:
     """Failures and cancellations have been logged when they happened."""
     outcome, fields = job.outcome or REQUEUE, job.fields
+    is_requeue = outcome is REQUEUE or outcome is INTERRUPTED
     # Before the lease ends, `lost` means that an earlier request or an ack in SQL ended the job.
     has_expired = status == "lost" and time.monotonic() >= job.expires_at and not job.control.acked
     if status == "cancelled" or has_expired:
-        if outcome is not REQUEUE and (outcome.action == "ack" or not job.control.cancelled):
+        if not is_requeue and (outcome.action == "ack" or not job.control.cancelled):
             job.warn("job finished after losing its lease; its outcome was not recorded", status)
     elif outcome is ACKED_IN_SQL and status == "ok":
         job.log_failure(outcome.fields["error"])
@@ -144,6 +145,6 @@ def _log(job: ClaimedJob, status: str) -> None:
         if outcome.action == "ack" or outcome is ACKED_IN_SQL:
             duration = job.ended_at - job.started_at
             log.info("job done: id=%s type=%r queue=%r attempt=%d duration=%.3fs", *values, duration)
-        elif outcome.action == "snooze" and outcome is not REQUEUE:
+        elif outcome.action == "snooze" and not is_requeue:
             message = "job snoozed: id=%s type=%r queue=%r attempt=%d delay=%.3fs reason=%r"
             log.info(message, *values, outcome.fields["delay_seconds"], outcome.reason)

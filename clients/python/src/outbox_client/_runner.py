@@ -45,7 +45,7 @@ class Runner:
         try:
             if self._engine_options:
                 engine = Engine(self._engine_options, self._relay, lambda: self._on_ready(slots), self._fail)
-                self._spawn("engine", engine.run, list(self._settings.handlers))
+                self._spawn("engine", engine.run, list(self._settings.handlers), self._settings.name)
             self._work(slots, loop)
         except BaseException as error:
             self._fail(error)
@@ -98,7 +98,7 @@ class Runner:
         slots.wait_for(slots.are_recorded, self._settings.grace)
         self._shutdown_deadline = time.monotonic() + _SHUTDOWN_TIMEOUT
         for job in slots.jobs():
-            job.cancel("the grace period of the shutdown has ended")
+            job.interrupt()
         # A withdrawn claim can still return jobs, which are then requeued.
         for thread in claimer_threads:
             thread.join(self._remaining_time())

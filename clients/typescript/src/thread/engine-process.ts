@@ -39,7 +39,7 @@ export class EngineProcess {
   loggedLines = 0;
   readonly #child: ChildProcessWithoutNullStreams;
 
-  constructor({ binary, application, config }: EngineSettings, log: Log) {
+  constructor({ binary, application, worker, config }: EngineSettings, log: Log) {
     const token = randomBytes(32).toString("hex");
     // The pipe closes when this thread or process ends in any way, and the engine then stops.
     const child = (this.#child = spawn(binary, ["engine"]));
@@ -61,7 +61,7 @@ export class EngineProcess {
     });
     // A write fails if the engine has exited, which is reported above.
     child.stdin.on("error", () => undefined);
-    child.stdin.write(`${JSON.stringify({ protocol: PROTOCOL, token, application, config })}\n`);
+    child.stdin.write(`${JSON.stringify({ protocol: PROTOCOL, token, application, worker, config })}\n`);
     createInterface(child.stdout).once("line", (line) => this.#readGreeting(binary, line, token));
     createInterface(child.stderr).on("line", (line) => {
       this.loggedLines++;

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Cancellation, Flags } from "../flags.js";
 import type { Level } from "../log.js";
-import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE } from "../messages.js";
+import { ACK, type ClaimedJob, INTERRUPTED, isRequeue, nack, type Outcome, REQUEUE } from "../messages.js";
 import { releasePermit } from "../poison.js";
 import { REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
 import type { Context } from "./context.js";
@@ -103,7 +103,8 @@ export class Lease {
     if (this.hasEnded) return;
     this.hasEnded = true;
     if (this.#phase === "reporting") return this.#releaseIfDone();
-    this.#finish(this.flags.cancellation === "final" ? this.#outcome : outcome);
+    const isInterrupted = this.#outcome === INTERRUPTED && isRequeue(outcome);
+    this.#finish(this.flags.cancellation === "final" || isInterrupted ? this.#outcome : outcome);
   }
 
   /** Returns whether the job was kept from starting. If so, it is reported with this outcome, if there is one. */

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { WorkerError } from "../errors.js";
 import { type Log, logFatal, messageOf, oneLine } from "../log.js";
-import type { FromThread, Settings, ToThread } from "../messages.js";
+import { type FromThread, INTERRUPTED, type Settings, type ToThread } from "../messages.js";
 import { Api, REQUEST_TIMEOUT_MS } from "./api.js";
 import { Completion } from "./completion.js";
 import type { Context } from "./context.js";
@@ -88,7 +88,7 @@ export class Runner {
     }
     await this.#allReported(settings.grace * 1000);
     this.#shutdownDeadline = performance.now() + SHUTDOWN_TIMEOUT_MS;
-    for (const lease of this.#leases()) lease.cancel("the grace period of the shutdown has ended", "advisory");
+    for (const lease of this.#leases()) lease.cancel("the grace period of the shutdown has ended", "advisory", INTERRUPTED);
     // A withdrawn claim can still return jobs, which are then requeued.
     await claimsEnded.wait(this.#remainingMs());
     if (!(await this.#allReported(this.#remainingMs()))) fail(new WorkerError(OUTCOMES_NOT_RECORDED));

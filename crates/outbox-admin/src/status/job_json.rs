@@ -22,6 +22,9 @@ pub fn worker_json(worker: &WorkerView) -> Value {
         "running": worker.running,
         "longest_run_seconds": seconds(worker.longest_run),
         "silent_for": worker.silent_for.as_secs_f64(),
+        "language": worker.language,
+        "recent_runs": worker.recent_runs.ended,
+        "recent_failures": worker.recent_runs.failed,
     })
 }
 
@@ -43,6 +46,7 @@ pub fn queue_json(view: &View, queue: &JobQueueView) -> Value {
             "nacks": figures.nacks,
             "failed": figures.failed,
             "snoozes": figures.snoozes,
+            "interruptions": figures.interruptions,
             "duration_p50_seconds": seconds(figures.durations.percentile(50)),
             "duration_p99_seconds": seconds(figures.durations.percentile(99)),
             "last_error": error,

@@ -12,7 +12,8 @@ use crate::input::filter::key_text;
 
 const MAX_NAMED_KEYS: usize = 5;
 
-pub const WORKER_HEADINGS: [&str; 6] = ["Worker", "Relay", "Queues", "Running", "Longest run", "Last seen"];
+pub const WORKER_HEADINGS: [&str; 7] =
+    ["Worker", "Relay", "Queues", "Running", "Longest run", "Last seen", "Failed runs"];
 
 pub const TYPE_HEADINGS: [&str; 8] =
     ["Type", "Completed", "Errors", "Failed", "Snoozes", "p50", "p99", "Last error"];
@@ -21,14 +22,15 @@ pub const TYPE_HEADINGS: [&str; 8] =
 pub const COUNTS_NOTE: &str = "Counts of finished runs come from process reports. They lag by up to 10 s and can miss a crashed process's last runs.";
 
 /// Returns the cells for [`WORKER_HEADINGS`].
-pub fn worker_row(worker: &WorkerView) -> [String; 6] {
+pub fn worker_row(worker: &WorkerView) -> [String; 7] {
     [
         worker.name.clone(),
-        if worker.relay == worker.name { "-".to_owned() } else { worker.relay.clone() },
+        if worker.uses_shared_relay { worker.relay.clone() } else { "-".to_owned() },
         worker.queues.join(", "),
         number(worker.running),
         worker.longest_run.map_or_else(|| "-".to_owned(), duration),
         format!("{} ago", duration(worker.silent_for)),
+        format!("{} of {}", number(worker.recent_runs.failed), number(worker.recent_runs.ended)),
     ]
 }
 

@@ -29,6 +29,9 @@ pub fn json(found: &EventDetails, view: &View) -> Value {
     });
     if let Some(job) = found.job(view) {
         value["job"] = job.as_json();
+        for index in 0..history.tries.len() {
+            value["tries"][index]["worker"] = json!(history.worker_of_try(index));
+        }
     }
     value
 }
@@ -58,9 +61,10 @@ pub fn facts(found: &EventDetails, view: &View) -> Vec<[String; 2]> {
     for (name, value) in found.job(view).map(|job| job.facts()).unwrap_or_default() {
         fact(&name.to_lowercase(), Some(&value));
     }
-    for one in &history.tries {
+    for (index, one) in history.tries.iter().enumerate() {
         let mut lines = one.error.lines();
         fact("error", Some(&format!("{}  {}", timestamp(one.at), lines.next().unwrap_or_default())));
+        fact("", history.worker_of_try(index).map(|worker| format!("on worker {worker}")).as_deref());
         // The bar keeps a job's output from imitating a field.
         lines.for_each(|line| fact("", Some(&format!("| {}", line.replace('\t', "    ")))));
     }

@@ -9,6 +9,8 @@ use uuid::Uuid;
 use super::code::ReasonCode;
 use super::limit::mention_limits;
 use super::reason::{Reason, Severity};
+pub use super::worker::work_command;
+use super::worker::{backlog, no_worker};
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, number, since};
 use crate::status::job_queue::JobQueueView;
@@ -22,11 +24,6 @@ const LONG_RUN_THRESHOLD: Duration = Duration::from_hours(1);
 
 /// How long a rejected token is reported.
 const REJECTION_NOTICE_TIME: Duration = Duration::from_mins(2);
-
-/// Returns the command that starts a worker, with a placeholder for the user's program.
-pub fn work_command(queue: &str) -> String {
-    format!("{} -- COMMAND", CommandLine::new("work").operand(queue))
-}
 
 /// Returns how long the oldest claimable job has been due, if that is long enough to report.
 fn overdue(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
@@ -54,50 +51,6 @@ pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) 
     let notices = [rejected, last_attempt(jobs), long_running(view, jobs), priority_ignored(jobs)];
     let notices = notices.into_iter().flatten().map(|notice| Reason { waiting: 0, ..notice.of(queue) });
     consumers.into_iter().chain(expired_leases(view, queue)).chain(notices).collect()
-}
-
-fn backlog(queue: &QueueStats, due_for: Duration) -> String {
-    format!(
-        "The queue has {}, and the oldest has been due for {}.",
-        counted(queue.pending, "waiting job"),
-        duration(due_for)
-    )
-}
-
-fn no_worker(view: &View, queue: &QueueStats, due_for: Duration) -> Reason {
-    let name = &queue.queue;
-    let processes = view.relays.iter().filter(|relay| relay.jobs_of(name).is_some());
-    let advice = match processes.min_by_key(|relay| (!relay.is_alive(), relay.heartbeat.silent_for)) {
-        None => "Start a worker.".to_owned(),
-        Some(last) => {
-            let (process, silence) = (&last.heartbeat.relay, duration(last.heartbeat.silent_for));
-            if last.is_alive() {
-                format!(
-                    "Relay {process} serves the queue, but no worker has asked it for a job recently. Start a worker, or check the address and token of your HTTP workers."
-                )
-            } else if !last.report.is_worker {
-                format!(
-                    "Relay {process}, which served the queue to HTTP workers, was last seen {silence} ago. Restart it, or start a worker that uses the database directly."
-                )
-            } else if last.heartbeat.has_stopped {
-                format!(
-                    "The last worker, {process}, exited normally {silence} ago. Start a worker, unless one runs on a schedule."
-                )
-            } else {
-                format!(
-                    "Worker {process} has sent no heartbeat for {silence}. It has crashed, hung or lost its database connection. Restart the worker or check its log."
-                )
-            }
-        }
-    };
-    let title = format!("Queue {name:?}: no worker is running");
-    let reason = Reason::new(
-        ReasonCode::NoWorker,
-        Severity::Stopped,
-        title,
-        format!("{} {advice}", backlog(queue, due_for)),
-    );
-    Reason { command: Some(work_command(name)), ..reason.of(queue) }
 }
 
 /// This is only a notice, because the snapshot may have been taken between two jobs.

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use outbox_schema::UNIQUE_JOB_TYPE;
-use outbox_store::jobs::SNOOZED;
+use outbox_store::jobs::{INTERRUPTED, SNOOZED};
 use outbox_store::{EventHistory, EventState, StoredEvent};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::job::work_command;
 use super::reason::Explanation;
+use super::worker::start_command;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, number, sentence, since, timestamp};
 use crate::status::job_queue::JobQueueView;
@@ -77,6 +77,11 @@ impl JobDetails<'_> {
         self.max_attempts().map_or_else(|| attempt.to_string(), |max| format!("{attempt} of {max}"))
     }
 
+    /// Returns whether a shutdown has ended the job's latest run. `snooze_count` counts such runs together with snoozes.
+    fn was_interrupted(&self) -> bool {
+        self.history.snooze_reason.as_deref() == Some(INTERRUPTED)
+    }
+
     fn lease_end(&self) -> Option<OffsetDateTime> {
         self.history.claim.as_ref().map(|(_, until)| *until)
     }
@@ -89,8 +94,12 @@ impl JobDetails<'_> {
         }
         let label = if job.state == EventState::Waiting { "Next attempt" } else { "Attempt" };
         let mut facts = vec![(label, self.progress()), ("Lost leases", job.lost_count.to_string())];
-        facts.extend((self.history.snooze_count > 0).then(|| ("Snoozes", number(self.history.snooze_count))));
-        facts.extend(self.history.snooze_reason.clone().map(|reason| ("Snooze reason", reason)));
+        let (count, reason) = match self.was_interrupted() {
+            true => ("Interrupted or snoozed", "Last interruption"),
+            false => ("Snoozes", "Snooze reason"),
+        };
+        facts.extend((self.history.snooze_count > 0).then(|| (count, number(self.history.snooze_count))));
+        facts.extend(self.history.snooze_reason.clone().map(|text| (reason, text)));
         if let Some((run, until)) = self.history.run.as_ref().zip(self.lease_end()) {
             facts.push(("Worker", run.worker.clone()));
             facts.push(("Started", format!("{} ago", duration(run.running_for))));
@@ -107,6 +116,7 @@ impl JobDetails<'_> {
             "lost_count": self.history.event.lost_count,
             "snooze_count": self.history.snooze_count,
             "snooze_reason": self.history.snooze_reason,
+            "interrupted": self.was_interrupted(),
             "worker": run.map(|run| &run.worker),
             "running_seconds": run.map(|run| &run.running_for).map(Duration::as_secs_f64),
             "merged_into": merged_into(&self.history.event),
@@ -224,25 +234,26 @@ impl JobDetails<'_> {
             self.progress(),
             self.setbacks()
         );
-        let command =
-            if workers == 0 { work_command(&stats.queue) } else { CommandLine::new("workers").to_string() };
+        let command = start_command(self.queue).filter(|_| workers == 0);
+        let command = command.unwrap_or_else(|| CommandLine::new("workers").to_string());
         Explanation { title: format!("{name} is waiting for a worker"), text, command: Some(command) }
     }
 
-    /// Describes any lost leases and snoozes, and the last nack. Each sentence starts with a space.
+    /// Describes any lost leases, snoozes and interruptions, and the last nack. Each sentence starts with a space.
     fn setbacks(&self) -> String {
         let job = &self.history.event;
         let losses = (job.lost_count > 0)
             .then(|| format!(" It has lost {} before.", counted(job.lost_count.into(), "lease")));
         let error = job.last_error.as_deref().filter(|text| is_error(text));
         let error = error.map(|error| format!(" Last error: {}", sentence(error)));
+        let (what, latest) = match self.was_interrupted() {
+            true => ("interrupted or snoozed", "interruption"),
+            false => ("snoozed", "snooze"),
+        };
         let snoozes = self.history.snooze_count;
-        let snoozes = (snoozes > 0).then(|| format!(" It has been snoozed {}.", counted(snoozes, "time")));
-        let reason = self
-            .history
-            .snooze_reason
-            .as_deref()
-            .map(|reason| format!(" Reason for the last snooze: {}", sentence(reason)));
+        let snoozes = (snoozes > 0).then(|| format!(" It has been {what} {}.", counted(snoozes, "time")));
+        let reason = self.history.snooze_reason.as_deref();
+        let reason = reason.map(|reason| format!(" Reason for the last {latest}: {}", sentence(reason)));
         [losses, snoozes, reason, error].into_iter().flatten().collect()
     }
 }

@@ -25,3 +25,4 @@ pub mod sink;
 mod stall;
 mod table;
 pub mod verdict;
+mod worker;

@@ -121,7 +121,9 @@ impl Batch<'_> {
         let jobs = read(&rows, |row| {
             let max_retries =
                 row.try_get::<Option<i32>, _>("max_retries")?.map(|max| max.max(0).cast_unsigned());
-            Ok((read_finished(row)?, max_retries, row.try_get("job_policy")?))
+            let mut job = read_finished(row)?;
+            job.worker = row.try_get("worker")?;
+            Ok((job, max_retries, row.try_get("job_policy")?))
         })?;
         // Settling locks the queue. With one transaction per queue, two processes cannot deadlock.
         let mut queues: BTreeMap<(String, Option<String>), Vec<Settling>> = BTreeMap::new();
@@ -145,6 +147,7 @@ impl Batch<'_> {
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for Settling { index, mut job, max_retries } in jobs {
             let verdict = self.reports[index].1.verdict(policy, job.attempt - 1, max_retries);
+            let verdict = verdict.map(|(verdict, outcome)| (job.name_worker(verdict), outcome));
             successes.push(verdict.as_ref().map(|&(_, outcome)| {
                 job.outcome = outcome;
                 job

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use figment::value::Dict;
+use outbox_runtime::settings::{host_and, host_and_pid};
+use outbox_runtime::status::ClientWorker;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +29,16 @@ struct Request {
     token: String,
     application: Option<PathBuf>,
     config: Dict,
+    worker: Option<Worker>,
+}
+
+/// How the client describes itself.
+#[derive(Deserialize)]
+struct Worker {
+    name: String,
+    language: String,
+    /// Tells the workers of one process apart.
+    instance: Option<String>,
 }
 
 /// Runs `outbox engine`.
@@ -39,7 +51,7 @@ pub(super) async fn engine() -> Result<(), Failure> {
 async fn serve() -> Result<(), Failure> {
     signals::ignore()?;
     let parent = parent_id();
-    let Request { token, application, config } = read_request()?;
+    let Request { token, application, config, worker } = read_request()?;
     let shutdown = watch_client(parent);
     let mut loaded = LoadedConfig::from_client(config)?;
     let mut settings = loaded.resolve()?;
@@ -48,9 +60,25 @@ async fn serve() -> Result<(), Failure> {
         return Err(ConfigError::from("the worker has no job queue: register a job".to_owned()).into());
     }
     settings.file = application;
+    if settings.relay == host_and_pid() {
+        settings.relay = process_name(worker.as_ref(), parent);
+    }
+    let mut client = ClientWorker::default();
+    (client.language, client.pid) = (worker.map(|worker| worker.language), parent);
     let console = loaded.config.console.settings().map_err(ConfigError::from)?;
     let on_ready = |address: SocketAddr| reply("url", &json!(format!("http://{address}")));
-    run::run(settings, console, false, Some(Owner { token, shutdown, on_ready })).await
+    run::run(settings, console, false, Some(Owner { token, client, shutdown, on_ready })).await
+}
+
+/// Names the engine after its worker's process. The name must be unique, because it is the key of the heartbeat.
+fn process_name(worker: Option<&Worker>, parent: u32) -> String {
+    let process = host_and(parent);
+    let Some(Worker { name, instance, .. }) = worker else {
+        // An older client may have several workers in its process. In decimal, the suffix would look like its id.
+        return format!("{process}-e{:x}", std::process::id());
+    };
+    let parts = [Some(name).filter(|name| **name != process), Some(&process), instance.as_ref()];
+    parts.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join("-")
 }
 
 /// The errors do not quote the request, because it contains secrets.

@@ -57,11 +57,11 @@ fn row(relay: &RelayView) -> [String; 8] {
         Some(error) => format!("{name} (unavailable: {error})"),
         None => name.clone(),
     });
-    let serves_workers = !report.is_worker && report.queues.values().any(|queue| queue.jobs.is_some());
+    let serves_workers = !relay.is_worker() && report.queues.values().any(|queue| queue.jobs.is_some());
     let workers = serves_workers.then(|| WORKERS_SINK.to_owned());
     [
         relay.heartbeat.relay.clone(),
-        if report.is_worker { "worker" } else { "relay" }.to_owned(),
+        relay.kind(),
         state,
         relay.heartbeat.version.clone().unwrap_or_else(|| "unknown (older release)".to_owned()),
         timestamp(relay.heartbeat.started_at),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use outbox_console::ConsoleSettings;
 use outbox_runtime::schedule::source_id;
+use outbox_runtime::status::ClientWorker;
 use outbox_store::Store;
 use outbox_tracing::{Tracer, unused_endpoint_notice};
 use outbox_worker_api::{BearerTokens, WorkerApi};
@@ -23,6 +24,7 @@ use crate::{Relay, http};
 /// The only worker of a relay that `outbox engine` runs. It takes the place of the token file and the signals.
 pub(super) struct Owner {
     pub(super) token: String,
+    pub(super) client: ClientWorker,
     pub(super) shutdown: CancellationToken,
     /// Receives the address of the worker API when the relay can hand out jobs.
     pub(super) on_ready: fn(SocketAddr),
@@ -61,6 +63,7 @@ pub(super) async fn run(
     let mut relay = build_relay(&settings, &store, sinks, once)?;
     // An owner stops the relay only after it has finished its jobs, or by dying.
     relay.waits_for_jobs = worker_api.is_some() && owner.is_none();
+    relay.client_worker = owner.as_ref().map(|owner| owner.client.clone());
     let server = listener
         .map(|listener| endpoints::serve(listener, settings.store.name.as_deref(), relay.health(), &shutdown))
         .transpose()?;

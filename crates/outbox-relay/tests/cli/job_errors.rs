@@ -1,5 +1,7 @@
 //! Tests what `outbox work` stores and logs about failures, and how `outbox show` displays them.
 
+use rustix::process::Signal;
+
 use crate::sandbox::{Sandbox, wait_until};
 
 fn once<'a>(options: &[&'a str], script: &'a str) -> Vec<&'a str> {
@@ -48,6 +50,46 @@ fn show_counts_the_snoozes_and_gives_the_reason() {
     );
     let why = shown["why"].to_string();
     assert!(why.contains("snoozed until") && why.contains("2 times") && !why.contains("Last error"), "{why}");
+}
+
+#[test]
+fn show_counts_interrupted_runs_and_jobs_does_not_count_them_as_snoozes() {
+    let sandbox = Sandbox::migrated();
+    let id = sandbox.enqueue_job("mail", "export", &[]);
+    for _ in 0..2 {
+        let worker = sandbox.start(&[
+            "work",
+            "mail",
+            "--grace",
+            "0s",
+            "--",
+            "sh",
+            "-c",
+            "echo started; exec sleep 3600",
+        ]);
+        worker.wait_for_output("started");
+        worker.signal(Signal::TERM);
+        assert_eq!(worker.wait_for_exit().0, 0);
+    }
+    let job = &sandbox.json(&["show", &id])["job"];
+    assert!(job["interrupted"] == true && job["snooze_count"] == 2 && job["attempt"] == 1, "{job}");
+    let shown = sandbox.run(&["show", &id]).success();
+    assert!(shown.contains("the worker shut down before the job finished"), "{shown}");
+    let runs = &sandbox.json(&["jobs"])[0]["types"][0];
+    assert!(runs["interruptions"] == 2 && runs["snoozes"] == 0, "{runs}");
+}
+
+#[test]
+fn show_and_workers_name_the_worker_whose_attempts_fail() {
+    let sandbox = Sandbox::migrated();
+    let id = sandbox.enqueue_job("mail", "welcome", &[]);
+    let _worker = sandbox.start(&["work", "mail", "--set=relay.name=broken", "--", "sh", "-c", "exit 65"]);
+    wait_until("the failure to be reported", || sandbox.json(&["workers"])[0]["recent_failures"] == 1);
+    let (worker, attempt) = (&sandbox.json(&["workers"])[0], &sandbox.json(&["show", &id])["tries"][0]);
+    assert!(attempt["worker"] == worker["worker"] && attempt["error"] == "exit status 65", "{attempt}");
+    assert!(sandbox.run(&["show", &id]).success().contains("on worker broken-"));
+    assert!(sandbox.run(&["workers"]).success().contains("1 of 1"));
+    assert_eq!(sandbox.column(&id, "last_error"), "exit status 65");
 }
 
 #[test]

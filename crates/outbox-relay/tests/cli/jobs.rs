@@ -148,7 +148,7 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
     assert!(!page.contains("\"><b>") && !page.contains("<i>"), "{page}");
     assert_contains(
         &console.get(&format!("/event/{broken}")),
-        &["2 of 2", "Attempt 1 failed: exit status 3"],
+        &["2 of 2", "Attempt 1 failed on worker ", ": exit status 3"],
     );
     let page = console.get("/events?attempts_left=1");
     assert!(page.contains(&broken) && !page.contains(&later) && !page.contains("Cancel waiting"), "{page}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
-use outbox_store::jobs::{FinishedJob, JobOutcome};
+use outbox_store::jobs::{FinishedJob, INTERRUPTED, JobOutcome};
 use outbox_store::{QueueStats, storable};
 use parking_lot::Mutex;
 use time::OffsetDateTime;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::heartbeat_json::{HISTORY, QueueReport};
 use super::job_metrics::JobMetrics;
-use super::jobs_report::{JobsReport, WORKERS_SINK};
+use super::jobs_report::{JobsReport, WORKERS_SINK, WorkerRuns};
 
 /// How long a worker is listed after it was last seen. It exceeds the longest wait of a claim request.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(90);
@@ -27,6 +27,10 @@ const MAX_ERROR_BYTES: usize = 300;
 
 /// Figures expire in periods of this length, so a report covers the last 55 to 60 minutes.
 const PERIOD: Duration = Duration::from_mins(5);
+
+/// A worker's earlier periods are reported only until they add up to this many runs, so that an hour of successes does not hide
+/// that the worker has begun to fail.
+const MIN_RECENT_RUNS: u64 = 20;
 
 /// The recent workers and jobs of each job queue that this process serves.
 pub struct Activity {
@@ -72,10 +76,11 @@ impl Activity {
         self.changed.notified().await;
     }
 
-    pub(crate) fn claimed(&self, queue: &str, waited: Duration) {
+    pub(crate) fn claimed(&self, queue: &str, worker: &str, waited: Duration) {
         let Some(mut queue) = self.queues.get(queue).map(Mutex::lock) else { return };
         queue.metrics.claimed(waited);
         queue.current.1.waits.add(waited);
+        queue.count_run(worker, |runs| runs.started += 1);
     }
 
     pub(crate) fn finished(&self, job: &FinishedJob, error: Option<&str>) {
@@ -118,7 +123,19 @@ impl QueueActivity {
         }
     }
 
+    fn count_run(&mut self, worker: &str, count: impl FnOnce(&mut WorkerRuns)) {
+        let workers = &mut self.current.1.recent_runs;
+        if let Some(runs) = workers.get_mut(worker) {
+            count(runs);
+        } else if workers.len() < MAX_WORKERS {
+            count(workers.entry(worker.to_owned()).or_default());
+        }
+    }
+
     fn finished(&mut self, job: &FinishedJob, error: Option<&str>) {
+        if let (JobOutcome::Nack | JobOutcome::Failed, Some(worker)) = (job.outcome, &job.worker) {
+            self.count_run(worker, |runs| runs.failed += 1);
+        }
         let (name, types) = (self.metrics.finished(job), &mut self.current.1.types);
         let runs = match types.get_mut(name) {
             Some(runs) => runs,
@@ -134,6 +151,10 @@ impl QueueActivity {
                 runs.nacks += 1;
                 runs.failed += 1;
                 self.failed += 1;
+            }
+            _ if error == Some(INTERRUPTED) => {
+                runs.interruptions += 1;
+                return;
             }
             _ => {
                 runs.snoozes += 1;
@@ -157,10 +178,21 @@ impl QueueActivity {
         self.workers.retain(|_, seen_at| seen_at.elapsed() < WORKER_TIMEOUT);
         let mut report = self.current.1.clone();
         self.earlier.iter().for_each(|(_, period)| report.merge(period));
+        report.recent_runs = self.recent_runs();
         for (name, seen_at) in &self.workers {
             report.workers.insert(name.clone(), (now - seen_at.elapsed()).unix_timestamp());
         }
         report
+    }
+
+    fn recent_runs(&self) -> BTreeMap<String, WorkerRuns> {
+        let mut recent = self.current.1.recent_runs.clone();
+        for (name, runs) in self.earlier.iter().rev().flat_map(|(_, period)| &period.recent_runs) {
+            if recent.get(name).map_or(recent.len() < MAX_WORKERS, |total| total.started < MIN_RECENT_RUNS) {
+                recent.entry(name.clone()).or_default().merge(*runs);
+            }
+        }
+        recent
     }
 }
 
@@ -173,7 +205,7 @@ mod tests {
     fn finish(activity: &Activity, job_type: &str, outcome: JobOutcome, error: Option<&str>) {
         let mut job =
             FinishedJob::new("mail".to_owned(), Some(job_type.to_owned()), 0, Duration::from_secs(1));
-        job.outcome = outcome;
+        (job.outcome, job.worker) = (outcome, Some("one".to_owned()));
         activity.finished(&job, error);
     }
 
@@ -187,7 +219,7 @@ mod tests {
     async fn workers_and_figures_expire() {
         let activity = Activity::new(["mail"].into_iter());
         activity.worker_seen("mail", "one");
-        activity.claimed("mail", Duration::ZERO);
+        activity.claimed("mail", "one", Duration::ZERO);
         finish(&activity, "welcome", JobOutcome::Failed, Some("bounced"));
         assert_eq!(report(&activity).workers.len(), 1);
 
@@ -213,6 +245,24 @@ mod tests {
             tokio::time::advance(pause).await;
             finish(&activity, "welcome", JobOutcome::Ack, None);
             assert_eq!(activity.changed().now_or_never().is_some(), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn recent_failures_of_a_worker_displace_its_earlier_successes() {
+        let activity = Activity::new(["mail"].into_iter());
+        for (count, outcome, expected) in [
+            (100, JobOutcome::Ack, (100, 0)),
+            (15, JobOutcome::Nack, (115, 15)),
+            (15, JobOutcome::Nack, (30, 30)),
+        ] {
+            for _ in 0..count {
+                activity.claimed("mail", "one", Duration::ZERO);
+                finish(&activity, "welcome", outcome, None);
+            }
+            tokio::time::advance(PERIOD).await;
+            let runs = report(&activity).recent_runs["one"];
+            assert_eq!((runs.started, runs.failed), expected);
         }
     }
 

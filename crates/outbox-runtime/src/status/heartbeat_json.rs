@@ -31,9 +31,12 @@ pub struct RelayReport {
     pub sinks: BTreeMap<String, SinkReport>,
     /// The names of the loops that have stopped making progress.
     pub stalled: Vec<String>,
-    /// Whether the process runs jobs itself instead of being a relay. Both stores' `relays.sql` match the
-    /// name of this field.
+    /// Whether the process is a worker instead of a relay. Both stores' `relays.sql` match the names of this field and
+    /// the next.
     pub is_worker: bool,
+    /// The worker that the process serves, if it is an engine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_worker: Option<ClientWorker>,
     /// The database operations that keep failing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub database_errors: Vec<DatabaseErrorReport>,
@@ -45,6 +48,17 @@ pub struct RelayReport {
     /// The requests whose token the worker API has rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected_tokens: Option<Rejections>,
+}
+
+/// A Python or Node worker that has started an engine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ClientWorker {
+    /// Such as `Python`. The clients of earlier releases do not send it.
+    pub language: Option<String>,
+    /// The id of the worker's process.
+    pub pid: u32,
 }
 
 /// A database operation that keeps failing in the reporting process.

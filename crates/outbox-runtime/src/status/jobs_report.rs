@@ -21,6 +21,27 @@ pub struct JobsReport {
     pub types: BTreeMap<String, TypeReport>,
     /// The time from when a job was due until it was claimed.
     pub waits: DurationHistogram,
+    /// The latest runs of each worker. Older processes omit them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub recent_runs: BTreeMap<String, WorkerRuns>,
+}
+
+/// The runs of one worker. Successes are not counted, because an ack in SQL does not name its worker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct WorkerRuns {
+    /// The number of jobs that the worker has claimed.
+    pub started: u64,
+    /// The number of failed attempts.
+    pub failed: u64,
+}
+
+impl WorkerRuns {
+    pub(super) fn merge(&mut self, other: Self) {
+        self.started += other.started;
+        self.failed += other.failed;
+    }
 }
 
 /// The completed runs of one job type.
@@ -36,6 +57,8 @@ pub struct TypeReport {
     pub failed: u64,
     /// The number of runs that were snoozed or requeued.
     pub snoozes: u64,
+    /// The number of runs that a shutdown has interrupted.
+    pub interruptions: u64,
     /// The durations of the runs that ended with an ack or a nack.
     pub durations: DurationHistogram,
     /// The Unix time and the beginning of the latest error.
@@ -52,6 +75,9 @@ impl JobsReport {
         for (name, runs) in &other.types {
             self.types.entry(name.clone()).or_default().merge(runs);
         }
+        for (name, runs) in &other.recent_runs {
+            self.recent_runs.entry(name.clone()).or_default().merge(*runs);
+        }
         self.waits.merge(&other.waits);
     }
 }
@@ -62,6 +88,7 @@ impl TypeReport {
         self.nacks += other.nacks;
         self.failed += other.failed;
         self.snoozes += other.snoozes;
+        self.interruptions += other.interruptions;
         self.durations.merge(&other.durations);
         if other.last_error > self.last_error {
             self.last_error.clone_from(&other.last_error);

@@ -11,10 +11,12 @@ mod relay_view;
 mod schedule_view;
 
 pub use activity::Activity;
+pub use heartbeat_json::{
+    ClientWorker, DatabaseErrorReport, MINUTES, Minute, QueueReport, RelayReport, SinkReport,
+};
 pub(crate) use heartbeat_json::{Consumer, consumer};
-pub use heartbeat_json::{DatabaseErrorReport, MINUTES, Minute, QueueReport, RelayReport, SinkReport};
 pub use histogram::DurationHistogram;
-pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK};
+pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK, WorkerRuns};
 pub use observations::{EndpointSummary, Observations};
 pub(crate) use observations::{FirstRow, PendingRows};
 pub use relay_view::{RelayState, RelayView};

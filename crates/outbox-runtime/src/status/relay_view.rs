@@ -37,6 +37,30 @@ impl RelayView {
         self.heartbeat.is_alive()
     }
 
+    /// Returns whether this is a worker's own process or engine, and not a shared relay.
+    pub fn is_worker(&self) -> bool {
+        self.report.is_worker || self.is_engine()
+    }
+
+    /// Returns whether the heartbeat comes from the engine of a Python or Node worker.
+    pub fn is_engine(&self) -> bool {
+        self.report.client_worker.is_some()
+    }
+
+    /// Returns what operators call the process: `Python worker`, `worker` or `relay`.
+    pub fn kind(&self) -> String {
+        match self.language() {
+            Some(language) => format!("{language} worker"),
+            None if self.is_worker() => "worker".to_owned(),
+            None => "relay".to_owned(),
+        }
+    }
+
+    /// Returns the language of an engine's worker, if it is known.
+    pub fn language(&self) -> Option<&str> {
+        self.report.client_worker.as_ref()?.language.as_deref()
+    }
+
     /// Returns whether this is a worker that has exited normally, as every run of `outbox work --once` does.
     pub fn is_finished_worker(&self) -> bool {
         self.report.is_worker && self.heartbeat.has_stopped

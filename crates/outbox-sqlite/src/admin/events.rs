@@ -183,12 +183,13 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     if history.claim.is_some() {
         history.run = job_stats::runs(conn, &history.event.queue, Some(id))?.pop().map(|(.., run)| run);
     }
-    history.tries = query_all(
+    let tries = query_all(
         conn,
         "SELECT at, error FROM outbox_tries WHERE seq = ?1 ORDER BY at, rowid",
         [history.event.seq],
         |row| Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? }),
     )?;
+    history.set_stored_tries(tries);
     history.actions = query_all(
         conn,
         "SELECT action FROM outbox_action_events WHERE id = ?1 ORDER BY action",

@@ -94,6 +94,9 @@ fn record_one(
             }
         }
         _ => {
+            claim.job.worker = conn
+                .prepare_cached("SELECT worker FROM outbox_claims WHERE token = ?1")?
+                .query_row([token.claim], |row| row.get(0))?;
             let queue = &claim.job.queue;
             let policy = JobQueue::policy_or_default(queue, policy::stored(conn, queue)?)?;
             let (verdict, outcome) = report
@@ -103,7 +106,7 @@ fn record_one(
                 conn,
                 &policy.for_queue(queue),
                 token.claim,
-                RowVerdict { seq: claim.seq, verdict, line: None },
+                RowVerdict { seq: claim.seq, verdict: claim.job.name_worker(verdict), line: None },
             )?;
             if report.resets_lost_count() {
                 conn.prepare_cached(

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use time::OffsetDateTime;
 
+use crate::jobs::split_worker;
 use crate::{JobRun, Payload, StoredEvent};
 
 /// The full record of one event, including its payload, failed attempts and operator actions.
@@ -27,7 +28,10 @@ pub struct EventHistory {
     pub locked_by: Option<i64>,
     /// The failed attempts that counted toward `max_retries`, oldest first.
     pub tries: Vec<EventTry>,
-    /// How often in a row a worker has snoozed the job. This is 0 if the job has failed since then.
+    /// The worker of each of `tries`, if it was recorded.
+    try_workers: Vec<Option<String>>,
+    /// How often in a row a worker has snoozed the job or was shut down while running it. This is 0 if the job has failed
+    /// since then.
     pub snooze_count: u64,
     /// The reason for the latest of those snoozes, if the worker gave one.
     pub snooze_reason: Option<String>,
@@ -70,11 +74,31 @@ impl EventHistory {
             run: None,
             locked_by: None,
             tries: Vec::new(),
+            try_workers: Vec::new(),
             snooze_count: 0,
             snooze_reason: None,
             actions: Vec::new(),
             deliveries: Vec::new(),
         }
+    }
+
+    /// Sets `tries` from the rows of `outbox_tries`, in which a job's error is followed by the name of its worker.
+    #[doc(hidden)]
+    pub fn set_stored_tries(&mut self, rows: Vec<EventTry>) {
+        let split = |row: EventTry| match split_worker(&row.error) {
+            Some((error, worker)) => {
+                (EventTry { at: row.at, error: error.to_owned() }, Some(worker.to_owned()))
+            }
+            None => (row, None),
+        };
+        (self.tries, self.try_workers) = rows.into_iter().map(split).unzip();
+    }
+
+    /// Returns the worker of the attempt at this index of `tries`. Events, and the attempts of earlier releases, have none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn worker_of_try(&self, index: usize) -> Option<&str> {
+        self.try_workers.get(index)?.as_deref()
     }
 }
 

@@ -2,12 +2,20 @@
 
 use std::time::Duration;
 
-use super::error_text::{DETAILS_SEPARATOR, MAX_LINE_BYTES, bounded, summary};
+use super::error_text::{DETAILS_SEPARATOR, MAX_LINE_BYTES, bounded, summary, with_worker};
 use super::policy::JobPolicy;
 use crate::{RetryPolicy, Verdict, storable};
 
 /// The `last_error` of a job that its worker has snoozed.
 pub const SNOOZED: &str = "snoozed by the worker";
+
+/// The reason for the snooze of a job whose run a shutdown has interrupted. The clients send the same text.
+#[doc(hidden)]
+pub const INTERRUPTED: &str = "the worker shut down before the job finished";
+
+/// The start of the reason that the clients send when they snooze a job because they have no handler for its type.
+#[doc(hidden)]
+pub const NO_HANDLER: &str = "no handler for job type";
 
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +62,13 @@ pub enum JobReport {
 impl JobReport {
     /// Returns the job to its queue without a delay.
     pub const REQUEUE: Self = Self::Snooze { delay: Some(Duration::ZERO) };
+
+    /// Returns the job to its queue without a delay, and records that a shutdown has interrupted its run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn interrupted() -> Self {
+        Self::snooze(Some(Duration::ZERO), INTERRUPTED, false)
+    }
 
     /// Creates a nack that uses the queue's backoff.
     #[must_use]
@@ -110,10 +125,12 @@ impl JobReport {
             Self::Snooze { delay }
             | Self::RequestedSnooze { delay }
             | Self::SnoozeWithReason { delay, .. } => {
-                if delay == Some(Duration::ZERO) {
+                let reason = self.text();
+                // A release leaves no record, which would hide a job that every deployment interrupts.
+                if delay == Some(Duration::ZERO) && reason.as_deref() != Some(INTERRUPTED) {
                     return Some((Verdict::Release, JobOutcome::Snooze));
                 }
-                let error = self.text().map_or_else(
+                let error = reason.map_or_else(
                     || SNOOZED.to_owned(),
                     |reason| format!("{SNOOZED}{DETAILS_SEPARATOR}{reason}"),
                 );
@@ -180,13 +197,29 @@ pub struct FinishedJob {
     pub duration: Duration,
     /// How the run ended.
     pub outcome: JobOutcome,
+    /// The worker that claimed the job. Stores need not read it for an ack.
+    #[doc(hidden)]
+    pub worker: Option<String>,
 }
 
 impl FinishedJob {
     /// Describes a run that ended with an ack. `retry_count` is the row's value during the run.
     #[must_use]
     pub fn new(queue: String, job_type: Option<String>, retry_count: u32, duration: Duration) -> Self {
-        Self { queue, job_type, attempt: retry_count.saturating_add(1), duration, outcome: JobOutcome::Ack }
+        let attempt = retry_count.saturating_add(1);
+        Self { queue, job_type, attempt, duration, outcome: JobOutcome::Ack, worker: None }
+    }
+
+    /// Adds the worker's name to the details of a failed attempt, for the attempt history.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name_worker(&self, mut verdict: Verdict) -> Verdict {
+        if let (Verdict::Retry { error, .. } | Verdict::Failed { error }, Some(worker)) =
+            (&mut verdict, &self.worker)
+        {
+            *error = with_worker(error, worker);
+        }
+        verdict
     }
 }
 

@@ -93,7 +93,8 @@ def _errors(conn: object, job: JobInfo) -> list[str]:
     sqlite = """SELECT tried.error FROM outbox_tasks AS job JOIN outbox_tries AS tried USING (seq)
         WHERE job.id = ? ORDER BY tried.at"""
     rows = query(conn, Statement("", (postgresql, [job.id]), (sqlite, [job.id])))
-    return [error or "" for (error,) in rows] or ([job.error] if job.error else [])
+    errors = [re.sub(r"\n\[worker .*\]\Z", "", error or "") for (error,) in rows]
+    return errors or ([job.error] if job.error else [])
 
 
 def _task_error(text: str) -> object:

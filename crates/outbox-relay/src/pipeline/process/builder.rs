@@ -129,6 +129,7 @@ impl RelayBuilder {
             schedule_source,
             worker_requests: TaskTracker::new(),
             waits_for_jobs: false,
+            client_worker: None,
             sweeper,
             shutdown_grace,
         })

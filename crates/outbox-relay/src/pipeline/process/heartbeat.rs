@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::process::{HEARTBEAT_INTERVAL, HeartbeatWriter};
-use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
-use outbox_runtime::status::{QueueReport, RelayReport, SinkReport};
+use outbox_runtime::schedule::ScheduleSummary;
+use outbox_runtime::status::{ClientWorker, QueueReport, RelayReport, SinkReport};
 use outbox_sinks::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info};
 
+use super::relay::Relay;
 use crate::pipeline::state::{Queue, Shared};
 
 /// The delay before the early heartbeat that reports a new worker, a job's result, a database error or a
@@ -29,12 +30,14 @@ pub(super) struct Heartbeats {
     writer: HeartbeatWriter,
     reports: BTreeMap<String, QueueReport>,
     schedules: BTreeMap<String, ScheduleSummary>,
+    client_worker: Option<ClientWorker>,
     /// The current minute since the Unix epoch, and the number of events delivered during that minute.
     delivered: (i64, u64),
 }
 
 impl Heartbeats {
-    pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>, schedules: &[ValidSchedule]) -> Self {
+    pub(super) fn new(relay: &Relay) -> Self {
+        let (shared, queues) = (Arc::clone(&relay.shared), relay.queues.clone());
         let writer = HeartbeatWriter::new(&shared.name);
         let report = |queue: &Arc<Queue>| {
             let mut report = QueueReport::default();
@@ -49,7 +52,8 @@ impl Heartbeats {
             queues,
             writer,
             reports,
-            schedules: ScheduleSummary::by_name(schedules),
+            schedules: ScheduleSummary::by_name(&relay.schedules),
+            client_worker: relay.client_worker.clone(),
             delivered: (0, 0),
         }
     }
@@ -134,7 +138,12 @@ impl Heartbeats {
         report.queues.clone_from(&self.reports);
         report.schedules.clone_from(&self.schedules);
         report.sinks = sinks.collect();
-        report.rejected_tokens = self.shared.health.rejected_tokens.summary();
+        report.client_worker.clone_from(&self.client_worker);
+        // An engine that also delivers to sinks is a relay to the readers that look for one.
+        report.is_worker = self.client_worker.is_some() && self.queues.is_empty();
+        // An engine's worker has generated the token, so a wrong one never comes from a worker.
+        report.rejected_tokens =
+            self.shared.health.rejected_tokens.summary().filter(|_| self.client_worker.is_none());
         report.database_errors = self.shared.health.with_database_errors(|errors| errors.report());
         report
             .database_errors

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::schedule::ValidSchedule;
+use outbox_runtime::status::ClientWorker;
 use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
 use tokio_util::task::TaskTracker;
@@ -48,6 +49,8 @@ pub struct Relay {
     pub(super) worker_requests: TaskTracker,
     /// Whether a shutdown waits for the jobs that the worker API has handed out.
     pub(crate) waits_for_jobs: bool,
+    /// The worker that has started this relay as its engine.
+    pub(crate) client_worker: Option<ClientWorker>,
     pub(super) sweeper: SweeperSettings,
     pub(super) shutdown_grace: Duration,
 }

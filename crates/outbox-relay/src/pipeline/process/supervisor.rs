@@ -99,7 +99,7 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
             Ok(TaskEnd::Service)
         });
     }
-    let mut heartbeats = Heartbeats::new(Arc::clone(&relay.shared), relay.queues.clone(), &relay.schedules);
+    let mut heartbeats = Heartbeats::new(&relay);
     info!(relay = relay.shared.name, queues = relay.queues.len() + relay.job_queues.len(), "relay started");
     let work = async {
         tasks.watch(mode).await?;

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::client::{ACK, Api, CLAIM, sandbox};
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, wait_until};
 
 const AUTHORIZATION: &str = "Authorization: Bearer hunter2";
 
@@ -57,6 +57,36 @@ fn an_engine_stops_after_its_parent_has_died_although_its_input_is_open() {
     let (api, _input) = start(shell, &request());
     api.relay.signal(Signal::KILL);
     api.relay.wait_for_log("relay stopped");
+}
+
+#[test]
+fn the_advice_for_a_frozen_or_stopped_client_is_to_restart_that_worker() {
+    for (worker, subject) in
+        [(json!({"name": "mailer", "language": "Python"}), "Python worker mailer-"), (json!(null), "Worker ")]
+    {
+        let (sandbox, mut request) = (sandbox(), request());
+        sandbox.enqueue_job("mail", "welcome", &[]);
+        sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 86400000");
+        request["worker"] = worker;
+        let (api, input) = start(sandbox.command(&["engine"]), &request);
+        wait_until("the first heartbeat", || sandbox.json(&["relays"])[0]["report"]["is_worker"] == true);
+        let process = sandbox.json(&["relays"])[0]["relay"].as_str().unwrap().to_owned();
+        assert!(process.contains(&format!("-{}", std::process::id())), "{process}");
+        let assert_advice = |cause: &str| {
+            let reason = &sandbox.json(&["why"])[0];
+            let text = reason["text"].as_str().unwrap();
+            for words in [subject, &process, cause, "Restart the worker"] {
+                assert!(text.contains(words), "{words:?} is missing in: {text}");
+            }
+            assert!(!reason.to_string().contains("outbox work "), "{reason}");
+        };
+        assert_advice("frozen");
+        drop(input);
+        api.relay.wait_for_exit();
+        assert_advice("exited");
+        sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 7200000");
+        assert_advice("exited 2 h");
+    }
 }
 
 #[test]

@@ -126,7 +126,7 @@ impl QueueClaimer {
         let max_attempts = event.max_retries.unwrap_or(policy.max_retries).saturating_add(1).max(attempt);
         let (job_type, worker) = (event.event_type.as_deref(), &*request.worker);
         debug!(queue = &*queue, id = %event.id, job_type, attempt, worker, "job claimed");
-        self.state.activity.claimed(&queue, waited);
+        self.state.activity.claimed(&queue, worker, waited);
         Some(ClaimedJob {
             token,
             queue,

@@ -1,5 +1,6 @@
 //! Runs the executor of one job on the application's runtime, stops it if necessary, and decides its outcome.
 
+use std::any::Any;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,7 +54,7 @@ pub(super) async fn execute(
     let time_limit = queue.timeout.unwrap_or(Duration::MAX);
     let has_timed_out = tokio::select! {
         biased;
-        joined = &mut execution.task => return outcome(control, joined),
+        joined = &mut execution.task => return outcome(context, control, joined),
         () = control.cancel.cancelled() => false,
         () = sleep(time_limit) => true,
         () = context.grace_ended.cancelled() => {
@@ -62,7 +63,7 @@ pub(super) async fn execute(
         }
     };
     if control.is_finished() {
-        return outcome(control, execution.task.await);
+        return outcome(context, control, execution.task.await);
     }
     control.cancel.cancel();
     let joined = execution.stop().await;
@@ -71,10 +72,9 @@ pub(super) async fn execute(
         context.blocked_threads.add(execution.task.abort_handle());
     }
     if has_timed_out {
-        timed_out(time_limit, joined.and_then(Result::ok))
-    } else {
-        joined.map_or(JobReport::REQUEUE, |joined| outcome(control, joined))
+        return timed_out(time_limit, joined.and_then(Result::ok));
     }
+    joined.map_or_else(|| unfinished(context), |joined| outcome(context, control, joined))
 }
 
 struct Execution {
@@ -127,8 +127,19 @@ fn started_in_time(started: &mut oneshot::Receiver<()>) -> bool {
 
 /// An executor that has seen its cancellation may have skipped work, so only the reports of others count. The database
 /// rejects such a report if the job is no longer leased.
-fn outcome(control: &JobControl, joined: Result<JobReport, JoinError>) -> JobReport {
-    if control.has_seen_cancellation() { JobReport::REQUEUE } else { joined.unwrap_or_else(interrupted) }
+fn outcome(context: &Context, control: &JobControl, joined: Result<JobReport, JoinError>) -> JobReport {
+    if control.has_seen_cancellation() {
+        return unfinished(context);
+    }
+    // Without a panic, the executor has been aborted or its runtime has shut down.
+    joined.unwrap_or_else(|error| {
+        error.try_into_panic().map_or_else(|_| unfinished(context), |panic| panicked(&*panic))
+    })
+}
+
+/// Returns the report for a job that was stopped after it had started.
+fn unfinished(context: &Context) -> JobReport {
+    if context.shutdown.is_cancelled() { JobReport::interrupted() } else { JobReport::REQUEUE }
 }
 
 fn timed_out(time_limit: Duration, own_report: Option<JobReport>) -> JobReport {
@@ -142,9 +153,7 @@ fn timed_out(time_limit: Duration, own_report: Option<JobReport>) -> JobReport {
     }
 }
 
-/// Returns the report for an executor that has panicked or been aborted, or whose runtime has shut down.
-fn interrupted(error: JoinError) -> JobReport {
-    let Ok(panic) = error.try_into_panic() else { return JobReport::REQUEUE };
+fn panicked(panic: &(dyn Any + Send)) -> JobReport {
     let message =
         panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
     JobReport::nack(format!("the handler panicked: {}", message.unwrap_or("no message")), false)
