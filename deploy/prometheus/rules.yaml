@@ -1,4 +1,4 @@
-# Prometheus alerts for the relay. `severity` is page if delivery has stopped or fallen behind, and otherwise ticket.
+# Prometheus alerts for the relay. `severity` is page only if work has stalled, or if no process can tell whether it has.
 # Applications choose queue names, so commands percent-encode any name that is not safe to paste into a shell.
 # Every aggregation and match keeps the label `store`, so that one database cannot hide another. Without store.name,
 # neither the metrics nor the alerts have that label.
@@ -6,8 +6,8 @@ groups:
   - name: outbox
     rules:
       - alert: OutboxStalled
-        # The gauge is 0 until a stall has exceeded the queue's own alert time.
-        expr: max by (store, queue) (outbox_stalled_seconds) > 0
+        # The gauge is 0 until a stall has exceeded the queue's own alert time. It is outdated in a process that has lost the database.
+        expr: max by (store, queue) (outbox_stalled_seconds unless ignoring (queue) outbox_store_up == 0) > 0
         for: 1m
         labels: { severity: page }
         annotations:
@@ -24,43 +24,23 @@ groups:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Adopted tables whose rows do not reach the outbox: {{ $value }}'
           description: 'outbox why'
 
+      - alert: OutboxStoreDown
+        # While any process can use the database, it reports the work that stalls because another one cannot.
+        expr: max by (store) (outbox_store_up) == 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}No relay or worker can use the outbox database'
+          description: 'outbox check'
+
       - alert: OutboxStallCheckFailing
         # Every process checks the whole database, so one that succeeds is enough.
-        expr: max by (store) (outbox_stall_check_up) == 0
+        expr: max by (store) (outbox_stall_check_up) == 0 unless max by (store) (outbox_store_up) == 0
         for: 5m
-        labels: { severity: ticket }
+        labels: { severity: page }
         annotations:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}No process can check for stalled work, so stalls raise no alert'
           description: 'outbox check'
-
-      - alert: OutboxBehind
-        expr: >-
-          max by (store, queue) (outbox_oldest_pending_age_seconds) > 300
-          unless max by (store, queue) (outbox_queue_paused) == 1 unless max by (store, queue) (outbox_backlog_expected) == 1
-        for: 2m
-        labels: { severity: page }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}The oldest event in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} has been waiting for {{ $value | humanizeDuration }}'
-          description: >-
-            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
-            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
-
-      - alert: OutboxStoreDown
-        expr: outbox_store_up == 0
-        for: 2m
-        labels: { severity: page }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Relay {{ $labels.instance }} cannot use the outbox database'
-          description: 'outbox check'
-
-      - alert: OutboxSinkDown
-        # Require pending events, because a circuit breaker stays open until there is an event to probe the sink with.
-        expr: outbox_sink_up == 0 and on (store) sum by (store) (outbox_pending) > 0
-        for: 5m
-        labels: { severity: page }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Sink {{ $labels.sink }} is unavailable on relay {{ $labels.instance }}'
-          description: 'outbox why'
 
       - alert: OutboxRelaysGone
         # absent() misses one store among several, so also report each named store that was seen in the last day.
@@ -73,16 +53,14 @@ groups:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}No relay or worker is reporting metrics, so delivery may have stopped'
           description: 'outbox relays'
 
-      - alert: OutboxQueueUnserved
-        # Each relay reports the queues that it does not serve. Exclude those that another relay serves.
-        expr: max by (store, queue) (outbox_unserved) > 0 unless on (store, queue) sum by (store, queue) (outbox_published_total)
+      - alert: OutboxSinkDown
+        # Require pending events, because a circuit breaker stays open until there is an event to probe the sink with.
+        expr: outbox_sink_up == 0 and on (store) sum by (store) (outbox_pending) > 0
         for: 5m
-        labels: { severity: page }
+        labels: { severity: ticket }
         annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}No relay serves queue {{ reReplaceAll "\\pC" "?" $labels.queue }}. Pending events: {{ $value }}'
-          description: >-
-            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
-            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
+          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Sink {{ $labels.sink }} is unavailable on relay {{ $labels.instance }}'
+          description: 'outbox why'
 
       - alert: OutboxFailed
         # Customers' dead endpoints make dead letters all the time. Only their queues have outbox_endpoints.
@@ -92,16 +70,6 @@ groups:
         annotations:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Dead letters in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
           description: 'outbox failed groups'
-
-      - alert: OutboxDestinationDown
-        expr: sum by (store, queue) (increase(outbox_held_total[10m])) > 0
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}A destination of queue {{ reReplaceAll "\\pC" "?" $labels.queue }} is unavailable'
-          description: >-
-            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
-            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxEndpointsFailing
         # OutboxStalled reports a total outage. A partial one, such as a missing CA certificate, lets some requests succeed.
@@ -130,16 +98,6 @@ groups:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}A relay took longer than the lease to settle a batch in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}'
           description: 'outbox relays'
 
-      - alert: OutboxKeysBlocked
-        expr: max by (store, queue) (outbox_blocked_keys) > 100 unless on (store, queue) outbox_endpoints
-        for: 15m
-        labels: { severity: ticket }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}{{ $value }} ordering keys in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} are blocked by undelivered events'
-          description: >-
-            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
-            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
-
       - alert: OutboxPaused
         expr: max by (store, queue) (outbox_queue_paused) == 1
         for: 1h
@@ -164,28 +122,6 @@ groups:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}The broker discarded new events of queue {{ reReplaceAll "\\pC" "?" $labels.queue }} as duplicates'
           description: 'If several databases deliver to one stream, give each its own store.name. Then replay the discarded events.'
 
-      - alert: OutboxNoWorker
-        # The age limit allows for `outbox work --once` running every minute.
-        # Every process reports these gauges for all job queues. If no process is left, OutboxRelaysGone fires instead.
-        expr: >-
-          max by (store, queue) (outbox_workers) == 0 and max by (store, queue) (outbox_jobs_due_age_seconds) > 120
-          unless max by (store, queue) (outbox_queue_paused) == 1
-        for: 2m
-        labels: { severity: page }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Jobs are waiting in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}, but it has no worker'
-          description: >-
-            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
-            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
-
-      - alert: OutboxLeasesExpired
-        expr: max by (store, queue) (outbox_leases_expired) > 0
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Expired leases in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} are not being recovered: {{ $value }}'
-          description: 'outbox list --expired'
-
       - alert: OutboxJobsFailing
         expr: >-
           sum by (store, queue, type) (rate(outbox_job_duration_seconds_count{outcome=~"nack|failed"}[10m]))
@@ -203,23 +139,3 @@ groups:
         annotations:
           summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Jobs on their last attempt in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
           description: 'outbox list --attempts-left 1'
-
-      - alert: OutboxScheduleLate
-        # A schedule is on time as long as one of its processes can fire it.
-        expr: min by (store, schedule) (outbox_schedule_late_seconds) >= 60
-        for: 2m
-        labels: { severity: ticket }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Schedule {{ reReplaceAll "\\pC" "?" $labels.schedule }} is late'
-          description: 'outbox why'
-
-      - alert: OutboxScheduleSkipping
-        # A single run has held up 60 ticks, or has held up ticks for an hour.
-        expr: >-
-          max by (store, schedule) (outbox_schedule_skipped_ticks) >= 60
-          or max by (store, schedule) (min_over_time(outbox_schedule_skipped_ticks[1h]) and outbox_schedule_skipped_ticks offset 1h > 0) > 0
-        for: 2m
-        labels: { severity: ticket }
-        annotations:
-          summary: '{{ with $labels.store }}Store {{ . }}: {{ end }}Schedule {{ reReplaceAll "\\pC" "?" $labels.schedule }} keeps skipping its ticks'
-          description: 'outbox why'

@@ -5,57 +5,35 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'outbox_build_info{version="1"}', values: '1x90' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="late"}', values: '0+60x90' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="well"}', values: '200x90' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="paused"}', values: '0+60x90' }
       - { series: 'outbox_queue_paused{queue="paused"}', values: '1x90' }
       - { series: 'outbox_pending{queue="late"}', values: '5x90' }
       - { series: 'outbox_store_up{instance="a"}', values: '1x10 0x80' }
-      - { series: 'outbox_store_up{instance="b"}', values: '1x90' }
+      - { series: 'outbox_store_up{instance="b"}', values: '1x20 0x70' }
+      - { series: 'outbox_stall_check_up{instance="b"}', values: '1x20 0x70' }
       - { series: 'outbox_sink_up{sink="kafka",instance="a"}', values: '1x10 0x80' }
-      - { series: 'outbox_unserved{queue="ordres"}', values: '7x90' }
-      - { series: 'outbox_unserved{queue="elsewhere"}', values: '7x90' }
-      - { series: 'outbox_published_total{queue="elsewhere",sink="x"}', values: '0+5x90' }
       - { series: 'outbox_failed{queue="late"}', values: '0x10 3x80' }
-      - { series: 'outbox_held_total{queue="late"}', values: '0x10 0+1x80' }
       - { series: 'outbox_claims_expired_total{queue="late"}', values: '0x25 2x65' }
       - { series: 'outbox_lease_lost_total{queue="late"}', values: '0x25 2x65' }
-      - { series: 'outbox_blocked_keys{queue="late"}', values: '200x90' }
-      
       - { series: 'outbox_scan_misses_total{queue="late"}', values: '0x25 1x65' }
     alert_rule_test:
-      - { eval_time: 5m, alertname: OutboxBehind, exp_alerts: [] }
-      - eval_time: 30m
-        alertname: OutboxBehind
-        exp_alerts:
-          - exp_labels: { queue: late, severity: page }
-            exp_annotations: { summary: 'The oldest event in queue late has been waiting for 30m 0s', description: 'outbox why late' }
+      - { eval_time: 19m, alertname: OutboxStoreDown, exp_alerts: [] }
+      - { eval_time: 30m, alertname: OutboxStallCheckFailing, exp_alerts: [] }
       - eval_time: 30m
         alertname: OutboxStoreDown
         exp_alerts:
-          - exp_labels: { instance: a, severity: page }
-            exp_annotations: { summary: 'Relay a cannot use the outbox database', description: 'outbox check' }
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: 'No relay or worker can use the outbox database', description: 'outbox check' }
       - { eval_time: 13m, alertname: OutboxSinkDown, exp_alerts: [] }
       - eval_time: 30m
         alertname: OutboxSinkDown
         exp_alerts:
-          - exp_labels: { sink: kafka, instance: a, severity: page }
+          - exp_labels: { sink: kafka, instance: a, severity: ticket }
             exp_annotations: { summary: 'Sink kafka is unavailable on relay a', description: 'outbox why' }
-      - eval_time: 30m
-        alertname: OutboxQueueUnserved
-        exp_alerts:
-          - exp_labels: { queue: ordres, severity: page }
-            exp_annotations: { summary: 'No relay serves queue ordres. Pending events: 7', description: 'outbox why ordres' }
       - eval_time: 30m
         alertname: OutboxFailed
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
             exp_annotations: { summary: 'Dead letters in queue late: 3', description: 'outbox failed groups' }
-      - eval_time: 30m
-        alertname: OutboxDestinationDown
-        exp_alerts:
-          - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'A destination of queue late is unavailable', description: 'outbox why late' }
       - eval_time: 30m
         alertname: OutboxClaimsExpired
         exp_alerts:
@@ -66,11 +44,6 @@ tests:
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
             exp_annotations: { summary: 'A relay took longer than the lease to settle a batch in queue late', description: 'outbox relays' }
-      - eval_time: 30m
-        alertname: OutboxKeysBlocked
-        exp_alerts:
-          - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: '200 ordering keys in queue late are blocked by undelivered events', description: 'outbox why late' }
       - { eval_time: 30m, alertname: OutboxPaused, exp_alerts: [] }
       - eval_time: 70m
         alertname: OutboxPaused
@@ -95,15 +68,15 @@ tests:
   # A queue name cannot inject shell syntax or a line break.
   - interval: 1m
     input_series:
-      - { series: 'outbox_unserved{queue="-a''$(b c)+\n"}', values: '7x90' }
+      - { series: 'outbox_stalled_seconds{queue="-a''$(b c)+\n"}', values: '7x90' }
       - { series: 'outbox_queue_paused{queue="a;b"}', values: '1x90' }
     alert_rule_test:
       - eval_time: 30m
-        alertname: OutboxQueueUnserved
+        alertname: OutboxStalled
         exp_alerts:
           - exp_labels: { queue: "-a'$(b c)+\n", severity: page }
             exp_annotations:
-              summary: "No relay serves queue -a'$(b c)+?. Pending events: 7"
+              summary: "Work in queue -a'$(b c)+? has been stalled for 7s"
               description: "outbox why --percent-encoded -- '-a%27%24%28b%20c%29%2B%0A'"
       - eval_time: 80m
         alertname: OutboxPaused
@@ -114,20 +87,6 @@ tests:
   # Job queues.
   - interval: 1m
     input_series:
-      - { series: 'outbox_workers{queue="mail"}', values: '0x40' }
-      - { series: 'outbox_jobs_due_age_seconds{queue="mail"}', values: '200x40' }
-      - { series: 'outbox_workers{queue="busy"}', values: '2x40' }
-      - { series: 'outbox_jobs_due_age_seconds{queue="busy"}', values: '200x40' }
-      - { series: 'outbox_workers{queue="backoff"}', values: '0x40' }
-      - { series: 'outbox_jobs_due_age_seconds{queue="backoff"}', values: '0x40' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="backoff"}', values: '200x40' }
-      - { series: 'outbox_workers{queue="cron"}', values: '0x40' }
-      - { series: 'outbox_jobs_due_age_seconds{queue="cron"}', values: '59x40' }
-      - { series: 'outbox_workers{queue="paused"}', values: '0x40' }
-      - { series: 'outbox_jobs_due_age_seconds{queue="paused"}', values: '200x40' }
-      - { series: 'outbox_queue_paused{queue="paused"}', values: '1x40' }
-      - { series: 'outbox_leases_expired{queue="mail"}', values: '3x40' }
-      - { series: 'outbox_leases_expired{queue="busy"}', values: '0x28 1x2 0x9' }
       - { series: 'outbox_jobs_last_attempt{queue="mail"}', values: '3x40' }
       - { series: 'outbox_jobs_last_attempt{queue="busy"}', values: '0x28 1x2 0x9' }
       - { series: 'outbox_job_duration_seconds_count{queue="mail",type="welcome",outcome="nack"}', values: '0+2x40' }
@@ -135,16 +94,6 @@ tests:
       - { series: 'outbox_job_duration_seconds_count{queue="mail",type="digest",outcome="nack"}', values: '0+2x40' }
       - { series: 'outbox_job_duration_seconds_count{queue="mail",type="digest",outcome="ack"}', values: '0+9x40' }
     alert_rule_test:
-      - eval_time: 30m
-        alertname: OutboxNoWorker
-        exp_alerts:
-          - exp_labels: { queue: mail, severity: page }
-            exp_annotations: { summary: 'Jobs are waiting in queue mail, but it has no worker', description: 'outbox why mail' }
-      - eval_time: 30m
-        alertname: OutboxLeasesExpired
-        exp_alerts:
-          - exp_labels: { queue: mail, severity: ticket }
-            exp_annotations: { summary: 'Expired leases in queue mail are not being recovered: 3', description: 'outbox list --expired' }
       - eval_time: 30m
         alertname: OutboxJobsFailing
         exp_alerts:
@@ -156,49 +105,18 @@ tests:
           - exp_labels: { queue: mail, severity: ticket }
             exp_annotations: { summary: 'Jobs on their last attempt in queue mail: 3', description: 'outbox list --attempts-left 1' }
 
-  # Schedules.
-  - interval: 1m
-    input_series:
-      - { series: 'outbox_schedule_late_seconds{schedule="nightly",instance="a"}', values: '0+60x10' }
-      - { series: 'outbox_schedule_late_seconds{schedule="shared",instance="a"}', values: '0+60x10' }
-      - { series: 'outbox_schedule_late_seconds{schedule="shared",instance="b"}', values: '0x10' }
-    alert_rule_test:
-      - eval_time: 8m
-        alertname: OutboxScheduleLate
-        exp_alerts:
-          - exp_labels: { schedule: nightly, severity: ticket }
-            exp_annotations: { summary: 'Schedule nightly is late', description: 'outbox why' }
-
-  - interval: 1m
-    input_series:
-      - { series: 'outbox_schedule_skipped_ticks{schedule="frequent",instance="a"}', values: '0+20x70' }
-      - { series: 'outbox_schedule_skipped_ticks{schedule="daily",instance="a"}', values: '1x70' }
-      - { series: 'outbox_schedule_skipped_ticks{schedule="slow",instance="a"}', values: '1x30 0 1x39' }
-    alert_rule_test:
-      - eval_time: 10m
-        alertname: OutboxScheduleSkipping
-        exp_alerts:
-          - exp_labels: { schedule: frequent, severity: ticket }
-            exp_annotations: { summary: 'Schedule frequent keeps skipping its ticks', description: 'outbox why' }
-      - eval_time: 70m
-        alertname: OutboxScheduleSkipping
-        exp_alerts:
-          - exp_labels: { schedule: frequent, severity: ticket }
-            exp_annotations: { summary: 'Schedule frequent keeps skipping its ticks', description: 'outbox why' }
-          - exp_labels: { schedule: daily, severity: ticket }
-            exp_annotations: { summary: 'Schedule daily keeps skipping its ticks', description: 'outbox why' }
-
-  # One process is enough to report a stall. A brief stall and an expected backlog raise no alert.
+  # One process is enough to report a stall. A brief stall raises no alert.
   - interval: 15s
     input_series:
       - { series: 'outbox_stalled_seconds{queue="hung",instance="a"}', values: '0x3 300+15x20 0x20' }
       - { series: 'outbox_stalled_seconds{queue="hung",instance="b"}', values: '0x45' }
       - { series: 'outbox_stalled_seconds{queue="brief",instance="a"}', values: '0x5 15 30 45 0x36' }
+      - { series: 'outbox_stalled_seconds{queue="outdated",instance="c"}', values: '300x45' }
+      - { series: 'outbox_store_up{instance="c"}', values: '0x45' }
+      - { series: 'outbox_store_up{instance="a"}', values: '1x45' }
       - { series: 'outbox_stalled_tables{instance="a"}', values: '0x3 1x20 0x20' }
       - { series: 'outbox_stall_check_up{instance="a"}', values: '0x45' }
       - { series: 'outbox_stall_check_up{instance="b"}', values: '1x11 0x33' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="limited"}', values: '9000x45' }
-      - { series: 'outbox_backlog_expected{queue="limited"}', values: '1x45' }
     alert_rule_test:
       - { eval_time: 1m, alertname: OutboxStalled, exp_alerts: [] }
       - eval_time: 3m
@@ -213,12 +131,11 @@ tests:
           - exp_labels: { severity: page }
             exp_annotations: { summary: 'Adopted tables whose rows do not reach the outbox: 1', description: 'outbox why' }
       - { eval_time: 8m, alertname: OutboxTableStalled, exp_alerts: [] }
-      - { eval_time: 8m, alertname: OutboxBehind, exp_alerts: [] }
       - { eval_time: 7m, alertname: OutboxStallCheckFailing, exp_alerts: [] }
       - eval_time: 9m
         alertname: OutboxStallCheckFailing
         exp_alerts:
-          - exp_labels: { severity: ticket }
+          - exp_labels: { severity: page }
             exp_annotations: { summary: 'No process can check for stalled work, so stalls raise no alert', description: 'outbox check' }
 
   # Customers' dead endpoints raise no alert, unless they are many and the majority.
@@ -227,14 +144,12 @@ tests:
       - { series: 'outbox_endpoints{queue="tenth",state="failing"}', values: '100x30' }
       - { series: 'outbox_endpoints{queue="tenth",state="healthy"}', values: '900x30' }
       - { series: 'outbox_failed{queue="tenth"}', values: '500x30' }
-      - { series: 'outbox_blocked_keys{queue="tenth"}', values: '500x30' }
       - { series: 'outbox_endpoints{queue="few",state="failing"}', values: '2x30' }
       - { series: 'outbox_endpoints{queue="few",state="healthy"}', values: '1x30' }
       - { series: 'outbox_endpoints{queue="most",state="failing"}', values: '600x30' }
       - { series: 'outbox_endpoints{queue="most",state="healthy"}', values: '400x30' }
     alert_rule_test:
       - { eval_time: 30m, alertname: OutboxFailed, exp_alerts: [] }
-      - { eval_time: 30m, alertname: OutboxKeysBlocked, exp_alerts: [] }
       - { eval_time: 14m, alertname: OutboxEndpointsFailing, exp_alerts: [] }
       - eval_time: 30m
         alertname: OutboxEndpointsFailing
@@ -258,56 +173,36 @@ tests:
   # Two stores have the same queues. The state of `us` neither hides a problem of `eu` nor raises an alert for it.
   - interval: 1m
     input_series:
-      - { series: 'outbox_oldest_pending_age_seconds{store="eu",queue="orders"}', values: '600x30' }
-      - { series: 'outbox_oldest_pending_age_seconds{store="us",queue="orders"}', values: '900x30' }
-      - { series: 'outbox_queue_paused{store="eu",queue="orders"}', values: '0x30' }
-      - { series: 'outbox_queue_paused{store="us",queue="orders"}', values: '1x30' }
-      - { series: 'outbox_workers{store="eu",queue="mail"}', values: '0x30' }
-      - { series: 'outbox_workers{store="us",queue="mail"}', values: '2x30' }
-      - { series: 'outbox_jobs_due_age_seconds{store="eu",queue="mail"}', values: '200x30' }
-      - { series: 'outbox_jobs_due_age_seconds{store="us",queue="mail"}', values: '200x30' }
+      - { series: 'outbox_stalled_seconds{store="eu",queue="orders"}', values: '600x30' }
+      - { series: 'outbox_stalled_seconds{store="us",queue="orders"}', values: '0x30' }
       - { series: 'outbox_stall_check_up{store="eu"}', values: '0x30' }
       - { series: 'outbox_stall_check_up{store="us"}', values: '1x30' }
       - { series: 'outbox_sink_up{store="eu",sink="nats",instance="a"}', values: '0x30' }
       - { series: 'outbox_sink_up{store="us",sink="nats",instance="b"}', values: '0x30' }
       - { series: 'outbox_pending{store="eu",queue="orders"}', values: '5x30' }
       - { series: 'outbox_pending{store="us",queue="orders"}', values: '0x30' }
-      - { series: 'outbox_unserved{store="eu",queue="audit"}', values: '7x30' }
-      - { series: 'outbox_published_total{store="us",queue="audit",sink="nats"}', values: '0+5x30' }
       - { series: 'outbox_failed{store="eu",queue="hooks"}', values: '3x30' }
       - { series: 'outbox_endpoints{store="us",queue="hooks",state="healthy"}', values: '9x30' }
       - { series: 'outbox_job_duration_seconds_count{store="eu",queue="mail",type="welcome",outcome="nack"}', values: '0+2x30' }
       - { series: 'outbox_job_duration_seconds_count{store="us",queue="mail",type="welcome",outcome="ack"}', values: '0+9x30' }
-      - { series: 'outbox_schedule_late_seconds{store="eu",schedule="nightly"}', values: '0+60x30' }
-      - { series: 'outbox_schedule_late_seconds{store="us",schedule="nightly"}', values: '0x30' }
       - { series: 'outbox_unexpected_duplicates_total{store="eu",queue="orders"}', values: '0x10 1x20' }
       - { series: 'outbox_unexpected_duplicates_total{store="us",queue="orders"}', values: '0x30' }
     alert_rule_test:
       - eval_time: 30m
-        alertname: OutboxBehind
+        alertname: OutboxStalled
         exp_alerts:
           - exp_labels: { store: eu, queue: orders, severity: page }
-            exp_annotations: { summary: 'Store eu: The oldest event in queue orders has been waiting for 10m 0s', description: 'outbox why orders' }
-      - eval_time: 30m
-        alertname: OutboxNoWorker
-        exp_alerts:
-          - exp_labels: { store: eu, queue: mail, severity: page }
-            exp_annotations: { summary: 'Store eu: Jobs are waiting in queue mail, but it has no worker', description: 'outbox why mail' }
+            exp_annotations: { summary: 'Store eu: Work in queue orders has been stalled for 10m 0s', description: 'outbox why orders' }
       - eval_time: 30m
         alertname: OutboxStallCheckFailing
         exp_alerts:
-          - exp_labels: { store: eu, severity: ticket }
+          - exp_labels: { store: eu, severity: page }
             exp_annotations: { summary: 'Store eu: No process can check for stalled work, so stalls raise no alert', description: 'outbox check' }
       - eval_time: 30m
         alertname: OutboxSinkDown
         exp_alerts:
-          - exp_labels: { store: eu, sink: nats, instance: a, severity: page }
+          - exp_labels: { store: eu, sink: nats, instance: a, severity: ticket }
             exp_annotations: { summary: 'Store eu: Sink nats is unavailable on relay a', description: 'outbox why' }
-      - eval_time: 30m
-        alertname: OutboxQueueUnserved
-        exp_alerts:
-          - exp_labels: { store: eu, queue: audit, severity: page }
-            exp_annotations: { summary: 'Store eu: No relay serves queue audit. Pending events: 7', description: 'outbox why audit' }
       - eval_time: 30m
         alertname: OutboxFailed
         exp_alerts:
@@ -318,11 +213,6 @@ tests:
         exp_alerts:
           - exp_labels: { store: eu, queue: mail, type: welcome, severity: ticket }
             exp_annotations: { summary: 'Store eu: Most attempts of job type welcome in queue mail are failing', description: 'outbox jobs' }
-      - eval_time: 30m
-        alertname: OutboxScheduleLate
-        exp_alerts:
-          - exp_labels: { store: eu, schedule: nightly, severity: ticket }
-            exp_annotations: { summary: 'Store eu: Schedule nightly is late', description: 'outbox why' }
       - eval_time: 30m
         alertname: OutboxUnexpectedDuplicates
         exp_alerts:

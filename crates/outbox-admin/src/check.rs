@@ -1,5 +1,6 @@
 //! The findings of `outbox check`, and the checks of queues and adopted tables.
 
+use outbox_runtime::status::ScheduleState;
 use outbox_store::{QueueStats, Store};
 use serde::Serialize;
 
@@ -52,11 +53,12 @@ impl Finding {
         };
         let command =
             reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
-        // A job queue that is busy or runs a long job is healthy, so only dead letters turn a notice into a
-        // failure.
-        let ok = reason.severity == Severity::Notice && reason.code != ReasonCode::Failed;
-        Self { ok, severity: Some(reason.severity), ..Self::failed(what, reason.paragraph()) }
-            .suggesting(command)
+        Self {
+            ok: !reason.is_problem(),
+            severity: Some(reason.severity),
+            ..Self::failed(what, reason.paragraph())
+        }
+        .suggesting(command)
     }
 
     fn suggesting(mut self, command: Option<String>) -> Self {
@@ -91,7 +93,8 @@ pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
     });
     // `application_tables` reports these, after a more thorough inspection.
     let problems = reasons.iter().filter(|reason| reason.code != ReasonCode::BrokenAdoption);
-    let warnings = view.survey.schedules.iter().flat_map(|one| {
+    let unpaused = view.survey.schedules.iter().filter(|one| one.state != ScheduleState::Paused);
+    let warnings = unpaused.flat_map(|one| {
         schedule::warnings(view, one).map(|warning| Finding::note(format!("schedule {}", one.name), warning))
     });
     passed.chain(problems.map(Finding::of)).chain(warnings).collect()
@@ -108,7 +111,7 @@ pub async fn application_tables(store: &dyn Store) -> Vec<Finding> {
         let what = format!("table {table}");
         let finding = match state {
             TableState::Forwarded(detail) => Finding::passed(what, detail),
-            TableState::Notice(detail) => Finding::note(what, detail),
+            TableState::Notice(detail) | TableState::Unknown(detail) => Finding::note(what, detail),
             TableState::Broken(detail) => Finding::failed(what, detail),
         };
         finding.suggesting(command.as_ref().map(ToString::to_string))

@@ -19,6 +19,7 @@ pub mod endpoint_list;
 pub mod format;
 pub mod input;
 pub mod queue_kinds;
+mod query_timeout;
 pub mod queue_list;
 pub mod status;
 pub mod table;

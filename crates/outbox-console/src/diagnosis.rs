@@ -22,7 +22,7 @@ impl Diagnosis {
     /// Returns the diagnosis of one queue, or of all queues if `only` is `None`.
     pub(super) fn of(view: &View, reasons: &[Reason], only: Option<&str>) -> Self {
         let relevant = reasons.iter().filter(|reason| only.is_none_or(|queue| view.affects(reason, queue)));
-        let (problems, notes): (Vec<_>, Vec<_>) = relevant.partition(|reason| reason.is_delay());
+        let (problems, notes): (Vec<_>, Vec<_>) = relevant.partition(|reason| reason.is_problem());
         let verdict = Verdict::of(view, reasons, only);
         Self { verdict, problems: merge_repeated(problems), notes: merge_repeated(notes) }
     }

@@ -141,10 +141,10 @@ async fn the_image_healthcheck_detects_a_running_relay() -> Result<()> {
 /// Uses promtool to check that the alert rules fire as expected and that metric names follow the conventions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
-    let here =
-        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("prometheus/rules_test.yaml").display().to_string();
+    let test = |name: &str| format!("{}/prometheus/{name}_test.yaml", env!("CARGO_MANIFEST_DIR"));
+    let rules = deploy("prometheus/rules.yaml").display().to_string();
     for arguments in
-        [["check", "rules", &deploy("prometheus/rules.yaml").display().to_string()], ["test", "rules", &here]]
+        [["check", "rules", &rules], ["test", "rules", &test("rules")], ["test", "rules", &test("histories")]]
     {
         let output = run("promtool", &arguments).context("promtool: is the package prometheus installed?")?;
         ensure!(output.status.success(), "{}", text(&output));

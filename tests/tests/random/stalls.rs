@@ -120,7 +120,7 @@ async fn soak(engine: Engine, seed: u64) -> Result<()> {
         injected += 1;
     }
 
-    for (queue, code) in [("failing", "retried-key"), ("starved", "no-progress")] {
+    for (queue, code) in [("failing", "retried-key"), ("starved", "workers-busy")] {
         system.wait_for_report(queue, code, false).await?;
     }
     let is_exported = |text: String| {
@@ -150,7 +150,7 @@ impl System {
     async fn add_lasting_work(&mut self) -> Result<()> {
         self.fixture.outbox(&["pause", "paused"])?;
         for (queue, kind, count) in
-            [("failing", "fail", 2), ("long", "hang", 1), ("paused", "", 1), ("delayed", "", 1)]
+            [("failing", "fail", 3), ("long", "hang", 1), ("paused", "", 1), ("delayed", "", 1)]
         {
             self.insert(queue, kind, None, count).await?;
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::contract::{NewRow, When, insert, row};
-use outbox_store::jobs::{JobReport, JobStatus, JobsClaimed, LeaseRequest, LeasedJob};
+use outbox_store::jobs::{INTERRUPTED, JobReport, JobStatus, JobsClaimed, LeaseRequest, LeasedJob};
 use outbox_store::{
     AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, OutstandingRow, OutstandingWork,
     Phase, RelayHeartbeat, Store,
@@ -230,7 +230,7 @@ async fn the_oldest_work_of_each_kind_is_found() {
         queue.report(&jobs[2], nack(false)).await;
         queue.report(&jobs[3], JobReport::Snooze { delay: Some(HOUR) }).await;
         let found = work().await;
-        assert_eq!((found.since_delivery, found.two_failures_within), (None, None));
+        assert_eq!((found.since_delivery, found.several_failed_within), (None, None));
         assert_eq!(
             [found.ready, found.due, found.unblocked, found.stranded, found.snoozed].map(key),
             [""; 5]
@@ -241,15 +241,63 @@ async fn the_oldest_work_of_each_kind_is_found() {
 
         queue.report(&jobs[4], JobReport::Ack { result: None }).await;
         queue.report(&last, nack(false)).await;
-        harness.sql("update outbox_snoozes set count = 2").await;
         harness.forget_claims().await;
         let found = work().await;
-        assert!(found.since_delivery.is_some() && found.two_failures_within.is_some(), "{found:?}");
-        let kinds = [found.unblocked, found.stranded, found.snoozed, found.snoozed_again];
-        assert_eq!(kinds.map(key), ["done", "running", "snoozed", "snoozed"]);
+        assert!(found.since_delivery.is_some() && found.several_failed_within.is_none(), "{found:?}");
+        let kinds = [found.unblocked, found.stranded, found.polling, found.returned];
+        assert_eq!(kinds.map(key), ["done", "running", "snoozed", ""]);
 
         // A lease clears held_since.
+        let hour = if harness.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
         harness.sql("update outbox_tasks set held_since = null, status = 'PROCESSING' where held_since is not null").await;
-        assert_eq!(key(work().await.snoozed), "snoozed", "a run has interrupted the report");
+        harness
+            .sql(&format!(
+                "update outbox_snoozes set count = 3, first_at = first_at - {hour}, reason = '{INTERRUPTED}'"
+            ))
+            .await;
+        assert_eq!(key(work().await.returned), "snoozed", "a run has interrupted the report");
+    }
+}
+
+#[tokio::test]
+async fn later_activity_does_not_reset_the_age_of_waiting_work() {
+    for harness in each_engine().await {
+        let hour = if harness.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
+        let queue =
+            Queue::new(&*harness, &[row("1", "a"), row("2", "a"), row("3", "a"), row("4", "a")]).await;
+        let backlog_size = async || queue.admin().backlog_size("default", HOUR / 2).await.unwrap();
+        let first = queue.claim("one").await;
+        // This claim parks the waiting jobs.
+        insert(&*harness, &[row("other", "b"), row("later", "c").when(When::In(HOUR))]).await;
+        let other = queue.claim("one").await;
+        queue.report(&other, JobReport::Ack { result: None }).await;
+        assert_eq!(backlog_size().await, 0);
+        harness.sql(&format!("update outbox_tasks set created_at = created_at - 2 * {hour}, updated_at = updated_at - {hour}")).await;
+        assert_eq!(backlog_size().await, 3);
+
+        queue.report(&first, JobReport::Ack { result: None }).await;
+        let second = queue.claim("one").await;
+        assert_eq!(backlog_size().await, 2);
+        let work = queue.admin().outstanding("default").await.unwrap();
+        let is_an_hour = |age: Option<Duration>| age.is_some_and(|age| (HOUR..HOUR * 3 / 2).contains(&age));
+        assert!(is_an_hour(work.blocked.as_ref().map(|row| row.age)), "{work:?}");
+        assert!(is_an_hour(queue.0.stats().await.unwrap()[0].oldest_pending_age));
+        assert!(work.running_blocker.unwrap().age < HOUR / 2, "the new job has not held up its key for long");
+
+        // The time in retries starts with the first failure, and includes later attempts.
+        queue
+            .report(
+                &second,
+                JobReport::Nack { error: "no".to_owned(), permanent: false, delay: Some(Duration::ZERO) },
+            )
+            .await;
+        assert!(queue.admin().outstanding("default").await.unwrap().retried.unwrap().age < HOUR / 2);
+        harness.sql(&format!("update outbox_tries set at = at - {hour}")).await;
+        let second = queue.claim("one").await;
+        queue.report(&second, nack(false)).await;
+        let work = queue.admin().outstanding("default").await.unwrap();
+        let ages = [&work.retried, &work.other_blocker]
+            .map(|row| row.as_ref().map(|row| row.age + Duration::from_secs(1)));
+        assert!(ages.into_iter().all(is_an_hour), "{work:?}");
     }
 }

@@ -1,7 +1,10 @@
-//! Finds the rows and tables that are not forwarded to the outbox, for `outbox check`.
+//! Finds the rows and tables that are not forwarded to the outbox, for `outbox check` and for the detection of stalls.
+
+use std::pin::Pin;
 
 use outbox_store::StoreError;
 use outbox_store::adoption::{Adoption, AdoptionStore, identifier};
+use tokio::time::{Instant, timeout_at};
 
 use super::options::MappingOptions;
 use super::presets::Preset;
@@ -9,7 +12,7 @@ use super::sql::is_in;
 use super::statuses::{Census, Meaning};
 use crate::command_line::CommandLine;
 use crate::format::counted;
-use crate::status::view::with_timeout;
+use crate::query_timeout::{QUERY_TIMEOUT, with_timeout};
 
 /// Without `--pending`, nothing in a table shows which of its rows were forwarded.
 pub const MISSED_ROWS: &str = "Rows that were written without the trigger are imported only if you adopt the table \
@@ -18,8 +21,10 @@ pub const MISSED_ROWS: &str = "Rows that were written without the trigger are im
 /// The state of one of the application's tables.
 pub(crate) enum TableState {
     Forwarded(String),
-    /// Something that may be intended, or that could not be checked.
+    /// Something that may be intended.
     Notice(String),
+    /// The rows could not be counted.
+    Unknown(String),
     /// Events are not being delivered.
     Broken(String),
 }
@@ -50,9 +55,36 @@ pub(crate) async fn diagnose(
     Ok(found)
 }
 
+/// Returns whether `outbox check` fails for the table. Running processes use this to find stalls.
+pub fn is_broken<'a>(
+    store: &'a dyn AdoptionStore,
+    adoption: &'a Adoption,
+) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
+    Box::pin(async { matches!(inspect(store, adoption).await, (TableState::Broken(_), _)) })
+}
+
+/// Returns the name, the problem and the fix of each table that a survey has found, unless it has been repaired since.
+pub(crate) async fn confirm_broken(
+    store: &dyn AdoptionStore,
+    tables: &[Adoption],
+) -> Vec<(String, String, CommandLine)> {
+    let (mut broken, deadline) = (Vec::new(), Instant::now() + QUERY_TIMEOUT / 2);
+    for adoption in tables {
+        let (problem, command) = match timeout_at(deadline, inspect(store, adoption)).await {
+            Ok((TableState::Broken(problem), command)) => (problem, command),
+            Ok((TableState::Forwarded(_) | TableState::Notice(_), _)) => continue,
+            Ok((TableState::Unknown(_), _)) | Err(_) => {
+                ("A running process has found rows that are not forwarded.".to_owned(), None)
+            }
+        };
+        broken.push((adoption.table.clone(), problem, command.unwrap_or_else(|| CommandLine::new("check"))));
+    }
+    broken
+}
+
 /// Describes why rows do not reach the outbox, with the command that fixes it. Returns `None` if the table has its
 /// trigger and no pending rows.
-pub(crate) fn interruption(adoption: &Adoption, pending_rows: u64) -> Option<(String, CommandLine)> {
+fn interruption(adoption: &Adoption, pending_rows: u64) -> Option<(String, CommandLine)> {
     let command = CommandLine::new("adopt").operand(&adoption.table);
     if !adoption.has_table {
         return Some(("This adopted table was dropped or renamed.".to_owned(), command.flag("undo", true)));
@@ -96,12 +128,12 @@ async fn inspect(store: &dyn AdoptionStore, adoption: &Adoption) -> (TableState,
         Ok(Some((problem, command))) => return (TableState::Broken(problem), Some(command)),
         Err(error) => {
             let notice = format!("The trigger is in place, but pending rows could not be counted: {error}.");
-            return outdated(adoption).unwrap_or((TableState::Notice(notice), None));
+            return outdated(adoption).unwrap_or((TableState::Unknown(notice), None));
         }
     }
     let statuses = with_timeout(inspect_statuses(store, adoption)).await.unwrap_or_else(|error| {
         (
-            TableState::Notice(format!(
+            TableState::Unknown(format!(
                 "The trigger is in place, but the rows could not be counted by status: {error}."
             )),
             None,

@@ -8,8 +8,8 @@ mod review;
 mod sql;
 mod statuses;
 
-pub use diagnosis::{MISSED_ROWS, forwarded_rows};
-pub(crate) use diagnosis::{TableState, diagnose, interruption};
+pub use diagnosis::{MISSED_ROWS, forwarded_rows, is_broken};
+pub(crate) use diagnosis::{TableState, confirm_broken, diagnose};
 pub use options::MappingOptions;
 pub use presets::Preset;
 pub use proposal::Proposal;

@@ -16,14 +16,14 @@ use time::OffsetDateTime;
 
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use crate::action_kind::ActionKind;
+use crate::adoption::confirm_broken;
+use crate::command_line::CommandLine;
 use crate::format::since;
+pub use crate::query_timeout::{QUERY_TIMEOUT, with_timeout};
 use outbox_runtime::status::RelayView;
 
 /// Maximum number of events scanned per queue when a search cannot use an index.
 pub const SEARCH_WINDOW: u32 = 100_000;
-
-/// The time limit for diagnostic queries. If loading a snapshot takes longer, the tables are assumed to be locked.
-pub const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Row locks are looked for only in a queue whose oldest event has waited for this long.
 pub(super) const ROW_LOCK_THRESHOLD: Duration = Duration::from_secs(5);
@@ -79,6 +79,8 @@ pub struct View {
     pub(crate) unhealthy_endpoints: Vec<EndpointHealth>,
     /// The number of waiting deliveries of some endpoints, up to [`MAX_COUNTED_DELIVERIES`].
     pub(crate) waiting_deliveries: BTreeMap<String, u64>,
+    /// The adopted tables whose rows do not reach the outbox, each with the problem and a command.
+    pub(crate) broken_tables: Vec<(String, String, CommandLine)>,
     pub sessions: Vec<Session>,
     pub(crate) row_locks: Vec<RowLock>,
     /// Whether the tables could not be read in time. If true, only `sessions` is complete.
@@ -92,13 +94,6 @@ pub struct View {
     pub unfinished: Vec<Action>,
     /// The queues that a running cancel holds.
     pub held: Vec<String>,
-}
-
-/// Awaits diagnostic queries for at most [`QUERY_TIMEOUT`].
-pub async fn with_timeout<T>(queries: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-    timeout_while_running(QUERY_TIMEOUT, queries).await.unwrap_or_else(|| {
-        Err(StoreError::Unavailable(format!("a query timed out after {} s", QUERY_TIMEOUT.as_secs()).into()))
-    })
 }
 
 impl View {
@@ -115,6 +110,7 @@ impl View {
             blocked: Vec::new(),
             unhealthy_endpoints: Vec::new(),
             waiting_deliveries: BTreeMap::new(),
+            broken_tables: Vec::new(),
             sessions: Vec::new(),
             row_locks: Vec::new(),
             is_locked: false,
@@ -166,6 +162,9 @@ impl View {
         };
         self.survey = Survey::take(store, subjects, Caller::Operator).await?;
         self.survey.discount_endpoint_waits(&mut self.queues);
+        if let Some(adoptions) = store.adoptions() {
+            self.broken_tables = confirm_broken(adoptions, &self.survey.tables).await;
+        }
         self.load_unhealthy_endpoints(store).await?;
         self.count_waiting_deliveries(store).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
@@ -252,6 +251,13 @@ impl View {
         self.claims.iter().filter(|claims| claims.queue == queue).map(|claims| claims.overdue).sum()
     }
 
+    /// Returns [`Self::overdue_claims`], or 0 if transactions have locked that many rows. A sweep cannot recover those.
+    pub(crate) fn sweepable_claims(&self, queue: &str) -> u64 {
+        let locks = self.row_locks.iter().filter(|lock| lock.queue == queue);
+        let overdue = self.overdue_claims(queue);
+        if locks.map(|lock| lock.events.unwrap_or(overdue)).sum::<u64>() < overdue { overdue } else { 0 }
+    }
+
     /// Returns the number of events that running relays report as delivered in the last one to two minutes.
     pub(crate) fn recent_deliveries(&self, queue: &str) -> u64 {
         let reports = self.serving(queue).filter_map(|relay| relay.report.queues.get(queue));
@@ -326,11 +332,6 @@ impl View {
     /// Returns the word for a row of the queue: `job` or `event`.
     pub fn noun(&self, queue: &str) -> &'static str {
         if self.jobs.contains_key(queue) { "job" } else { "event" }
-    }
-
-    /// Returns the queue's own limit on waiting if it has set one, and otherwise `default`.
-    pub(crate) fn wait_threshold(&self, queue: &str, default: Duration) -> Duration {
-        self.survey.alert_limits(queue).waiting.unwrap_or(default)
     }
 
     /// Returns the running relays that serve a queue.

@@ -1,6 +1,6 @@
 //! The codes of `outbox why`, and their classification.
 //!
-//! The matches on [`ReasonCode`] have no wildcard, so that a new code does not compile until it is classified.
+//! A new code explains no stall until it is listed here, so it cannot hide one.
 
 use outbox_runtime::stalls::Symptom;
 use serde::Serialize;
@@ -59,75 +59,44 @@ pub enum ReasonCode {
     WorkersIdle,
 }
 
-/// What a problem holds up, even while it is too recent to need an operator's attention.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Impact {
-    WholeQueue,
-    SomeEvents,
-    Nothing,
-}
-
 impl ReasonCode {
-    pub(super) fn impact(self) -> Impact {
+    /// Returns whether the problem holds up a whole queue, even while it is too recent to need an operator's attention.
+    pub(super) fn stops_queue(self) -> bool {
         use ReasonCode::*;
-        match self {
+        matches!(
+            self,
             Paused | UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | ActionRunning | Stalled
-            | SlowDatabase | EndpointOutage => Impact::WholeQueue,
-            Behind | BlockedKey | DatabaseError | Destination | ExpiredClaims | HeadlessKey | Limited
-            | Misconfigured | MixedConsumers | NoProgress | OpenTransaction | RetriedKey | SinkPartlyDown
-            | TableLock | UnresponsiveRelay => Impact::SomeEvents,
-            RejectedTokens | WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored
-            | Failed | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused
-            | ScheduleSkipping | ScheduleNotStarted | Snoozed | BrokenAdoption | UnfinishedAction
-            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing | MissingTenant => {
-                Impact::Nothing
-            }
-        }
+        )
     }
 
     /// Returns whether the problem accounts for a stall in its queue, which then needs no report of its own.
     pub(super) fn explains(self, symptom: Symptom) -> bool {
         use ReasonCode::*;
-        let is_unclaimed = matches!(symptom, Symptom::Waiting | Symptom::Skipped | Symptom::Behind);
-        let is_postponed = matches!(symptom, Symptom::KeyBlocked | Symptom::Snoozing | Symptom::IdleLine);
+        use Symptom::{DeadLetters, IdleLine, KeyBehindFailure, KeyBehindRun, KeyBlocked, Waiting};
+        let is_backlog = matches!(symptom, Waiting | Symptom::Behind);
         match self {
-            UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | Stalled | SlowDatabase | TableLock
-            | Destination | Misconfigured => is_unclaimed || is_postponed,
-            ExpiredClaims | OpenTransaction | UnresponsiveRelay => {
-                is_unclaimed || matches!(symptom, Symptom::KeyBlocked | Symptom::KeyBehindRun)
+            UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | Stalled | Destination
+            | Misconfigured => is_backlog || matches!(symptom, KeyBlocked | IdleLine),
+            DatabaseError | ExpiredClaims | OpenTransaction | UnresponsiveRelay => {
+                is_backlog || matches!(symptom, KeyBlocked | KeyBehindRun)
             }
-            DatabaseError => is_unclaimed || is_postponed || symptom == Symptom::KeyBehindRun,
-            Snoozed => is_postponed,
+            BlockedKey => symptom == KeyBehindFailure,
+            HeadlessKey => symptom == KeyBlocked,
+            Failed => symptom == DeadLetters,
             EndpointOutage => symptom == Symptom::EndpointOutage,
-            Failed => symptom == Symptom::DeadLetters,
-            RetriedKey => matches!(symptom, Symptom::KeyBlocked | Symptom::Failing),
-            BlockedKey => symptom == Symptom::KeyBehindFailure,
-            HeadlessKey => symptom == Symptom::KeyBlocked,
-            ScheduleLate => symptom == Symptom::ScheduleLate,
-            ScheduleSkipping => symptom == Symptom::ScheduleSkipping,
-            Behind | Limited | WorkersBusy => symptom == Symptom::Behind,
-            // These describe a stall without giving its cause.
-            LongRunning | NoProgress | WorkersIdle => false,
-            ActionRunning | BrokenAdoption | LastAttempt | MixedConsumers | Paused | PriorityIgnored
-            | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused | SinkPartlyDown
-            | UnfinishedAction | RejectedTokens | EndpointDeadLetters | EndpointDelayed
-            | EndpointDisabled | EndpointFailing | MissingTenant => false,
+            _ => false,
         }
     }
 
-    /// Returns whether a table lock can cause the problem. For example, a relay cannot send heartbeats while SQLite is
-    /// locked.
+    /// Returns whether a table lock can cause the problem. For example, a relay cannot send heartbeats while SQLite is locked.
     pub(super) fn is_lock_symptom(self) -> bool {
         use ReasonCode::*;
-        match self {
-            NoRelay | UnresponsiveRelay | DatabaseError | Stalled | ExpiredClaims | OpenTransaction
-            | NoProgress | Behind | NoWorker | WorkersIdle | WorkersBusy | ScheduleLate => true,
-            ActionRunning | BlockedKey | Destination | Failed | HeadlessKey | LastAttempt | Limited
-            | LongRunning | Misconfigured | MixedConsumers | Paused | PriorityIgnored | RetriedKey
-            | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
-            | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | Snoozed | BrokenAdoption | RejectedTokens | EndpointDeadLetters
-            | EndpointDelayed | EndpointDisabled | EndpointFailing | EndpointOutage | MissingTenant => false,
-        }
+        let is_about_process =
+            matches!(self, NoRelay | NoWorker | UnresponsiveRelay | DatabaseError | Stalled | ScheduleLate);
+        is_about_process
+            || matches!(
+                self,
+                ExpiredClaims | OpenTransaction | NoProgress | Behind | WorkersIdle | WorkersBusy
+            )
     }
 }

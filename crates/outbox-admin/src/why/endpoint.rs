@@ -28,7 +28,8 @@ const HOW_TO_ENABLE: &str = "set its disabled_at to NULL in outbox_endpoints";
 /// Returns the reasons that replace the retry rules in a queue that delivers to endpoints.
 pub(super) fn endpoint_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let name = queue.queue.as_str();
-    let summary = summary(view, name).unwrap_or_default();
+    let Some(endpoints) = view.survey.endpoints(name) else { return Vec::new() };
+    let summary = endpoints.summary.unwrap_or_default();
     [failing(view, queue, summary), in_line(view, name), delayed(view, name), disabled(view, name, summary)]
         .into_iter()
         .flatten()
@@ -120,7 +121,7 @@ fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<
     let verb = if failing == 1 { "is" } else { "are" };
     let count =
         format!("{} of {} {verb} failing", number(failing), counted(healthy + failing, "enabled endpoint"));
-    let reason = match view.survey.stalls_of(name).find(|stall| stall.symptom == Symptom::EndpointOutage) {
+    let reason = match view.survey.stall(name, Symptom::EndpointOutage) {
         Some(stall) => {
             let title = format!("Queue {name:?}: no endpoint succeeds, and {count}{names}");
             let text = format!(

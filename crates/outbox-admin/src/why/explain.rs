@@ -6,7 +6,6 @@ use outbox_store::{
     StoredEvent,
 };
 
-use super::code::Impact;
 use super::endpoint::{mention_endpoint, why_in_line};
 use super::fan_out::describe_copies;
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
@@ -227,8 +226,7 @@ impl EventDetails {
     fn why_waiting(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
         let queue_problem = reasons(view).into_iter().find(|reason| {
-            let stops_queue =
-                reason.severity == Severity::Stopped || reason.code.impact() == Impact::WholeQueue;
+            let stops_queue = reason.severity == Severity::Stopped || reason.code.stops_queue();
             stops_queue && view.affects(reason, &event.queue)
         });
         // An event that was postponed by a sink outage has no cause of its own.

@@ -2,22 +2,19 @@
 
 use std::time::Duration;
 
+use outbox_runtime::stalls::Symptom;
 use outbox_runtime::status::RelayView;
 use outbox_store::QueueStats;
 use uuid::Uuid;
 
 use super::code::ReasonCode;
-use super::limit::mention_limits;
 use super::reason::{Reason, Severity};
+use super::worker::no_worker;
 pub use super::worker::work_command;
-use super::worker::{backlog, no_worker};
 use crate::command_line::CommandLine;
-use crate::format::{counted, duration, number, since};
+use crate::format::{counted, duration, since};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
-
-/// How long a job must be due before missing or busy workers are reported. This allows time for a restart.
-const DUE_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// By default, a job that has been running for this long gets a notice, because its handler may have hung.
 const LONG_RUN_THRESHOLD: Duration = Duration::from_hours(1);
@@ -25,55 +22,15 @@ const LONG_RUN_THRESHOLD: Duration = Duration::from_hours(1);
 /// How long a rejected token is reported.
 const REJECTION_NOTICE_TIME: Duration = Duration::from_mins(2);
 
-/// Returns how long the oldest claimable job has been due, if that is long enough to report.
-fn overdue(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
-    jobs.stats
-        .due_for
-        .filter(|due_for| *due_for >= view.wait_threshold(&queue.queue, DUE_THRESHOLD) && !queue.paused)
-}
-
 /// Returns the queue's problems with workers, leases and attempts.
 pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Vec<Reason> {
-    let rejected = rejected_tokens(view, queue);
     let consumers = mixed_consumers(view, queue).or_else(|| {
-        let due_for = overdue(view, queue, jobs)?;
-        Some(if jobs.workers.is_empty() {
-            no_worker(view, queue, due_for)
-        } else if rejected.is_some() {
-            // More workers do not help while the existing ones are locked out.
-            return None;
-        } else if jobs.stats.running == 0 {
-            mention_limits(view, &queue.queue, workers_idle(queue, due_for))
-        } else {
-            mention_limits(view, &queue.queue, workers_busy(queue, jobs, due_for))
-        })
+        let stall = view.survey.stall(&queue.queue, Symptom::Waiting).filter(|_| jobs.workers.is_empty())?;
+        Some(no_worker(view, queue, jobs.stats.due_for.unwrap_or(stall.duration)))
     });
-    let notices = [rejected, last_attempt(jobs), long_running(view, jobs), priority_ignored(jobs)];
-    let notices = notices.into_iter().flatten().map(|notice| Reason { waiting: 0, ..notice.of(queue) });
+    let notices = [rejected_tokens(view, queue), last_attempt(jobs), priority_ignored(jobs)];
+    let notices = notices.into_iter().flatten().map(|notice| notice.holding(&queue.queue, 0));
     consumers.into_iter().chain(expired_leases(view, queue)).chain(notices).collect()
-}
-
-/// This is only a notice, because the snapshot may have been taken between two jobs.
-fn workers_idle(queue: &QueueStats, due_for: Duration) -> Reason {
-    let title = format!("Queue {:?}: jobs are due, but its workers are running none", queue.queue);
-    let text = format!(
-        "{} If this persists, check the workers' logs. They may have just stopped, or be waiting for a database lock, such as a long write transaction on SQLite.",
-        backlog(queue, due_for)
-    );
-    let reason = Reason::new(ReasonCode::WorkersIdle, Severity::Notice, title, text);
-    reason.of(queue).command(&CommandLine::new("workers"))
-}
-
-fn workers_busy(queue: &QueueStats, jobs: &JobQueueView, due_for: Duration) -> Reason {
-    let title = format!("Queue {:?}: jobs are waiting for a free worker", queue.queue);
-    let text = format!(
-        "{} Workers: {}. Running jobs: {}. To start jobs sooner, add workers or raise their concurrency.",
-        backlog(queue, due_for),
-        number(jobs.workers.len() as u64),
-        number(jobs.stats.running)
-    );
-    let reason = Reason::new(ReasonCode::WorkersBusy, Severity::Notice, title, text);
-    Reason { waiting: queue.pending, ..reason.of(queue).command(&CommandLine::new("workers")) }
 }
 
 /// Reports a relay that delivers the queue to a sink, as a version without job support can.
@@ -108,7 +65,7 @@ fn rejected_tokens(view: &View, queue: &QueueStats) -> Option<Reason> {
 
 fn expired_leases(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = &queue.queue;
-    let expired = Some(view.overdue_claims(name)).filter(|count| *count > 0)?;
+    let expired = Some(view.sweepable_claims(name)).filter(|count| *count > 0)?;
     let advice = match view.serving(name).next() {
         Some(_) => "An open transaction may have locked the jobs. End it, then run a sweep.",
         None => "No running process sweeps this queue. Start a worker, or run a sweep now.",
@@ -132,13 +89,14 @@ fn last_attempt(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
     })
 }
 
-fn long_running(view: &View, JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
+pub(super) fn long_running(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let stats = &view.jobs.get(&queue.queue)?.stats;
     let threshold = view.survey.alert_limits(&stats.queue).running.unwrap_or(LONG_RUN_THRESHOLD);
     let (id, time) = stats.longest_run.filter(|(_, time)| *time >= threshold)?;
     let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
     let text = format!("Its lease has not expired. {}", long_run_advice(view, &stats.queue, id));
     let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text);
-    Some(reason.command(&CommandLine::new("show").operand(id)))
+    Some(reason.holding(&stats.queue, 0).command(&CommandLine::new("show").operand(id)))
 }
 
 pub(super) fn long_run_advice(view: &View, queue: &str, job: Uuid) -> String {

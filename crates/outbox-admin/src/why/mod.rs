@@ -5,12 +5,15 @@
 //! a single event.
 
 mod action;
+mod backlog;
 mod causes;
 pub mod code;
 pub mod endpoint;
 pub mod event_output;
 pub mod explain;
 mod fan_out;
+#[cfg(test)]
+mod history_tests;
 pub mod job;
 pub mod job_details;
 mod key;
@@ -23,6 +26,5 @@ pub mod rules;
 pub mod schedule;
 pub mod sink;
 mod stall;
-mod table;
 pub mod verdict;
 mod worker;

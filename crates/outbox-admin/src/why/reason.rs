@@ -3,7 +3,7 @@
 use outbox_store::QueueStats;
 use serde::Serialize;
 
-use super::code::{Impact, ReasonCode};
+use super::code::ReasonCode;
 use crate::command_line::CommandLine;
 use crate::format::{events_waiting, sentence};
 
@@ -79,10 +79,9 @@ impl Reason {
         Self { queue: Some(queue.to_owned()), waiting, ..self }
     }
 
-    /// Returns whether events are not being delivered as usual. That includes delays which are too recent to need
-    /// an operator's attention.
-    pub fn is_delay(&self) -> bool {
-        self.severity != Severity::Notice || self.code.impact() != Impact::Nothing
+    /// Returns whether `outbox check` fails. Dead letters are the only notice that needs an operator.
+    pub fn is_problem(&self) -> bool {
+        self.severity != Severity::Notice || self.code == ReasonCode::Failed
     }
 
     /// Joins the title and the text into one paragraph.

@@ -10,14 +10,11 @@ use outbox_store::QueueStats;
 use super::code::ReasonCode;
 use super::job::work_command;
 use super::reason::{Reason, Remedy, Severity};
+use super::worker::{process_name, process_subject};
 use crate::command_line::CommandLine;
 use crate::format::{counted, counted_waiting, duration, events, events_waiting, sentence};
 use crate::status::view::View;
 use outbox_runtime::status::{RelayState, RelayView};
-
-/// A relay that was shut down or never started is only a notice until events have waited for this long. This
-/// allows time for a restart.
-const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// A relay has missed a heartbeat if it has been silent for this long.
 const MISSED_HEARTBEAT_THRESHOLD: Duration = Duration::from_secs(15);
@@ -56,7 +53,7 @@ pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
                 duration(relay.heartbeat.silent_for)
             ),
         ),
-        None if view.relays.iter().any(|relay| relay.is_alive() && !relay.report.is_worker) => (
+        None if view.relays.iter().any(|relay| relay.is_alive() && !relay.is_worker()) => (
             format!("No relay serves queue {name:?}"),
             "No relay serves some of the queues".to_owned(),
             "The running relays have another configuration. Restart a relay with the current one.".to_owned(),
@@ -67,11 +64,10 @@ pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
             "Start a relay.".to_owned(),
         ),
     };
-    let is_overdue = age >= view.wait_threshold(name, NO_RELAY_THRESHOLD);
-    let severity = if is_overdue { Severity::Stopped } else { Severity::Notice };
     let text = format!("{} (oldest: {}). {advice}", events_waiting(count), duration(age));
-    let reason =
-        Reason::new(ReasonCode::NoRelay, severity, title, text).of(queue).command(&CommandLine::new("run"));
+    let reason = Reason::new(ReasonCode::NoRelay, Severity::Notice, title, text)
+        .of(queue)
+        .command(&CommandLine::new("run"));
     Some(Reason { shared_cause: Some((shared_title, advice)), ..reason })
 }
 
@@ -145,7 +141,7 @@ pub(super) fn misspelt(view: &View, queue: &QueueStats) -> Option<Reason> {
 /// expire.
 pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let name = queue.queue.as_str();
-    let overdue = view.overdue_claims(name);
+    let overdue = view.sweepable_claims(name);
     if overdue > 0 {
         let text = format!(
             "{} expired without being recovered. Either no running relay sweeps this queue, or another session has locked one of the claimed events.",
@@ -179,7 +175,7 @@ pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
 }
 
 /// The relays on which one operation fails, each with its error.
-type RelayErrors<'a> = Vec<(&'a str, &'a DatabaseErrorReport)>;
+type RelayErrors<'a> = Vec<(&'a RelayView, &'a DatabaseErrorReport)>;
 
 /// Reports the database errors in the relays' heartbeats, once per queue and operation.
 pub(super) fn database_errors(view: &View) -> Vec<Reason> {
@@ -187,13 +183,13 @@ pub(super) fn database_errors(view: &View) -> Vec<Reason> {
     for relay in view.relays.iter().filter(|relay| relay.is_alive()) {
         for error in &relay.report.database_errors {
             let key = (error.queue.as_deref(), error.operation.as_str());
-            failing.entry(key).or_default().push((&relay.heartbeat.relay, error));
+            failing.entry(key).or_default().push((relay, error));
         }
     }
     let reason = |((queue, operation), relays): ((Option<&str>, &str), RelayErrors<'_>)| {
         let (relay, error) = relays[0];
         let has_jobs = queue.is_some_and(|queue| view.jobs.contains_key(queue));
-        let (noun, process) = if has_jobs { ("job", "process") } else { ("event", "relay") };
+        let (noun, process) = (if has_jobs { "job" } else { "event" }, relay.kind());
         let problem = match operation {
             CLAIMING => format!("cannot claim {noun}s"),
             SETTLING if has_jobs => "cannot record the outcomes of jobs".to_owned(),
@@ -227,14 +223,14 @@ pub(super) fn database_errors(view: &View) -> Vec<Reason> {
             None => Severity::Notice,
         };
         let title = match queue {
-            Some(queue) => format!("Queue {:?}: {process} {relay} {problem}", queue.queue),
-            None => format!("Relay {relay} {problem}"),
+            Some(queue) => format!("Queue {:?}: {} {problem}", queue.queue, process_name(relay)),
+            None => format!("{} {problem}", process_subject(relay)),
         };
         let reason = Reason::new(ReasonCode::DatabaseError, severity, title, text);
         match queue {
             Some(queue) if is_stopped => reason.of(queue),
             Some(queue) => reason.holding(&queue.queue, queue.processing),
-            None => Reason { relay: Some(relay.to_owned()), ..reason },
+            None => Reason { relay: Some(relay.heartbeat.relay.clone()), ..reason },
         }
     };
     failing.into_iter().map(reason).collect()
@@ -246,10 +242,11 @@ pub(crate) fn stalled(view: &View) -> Vec<Reason> {
     stalled
         .map(|relay| {
             let text = format!(
-                "These tasks are not making progress: {}. Restart the relay, and please report this as a bug.",
-                relay.report.stalled.join(", ")
+                "These tasks are not making progress: {}. Restart the {}, and please report this as a bug.",
+                relay.report.stalled.join(", "),
+                relay.kind()
             );
-            let title = format!("Relay {} has stalled", relay.heartbeat.relay);
+            let title = format!("{} has stalled", process_subject(relay));
             let reason = Reason::new(ReasonCode::Stalled, Severity::Stopped, title, text);
             Reason { relay: Some(relay.heartbeat.relay.clone()), ..reason }
         })

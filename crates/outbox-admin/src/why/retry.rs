@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use outbox_runtime::stalls::Symptom;
+use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::lines::WAITING_FOR_ENDPOINT;
 use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
@@ -13,19 +13,14 @@ use super::causes::{Cause, at_least, by_error};
 use super::code::ReasonCode;
 use super::job_details::is_error;
 use super::reason::{Reason, Severity};
+use super::worker::failing_host;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted_are, counted_waiting, duration, events_are, number, one, sentence};
 use crate::status::groups::without_numbers;
 use crate::status::view::View;
 
-/// An event needs attention once it has waited this long for a retry, or has failed `MANY_ATTEMPTS` times. With
-/// the default backoff, both happen after about six minutes.
-pub(super) const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
-const MANY_ATTEMPTS: u32 = 4;
-
-/// If nothing else is being delivered, an event needs attention after its second attempt or after this wait. The
-/// wait is longer than a heartbeat interval, so that other deliveries would have been reported.
-const NO_DELIVERY_THRESHOLD: Duration = Duration::from_secs(15);
+/// Retries are routine for jobs, so they get a notice only after this time.
+pub(super) const RETRY_THRESHOLD: Duration = Duration::from_mins(5);
 
 /// Maximum number of destinations that one reason names.
 const MAX_NAMED_DESTINATIONS: usize = 3;
@@ -135,40 +130,35 @@ pub(super) fn retry_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let waiting: Vec<_> =
         snoozed.extract_if(.., is_misconfigured).chain(retried.extract_if(.., is_misconfigured)).collect();
     let mut reasons = Vec::from_iter(misconfigured(view, name, &waiting));
-    reasons.extend(by_error(retried, weight).iter().filter_map(|cause| rejected(view, name, cause)));
-    match is_jobs {
-        true => reasons.extend(snoozed_jobs(view, name)),
-        false => reasons.extend(by_error(snoozed, weight).iter().map(|cause| unavailable(view, name, cause))),
+    // The rules for endpoints report their retries and snoozes.
+    if view.survey.endpoints(name).is_none() {
+        reasons.extend(by_error(retried, weight).iter().filter_map(|cause| rejected(view, name, cause)));
+        reasons.extend(
+            by_error(snoozed, weight).iter().filter(|_| !is_jobs).map(|cause| unavailable(view, name, cause)),
+        );
     }
     reasons
 }
 
-fn has_symptom(view: &View, queue: &str, symptom: Symptom) -> bool {
-    view.survey.stalls_of(queue).any(|stall| stall.symptom == symptom)
-}
-
-/// Returns how serious the retries are, or `None` if they are not worth reporting.
-fn severity(view: &View, queue: &str, totals: &Totals<'_>) -> Option<Severity> {
-    let own_limit = view.survey.alert_limits(queue).waiting;
-    let threshold = own_limit.unwrap_or(RETRY_THRESHOLD);
-    let is_persistent = totals.waited >= threshold || own_limit.is_none() && totals.attempts >= MANY_ATTEMPTS;
-    if is_persistent || has_symptom(view, queue, Symptom::Failing) {
-        return Some(Severity::NeedsAttention);
-    }
-    // Retries are routine for jobs. And a key is the only evidence if its event lies beyond the scanned rows, or
-    // has just been requeued.
-    if view.jobs.contains_key(queue) || totals.due_in.is_none() {
-        let is_held_long = totals.key.is_some_and(|key| key.held_for >= threshold);
-        return is_held_long.then_some(Severity::NeedsAttention);
-    }
-    let is_total =
-        view.recent_deliveries(queue) == 0 && (totals.attempts > 1 || totals.waited >= NO_DELIVERY_THRESHOLD);
-    Some(if is_total { Severity::NeedsAttention } else { Severity::Notice })
+/// Returns whether a stall consists of retries, or of a key that waits for one.
+pub(super) fn is_about_retries(view: &View, stall: &Stall) -> bool {
+    let is_retried = |key: &BlockedKey| {
+        (&key.queue, &key.key) == (&stall.queue, &stall.row.key)
+            && key.reason.as_deref().is_some_and(is_error)
+    };
+    matches!(stall.symptom, Symptom::Failing | Symptom::Retrying)
+        || stall.symptom == Symptom::KeyBlocked && view.blocked.iter().any(is_retried)
 }
 
 fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option<Reason> {
     let totals = Totals::of(view, &cause.items);
-    let severity = severity(view, queue, &totals)?;
+    // A key is the only evidence if its event lies beyond the scanned rows, or has just been requeued.
+    let is_routine = view.jobs.contains_key(queue) || totals.due_in.is_none();
+    let waited = totals.waited.max(totals.key.map(|key| key.held_for).unwrap_or_default());
+    let is_stalled = view.survey.stalls_of(queue).any(|stall| is_about_retries(view, stall));
+    if is_routine && waited < RETRY_THRESHOLD && !is_stalled {
+        return None;
+    }
     let noun = view.noun(queue);
     let retry_now = CommandLine::for_change(ChangeKind::RetryNow);
     let (title, command) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?.0))) {
@@ -194,32 +184,19 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
         );
     }
     text += &totals.describe_behind(noun);
-    if has_symptom(view, queue, Symptom::Failing) {
-        text += &format!(" {}", failing_advice(queue));
-    }
+    text.extend(failing_advice(view, queue).map(|advice| format!(" {advice}")));
     text += " Once you have fixed the cause, you can end the backoff and retry now.";
-    let reason = Reason::new(ReasonCode::RetriedKey, severity, title, text);
+    let reason = Reason::new(ReasonCode::RetriedKey, Severity::Notice, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
 }
 
-pub(super) fn failing_advice(queue: &str) -> String {
+/// Returns advice if every attempt fails, or every attempt on one host.
+pub(super) fn failing_advice(view: &View, queue: &str) -> Option<String> {
     let pause = CommandLine::new("pause").operand(queue);
-    format!("No attempt in this queue has succeeded since. To save the remaining attempts, run `{pause}`.")
-}
-
-/// Reports the snoozed jobs if they have stalled. Otherwise snoozing is routine.
-fn snoozed_jobs(view: &View, queue: &str) -> Option<Reason> {
-    let stall = view.survey.stalls_of(queue).find(|stall| stall.symptom == Symptom::Snoozing)?;
-    let cause = view.snooze_reasons.get(queue);
-    let title = format!("Queue {queue:?}: jobs keep being snoozed");
-    let text = format!(
-        "{} snoozed, and the oldest has not completed in {}.{} A snooze uses no attempt, so these jobs never become dead letters. Fix what they wait for. If such waits are normal, raise the queue's alert_after_waiting.",
-        counted_are(stall.row.count, "job"),
-        duration(stall.duration),
-        cause.map(|cause| format!(" Reason: {}", sentence(cause))).unwrap_or_default()
+    let advice = format!(
+        "No attempt in this queue has succeeded since. To save the remaining attempts, run `{pause}`."
     );
-    let reason = Reason::new(ReasonCode::Snoozed, Severity::NeedsAttention, title, text);
-    Some(reason.holding(queue, stall.row.count).command(&CommandLine::new("show").operand(stall.row.id?)))
+    view.survey.stall(queue, Symptom::Failing).map(|_| advice).or_else(|| failing_host(view, queue))
 }
 
 fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Reason {

@@ -3,54 +3,47 @@
 //! The diagnosis is a pure function of a [`View`]. It combines the rules in the sibling modules, and gives one
 //! reason per queue and cause. A stall that none of them explains gets a reason of its own.
 
-use std::time::Duration;
-
 use anyhow::anyhow;
 use outbox_runtime::stalls::Symptom;
 use outbox_store::QueueStats;
 
 use super::action::{running_cancel, unfinished_actions};
+use super::backlog::backlog_notice;
 use super::code::ReasonCode;
 use super::endpoint::{endpoint_reasons, failed_deliveries};
 use super::fan_out::{missing_tenants, mixed_sinks};
-use super::job::job_reasons;
+use super::job::{job_reasons, long_running};
 use super::key::key_reasons;
-use super::limit::{key_limit, mention_limits, queue_limit};
+use super::limit::limited;
 use super::lock::{row_locks, table_locks};
 use super::reason::{Reason, Remedy, Severity};
-use super::relay::{CLAIM_THRESHOLD, database_errors, missing_relay, misspelt, stalled, stuck_claims};
+use super::relay::{database_errors, missing_relay, misspelt, stalled, stuck_claims};
 use super::retry::retry_reasons;
 use super::schedule;
 use super::sink::sink_down;
 use super::stall::{dead_letter_advice, report_stalls};
-use super::table::broken_adoptions;
+use super::worker::failing_host;
 use crate::command_line::CommandLine;
-use crate::format::{counted, counted_waiting, duration, events, events_waiting, since};
+use crate::format::{counted, counted_waiting, duration, since};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
 
-/// How long events must wait before a backlog is reported.
-const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
-
-/// Returns all problems that affect delivery. Table locks come first, and then the most severe problems.
+/// Returns all problems that affect delivery, and then the notices. Table locks come first, and then the most severe problems.
 pub fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons = database_errors(view);
     reasons.extend(view.queues.iter().flat_map(|queue| queue_reasons(view, queue)));
     reasons.extend(view.survey.schedules.iter().flat_map(|one| schedule::reasons_of(view, one)));
     reasons.extend(stalled(view));
     report_stalls(view, &mut reasons);
-    for queue in &view.queues {
-        let is_explained =
-            reasons.iter().any(|reason| reason.is_delay() && reason.queue.as_ref() == Some(&queue.queue));
-        if !is_explained && !view.jobs.contains_key(&queue.queue) {
-            reasons
-                .extend(early_warning(view, queue).map(|reason| mention_limits(view, &queue.queue, reason)));
-        }
-    }
+    view.queues.iter().for_each(|queue| add_notices(view, queue, &mut reasons));
     advise_move_before_resume(&mut reasons);
-    reasons.extend(broken_adoptions(view));
+    reasons.extend(view.broken_tables.iter().map(|(table, text, command)| {
+        let title = format!("Rows of table {table} do not reach the outbox");
+        Reason::new(ReasonCode::BrokenAdoption, Severity::NeedsAttention, title, text.clone())
+            .command(command)
+    }));
     reasons.extend(unfinished_actions(view));
-    reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));
+    reasons.sort_by_key(|reason| (reason.severity, !reason.is_problem(), std::cmp::Reverse(reason.waiting)));
     let mut locks = table_locks(view);
     if locks.iter().any(|lock| lock.severity == Severity::Stopped) {
         reasons.retain(|reason| !reason.code.is_lock_symptom());
@@ -58,6 +51,21 @@ pub fn reasons(view: &View) -> Vec<Reason> {
     locks.sort_by_key(|lock| lock.severity);
     locks.extend(reasons);
     locks
+}
+
+/// Describes the delays of a queue that no other reason covers.
+fn add_notices(view: &View, queue: &QueueStats, reasons: &mut Vec<Reason>) {
+    let own = || reasons.iter().filter(|reason| reason.queue.as_ref() == Some(&queue.queue));
+    // More workers do not help while the existing ones are locked out.
+    let is_explained = own().any(|reason| reason.waiting > 0 || reason.code == ReasonCode::RejectedTokens);
+    let mut codes: Vec<_> = own().map(|reason| reason.code).collect();
+    let backlog = backlog_notice(view, queue).filter(|_| !is_explained);
+    for notice in [backlog, limited(view, queue), long_running(view, queue)].into_iter().flatten() {
+        if !codes.contains(&notice.code) {
+            codes.push(notice.code);
+            reasons.push(notice);
+        }
+    }
 }
 
 impl View {
@@ -101,7 +109,6 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
 
 fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let mut reasons = Vec::from_iter(paused(view, queue));
-    let locks = row_locks(view, queue);
     match view.jobs.get(&queue.queue) {
         Some(jobs) => reasons.extend(job_queue_reasons(view, queue, jobs)),
         None => {
@@ -113,24 +120,11 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
             reasons.extend(missing_tenants(view, queue));
         }
     }
-    let (cancel, limit) = (running_cancel(view, queue), queue_limit(view, queue));
-    if !locks.is_empty() || cancel.is_some() || limit.is_some() {
-        reasons.retain(|reason| !matches!(reason.code, ReasonCode::WorkersIdle | ReasonCode::WorkersBusy));
-    }
-    // A sweep cannot recover locked rows, so it is the wrong advice until the transaction has ended.
-    if locks.iter().map(|lock| lock.waiting).sum::<u64>() >= view.overdue_claims(&queue.queue) {
-        reasons.retain(|reason| reason.code != ReasonCode::ExpiredClaims);
-    }
-    reasons.extend(cancel);
-    reasons.extend(limit.or_else(|| key_limit(view, queue)));
-    reasons.extend(locks);
+    reasons.extend(running_cancel(view, queue));
+    reasons.extend(row_locks(view, queue));
     reasons.extend(key_reasons(view, queue));
-    let mut retries = retry_reasons(view, queue);
-    if view.survey.endpoints(&queue.queue).is_some() {
-        retries.retain(|reason| reason.code == ReasonCode::Misconfigured);
-        retries.extend(endpoint_reasons(view, queue));
-    }
-    reasons.extend(retries);
+    reasons.extend(retry_reasons(view, queue));
+    reasons.extend(endpoint_reasons(view, queue));
     reasons.extend(failed_deliveries(view, queue).or_else(|| failed(view, queue)));
     reasons
 }
@@ -166,53 +160,14 @@ fn job_queue_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Ve
     job_reasons(view, queue, jobs)
 }
 
-/// Reports waiting events before they count as stalled, because a sink normally gets them within a second. A queue that
-/// sets `alert_after_waiting` has no such warning.
-fn early_warning(view: &View, queue: &QueueStats) -> Option<Reason> {
-    let name = queue.queue.as_str();
-    let is_wanted = view.survey.alert_limits(name).waiting.is_none();
-    let age = queue.oldest_pending_age.filter(|age| is_wanted && *age >= CLAIM_THRESHOLD)?;
-    let waiting = format!("{} (oldest: {})", events_waiting(queue.pending + queue.processing), duration(age));
-    let delivered = view.recent_deliveries(name);
-    let watch = CommandLine::new("status --watch");
-    if age >= BACKLOG_THRESHOLD {
-        let finding = match (queue.blocked_keys, delivered) {
-            (1.., 0) => format!("The queue has {}.", counted(queue.blocked_keys, "blocked key")),
-            (_, 0) => {
-                "No relay has reported a recent delivery or an error. Check the relays' logs.".to_owned()
-            }
-            _ => format!(
-                "The relays have delivered {} in the last two minutes, so this may be a normal backlog.",
-                events(delivered)
-            ),
-        };
-        let (title, text) = (format!("Queue {name:?} has a backlog"), format!("{waiting}. {finding}"));
-        return Some(
-            Reason::new(ReasonCode::Behind, Severity::NeedsAttention, title, text).of(queue).command(&watch),
-        );
-    }
-    // A delivery proves progress only if it was reported after the oldest event began to wait.
-    let silence = view.serving(name).map(|relay| relay.heartbeat.silent_for).min()?;
-    if queue.processing > 0 || delivered > 0 && silence < age {
-        return None;
-    }
-    let title = format!("Queue {name:?}: events are waiting, but none are in flight");
-    let text = format!(
-        "{waiting}. The last heartbeat from a relay of this queue was {} ago. The relay may be between two batches, or it may have just stopped. Check again in a few seconds.",
-        duration(silence)
-    );
-    Some(Reason::new(ReasonCode::NoProgress, Severity::Notice, title, text).of(queue).command(&watch))
-}
-
 /// Reports the number of dead letters. Events that wait behind a dead letter are reported separately.
 fn failed(view: &View, queue: &QueueStats) -> Option<Reason> {
     (queue.failed > 0).then(|| {
         let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
         let title = format!("{} in queue {name:?}", counted(queue.failed, &format!("failed {noun}")));
         let mut text = format!("Review the errors, then retry or discard the {noun}s.");
-        if let Some(stall) = view.survey.stalls_of(name).find(|stall| stall.symptom == Symptom::DeadLetters) {
-            text += &format!(" {}", dead_letter_advice(stall));
-        }
+        let advice = view.survey.stall(name, Symptom::DeadLetters).map(dead_letter_advice);
+        text.extend(advice.into_iter().chain(failing_host(view, name)).map(|advice| format!(" {advice}")));
         let command = CommandLine::new("failed groups").option("queue", name);
         Reason::new(ReasonCode::Failed, Severity::Notice, title, text).holding(name, 0).command(&command)
     })

@@ -1,6 +1,7 @@
 //! Tests the diagnosis rules. Also checks that the troubleshooting guide covers every reason code and alert.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_runtime::status::{DatabaseErrorReport, EndpointSummary, JobsReport, RelayReport, SinkReport};
@@ -106,7 +107,7 @@ fn a_queue_is_healthy_only_if_a_live_relay_makes_progress_or_has_nothing_to_do()
         sending,
         view(vec![queue("orders", 0, 0)], vec![relay(20, None)]),
         view(vec![queue("orders", 5, 1)], vec![relay(3, None)]),
-        view(vec![queue("orders", 5000, 40)], vec![busy_relay(3)]),
+        view(vec![queue("orders", 5000, 29)], vec![busy_relay(3)]),
     ] {
         assert_eq!((codes(&view), verdict(&view)), (vec![], Verdict::Healthy), "{view:?}");
     }
@@ -124,7 +125,11 @@ fn a_queue_is_healthy_only_if_a_live_relay_makes_progress_or_has_nothing_to_do()
         let view = view(vec![queue("orders", waiting, age)], relays);
         let found: Vec<_> = reasons(&view).iter().map(|reason| (reason.code, reason.severity)).collect();
         assert_eq!(found, [expected], "{view:?}");
-        assert!(matches!(verdict(&view), Verdict::Problems { .. }), "{view:?}");
+        assert_eq!(
+            matches!(verdict(&view), Verdict::Problems { .. }),
+            expected.1 == Severity::Stopped,
+            "{view:?}"
+        );
     }
 }
 
@@ -165,7 +170,7 @@ fn each_problem_is_reported_with_the_expected_code() {
         view
     };
     let partly = view(vec![queue("orders", 5, 1)], vec![relay(3, None), relay(3, Some("no route"))]);
-    let mut old = view(vec![queue("orders", 5, 40)], vec![relay(3, None)]);
+    let mut old = view(vec![queue("orders", 5, 20)], vec![relay(3, None)]);
     (old.relays[0].heartbeat.version, old.relays[0].report) = (None, RelayReport::default());
     for (view, expected) in [
         (view(vec![queue("orders", 5, 100)], vec![]), &["no-relay"][..]),
@@ -187,7 +192,7 @@ fn each_problem_is_reported_with_the_expected_code() {
         (rejected, &["database-error"]),
         (with_cancel(ActionState::Running, "orders"), &["action-running"]),
         (with_cancel(ActionState::Running, "billing"), &["behind"]),
-        (with_cancel(ActionState::Interrupted, ""), &["behind", "unfinished-action"]),
+        (with_cancel(ActionState::Interrupted, ""), &["unfinished-action", "behind"]),
         (partly, &["sink-partly-down"]),
         (old, &[]),
     ] {
@@ -236,7 +241,7 @@ fn reasons_are_sorted_by_severity_and_suggest_commands() {
     );
     let id = Uuid::now_v7();
     let mut key =
-        BlockedKey::new("orders".to_owned(), ("Invoice".to_owned(), "7".to_owned()), BACKLOG_THRESHOLD);
+        BlockedKey::new("orders".to_owned(), ("Invoice".to_owned(), "7".to_owned()), RETRY_THRESHOLD);
     (key.head, key.waiting) = (Some((id, Some("InvoiceIssued".to_owned()), EventState::Failed)), 6);
     view.blocked = vec![key];
     let found = reasons(&view);
@@ -287,6 +292,7 @@ fn each_job_problem_is_reported_with_the_expected_code() {
     let mut busy = job_view(vec![], |stats| {
         make_overdue(stats);
         (stats.running, stats.workers) = (1, vec![BusyWorker::default()]);
+        stats.longest_run = Some((Uuid::nil(), Duration::from_secs(1)));
     });
     busy.sessions = vec![Session::new(7, Duration::from_secs(90))];
     let mut misspelt = job_view(vec![], |_| {});
@@ -298,8 +304,8 @@ fn each_job_problem_is_reported_with_the_expected_code() {
         stats.workers[0].relay = "worker-1".to_owned();
     });
     for (view, expected) in [
-        (crashed, &["no-worker"][..]),
-        (job_view(vec![], make_overdue), &["no-worker"]),
+        (stalled(crashed, Symptom::Waiting), &["no-worker"][..]),
+        (stalled(job_view(vec![], make_overdue), Symptom::Waiting), &["no-worker"]),
         (job_view(vec![], |stats| stats.due_for = Some(Duration::from_secs(29))), &[]),
         (job_view(vec![worker(3)], make_overdue), &["workers-idle"]),
         (job_view(vec![worker(3), relay(3, None)], |_| {}), &["mixed-consumers"]),
@@ -334,7 +340,7 @@ fn a_missing_worker_is_explained_by_the_last_process() {
         (api, "no worker has asked it"),
         (lost_api, "was last seen 1 min ago"),
     ] {
-        let found = reasons(&job_view(vec![worker(900), process], make_overdue));
+        let found = reasons(&stalled(job_view(vec![worker(900), process], make_overdue), Symptom::Waiting));
         assert!(found[0].text.contains(expected), "{found:?}");
         assert_eq!(found[0].command.as_deref(), Some("outbox work orders -- COMMAND"));
     }
@@ -364,6 +370,11 @@ fn stall(symptom: Symptom) -> Stall {
     Stall { queue: "orders".to_owned(), symptom, duration: Duration::from_mins(9), row, schedule: None }
 }
 
+fn stalled(mut view: View, symptom: Symptom) -> View {
+    view.survey.stalls.push(stall(symptom));
+    view
+}
+
 #[test]
 fn every_stall_needs_attention_whatever_else_is_found() {
     use Symptom::*;
@@ -376,7 +387,7 @@ fn every_stall_needs_attention_whatever_else_is_found() {
         DeadLetters,
         Snoozing,
         Waiting,
-        Skipped,
+        Retrying,
         Behind,
         Running,
         ScheduleLate,
@@ -393,7 +404,7 @@ fn every_stall_needs_attention_whatever_else_is_found() {
             let is_reported =
                 matches!(verdict(&view), Verdict::Problems { severity, .. } if severity != Severity::Notice);
             assert!(
-                is_reported && states(&view) != ["enabled"],
+                is_reported && !["enabled", "delayed", "limited"].contains(&states(&view)[0]),
                 "{first:?}, {second:?}: {:?}",
                 reasons(&view)
             );
@@ -410,9 +421,7 @@ fn a_stall_is_described_only_if_no_cause_explains_it() {
         })
     };
     let mut hung = busy();
-    let mut job = stall(Symptom::Running).row;
-    job.age = Duration::from_mins(9);
-    hung.survey.queues.entry("orders".to_owned()).or_default().longest_run = Some(job);
+    hung.jobs.get_mut("orders").unwrap().stats.longest_run = Some((Uuid::nil(), Duration::from_mins(9)));
     for (mut view, expected) in [
         (view(vec![queue("orders", 5, 900)], vec![relay(3, Some("no route"))]), "sink-down"),
         (view(vec![queue("orders", 5, 900)], vec![relay(3, None)]), "no-progress"),
@@ -427,10 +436,30 @@ fn a_stall_is_described_only_if_no_cause_explains_it() {
 }
 
 #[test]
-fn a_queues_own_limit_postpones_the_report_of_a_missing_worker() {
-    let mut view = job_view(vec![], make_overdue);
-    view.survey.queues.entry("orders".to_owned()).or_default().limits.waiting = Some(Duration::from_hours(1));
-    assert_eq!(verdict(&view), Verdict::Healthy);
+fn dead_letters_and_not_a_limit_that_works_are_the_headline() {
+    let mut view = job_view(vec![worker(3)], make_overdue);
+    assert_eq!((codes(&view), verdict(&view)), (vec!["workers-idle".to_owned()], Verdict::Healthy));
+    view.queues[0].failed = 5;
+    assert_eq!(codes(&view), ["failed", "workers-idle"]);
+    assert_eq!(verdict(&view).headline(), r#"5 failed jobs in queue "orders"."#);
+}
+
+#[test]
+fn a_stalled_backlog_names_the_longest_run_or_the_key() {
+    let behind = |due_for, run_seconds| {
+        let view = job_view(vec![worker(3)], |stats| {
+            (stats.due_for, stats.longest_run) =
+                (due_for, Some((Uuid::max(), Duration::from_secs(run_seconds))));
+        });
+        let mut view = stalled(view, Symptom::Behind);
+        view.survey.stalls[0].row.key = ("Account".to_owned(), "7".to_owned());
+        let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
+        assert_eq!(reason.severity, Severity::NeedsAttention);
+        (reason.code, reason.text.contains(&Uuid::max().to_string()), reason.text.contains("Account/7"))
+    };
+    assert_eq!(behind(Some(Duration::from_mins(9)), 2400), (ReasonCode::LongRunning, true, false));
+    assert_eq!(behind(Some(Duration::from_mins(9)), 1), (ReasonCode::WorkersBusy, true, false));
+    assert_eq!(behind(None, 1), (ReasonCode::Behind, false, true));
 }
 
 #[test]
@@ -531,21 +560,16 @@ fn blocked_keys_are_reported_once_per_error_with_totals_and_one_command() {
 }
 
 #[test]
-fn retries_are_reported_at_once_and_need_attention_if_they_persist_or_nothing_is_delivered() {
-    for (relay, attempts, waited, expected) in [
-        (relay(3, None), 1, 1, Severity::Notice),
-        (relay(3, None), 1, 15, Severity::NeedsAttention),
-        (relay(3, None), 2, 1, Severity::NeedsAttention),
-        (busy_relay(3), 3, 200, Severity::Notice),
-        (busy_relay(3), 4, 1, Severity::NeedsAttention),
-        (busy_relay(3), 1, 300, Severity::NeedsAttention),
-    ] {
-        let mut view = view(vec![queue("orders", 150, 1)], vec![relay]);
+fn retries_are_reported_at_once_and_need_attention_only_if_they_have_stalled() {
+    for (symptom, expected) in [(None, Severity::Notice), (Some(Symptom::Failing), Severity::NeedsAttention)]
+    {
+        let mut view = view(vec![queue("orders", 150, 1)], vec![relay(3, None)]);
+        view.survey.stalls.extend(symptom.map(stall));
         view.postponed = vec![postponed("HTTP 409", 50, false)];
-        (view.postponed[0].attempts, view.postponed[0].waited) = (attempts, Duration::from_secs(waited));
+        (view.postponed[0].attempts, view.postponed[0].waited) = (5, Duration::from_hours(1));
         view.blocked = (0..50).map(|id| blocked_key(id, EventState::Waiting, "HTTP 409")).collect();
         let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
-        assert_eq!((reason.severity, reason.waiting), (expected, 150), "{attempts} attempts, {waited} s");
+        assert_eq!((reason.severity, reason.waiting), (expected, 150));
         assert_eq!(reason.command.as_deref(), Some("outbox retry-now --queue orders --error 'HTTP 409'"));
     }
 }
@@ -646,7 +670,7 @@ fn dead_endpoints_explain_no_stall() {
         (Symptom::EndpointOutage, "endpoint-outage"),
         (Symptom::IdleLine, "endpoint-delayed"),
         (Symptom::Waiting, "no-progress"),
-        (Symptom::Snoozing, "snoozed"),
+        (Symptom::Behind, "behind"),
     ] {
         let mut view = with_dead_endpoints();
         let (queue, duration, row) = ("orders".to_owned(), RETRY_THRESHOLD, OutstandingRow::default());

@@ -10,7 +10,7 @@ use super::relay::similar_queue;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, since, timestamp};
 use crate::status::view::View;
-use outbox_runtime::stalls::Symptom;
+use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_runtime::status::{RelayView, ScheduleProcess, ScheduleState, ScheduleView};
 
 /// How long a step of the clock is reported after a schedule has recovered from it.
@@ -23,42 +23,39 @@ pub fn reasons_of(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = 
         skipping(view, schedule),
         conflict(schedule),
         ahead(schedule),
-        paused(schedule),
+        paused(view, schedule),
         not_started(schedule).filter(|_| view.relays.iter().any(RelayView::is_alive)),
     ];
     found.into_iter().flatten().map(|reason| reason.holding(&schedule.definition.queue, 0))
 }
 
+fn severity(view: &View, schedule: &ScheduleView, symptom: Symptom) -> Severity {
+    let is_own = |stall: &Stall| stall.symptom == symptom && stall.schedule.as_ref() == Some(&schedule.name);
+    if view.survey.stalls.iter().any(is_own) { Severity::NeedsAttention } else { Severity::Notice }
+}
+
 fn late(view: &View, schedule: &ScheduleView) -> Option<Reason> {
     let (name, tick) = (&schedule.name, schedule.overdue_tick.filter(|_| schedule.is_late())?);
-    let crashed = view
-        .relays
-        .iter()
-        .find(|relay| !relay.heartbeat.has_stopped && relay.report.schedules.contains_key(name));
-    let advice = match (schedule.processes.last(), crashed) {
-        (Some(process), _) => {
-            format!("Process {} runs the schedule. Check its log for errors.", process.name)
-        }
-        (None, Some(relay)) if !view.configured.schedules.contains_key(name) => format!(
-            "Process {} had the schedule, and has stopped responding. Start a relay or worker that has it. If you have removed the schedule, this report ends a day after that process's last heartbeat.",
-            relay.heartbeat.relay
+    let advice = match schedule.processes.last() {
+        Some(process) => format!("Process {} runs the schedule. Check its log for errors.", process.name),
+        None => format!(
+            "No running process has this schedule. Start a relay or worker that has it. If you have retired the schedule, run `{}`.",
+            CommandLine::new("schedules pause").operand(name)
         ),
-        _ => "No running process has this schedule. Start a relay or worker that has it.".to_owned(),
     };
     let title = format!("Schedule {name:?} is {} late", duration(schedule.late_by()));
     let text = format!("The tick at {} has not been enqueued. {advice}", timestamp(tick));
-    let reason = Reason::new(ReasonCode::ScheduleLate, Severity::NeedsAttention, title, text);
+    let reason =
+        Reason::new(ReasonCode::ScheduleLate, severity(view, schedule, Symptom::ScheduleLate), title, text);
     Some(reason.command(&CommandLine::new("relays")))
 }
 
 fn skipping(view: &View, schedule: &ScheduleView) -> Option<Reason> {
     let (elapsed, skipped) = (schedule.skipping_for()?, schedule.skipped_ticks());
-    let mut stalls = view.survey.stalls.iter().filter(|stall| stall.symptom == Symptom::ScheduleSkipping);
-    let severity = match stalls.any(|stall| stall.schedule.as_ref() == Some(&schedule.name)) {
-        true => Severity::NeedsAttention,
-        false if elapsed >= LATE_THRESHOLD => Severity::Notice,
-        false => return None,
-    };
+    let severity = severity(view, schedule, Symptom::ScheduleSkipping);
+    if severity == Severity::Notice && elapsed < LATE_THRESHOLD {
+        return None;
+    }
     let title = format!("Schedule {:?} has skipped {}", schedule.name, counted(skipped, "tick"));
     let text = format!(
         "Its previous run is unfinished, and it has overlap = \"skip\", so every tick since {} was skipped. Find out why that run does not finish, or cancel it.",
@@ -119,8 +116,10 @@ fn ahead(schedule: &ScheduleView) -> Option<Reason> {
     Some(reason.command(&CommandLine::new("schedules runs").operand(&schedule.name)))
 }
 
-fn paused(schedule: &ScheduleView) -> Option<Reason> {
-    let paused_at = schedule.stored.as_ref()?.row.paused_at?;
+fn paused(view: &View, schedule: &ScheduleView) -> Option<Reason> {
+    // A pause is also the way to retire a schedule that nothing has any more.
+    let is_wanted = !schedule.processes.is_empty() || view.configured.schedules.contains_key(&schedule.name);
+    let paused_at = schedule.stored.as_ref()?.row.paused_at.filter(|_| is_wanted)?;
     let title = format!("Schedule {:?} is paused", schedule.name);
     let text = format!("It has not fired since {}.", timestamp(paused_at));
     let reason = Reason::new(ReasonCode::SchedulePaused, Severity::Notice, title, text);
@@ -136,7 +135,7 @@ fn not_started(schedule: &ScheduleView) -> Option<Reason> {
         ScheduleState::NoProcess => "It will not fire until you start",
     };
     let title = format!("No running process has schedule {:?}", schedule.name);
-    let text = format!("{advice} a relay or worker with this configuration.");
+    let text = format!("{advice} a relay or worker that has it.");
     let reason = Reason::new(ReasonCode::ScheduleNotStarted, Severity::Notice, title, text);
     Some(reason.command(&CommandLine::new("schedules")))
 }

@@ -16,9 +16,9 @@ const MAX_EXACT_COUNT: u64 = 10_000;
 pub enum Verdict {
     /// Every queue has a running relay that is making progress or has nothing to do.
     Healthy,
-    /// Nothing is delayed, but these queues have no relay that would deliver their next event.
+    /// There is no problem yet, but these queues have no relay.
     NoRelay(Vec<String>),
-    /// Events are delayed, or an operator has to act.
+    /// An operator has to act, and `outbox check` fails. The severity is a notice only for dead letters.
     Problems { severity: Severity, headline: String },
 }
 
@@ -27,7 +27,7 @@ impl Verdict {
     pub fn of(view: &View, reasons: &[Reason], only: Option<&str>) -> Self {
         let in_scope = |name: &str| only.is_none_or(|only| only == name);
         let is_relevant =
-            |reason: &&Reason| reason.is_delay() && only.is_none_or(|only| view.affects(reason, only));
+            |reason: &&Reason| reason.is_problem() && only.is_none_or(|only| view.affects(reason, only));
         let delays: Vec<&Reason> = reasons.iter().filter(is_relevant).collect();
         let Some(severity) = delays.iter().map(|reason| reason.severity).min() else {
             let reported = view.queues.iter().map(|queue| &queue.queue).filter(|name| {
@@ -62,11 +62,8 @@ impl Verdict {
         match self {
             Self::Healthy => "No delivery problems found.".to_owned(),
             Self::NoRelay(queues) => match &queues[..] {
-                [one] => format!("No events are due, but no relay is running for queue {one:?}."),
-                _ => format!(
-                    "No events are due, but no relay is running for {}.",
-                    counted(queues.len() as u64, "queue")
-                ),
+                [one] => format!("No relay is running for queue {one:?}."),
+                _ => format!("No relay is running for {}.", counted(queues.len() as u64, "queue")),
             },
             Self::Problems { headline, .. } => headline.clone(),
         }
@@ -100,10 +97,12 @@ pub enum QueueState {
 impl QueueState {
     pub fn of(view: &View, reasons: &[Reason], queue: &QueueStats) -> Self {
         let name = queue.queue.as_str();
+        let stall = view.survey.stalled_for(name).map(|_| Self::Stalled);
         // An unfinished action or a lock on an auxiliary table does not delay a queue's events.
         let own = || {
             reasons.iter().filter(|reason| {
-                reason.is_delay()
+                // A notice must not replace the state of a stall.
+                (stall.is_none() || reason.is_problem())
                     && view.affects(reason, name)
                     && (reason.queue.is_some() || reason.severity == Severity::Stopped)
             })
@@ -119,7 +118,6 @@ impl QueueState {
             () if view.jobs.get(name).is_some_and(|jobs| jobs.workers.is_empty()) => Self::NoWorker,
             () if sink_error(view, name).is_some() => Self::SinkUnavailable,
             () => {
-                let stall = view.survey.stalled_for(name).map(|_| Self::Stalled);
                 own().map(|reason| Self::implied_by(reason.code)).chain(stall).min().unwrap_or(Self::Enabled)
             }
         }
@@ -139,10 +137,12 @@ impl QueueState {
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
             | ScheduleNotStarted | BrokenAdoption | MissingTenant | RejectedTokens | UnfinishedAction
-            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing => Self::Enabled,
-            ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
-            | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
-            | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle | Snoozed => {
+            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing | Failed
+            | LastAttempt | LongRunning | PriorityIgnored | Snoozed | WorkersBusy | WorkersIdle => {
+                Self::Enabled
+            }
+            ActionRunning | Behind | ExpiredClaims | MixedConsumers | NoProgress | NoWorker | Paused
+            | SinkDown | SinkPartlyDown | Stalled | UnknownQueue | UnresponsiveRelay | Unserved => {
                 Self::Delayed
             }
         }

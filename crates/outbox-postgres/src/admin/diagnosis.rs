@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::SNOOZED;
+use outbox_store::jobs::{INTERRUPTED, NO_HANDLER, SNOOZED};
 use outbox_store::{
     BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock, Session,
     StoreError,
@@ -23,8 +23,17 @@ const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) async fn outstanding(shared: &Shared, queue: &str) -> Result<OutstandingWork, StoreError> {
     let query = shared.query(&shared.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
-    let rows = shared.rows(&shared.slow, query.bind(shared.scan_starts.of(queue)).bind(SNOOZED)).await?;
+    let query = query.bind(shared.scan_starts.of(queue)).bind(SNOOZED).bind(INTERRUPTED).bind(NO_HANDLER);
+    let rows = shared.rows(&shared.slow, query.bind(i64::from(OutstandingWork::SEVERAL))).await?;
     Ok(OutstandingWork::from_rows(read(&rows, |row| Ok((row.try_get("kind")?, outstanding_row(row)?)))?))
+}
+
+pub(super) async fn backlog_size(shared: &Shared, queue: &str, min_age: Duration) -> Result<u64, StoreError> {
+    let query =
+        shared.query(&shared.statements.backlog_size).bind(queue).bind(OutstandingWork::MAX_BACKLOG_SIZE);
+    let rows =
+        shared.rows(&shared.slow, query.bind(shared.scan_starts.of(queue)).bind(millis(min_age))).await?;
+    Ok(read(&rows, |row| big_count(row, "count"))?.into_iter().sum())
 }
 
 pub(super) fn outstanding_row(row: &sqlx::postgres::PgRow) -> sqlx::Result<OutstandingRow> {

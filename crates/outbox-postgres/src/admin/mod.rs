@@ -261,6 +261,10 @@ impl AdminStore for PostgresStore {
         diagnosis::outstanding(&self.shared, queue).await
     }
 
+    async fn backlog_size(&self, queue: &str, min_age: Duration) -> Result<u64, StoreError> {
+        diagnosis::backlog_size(&self.shared, queue, min_age).await
+    }
+
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
         diagnosis::open_claims(&self.shared, overdue).await
     }

@@ -48,10 +48,7 @@ fn a_misspelt_queue_is_reported_and_its_events_can_be_moved() {
     assert_eq!(sandbox.run(&command.split(' ').collect::<Vec<_>>()).success(), "Moved 1 event\n");
     sandbox.run(&["run", "--once"]).success();
     assert_eq!(sandbox.delivered().len(), 4);
-    assert_eq!(
-        sandbox.run(&["why"]).success(),
-        "No events are due, but no relay is running for queue \"default\".\n"
-    );
+    assert_eq!(sandbox.run(&["why"]).success(), "No relay is running for queue \"default\".\n");
 }
 
 #[test]

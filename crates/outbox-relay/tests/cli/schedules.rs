@@ -132,7 +132,7 @@ fn the_schedule_of_a_crashed_process_is_known_from_its_heartbeat() {
     sandbox.sql("UPDATE outbox_schedules SET last_tick = 0");
     assert_eq!(sandbox.json(&["why"])[0]["code"], "schedule-late");
     sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 600000");
-    assert!(sandbox.json(&["why"]).to_string().contains("If you have removed the schedule"));
+    assert!(sandbox.json(&["why"]).to_string().contains("If you have retired the schedule"));
 }
 
 fn codes(sandbox: &Sandbox) -> Vec<String> {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::queue_labels::{QueueLabels, REMOVED};
 use super::stall_gauges::StallGauges;
-use crate::stalls::{Caller, Subjects, Survey};
+use crate::stalls::{Caller, Subjects, Survey, TableCheck};
 use crate::status::{Observations, RelayView};
 
 /// The time between polls. A metrics scrape returns the results of the last poll.
@@ -39,6 +39,9 @@ pub struct Gauges {
     job_queues: BTreeSet<String>,
     endpoint_queues: BTreeSet<String>,
     stalls: StallGauges,
+    table_check: Option<TableCheck>,
+    /// The observations of the last survey that succeeded.
+    observations: Observations,
 }
 
 /// The results of a poll that a heartbeat includes.
@@ -51,8 +54,8 @@ pub struct Polled {
 impl Gauges {
     /// Creates the gauges of a process that serves `own_queues`.
     #[must_use]
-    pub fn new(own_queues: BTreeSet<String>) -> Self {
-        Self { own_queues, ..Self::default() }
+    pub fn new(own_queues: BTreeSet<String>, table_check: Option<TableCheck>) -> Self {
+        Self { own_queues, table_check, ..Self::default() }
     }
 
     /// Reads the statistics, records them and returns them.
@@ -61,15 +64,19 @@ impl Gauges {
     ///
     /// Returns the error of [`Store::stats`]. The ages of the oldest events then advance by the local clock.
     pub async fn poll(&mut self, store: &dyn Store) -> Result<Polled, StoreError> {
-        let mut stats = store.stats().await.inspect_err(|_| self.advance_ages())?;
+        let mut stats = store.stats().await.inspect_err(|_| {
+            self.advance_ages();
+            gauge!("outbox_stall_check_up").set(0);
+        })?;
         let survey = self.survey(store, &stats).await;
         if let Ok(survey) = &survey {
             survey.discount_endpoint_waits(&mut stats);
             self.record_endpoints(survey);
+            self.observations.clone_from(&survey.observations);
         }
         self.record(&stats);
         self.stalls.record(survey.as_ref(), &self.exported);
-        Ok(Polled { stats, observations: survey.unwrap_or_default().observations })
+        Ok(Polled { stats, observations: self.observations.clone() })
     }
 
     /// Returns the statistics that the last poll exported. If there are many unconfigured queues, some of them
@@ -106,7 +113,8 @@ impl Gauges {
         let (jobs, processes) = (admin.job_stats().await?, RelayView::all(admin).await?);
         self.record_processes(&jobs, &processes);
         let subjects = Subjects { queues, jobs: &jobs, processes: &processes, schedules: &BTreeMap::new() };
-        let survey = timeout(SURVEY_TIMEOUT, Survey::take(store, subjects, Caller::Process)).await;
+        let caller = Caller::Process { queues: &self.own_queues, table_check: self.table_check };
+        let survey = timeout(SURVEY_TIMEOUT, Survey::take(store, subjects, caller)).await;
         survey.map_err(|elapsed| StoreError::Unavailable(elapsed.into()))?
     }
 

@@ -17,4 +17,4 @@ pub use gauges::{Gauges, POLL_INTERVAL, Polled, store_up};
 pub use heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 pub use queue_labels::{REMOVED, without_removed_series};
 pub use running_time::timeout_while_running;
-pub(crate) use worker_loops::run_worker_loops;
+pub(crate) use worker_loops::{WorkerProcess, run_worker_loops};

@@ -65,8 +65,7 @@ impl StallGauges {
     }
 
     fn record_tables(&mut self, survey: &Survey) {
-        let tables: BTreeSet<String> =
-            survey.tables.iter().map(|table| table.adoption.table.clone()).collect();
+        let tables: BTreeSet<String> = survey.tables.iter().map(|table| table.table.clone()).collect();
         for table in tables.difference(&self.stalled_tables) {
             warn!(table, "rows of an adopted table do not reach the outbox; run `outbox why`");
         }

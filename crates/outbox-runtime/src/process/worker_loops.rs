@@ -1,5 +1,6 @@
 //! The heartbeat and gauge loops of a worker process. A relay has its own, which also cover its sinks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use outbox_store::Store;
@@ -11,6 +12,7 @@ use tracing::debug;
 use super::gauges::{Gauges, POLL_INTERVAL, Polled, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use crate::schedule::{ScheduleSummary, ValidSchedule};
+use crate::stalls::TableCheck;
 use crate::status::{Activity, DatabaseErrorReport, RelayReport};
 
 /// The delay of the first poll, which lets it see the first heartbeat and spares very short runs the queries.
@@ -19,13 +21,19 @@ const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
 /// The delay of an early heartbeat, which lets it report a short burst of jobs at once.
 const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
 
+/// The settings of a worker process that its loops need.
+pub(crate) struct WorkerProcess<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) schedules: &'a [ValidSchedule],
+    pub(crate) table_check: Option<TableCheck>,
+}
+
 /// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one. `on_heartbeat` gets the error
 /// of each regular heartbeat, or `None` if it was written.
 pub(crate) async fn run_worker_loops(
     store: &dyn Store,
-    name: &str,
+    WorkerProcess { name, schedules, table_check }: WorkerProcess<'_>,
     activity: &Activity,
-    schedules: &[ValidSchedule],
     database_errors: impl Fn() -> Vec<DatabaseErrorReport>,
     on_heartbeat: impl Fn(Option<&str>),
     stop: &CancellationToken,
@@ -60,14 +68,14 @@ pub(crate) async fn run_worker_loops(
         }
     };
     // A heartbeat in progress is not cancelled, because it could still overwrite the final one.
-    tokio::join!(heartbeats, stop.run_until_cancelled(poll(store, &polled)));
+    tokio::join!(heartbeats, stop.run_until_cancelled(poll(store, table_check, &polled)));
     update(&mut report);
     writer.send_final(store, &report).await;
 }
 
 /// Updates the gauges and `latest` until the future is dropped.
-async fn poll(store: &dyn Store, latest: &Mutex<Polled>) {
-    let mut gauges = Gauges::default();
+async fn poll(store: &dyn Store, table_check: Option<TableCheck>, latest: &Mutex<Polled>) {
+    let mut gauges = Gauges::new(BTreeSet::new(), table_check);
     sleep(FIRST_POLL_DELAY).await;
     loop {
         let polled = gauges.poll(store).await;

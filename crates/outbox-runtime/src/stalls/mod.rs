@@ -15,5 +15,5 @@ pub use endpoints::EndpointProgress;
 pub use lines::{LineProgress, MAX_COUNTED_DELIVERIES};
 pub use progress::{AlertLimits, QueueProgress};
 pub use rules::{Stall, Symptom};
-pub use survey::{Subjects, Survey};
-pub use tables::{Caller, StalledTable};
+pub use survey::{Caller, Subjects, Survey};
+pub use tables::TableCheck;

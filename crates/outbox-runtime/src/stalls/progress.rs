@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use outbox_store::duration::FOREVER;
 use outbox_store::limits::LimitedQueue;
+use outbox_store::routing::ENDPOINT_KEY_PREFIX;
 use outbox_store::{JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RateLimit};
 use time::OffsetDateTime;
 
 use super::endpoints::EndpointProgress;
-use crate::status::{FirstRow, QueueReport, RelayView};
+use crate::status::{BacklogTrend, MIN_BACKLOG_AGE, QueueReport, RelayView};
 
 const DEFAULT_ALERT_AFTER_WAITING: Duration = Duration::from_mins(5);
 const DEFAULT_ALERT_AFTER_RUNNING: Duration = Duration::from_hours(6);
@@ -30,11 +31,6 @@ impl AlertLimits {
             .or(self.running.filter(|running| (DEFAULT_ALERT_AFTER_WAITING..FOREVER).contains(running)))
     }
 
-    /// Returns how long work may wait while nothing completes.
-    pub fn max_wait(self) -> Duration {
-        self.own_wait().unwrap_or(DEFAULT_ALERT_AFTER_WAITING)
-    }
-
     pub fn max_run(self) -> Duration {
         self.running.unwrap_or(DEFAULT_ALERT_AFTER_RUNNING)
     }
@@ -52,24 +48,23 @@ pub struct QueueProgress {
     pub longest_run: Option<OutstandingRow>,
     /// Only a queue that delivers to customers' endpoints has this.
     pub endpoints: Option<EndpointProgress>,
-    pub(super) has_jobs: bool,
+    /// The latest counts of the backlog, if it is old enough to be counted.
+    pub backlog: Option<BacklogTrend>,
+    /// How long work has been due, if no process serves the queue.
+    pub(super) unserved_for: Option<Duration>,
     /// Whether any row is pending or in flight.
     pub(super) has_work: bool,
     pub(super) work: OutstandingWork,
-    /// The latest period, whose successes may not have been reported yet.
-    pub(super) unreported: Duration,
     /// The time between two claims at the queue's rate limit.
     pub(super) token_interval: Duration,
     /// The time since the newest running process of the queue started.
     pub(super) since_start: Duration,
     /// The times since the first and the latest dead letter of each running process that has made only dead letters lately.
     pub(super) dead_letters: Vec<(Duration, Duration)>,
-    /// How long the first ready row has been the same, and about how many rows were delivered in that time.
-    pub(super) first_row_unchanged: (Duration, u64),
 }
 
 impl QueueProgress {
-    pub(super) fn new(
+    pub fn new(
         stats: &QueueStats,
         mut work: OutstandingWork,
         jobs: Option<&JobQueueStats>,
@@ -95,14 +90,18 @@ impl QueueProgress {
             }
             (None, None) => (AlertLimits::default(), None),
         };
-        let (since_success, unreported) = match work.since_delivery {
-            Some(exact) if published == Some(Published::Keep) => (Some(exact), Duration::ZERO),
-            kept => {
-                let unreported = live().map(|(process, _)| process.heartbeat.silent_for).max();
-                (
-                    since_reported_success(processes, queue).into_iter().chain(kept).min(),
-                    unreported.unwrap_or_default(),
-                )
+        let since_success = match work.since_delivery {
+            Some(exact) if published == Some(Published::Keep) => Some(exact),
+            kept => since_reported_success(processes, queue).into_iter().chain(kept).min(),
+        };
+        let unserved_for = match jobs {
+            Some(jobs) => jobs.due_for.filter(|_| !has_worker(jobs, processes)),
+            None => {
+                // A relay that predates heartbeats may be delivering any queue.
+                let may_serve =
+                    |process: &RelayView| process.serves(queue) || process.heartbeat.version.is_none();
+                let is_served = processes.iter().any(|process| process.is_alive() && may_serve(process));
+                stats.oldest_pending_age.filter(|_| !is_served)
             }
         };
         let rate = limited.and_then(|limited| limited.limits.rate_limit).map(RateLimit::rate);
@@ -116,17 +115,17 @@ impl QueueProgress {
             (job.id, job.age, job.count) = (Some(id), time, 1);
             job
         });
-        Self {
+        let mut progress = Self {
             limits,
             since_success,
             is_at_rate_limit: limited.is_some_and(LimitedQueue::is_out_of_tokens)
                 || rate.is_some_and(|rate| last_full_minute as f64 >= LIMITED_RATE_FACTOR * 60.0 * rate),
             longest_run,
             endpoints: None,
-            has_jobs: jobs.is_some(),
+            backlog: None,
+            unserved_for,
             has_work: stats.pending + stats.processing > 0,
             work,
-            unreported,
             token_interval: rate
                 .and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok())
                 .unwrap_or_default(),
@@ -134,8 +133,49 @@ impl QueueProgress {
             dead_letters: dead_letters
                 .map(|(first, last)| (Duration::from_secs(first), Duration::from_secs(last)))
                 .collect(),
-            first_row_unchanged: (Duration::ZERO, 0),
-        }
+        };
+        let trends = processes.iter().filter_map(|process| process.report.observations.backlogs.get(queue));
+        // Counts from before an outage of all processes, or from before the oldest row, describe another backlog.
+        let max_age = progress.oldest_waiting(true).map(|row| row.age.min(progress.max_wait()));
+        let is_current = |trend: &BacklogTrend| {
+            max_age.is_some_and(|age| age >= MIN_BACKLOG_AGE && now - trend.valid_until < age)
+        };
+        progress.backlog = trends.max_by_key(|trend| trend.valid_until).copied().filter(is_current);
+        progress
+    }
+
+    /// Returns the wait time. Unless the queue sets one, it allows for the rate limit, and for running jobs that may take long.
+    pub fn max_wait(&self) -> Duration {
+        let limits =
+            AlertLimits { running: self.longest_run.as_ref().and(self.limits.running), ..self.limits };
+        let default = limits.own_wait().unwrap_or(DEFAULT_ALERT_AFTER_WAITING);
+        limits.waiting.unwrap_or(default.saturating_add(self.token_interval))
+    }
+
+    /// Returns how long nothing has succeeded. The first jobs of a new worker get time to complete, but not jobs that keep starting again.
+    pub(super) fn idle(&self) -> Duration {
+        let working_for =
+            self.longest_run.as_ref().map_or(Duration::MAX, |job| job.age.max(self.since_start));
+        self.since_success.unwrap_or(Duration::MAX).min(working_for)
+    }
+
+    /// Returns whether work finishes and the backlog gets smaller. Until it has been counted twice, the former is enough.
+    pub(super) fn is_shrinking(&self) -> bool {
+        self.idle() < self.max_wait() && self.backlog.and_then(|trend| trend.is_shrinking).unwrap_or(true)
+    }
+
+    /// Returns whether the verdict will depend on the backlog's size, and no recent count exists.
+    pub fn needs_count(&self, now: OffsetDateTime) -> bool {
+        self.limits.waiting.is_none()
+            && self.oldest_waiting(true).is_some_and(|row| row.age >= MIN_BACKLOG_AGE)
+            && self.backlog.is_none_or(|trend| trend.valid_until <= now)
+    }
+
+    /// Records the size of the backlog, or `None` after a timeout, and the time that counting it took.
+    pub fn record_count(&mut self, size: Option<u64>, cost: Duration, now: OffsetDateTime) {
+        let wait = Some(self.max_wait())
+            .filter(|wait| self.oldest_waiting(true).is_some_and(|row| row.age >= *wait));
+        self.backlog = Some(BacklogTrend::after(self.backlog, size, cost, wait, now));
     }
 
     /// Returns whether the queue delivers to endpoints, and its deliveries that are not due wait only for those.
@@ -143,34 +183,36 @@ impl QueueProgress {
         self.endpoints.as_ref().is_some_and(|endpoints| !endpoints.is_sink_down)
     }
 
-    /// Returns the row that has waited the longest for a relay or worker, and can show a backlog.
-    pub(super) fn oldest_backlog(&self) -> Option<&OutstandingRow> {
-        // The age of an unblocked row includes the time for which its endpoint was failing. It counts only if no relay runs.
-        let is_recovering = self.waits_for_endpoints() && self.since_start < Duration::MAX;
-        let unblocked = self.work.unblocked.iter().filter(|_| !is_recovering);
-        self.work.ready.iter().chain(&self.work.due).chain(unblocked).max_by_key(|row| row.age)
+    /// Returns a row unless it waits for a customer's endpoint. The relay ends such waits by itself, and other rows show if it does not.
+    pub(super) fn own(&self, row: &Option<OutstandingRow>) -> Option<OutstandingRow> {
+        row.clone().filter(|row| !self.waits_for_endpoints() || !row.key.0.starts_with(ENDPOINT_KEY_PREFIX))
     }
 
-    /// Compares the first ready row with the one that the processes saw earlier. Returns the observation to publish.
-    pub(super) fn watch_first_row(
-        &mut self,
-        queue: &str,
-        processes: &[RelayView],
-        now: OffsetDateTime,
-    ) -> Option<FirstRow> {
-        let seq = self.work.ready.as_ref()?.seq;
-        reports(processes, queue).find(|(process, _)| process.is_alive())?;
-        let earlier =
-            processes.iter().filter_map(|process| process.report.observations.first_rows.get(queue));
-        let seen_at = earlier.filter(|row| row.seq == seq).map(|row| row.seen_at).fold(now, Ord::min);
-        let unchanged_for = Duration::try_from(now - seen_at).unwrap_or_default();
-        let minutes = usize::try_from(unchanged_for.as_secs() / 60 + 1).unwrap_or(usize::MAX);
-        let delivered = reports(processes, queue)
-            .filter(|(process, _)| process.heartbeat.silent_for < unchanged_for)
-            .flat_map(|(_, report)| report.minutes.iter().rev().take(minutes));
-        self.first_row_unchanged = (unchanged_for, delivered.map(|minute| minute.0).sum());
-        Some(FirstRow { seq, seen_at })
+    /// Returns the row of the backlog that has been due the longest.
+    pub(super) fn oldest_waiting(&self, includes_blocked: bool) -> Option<OutstandingRow> {
+        let work = &self.work;
+        // The age of an unblocked delivery includes the outage of its endpoint, so it counts only while nothing is delivered.
+        let is_stopped = self.idle() >= self.max_wait();
+        let unblocked = if is_stopped { work.unblocked.clone() } else { self.own(&work.unblocked) };
+        let blocked = self.own(&work.blocked).filter(|_| includes_blocked);
+        let rows = [self.own(&work.snoozed), blocked, unblocked, work.due.clone(), work.ready.clone()];
+        rows.into_iter().flatten().max_by_key(|row| row.age)
     }
+}
+
+/// Returns whether a worker is running a job of the queue, or is asking for jobs.
+fn has_worker(jobs: &JobQueueStats, processes: &[RelayView]) -> bool {
+    // The leases of a crashed worker stay valid for a while.
+    let has_crashed = |name: &String| {
+        processes
+            .iter()
+            .any(|process| process.heartbeat.relay == *name && process.is_worker() && !process.is_alive())
+    };
+    let is_asking = |process: &RelayView| {
+        let is_own_worker = process.report.is_worker && process.is_alive();
+        process.jobs_of(&jobs.queue).is_some_and(|report| is_own_worker || !report.workers.is_empty())
+    };
+    jobs.workers.iter().any(|worker| !has_crashed(&worker.relay)) || processes.iter().any(is_asking)
 }
 
 fn reports<'p>(

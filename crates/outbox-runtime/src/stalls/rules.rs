@@ -1,9 +1,8 @@
-//! Decides which work is stalled. Every rule is a pure function of the evidence.
+//! Decides which work is stalled, as a pure function of the evidence. `docs/stalls.md` has the same rule as a table.
 
 use std::time::Duration;
 
-use outbox_store::OutstandingRow;
-use outbox_store::routing::ENDPOINT_KEY_PREFIX;
+use outbox_store::{OutstandingRow, OutstandingWork};
 
 use super::progress::{AlertLimits, QueueProgress};
 use crate::schedule::LATE_THRESHOLD;
@@ -13,11 +12,11 @@ use crate::status::ScheduleView;
 const MIN_FAILING_TIME: Duration = Duration::from_secs(15);
 pub(super) const MIN_TIME_WITHOUT_SUCCESS: Duration = Duration::from_secs(30);
 
-/// While other jobs complete, a job may keep snoozing for this long. Jobs often snooze to poll for something.
-const MAX_POLLING_TIME: Duration = Duration::from_hours(1);
+/// By default, work may wait this long for a queue's missing relay or worker, which allows time for a restart.
+const MAX_UNSERVED_TIME: Duration = Duration::from_secs(30);
 
-/// New rows get a turn within three claims, so the first one was skipped if this many others were delivered instead.
-const MIN_OVERTAKING_ROWS: u64 = 10;
+/// By default, a job may keep snoozing itself for this long. Jobs often do that to poll for something.
+const MAX_POLLING_TIME: Duration = Duration::from_hours(1);
 
 /// The line of an endpoint that could take deliveries may stand still for this long.
 const MAX_LINE_IDLE_TIME: Duration = Duration::from_mins(2);
@@ -26,32 +25,32 @@ const MAX_LINE_IDLE_TIME: Duration = Duration::from_mins(2);
 const MAX_SKIPPED_TICKS: u64 = 60;
 const MAX_SKIPPING_TIME: Duration = Duration::from_hours(1);
 
-/// The way in which work fails to finish. The more specific symptoms come first.
+/// The way in which work fails to finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
+    /// Several attempts have failed, and none has succeeded since.
+    Failing,
+    /// Work keeps ending as dead letters, and nothing succeeds.
+    DeadLetters,
+    /// The endpoints of many tenants fail, and none succeeds.
+    EndpointOutage,
+    /// Work keeps being retried.
+    Retrying,
+    /// A job keeps being snoozed or interrupted.
+    Snoozing,
     /// A row is in a state that no claim looks for.
     Stranded,
     /// A key waits for a running job.
     KeyBehindRun,
     /// A key waits for a dead letter.
     KeyBehindFailure,
-    /// A key waits for a retry, a snooze or a row that no longer exists.
+    /// A key waits for a retry, a snoozed job or a row that no longer exists.
     KeyBlocked,
-    /// The endpoints of many tenants fail, and none succeeds.
-    EndpointOutage,
     /// An endpoint could take deliveries, but no relay wakes those in its line. The row's aggregate type is the endpoint's id.
     IdleLine,
-    /// Attempts have failed, and none has succeeded since.
-    Failing,
-    /// Work keeps ending as dead letters, and nothing succeeds.
-    DeadLetters,
-    /// Work keeps being snoozed.
-    Snoozing,
-    /// Work is due, and nothing has completed.
+    /// Work is due, and nothing completes or no process serves the queue.
     Waiting,
-    /// The first ready row stays where it is while others complete.
-    Skipped,
-    /// Work completes, but waits for longer than the queue's own `alert_after_waiting`.
+    /// Work completes, but other work waits for too long.
     Behind,
     /// A job runs for longer than `alert_after_running`.
     Running,
@@ -64,7 +63,7 @@ pub enum Symptom {
 pub struct Stall {
     pub queue: String,
     pub symptom: Symptom,
-    /// How long the work has not moved.
+    /// The age of the work.
     pub duration: Duration,
     /// The row that shows the symptom. It has no id for a schedule, for dead letters or for endpoints.
     pub row: OutstandingRow,
@@ -73,179 +72,99 @@ pub struct Stall {
 
 /// Returns the stalls of a queue that could have been delivering for the last `enabled_for`.
 pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Duration) -> Vec<Stall> {
-    let QueueProgress { limits, work, longest_run, since_success, .. } = progress;
-    let (idle, max_wait) = (since_success.unwrap_or(Duration::MAX), limits.max_wait());
-    let rules = Rules { queue, progress, enabled_for, idle, max_wait };
-    let running = rules.stall(Symptom::Running, longest_run.as_ref(), Duration::MAX, limits.max_run());
-    // A paused queue holds back everything except its running jobs.
-    if enabled_for.is_zero() {
-        return Vec::from_iter(running);
-    }
-    let stalls = [
-        rules.stall(Symptom::Stranded, work.stranded.as_ref(), Duration::MAX, max_wait),
-        rules.held_up(Symptom::KeyBehindRun, work.running_blocker.as_ref(), rules.longest_run()),
-        rules.held_up(Symptom::KeyBehindFailure, work.failed_blocker.as_ref(), Duration::MAX),
-        rules.held_up(
-            Symptom::KeyBlocked,
-            rules.unless_throttled(work.other_blocker.as_ref()),
-            Duration::MAX,
-        ),
-        rules.endpoint_outage(),
-        rules.idle_line(),
-        rules.failing(),
-        rules.dead_letters(),
-        rules.snoozing(),
-        rules.waiting().or_else(|| rules.skipped()).or_else(|| rules.behind()),
-        running,
+    use Symptom::*;
+    let QueueProgress { limits, work, longest_run, endpoints, .. } = progress;
+    let stall = |symptom, row: OutstandingRow, limit| {
+        // A pause holds back everything except running jobs.
+        let duration = if symptom == Running { row.age } else { row.age.min(enabled_for) };
+        let is_overdue = duration >= limit && !duration.is_zero();
+        is_overdue.then(|| Stall { queue: queue.to_owned(), symptom, duration, row, schedule: None })
+    };
+    let wait = progress.max_wait();
+    let at_least = |default: Duration| limits.waiting.unwrap_or(default.max(wait));
+    let is_all_snoozing = progress.idle() >= wait
+        && work.polling.as_ref().is_some_and(|job| job.count >= OutstandingWork::SEVERAL.into());
+    let idle_line = endpoints.as_ref().and_then(|all| all.lines.idle.clone());
+    let failure = total_failure(progress).and_then(|(symptom, row)| stall(symptom, row, MIN_FAILING_TIME));
+
+    // Work that has had its turn is stalled whatever the backlog does. The more specific symptoms come first.
+    let held_up = [
+        (Retrying, progress.own(&work.several_retried), wait),
+        (Retrying, progress.own(&work.retried), at_least(limits.max_run())),
+        (Snoozing, work.returned.clone(), wait),
+        (Snoozing, work.polling.clone(), if is_all_snoozing { wait } else { at_least(MAX_POLLING_TIME) }),
+        (Stranded, work.stranded.clone(), wait),
+        (KeyBehindRun, work.running_blocker.clone(), wait),
+        (KeyBehindFailure, work.failed_blocker.clone(), wait),
+        (KeyBlocked, progress.own(&work.other_blocker), wait),
+        (IdleLine, idle_line.filter(|_| !progress.is_at_rate_limit), MAX_LINE_IDLE_TIME),
     ];
-    stalls.into_iter().flatten().filter(|stall| !rules.is_up_to_endpoints(stall)).collect()
-}
+    let mut stalls = Vec::from_iter(failure);
+    let is_failing = !stalls.is_empty();
+    stalls.extend(held_up.into_iter().filter_map(|(symptom, row, limit)| stall(symptom, row?, limit)));
 
-/// The rules for one queue.
-struct Rules<'a> {
-    queue: &'a str,
-    progress: &'a QueueProgress,
-    enabled_for: Duration,
-    /// The time since the latest success.
-    idle: Duration,
-    max_wait: Duration,
-}
+    // The rest is the backlog. The rows behind a stalled key are part of that stall.
+    let has_stalled_key =
+        stalls.iter().any(|stall| matches!(stall.symptom, KeyBehindRun | KeyBehindFailure | KeyBlocked));
+    let oldest = progress.oldest_waiting(!has_stalled_key);
+    let unserved = progress.unserved_for.and_then(|age| {
+        let mut row = OutstandingRow::default();
+        row.age = age;
+        stall(Waiting, row, limits.waiting.unwrap_or(MAX_UNSERVED_TIME))
+    });
+    stalls.extend(unserved.or_else(|| {
+        let is_exempt = limits.waiting.is_none() && progress.is_shrinking();
+        let symptom = if progress.idle() >= wait { Waiting } else { Behind };
+        stall(symptom, oldest.filter(|_| !is_exempt && !is_failing)?, wait)
+    }));
+    // The report of a stalled backlog already names the longest run.
+    let has_backlog = stalls.iter().any(|stall| matches!(stall.symptom, Waiting | Behind));
+    stalls.extend(
+        longest_run.clone().filter(|_| !has_backlog).and_then(|job| stall(Running, job, limits.max_run())),
+    );
 
-impl Rules<'_> {
-    /// Reports a row if its age, but at most `cap`, has reached `limit`.
-    fn stall(
-        &self,
-        symptom: Symptom,
-        row: Option<&OutstandingRow>,
-        cap: Duration,
-        limit: Duration,
-    ) -> Option<Stall> {
-        let (row, queue) = (row?.clone(), self.queue.to_owned());
-        let duration = row.age.min(cap);
-        (duration >= limit).then_some(Stall { queue, symptom, duration, row, schedule: None })
-    }
-
-    /// Reports a row that has waited too long, counting at most `cap` and only the time since the queue was enabled.
-    fn held_up(&self, symptom: Symptom, row: Option<&OutstandingRow>, cap: Duration) -> Option<Stall> {
-        self.stall(symptom, row, cap.min(self.enabled_for), self.max_wait)
-    }
-
-    /// Returns the time for which the queue has been enabled without a success.
-    fn unsuccessful_for(&self) -> Duration {
-        self.idle.min(self.enabled_for)
-    }
-
-    fn longest_run(&self) -> Duration {
-        self.progress.longest_run.as_ref().map_or(Duration::MAX, |job| job.age)
-    }
-
-    fn oldest_due(&self) -> Option<&OutstandingRow> {
-        let work = &self.progress.work;
-        [&work.ready, &work.due, &work.unblocked].into_iter().flatten().max_by_key(|row| row.age)
-    }
-
-    /// Returns how long the queue may go without a success while work is due.
-    fn max_idle(&self) -> Duration {
-        let QueueProgress { limits, longest_run, token_interval, .. } = self.progress;
-        // A long `alert_after_running` is no reason to wait while no job is running.
-        let limits = AlertLimits { running: longest_run.as_ref().and(limits.running), ..*limits };
-        limits.max_wait().saturating_add(*token_interval)
-    }
-
-    /// Ignores a row while the queue drains at its rate limit, because due rows of every kind then wait for their tokens.
-    fn unless_throttled<'r>(&self, row: Option<&'r OutstandingRow>) -> Option<&'r OutstandingRow> {
-        row.filter(|_| !self.progress.is_at_rate_limit || self.idle >= self.max_idle())
-    }
-
-    fn waiting(&self) -> Option<Stall> {
-        let oldest = self.oldest_due().filter(|row| {
-            row.age.min(self.enabled_for).saturating_sub(self.progress.unreported) >= self.max_idle()
-        });
-        // The first jobs after an outage get time to complete. That must not hide jobs that keep starting again.
-        let working_for = self.longest_run().max(self.progress.since_start);
-        self.stall(Symptom::Waiting, oldest, self.unsuccessful_for().min(working_for), self.max_idle())
-    }
-
-    fn skipped(&self) -> Option<Stall> {
-        let (unchanged_for, overtaken_by) = self.progress.first_row_unchanged;
-        let first = self.progress.work.ready.as_ref().filter(|_| overtaken_by >= MIN_OVERTAKING_ROWS);
-        self.stall(
-            Symptom::Skipped,
-            self.unless_throttled(first),
-            unchanged_for.min(self.enabled_for),
-            self.max_idle(),
-        )
-    }
-
-    fn behind(&self) -> Option<Stall> {
-        self.progress.limits.own_wait()?;
-        let oldest = self.progress.oldest_backlog().filter(|row| self.idle < row.age.min(self.max_idle()));
-        self.held_up(Symptom::Behind, self.unless_throttled(oldest), Duration::MAX)
-    }
-
-    /// Returns whether nothing has succeeded for a while, and not since the failure that was `time` ago.
-    fn has_only_failed_for(&self, time: Duration) -> bool {
-        time < self.idle && self.idle >= MIN_TIME_WITHOUT_SUCCESS
-    }
-
-    fn failing(&self) -> Option<Stall> {
-        let work = &self.progress.work;
-        work.two_failures_within.filter(|period| self.has_only_failed_for(*period))?;
-        self.stall(Symptom::Failing, work.retried.as_ref(), self.unsuccessful_for(), MIN_FAILING_TIME)
-    }
-
-    fn endpoint_outage(&self) -> Option<Stall> {
-        let QueueProgress { endpoints, has_work, dead_letters, .. } = self.progress;
-        let mut first = OutstandingRow::default();
-        first.age = Duration::from_secs(endpoints.as_ref()?.summary?.outage_seconds?);
-        // Without retries, an outage leaves only dead letters.
-        let is_current = (*has_work || !dead_letters.is_empty()) && self.idle >= MIN_TIME_WITHOUT_SUCCESS;
-        let first = is_current.then_some(&first);
-        self.stall(Symptom::EndpointOutage, first, self.unsuccessful_for(), MIN_FAILING_TIME)
-    }
-
-    fn idle_line(&self) -> Option<Stall> {
-        let first = self.unless_throttled(self.progress.endpoints.as_ref()?.lines.idle.as_ref());
-        let limit = MAX_LINE_IDLE_TIME.saturating_add(self.progress.token_interval);
-        self.stall(Symptom::IdleLine, first, self.enabled_for, limit)
-    }
-
-    /// Returns whether a symptom shows only that some customers' endpoints are down. The relay ends such waits by itself, and
-    /// the other symptoms appear if it does not.
-    fn is_up_to_endpoints(&self, stall: &Stall) -> bool {
-        self.progress.waits_for_endpoints()
-            && match stall.symptom {
-                Symptom::KeyBlocked | Symptom::Failing | Symptom::Snoozing => {
-                    stall.row.key.0.starts_with(ENDPOINT_KEY_PREFIX)
-                }
-                Symptom::DeadLetters => !self.progress.endpoints.iter().any(|all| all.has_other_dead_letters),
-                _ => false,
-            }
-    }
-
-    fn dead_letters(&self) -> Option<Stall> {
-        let series = self.progress.dead_letters.iter().filter(|(first, last)| {
-            first.saturating_sub(*last) >= MIN_FAILING_TIME && self.has_only_failed_for(*last)
-        });
-        let mut first = OutstandingRow::default();
-        first.age = series.map(|(first, _)| *first).max()?;
-        self.stall(Symptom::DeadLetters, Some(&first), self.unsuccessful_for(), MIN_FAILING_TIME)
-    }
-
-    fn snoozing(&self) -> Option<Stall> {
-        let QueueProgress { work, has_jobs, .. } = self.progress;
-        if !has_jobs {
-            return self.held_up(
-                Symptom::Snoozing,
-                self.unless_throttled(work.snoozed.as_ref()),
-                Duration::MAX,
-            );
+    let mut distinct: Vec<Stall> = Vec::new();
+    for stall in stalls {
+        let is_same_work = |earlier: &Stall| {
+            earlier.symptom == stall.symptom
+                || (earlier.symptom, stall.symptom) == (Failing, Retrying)
+                || earlier.row.key == stall.row.key && !stall.row.key.0.is_empty()
+                || earlier.row.id == stall.row.id && stall.row.id.is_some()
+        };
+        if !distinct.iter().any(is_same_work) {
+            distinct.push(stall);
         }
-        self.held_up(Symptom::Snoozing, work.snoozed.as_ref(), self.idle).or_else(|| {
-            let limit = self.max_wait.max(MAX_POLLING_TIME);
-            self.stall(Symptom::Snoozing, work.snoozed_again.as_ref(), self.enabled_for, limit)
-        })
     }
+    distinct
+}
+
+/// Finds a queue in which attempts fail and none succeeds. The row's age is the time for which that has been so.
+fn total_failure(progress: &QueueProgress) -> Option<(Symptom, OutstandingRow)> {
+    let QueueProgress { work, endpoints, dead_letters, has_work, .. } = progress;
+    let idle = Some(progress.since_success.unwrap_or(Duration::MAX))
+        .filter(|idle| *idle >= MIN_TIME_WITHOUT_SUCCESS)?;
+    // Without retries, an outage leaves only dead letters.
+    let outage = endpoints.as_ref().and_then(|all| all.summary?.outage_seconds);
+    let outage = outage.filter(|_| *has_work || !dead_letters.is_empty()).map(Duration::from_secs);
+    let retried =
+        progress.own(&work.retried).filter(|_| work.several_failed_within.is_some_and(|time| time < idle));
+    let series = dead_letters
+        .iter()
+        .filter(|(first, last)| first.saturating_sub(*last) >= MIN_FAILING_TIME && *last < idle);
+    let is_own = !progress.waits_for_endpoints() || endpoints.iter().any(|all| all.has_other_dead_letters);
+    let (symptom, mut row, age) = match (outage, retried) {
+        (Some(age), _) => (Symptom::EndpointOutage, OutstandingRow::default(), age),
+        (None, Some(row)) => {
+            let age = row.age.max(work.several_failed_within?);
+            (Symptom::Failing, row, age)
+        }
+        (None, None) => {
+            let age = series.map(|(first, _)| *first).max().filter(|_| is_own)?;
+            (Symptom::DeadLetters, OutstandingRow::default(), age)
+        }
+    };
+    row.age = age.min(idle);
+    Some((symptom, row))
 }
 
 /// Returns the stalls of a schedule whose queue could have been delivering for the last `enabled_for`.
@@ -257,7 +176,8 @@ pub(super) fn of_schedule(schedule: &ScheduleView, limits: AlertLimits, enabled_
                 || schedule.skipped_ticks() >= MAX_SKIPPED_TICKS && *time >= LATE_THRESHOLD
         }
     };
-    let late = schedule.is_late().then(|| (Symptom::ScheduleLate, schedule.late_by()));
+    let is_late = schedule.late_by() >= limits.waiting.unwrap_or_default().max(LATE_THRESHOLD);
+    let late = is_late.then(|| (Symptom::ScheduleLate, schedule.late_by()));
     let skipping = schedule.skipping_for().map(|time| time.min(enabled_for)).filter(is_too_long);
     let stall = |(symptom, duration)| Stall {
         queue: schedule.definition.queue.clone(),

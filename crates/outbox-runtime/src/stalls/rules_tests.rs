@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 
 use super::endpoints::{EndpointProgress, outage};
 use super::lines::LineProgress;
-use super::progress::{AlertLimits, QueueProgress};
+use super::progress::QueueProgress;
 use super::rules::{Symptom, of_queue};
 use crate::status::{EndpointSummary, FirstRow, RelayView};
 
@@ -28,8 +28,7 @@ fn row(age: u64) -> Option<OutstandingRow> {
 
 /// Returns a job queue whose last job completed `idle` seconds ago.
 fn queue(idle: u64, change: impl FnOnce(&mut QueueProgress)) -> QueueProgress {
-    let mut progress =
-        QueueProgress { has_jobs: true, since_success: Some(seconds(idle)), ..QueueProgress::default() };
+    let mut progress = QueueProgress { since_success: Some(seconds(idle)), ..QueueProgress::default() };
     change(&mut progress);
     progress
 }
@@ -47,13 +46,26 @@ fn assert_only_first_has(symptom: Symptom, stalled: &QueueProgress, healthy: &[Q
 }
 
 #[test]
-fn work_stalls_only_if_it_is_old_and_nothing_has_completed() {
+fn old_work_of_every_kind_stalls_if_nothing_completes() {
     let waiting = |age, idle| queue(idle, |queue| queue.work.ready = row(age));
     assert_only_first_has(Symptom::Waiting, &waiting(300, 300), &[waiting(299, 9000), waiting(9000, 299)]);
-    let unreported = |age| QueueProgress { unreported: seconds(10), since_success: None, ..waiting(age, 0) };
-    assert_only_first_has(Symptom::Waiting, &unreported(310), &[unreported(309)]);
     assert_eq!(symptoms(&queue(300, |queue| queue.work.due = row(300))), [Symptom::Waiting]);
     assert_eq!(symptoms(&queue(300, |queue| queue.work.unblocked = row(300))), [Symptom::Waiting]);
+    assert_eq!(symptoms(&queue(300, |queue| queue.work.snoozed = row(300))), [Symptom::Waiting]);
+}
+
+#[test]
+fn a_missing_worker_is_reported_sooner_unless_the_queue_sets_its_wait_time() {
+    let unserved = |age, waiting: Option<u64>| {
+        queue(1, |queue| {
+            (queue.unserved_for, queue.limits.waiting) = (Some(seconds(age)), waiting.map(seconds));
+        })
+    };
+    assert_only_first_has(
+        Symptom::Waiting,
+        &unserved(30, None),
+        &[unserved(29, None), unserved(600, Some(1800))],
+    );
 }
 
 #[test]
@@ -79,26 +91,86 @@ fn a_series_of_dead_letters_is_a_stall_but_a_burst_is_not() {
 }
 
 #[test]
-fn a_backlog_may_wait_for_its_rate_limit_but_not_for_longer() {
-    let limited = |idle| {
+fn the_default_wait_allows_for_a_rate_limit_but_the_queues_own_does_not() {
+    let limited = |idle, waiting: Option<u64>| {
         queue(idle, |queue| {
-            (queue.is_at_rate_limit, queue.token_interval) = (true, seconds(3600));
-            (queue.work.ready, queue.limits.waiting) = (row(90_000), Some(seconds(60)));
+            (queue.token_interval, queue.work.ready, queue.limits.waiting) =
+                (seconds(3600), row(90_000), waiting.map(seconds));
         })
     };
-    assert_only_first_has(Symptom::Waiting, &limited(3660), &[limited(3659)]);
+    assert_only_first_has(Symptom::Waiting, &limited(3900, None), &[limited(3899, None)]);
+    assert_eq!(symptoms(&limited(1, Some(60))), [Symptom::Behind]);
+}
+
+/// Returns a queue whose backlog has had these sizes, one per minute, since its oldest row was a minute old. 0 is a timeout.
+fn backlog(sizes: &[u64]) -> QueueProgress {
+    queue(1, |queue| {
+        for (size, age) in sizes.iter().zip((60..).step_by(60)) {
+            queue.work.blocked = row(age);
+            queue.record_count(
+                Some(*size).filter(|size| *size > 0),
+                Duration::ZERO,
+                OffsetDateTime::UNIX_EPOCH + seconds(age),
+            );
+        }
+    })
 }
 
 #[test]
-fn a_moving_backlog_is_reported_only_beyond_the_queues_own_limit() {
-    let backlog = |age, waiting: Option<u64>| {
-        queue(1, |queue| (queue.work.ready, queue.limits.waiting) = (row(age), waiting.map(seconds)))
+fn an_old_backlog_is_reported_unless_it_is_shrinking() {
+    let draining =
+        [backlog(&[9, 9, 9, 9, 8]), backlog(&[10, 90, 80, 70, 60, 62, 50]), backlog(&[1, 2, 3, 4])];
+    assert_only_first_has(Symptom::Behind, &backlog(&[1, 1, 1, 1, 1]), &draining);
+    assert_eq!(symptoms(&backlog(&[1, 2, 3, 4, 5])), [Symptom::Behind]);
+    assert_eq!(
+        symptoms(&backlog(&[90, 50, 9, 1, 1, 1, 1, 1, 1])),
+        [Symptom::Behind],
+        "an earlier burst hides a row"
+    );
+    let mut explicit = backlog(&[9, 8, 7, 6, 5]);
+    explicit.limits.waiting = Some(seconds(300));
+    assert_eq!(symptoms(&explicit), [Symptom::Behind]);
+}
+
+#[test]
+fn the_verdict_on_a_backlog_survives_noise_steps_and_one_slow_count() {
+    let draining = [
+        backlog(&[100, 90, 80, 70, 60, 900, 850]),
+        backlog(&[100, 90, 80, 70, 60, 0]),
+        backlog(&[0, 90, 80, 70, 60]),
+    ];
+    assert_only_first_has(Symptom::Behind, &backlog(&[100, 100, 100, 100, 100, 99, 97]), &draining);
+    assert_eq!(symptoms(&backlog(&[100, 90, 80, 70, 0, 0])), [Symptom::Behind]);
+    assert_eq!(
+        symptoms(&backlog(&[1, 1, 1, 1, 1, 900, 400, 1, 1])),
+        [Symptom::Behind],
+        "a burst that has drained hides a row"
+    );
+}
+
+#[test]
+fn a_shrinking_backlog_hides_no_work_that_has_had_its_turn() {
+    let mut progress = backlog(&[9, 8, 7, 6, 5]);
+    (progress.work.returned, progress.work.failed_blocker, progress.work.stranded) =
+        (row(300), row(300), row(300));
+    assert_eq!(symptoms(&progress), [Symptom::Snoozing, Symptom::Stranded, Symptom::KeyBehindFailure]);
+}
+
+#[test]
+fn one_retrying_job_has_as_much_time_as_a_running_one() {
+    let retried = |age, several: Option<u64>, waiting: Option<u64>| {
+        queue(1, |queue| {
+            (queue.work.retried, queue.work.several_retried) = (row(age), several.and_then(row));
+            queue.limits.waiting = waiting.map(seconds);
+        })
     };
     assert_only_first_has(
-        Symptom::Behind,
-        &backlog(60, Some(60)),
-        &[backlog(59, Some(60)), backlog(9000, None)],
+        Symptom::Retrying,
+        &retried(6 * 3600, None, None),
+        &[retried(6 * 3600 - 1, Some(299), None)],
     );
+    assert_only_first_has(Symptom::Retrying, &retried(60, None, Some(60)), &[retried(59, None, Some(60))]);
+    assert_eq!(symptoms(&retried(300, Some(300), None)), [Symptom::Retrying]);
 }
 
 #[test]
@@ -120,10 +192,10 @@ fn a_long_job_is_reported_once_it_holds_up_others_or_exceeds_its_limit() {
 }
 
 #[test]
-fn a_queue_is_failing_from_its_second_failure_until_its_next_success() {
+fn a_queue_is_failing_from_the_failures_of_several_jobs_until_its_next_success() {
     let failing = |age, period: Option<u64>, idle| {
         queue(idle, |queue| {
-            (queue.work.retried, queue.work.two_failures_within) = (row(age), period.map(seconds));
+            (queue.work.retried, queue.work.several_failed_within) = (row(age), period.map(seconds));
         })
     };
     let healthy = [
@@ -141,18 +213,29 @@ fn a_queue_is_failing_from_its_second_failure_until_its_next_success() {
 }
 
 #[test]
-fn jobs_may_snooze_for_longer_while_others_complete() {
-    let snoozed = |age, idle| {
-        queue(idle, |queue| (queue.work.snoozed, queue.work.snoozed_again) = (row(age), row(age)))
+fn jobs_may_poll_for_an_hour_unless_all_of_them_do() {
+    let polling = |age, count, idle| {
+        queue(idle, |queue| {
+            queue.work.polling = row(age);
+            queue.work.polling.as_mut().unwrap().count = count;
+        })
     };
-    assert_only_first_has(Symptom::Snoozing, &snoozed(300, 300), &[snoozed(299, 300)]);
-    assert_only_first_has(Symptom::Snoozing, &snoozed(3600, 1), &[snoozed(3599, 1)]);
+    assert_only_first_has(
+        Symptom::Snoozing,
+        &polling(3600, 1, 1),
+        &[polling(3599, 9, 1), polling(3599, 2, 9000)],
+    );
+    assert_only_first_has(Symptom::Snoozing, &polling(300, 3, 300), &[polling(299, 3, 300)]);
+    let mut explicit = polling(60, 1, 1);
+    explicit.limits.waiting = Some(seconds(60));
+    assert_eq!(symptoms(&explicit), [Symptom::Snoozing]);
 }
 
 #[test]
 fn the_time_of_a_pause_does_not_count() {
     let progress = queue(9000, |queue| {
-        (queue.work.ready, queue.work.failed_blocker, queue.work.snoozed) = (row(9000), row(9000), row(9000));
+        (queue.work.ready, queue.work.failed_blocker, queue.work.returned) =
+            (row(9000), row(9000), row(9000));
     });
     let stalls = |enabled_for| of_queue("mail", &progress, seconds(enabled_for)).len();
     assert_eq!([0, 299, 300].map(stalls), [0, 0, 3]);
@@ -185,24 +268,7 @@ fn heartbeats_show_successes_whose_rows_were_deleted() {
 }
 
 #[test]
-fn a_row_is_skipped_if_it_stays_first_while_others_are_delivered() {
-    let watched = |seq: i64, delivered: u64| {
-        let report = serde_json::json!({
-            "queues": {"mail": {"minutes": [[delivered, 0, 0, 0]]}},
-            "observations": {"first_rows": {"mail": {"seq": seq, "seen_at": 0}}},
-        });
-        queue(1, |queue| {
-            queue.work.ready = row(9000);
-            queue.watch_first_row("mail", &[process(1, report)], OffsetDateTime::UNIX_EPOCH + seconds(300));
-        })
-    };
-    let limited = QueueProgress { is_at_rate_limit: true, ..watched(7, 10) };
-    assert_only_first_has(Symptom::Skipped, &watched(7, 10), &[watched(6, 10), watched(7, 9), limited]);
-}
-
-#[test]
 fn a_longer_run_limit_also_extends_the_default_wait() {
-    assert_eq!(AlertLimits { waiting: None, running: Some(FOREVER) }.own_wait(), None);
     let waiting = |longest_run| {
         queue(600, |queue| {
             (queue.work.ready, queue.longest_run, queue.limits.running) =
@@ -211,7 +277,9 @@ fn a_longer_run_limit_also_extends_the_default_wait() {
     };
     assert_only_first_has(Symptom::Waiting, &waiting(None), &[waiting(row(600))]);
     let max_wait = |waiting: Option<u64>, running| {
-        AlertLimits { waiting: waiting.map(seconds), running: Some(seconds(running)) }.max_wait()
+        let limits = (waiting.map(seconds), Some(seconds(running)));
+        queue(1, |queue| (queue.longest_run, (queue.limits.waiting, queue.limits.running)) = (row(1), limits))
+            .max_wait()
     };
     assert_eq!(
         [max_wait(None, 60), max_wait(None, 900), max_wait(Some(10), 900)],
@@ -224,9 +292,9 @@ fn with_dead_endpoint(change: impl FnOnce(&mut QueueProgress, &mut EndpointProgr
     queue(90_000, |queue| {
         let mut delivery = row(9000);
         delivery.as_mut().unwrap().key.0 = "endpoint:a".to_owned();
-        (queue.has_jobs, queue.has_work, queue.since_start) = (false, true, seconds(90_000));
+        (queue.has_work, queue.since_start) = (true, seconds(90_000));
         (queue.work.other_blocker, queue.work.snoozed) = (delivery.clone(), delivery.clone());
-        (queue.work.retried, queue.work.two_failures_within) = (delivery, Some(seconds(60)));
+        (queue.work.retried, queue.work.several_failed_within) = (delivery, Some(seconds(60)));
         queue.dead_letters = vec![(seconds(9000), seconds(5))];
         let mut endpoints = EndpointProgress::default();
         change(queue, &mut endpoints);
@@ -237,17 +305,17 @@ fn with_dead_endpoint(change: impl FnOnce(&mut QueueProgress, &mut EndpointProgr
 #[test]
 fn deliveries_may_wait_for_their_endpoints_but_not_for_the_relay() {
     use Symptom::*;
-    let (dead, all) = (with_dead_endpoint(|_, _| ()), [KeyBlocked, Failing, DeadLetters, Snoozing]);
+    let dead = with_dead_endpoint(|_, _| ());
     assert_eq!(symptoms(&dead), []);
-    assert_eq!(symptoms(&QueueProgress { endpoints: None, ..dead }), all);
-    assert_eq!(symptoms(&with_dead_endpoint(|_, endpoints| endpoints.is_sink_down = true)), all);
+    assert_eq!(symptoms(&QueueProgress { endpoints: None, ..dead }), [Failing]);
+    assert_eq!(symptoms(&with_dead_endpoint(|_, endpoints| endpoints.is_sink_down = true)), [Failing]);
     for (progress, expected) in [
         (with_dead_endpoint(|queue, _| queue.work.due = row(300)), Waiting),
         (with_dead_endpoint(|queue, _| queue.work.ready = row(300)), Waiting),
         (with_dead_endpoint(|queue, _| queue.work.unblocked = row(300)), Waiting),
         (with_dead_endpoint(|queue, _| queue.work.stranded = row(300)), Stranded),
         (with_dead_endpoint(|queue, _| queue.work.failed_blocker = row(300)), KeyBehindFailure),
-        (with_dead_endpoint(|queue, _| queue.work.snoozed = row(300)), Snoozing),
+        (with_dead_endpoint(|queue, _| queue.work.snoozed = row(300)), Waiting),
         (with_dead_endpoint(|_, endpoints| endpoints.has_other_dead_letters = true), DeadLetters),
     ] {
         assert_eq!(symptoms(&progress), [expected]);
@@ -260,6 +328,7 @@ fn the_deliveries_of_a_recovered_endpoint_are_no_backlog() {
         with_dead_endpoint(|queue, _| {
             (queue.since_success, queue.limits.waiting) = (Some(seconds(1)), Some(seconds(60)));
             (queue.work.due, queue.work.unblocked) = (row(due), row(unblocked));
+            queue.work.unblocked.as_mut().unwrap().key.0 = "endpoint:a".to_owned();
         })
     };
     assert_only_first_has(Symptom::Behind, &moving(60, 1), &[moving(1, 9000)]);

@@ -1,29 +1,47 @@
 //! Loads the evidence about all queues, schedules and adopted tables, and applies the rules to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use outbox_store::adoption::Adoption;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store, StoreError};
 use time::OffsetDateTime;
+use tokio::time::{Instant, timeout};
 
 use super::endpoints::{EndpointProgress, EndpointReader};
 use super::lines::LineProgress;
 use super::progress::{AlertLimits, QueueProgress};
-use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall};
-use super::tables::{self, Caller, StalledTable};
+use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall, Symptom};
+use super::tables::{self, COUNT_TIMEOUT, TableCheck};
 use crate::schedule::{ScheduleSummary, Snapshot};
-use crate::status::{Observations, RelayView, ScheduleView, SinkReport};
+use crate::status::{MIN_BACKLOG_AGE, Observations, RelayView, ScheduleState, ScheduleView, SinkReport};
 
 /// The number of audit log entries that are searched for the end of a pause.
 const MAX_SEARCHED_ACTIONS: u32 = 1000;
+
+/// About this many processes repeat a count that is due, because the others see its result only after a heartbeat.
+const COUNTING_PROCESSES: f64 = 3.0;
+
+/// The kind of program that takes a survey.
+#[derive(Clone, Copy, Debug)]
+pub enum Caller<'a> {
+    /// A running relay or worker. It counts backlogs and inspects adopted tables, and publishes the results.
+    Process {
+        /// The queues that it serves, which it may not have reported yet.
+        queues: &'a BTreeSet<String>,
+        table_check: Option<TableCheck>,
+    },
+    /// A command or page that must respond quickly. It uses the published results.
+    Operator,
+}
 
 /// What the caller has already read.
 pub struct Subjects<'a> {
     pub queues: &'a [QueueStats],
     pub jobs: &'a [JobQueueStats],
     pub processes: &'a [RelayView],
-    /// The schedules of the caller's configuration. Those of running processes are always included.
+    /// The schedules of the caller's configuration. Stored schedules are always included.
     pub schedules: &'a BTreeMap<String, ScheduleSummary>,
 }
 
@@ -32,10 +50,11 @@ pub struct Subjects<'a> {
 pub struct Survey {
     pub queues: BTreeMap<String, QueueProgress>,
     pub limits: Vec<LimitedQueue>,
-    /// The schedules that are in use.
+    /// The schedules that have not been removed.
     pub schedules: Vec<ScheduleView>,
     pub stalls: Vec<Stall>,
-    pub tables: Vec<StalledTable>,
+    /// The adopted tables whose rows do not reach the outbox.
+    pub tables: Vec<Adoption>,
     /// The part of the next heartbeat that later surveys build on.
     pub observations: Observations,
 }
@@ -46,7 +65,11 @@ impl Survey {
     pub const RESUME_ACTION: &str = "resume";
 
     /// Reads the evidence, and finds the stalls.
-    pub async fn take(store: &dyn Store, subjects: Subjects<'_>, caller: Caller) -> Result<Self, StoreError> {
+    pub async fn take(
+        store: &dyn Store,
+        subjects: Subjects<'_>,
+        caller: Caller<'_>,
+    ) -> Result<Self, StoreError> {
         let (mut survey, mut now) = (Self::default(), OffsetDateTime::now_utc());
         let Some(admin) = store.operate() else { return Ok(survey) };
         let Subjects { queues, jobs, processes, schedules } = subjects;
@@ -54,8 +77,15 @@ impl Survey {
         if let Some(stored) = store.schedules() {
             let snapshot = Snapshot::read(stored).await?;
             (now, survey.schedules) = (snapshot.now, ScheduleView::all(schedules, processes, &snapshot));
-            survey.schedules.retain(ScheduleView::is_in_use);
+            survey.schedules.retain(|schedule| schedule.state != ScheduleState::Removed);
         }
+        let (own_queues, table_check) = match caller {
+            Caller::Process { queues, table_check } => (Some(queues), table_check),
+            Caller::Operator => (None, None),
+        };
+        let running = processes.iter().filter(|process| process.is_alive()).count();
+        let may_count = own_queues.is_some() && rand::random::<f64>() * (running as f64) < COUNTING_PROCESSES;
+        let mut time_counting = Duration::ZERO;
         let mut endpoints = EndpointReader { store, admin, processes, now, counts: None };
         for stats @ QueueStats { queue, pending, processing, paused, .. } in queues {
             let has_endpoints = RelayView::sink_kind(processes, queue) == Some(SinkReport::ENDPOINTS);
@@ -64,6 +94,9 @@ impl Survey {
             let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
             let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
             let mut progress = QueueProgress::new(stats, work, jobs, limited, processes, now);
+            if jobs.is_none() && own_queues.is_some_and(|own| own.contains(queue)) {
+                progress.unserved_for = None;
+            }
             if has_endpoints {
                 let idle = progress.since_success.unwrap_or(Duration::MAX);
                 let mut found =
@@ -75,15 +108,23 @@ impl Survey {
                         LineProgress::read(store, admin, queue, processes, now).await?;
                 }
                 survey.observations.idle_lines.insert(queue.clone(), idle_line);
-                if found.summary.is_none() && caller == Caller::Operator {
+                if found.summary.is_none() && own_queues.is_none() {
                     let mut live = processes.iter().filter(|process| process.is_alive());
                     found.summary =
                         live.find_map(|process| process.report.observations.endpoints.get(queue)).copied();
                 }
                 progress.endpoints = Some(found);
+                // The wait for a failing endpoint is no wait for a relay.
+                progress.unserved_for =
+                    progress.unserved_for.min(progress.oldest_waiting(true).map(|row| row.age));
             }
-            let first_row = progress.watch_first_row(queue, processes, now);
-            survey.observations.first_rows.extend(first_row.map(|row| (queue.clone(), row)));
+            if may_count && progress.needs_count(now) && time_counting < COUNT_TIMEOUT / 2 {
+                let started = Instant::now();
+                let size = timeout(COUNT_TIMEOUT, admin.backlog_size(queue, MIN_BACKLOG_AGE)).await;
+                progress.record_count(size.ok().transpose()?, started.elapsed(), now);
+                time_counting += started.elapsed();
+            }
+            survey.observations.backlogs.extend(progress.backlog.map(|trend| (queue.clone(), trend)));
             survey.queues.insert(queue.clone(), progress);
         }
         let paused = queues.iter().filter(|queue| queue.paused);
@@ -96,13 +137,13 @@ impl Survey {
         }
         if let Some(adoptions) = store.adoptions() {
             (survey.tables, survey.observations.tables) =
-                tables::inspect(adoptions, processes, now, caller).await?;
+                tables::inspect(adoptions, processes, now, may_count, table_check).await?;
         }
         Ok(survey)
     }
 
     /// `enabled_for` has the time since an operator last held up each queue, if that is known.
-    fn find_stalls(&mut self, enabled_for: &BTreeMap<String, Duration>) {
+    pub fn find_stalls(&mut self, enabled_for: &BTreeMap<String, Duration>) {
         let enabled_for = |queue: &str| enabled_for.get(queue).copied().unwrap_or(Duration::MAX);
         let of_queues = self
             .queues
@@ -119,7 +160,7 @@ impl Survey {
     pub fn discount_endpoint_waits(&self, queues: &mut [QueueStats]) {
         for stats in queues.iter_mut().filter(|stats| !stats.paused) {
             if let Some(progress) = self.queues.get(&stats.queue).filter(|one| one.waits_for_endpoints()) {
-                let backlog = progress.oldest_backlog().map(|row| row.age);
+                let backlog = progress.oldest_waiting(true).map(|row| row.age);
                 stats.oldest_pending_age = stats.oldest_pending_age.min(backlog);
             }
         }
@@ -137,6 +178,11 @@ impl Survey {
     /// Returns the stalls of a queue, of its keys, and of the schedules that write to it.
     pub fn stalls_of<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s Stall> {
         self.stalls.iter().filter(move |stall| stall.queue == queue)
+    }
+
+    /// Returns the queue's stall that has this symptom.
+    pub fn stall<'s>(&'s self, queue: &'s str, symptom: Symptom) -> Option<&'s Stall> {
+        self.stalls_of(queue).find(|stall| stall.symptom == symptom)
     }
 
     /// Returns the duration of the queue's longest stall.

@@ -3,90 +3,92 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use outbox_store::StoreError;
 use outbox_store::adoption::{Adoption, AdoptionStore};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use crate::status::{PendingRows, RelayView};
+use crate::status::{COUNT_INTERVAL_FACTOR, PendingRows, RelayView};
 
-/// A count may have to read the whole table. The next one is due after this multiple of its duration, but not before
-/// [`MIN_COUNT_INTERVAL`].
-const COUNT_INTERVAL_FACTOR: u32 = 100;
+/// The least time between two inspections of a table. [`COUNT_INTERVAL_FACTOR`] extends it for a large one.
 const MIN_COUNT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The interval after any count but the first has failed, for example because the role may not read the table.
 const FAILED_COUNT_INTERVAL: Duration = Duration::from_mins(15);
 
-/// The time limit for the counts of one survey. The other tables are counted in the next one.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time limit for a count. Counts of one kind start only in the first half of this time, and the rest wait for the next survey.
+pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The kind of program that takes a survey.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
-    /// A running relay or worker. It counts pending rows when a count is due, and publishes the result.
-    Process,
-    /// A command or page that must respond quickly. It counts only to confirm that a published problem still exists.
-    Operator,
-}
+/// Returns whether `outbox check` fails for an adopted table. It needs the presets, which only the command line and the relay have.
+pub type TableCheck = for<'a> fn(&'a dyn AdoptionStore, &'a Adoption) -> BoxFuture<'a, bool>;
 
-/// An adopted table that is missing, lacks its trigger, or has rows that the trigger did not forward.
-#[derive(Clone, Debug)]
-pub struct StalledTable {
-    pub adoption: Adoption,
-    pub pending_rows: u64,
-}
-
-/// Returns the stalled tables, and the counts to publish.
+/// Returns the stalled tables, and the results to publish. Only a process that `may_count` renews results that have expired.
 pub(super) async fn inspect(
     store: &dyn AdoptionStore,
     processes: &[RelayView],
     now: OffsetDateTime,
-    caller: Caller,
-) -> Result<(Vec<StalledTable>, BTreeMap<String, PendingRows>), StoreError> {
+    may_count: bool,
+    check: Option<TableCheck>,
+) -> Result<(Vec<Adoption>, BTreeMap<String, PendingRows>), StoreError> {
     let (mut stalled, mut counts, started) = (Vec::new(), BTreeMap::new(), Instant::now());
     for adoption in store.adoptions().await? {
-        let (is_intact, mut pending_rows) = (adoption.has_table && adoption.has_trigger, 0);
-        if let Some(pending) = adoption.pending.as_deref().filter(|_| is_intact) {
+        let mut is_broken = !adoption.has_table || !adoption.has_trigger;
+        if !is_broken {
             let live = processes.iter().filter(|process| process.is_alive());
             let published =
                 live.filter_map(|process| process.report.observations.tables.get(&adoption.table));
-            let mut latest = published.max_by_key(|rows| rows.valid_until).copied();
-            let is_due = match caller {
-                Caller::Process => latest.is_none_or(|rows| rows.valid_until <= now),
-                Caller::Operator => latest.is_some_and(|rows| rows.count > 0),
-            };
-            if is_due && started.elapsed() < COUNT_TIMEOUT / 2 {
-                latest = Some(count(store, &adoption.table, pending, latest, now).await);
+            let mut latest = published.max_by_key(|rows| (rows.is_complete, rows.valid_until)).copied();
+            let is_due =
+                latest.is_none_or(|rows| rows.valid_until <= now || check.is_some() && !rows.is_complete);
+            if may_count && is_due && started.elapsed() < COUNT_TIMEOUT / 2 {
+                latest = Some(count(store, &adoption, check, latest, now).await);
             }
-            pending_rows = latest.map_or(0, |rows| rows.count);
+            is_broken = latest.is_some_and(|rows| rows.count > 0);
             counts.extend(latest.map(|rows| (adoption.table.clone(), rows)));
         }
-        if !is_intact || pending_rows > 0 {
-            stalled.push(StalledTable { adoption, pending_rows });
-        }
+        stalled.extend(is_broken.then_some(adoption));
     }
     Ok((stalled, counts))
 }
 
-/// Counts the rows that meet the condition `pending`. If that fails, the previous count remains.
+/// Counts the pending rows, and applies `check` if it finds none. If the count fails, the previous result remains.
 async fn count(
     store: &dyn AdoptionStore,
-    table: &str,
-    pending: &str,
+    adoption: &Adoption,
+    check: Option<TableCheck>,
     previous: Option<PendingRows>,
     now: OffsetDateTime,
 ) -> PendingRows {
-    let started = Instant::now();
-    let counted = timeout(COUNT_TIMEOUT, store.count_rows(table, pending)).await;
-    let (count, interval) =
-        match counted.unwrap_or_else(|elapsed| Err(StoreError::Unavailable(elapsed.into()))) {
-            Ok(count) => (count, MIN_COUNT_INTERVAL.max(started.elapsed() * COUNT_INTERVAL_FACTOR)),
-            Err(error) => {
-                warn!(table, %error, "cannot count the pending rows of an adopted table");
-                previous.map_or((0, MIN_COUNT_INTERVAL), |rows| (rows.count, FAILED_COUNT_INTERVAL))
+    let (started, table) = (Instant::now(), &adoption.table);
+    let mut counted = match &adoption.pending {
+        Some(pending) => timeout(COUNT_TIMEOUT, store.count_rows(table, pending))
+            .await
+            .unwrap_or_else(|elapsed| Err(StoreError::Unavailable(elapsed.into()))),
+        None => Ok(0),
+    };
+    // The count fails if a column is gone, which the check reports.
+    if let Some(check) = check.filter(|_| matches!(counted, Ok(0) | Err(StoreError::Unfit(_)))) {
+        match timeout(COUNT_TIMEOUT, check(store, adoption)).await {
+            Ok(true) => counted = Ok(1),
+            Ok(false) => {}
+            // The table is too large to count by status. The previous result would stay for good, even after a repair.
+            Err(_) => {
+                warn!(
+                    table,
+                    "cannot count the rows of an adopted table by status in time; run `outbox check`"
+                );
+                return PendingRows { count: 0, is_complete: true, valid_until: now + FAILED_COUNT_INTERVAL };
             }
-        };
-    PendingRows { count, valid_until: now + interval }
+        }
+    }
+    let (count, interval) = match counted {
+        Ok(count) => (count, MIN_COUNT_INTERVAL.max(started.elapsed() * COUNT_INTERVAL_FACTOR)),
+        Err(error) => {
+            warn!(table, %error, "cannot count the pending rows of an adopted table");
+            previous.map_or((0, MIN_COUNT_INTERVAL), |rows| (rows.count, FAILED_COUNT_INTERVAL))
+        }
+    };
+    PendingRows { count, is_complete: check.is_some(), valid_until: now + interval }
 }

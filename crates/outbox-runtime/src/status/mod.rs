@@ -1,6 +1,7 @@
 //! Describes what a relay or worker process is doing, in the form in which its heartbeat stores it.
 
 mod activity;
+mod backlog_trend;
 mod heartbeat_json;
 mod histogram;
 mod job_metrics;
@@ -11,6 +12,8 @@ mod relay_view;
 mod schedule_view;
 
 pub use activity::Activity;
+pub(crate) use backlog_trend::COUNT_INTERVAL_FACTOR;
+pub use backlog_trend::{BacklogTrend, MIN_BACKLOG_AGE};
 pub use heartbeat_json::{
     ClientWorker, DatabaseErrorReport, MINUTES, Minute, QueueReport, RelayReport, SinkReport,
 };

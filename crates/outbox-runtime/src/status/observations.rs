@@ -9,12 +9,15 @@ use outbox_store::routing::EndpointState;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
+use super::backlog_trend::BacklogTrend;
+
 /// What a process found in its last poll.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Observations {
-    /// The first ready row of each served queue that has one.
-    pub(crate) first_rows: BTreeMap<String, FirstRow>,
+    /// The counts of each queue that has an old backlog.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub backlogs: BTreeMap<String, BacklogTrend>,
     /// The rows that were not forwarded, by adopted table.
     pub(crate) tables: BTreeMap<String, PendingRows>,
     /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.
@@ -50,14 +53,18 @@ impl EndpointSummary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct FirstRow {
     pub(crate) seq: i64,
-    /// When a process first saw this row at the front of its queue or line.
+    /// When a process first saw this row at the front of its line.
     #[serde(with = "time::serde::timestamp")]
     pub(crate) seen_at: OffsetDateTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct PendingRows {
+    /// This is 1 for a table that has no pending rows, but fails the rest of the inspection.
     pub(crate) count: u64,
+    /// Whether the process could inspect the whole mapping. Rust workers and earlier releases only count pending rows.
+    #[serde(default)]
+    pub(crate) is_complete: bool,
     /// When the rows are due to be counted again.
     #[serde(with = "time::serde::timestamp")]
     pub(crate) valid_until: OffsetDateTime,

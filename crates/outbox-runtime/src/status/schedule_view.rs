@@ -45,7 +45,6 @@ pub struct ScheduleView {
     /// The first tick that is due, and has been neither enqueued nor skipped.
     pub overdue_tick: Option<OffsetDateTime>,
     pub now: OffsetDateTime,
-    is_in_use: bool,
 }
 
 impl ScheduleView {
@@ -106,7 +105,6 @@ impl ScheduleView {
             .filter(|_| matches!(state, ScheduleState::Active | ScheduleState::NoProcess))
             .and_then(|stored| stored.ticks_after(&calendar(due_by)?, stored.cursor()).next())
             .filter(|tick| *tick <= now);
-        let is_in_use = state != ScheduleState::Removed && (configured.is_some() || reported.is_some());
         Some(Self {
             name: name.to_owned(),
             state,
@@ -115,13 +113,7 @@ impl ScheduleView {
             processes,
             overdue_tick,
             now,
-            is_in_use,
         })
-    }
-
-    /// Returns whether this configuration has the schedule, or a process that has not been shut down.
-    pub fn is_in_use(&self) -> bool {
-        self.is_in_use
     }
 
     /// Returns the next ticks that will fire, provided that a process runs the schedule.

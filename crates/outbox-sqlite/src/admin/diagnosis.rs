@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::SNOOZED;
+use outbox_store::jobs::{INTERRUPTED, NO_HANDLER, SNOOZED};
 use outbox_store::{BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
@@ -18,11 +18,18 @@ const MAX_WAITING: u64 = 100_000;
 
 /// Returns the oldest unfinished work of a queue.
 pub(crate) fn outstanding(conn: &Connection, queue: &str) -> Result<OutstandingWork, Error> {
-    let arguments = params![queue, OutstandingWork::MAX_ROWS, rows::now(conn)?, SNOOZED];
+    let (max_rows, several) = (OutstandingWork::MAX_ROWS, OutstandingWork::SEVERAL);
+    let arguments = params![queue, max_rows, rows::now(conn)?, SNOOZED, INTERRUPTED, NO_HANDLER, several];
     let rows = query_all(conn, include_str!("../sql/status/outstanding.sql"), arguments, |row| {
         Ok((rows::text(row, 0)?, outstanding_row(row)?))
     })?;
     Ok(OutstandingWork::from_rows(rows))
+}
+
+pub(crate) fn backlog_size(conn: &Connection, queue: &str, min_age: Duration) -> Result<u64, Error> {
+    let since = rows::now(conn)?.saturating_sub(rows::milliseconds(min_age));
+    let arguments = params![queue, OutstandingWork::MAX_BACKLOG_SIZE, since];
+    Ok(conn.query_row(include_str!("../sql/status/backlog_size.sql"), arguments, |row| row.get(0))?)
 }
 
 pub(super) fn outstanding_row(row: &rusqlite::Row<'_>) -> Result<OutstandingRow, Error> {

@@ -507,6 +507,11 @@ impl AdminStore for SqliteStore {
         self.read(move |conn| diagnosis::outstanding(conn, &queue)).await
     }
 
+    async fn backlog_size(&self, queue: &str, min_age: Duration) -> Result<u64, StoreError> {
+        let queue = queue.to_owned();
+        self.read(move |conn| diagnosis::backlog_size(conn, &queue, min_age)).await
+    }
+
     async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
         self.read(diagnosis::held_queues).await
     }

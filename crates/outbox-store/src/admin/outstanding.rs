@@ -30,30 +30,41 @@ pub struct OutstandingWork {
     pub ready: Option<OutstandingRow>,
     /// The first delayed, retried or snoozed row that is due, or job whose lease has ended, and the time since then.
     pub due: Option<OutstandingRow>,
-    /// The parked row that has waited the longest for its unblocked key's turn.
+    /// The parked row that has waited the longest, among those whose key is unblocked.
     pub unblocked: Option<OutstandingRow>,
-    /// A running job, and how long it has made a later job with its key wait.
+    /// The same among those whose key has a blocking event.
+    pub blocked: Option<OutstandingRow>,
+    /// A running job, and how long it has made a later job with its key wait, including its earlier runs.
     pub running_blocker: Option<OutstandingRow>,
     /// A dead letter, and how long it has made a later row with its key wait.
     pub failed_blocker: Option<OutstandingRow>,
-    /// Any other blocking event, such as a retry, and how long it has made a later row with its key wait.
+    /// A retry, a snoozed job or a row that no longer exists, and how long it has made a later row with its key wait.
     pub other_blocker: Option<OutstandingRow>,
     /// A PROCESSING row without a claim, or a parked row whose key is not listed, and the time since its last update.
     pub stranded: Option<OutstandingRow>,
-    /// A snoozed event and the time since its first snooze, or a job that was snoozed repeatedly and the time since it
-    /// was enqueued.
+    /// A snoozed event, and the time since its first snooze.
     pub snoozed: Option<OutstandingRow>,
-    /// A job that was snoozed repeatedly, and the time from its first snooze to its latest.
-    pub snoozed_again: Option<OutstandingRow>,
-    /// The oldest row that waits for a retry or has just started one, and the time since it was enqueued.
+    /// A job that snoozes itself, and the time from its first snooze to its latest.
+    pub polling: Option<OutstandingRow>,
+    /// The same for a job that workers have returned several times, because they shut down or have no handler for it.
+    pub returned: Option<OutstandingRow>,
+    /// The row that has been retried for the longest time. That time runs from its first failure until its latest attempt became due.
     pub retried: Option<OutstandingRow>,
-    /// The shortest period until now that is known to contain two failed attempts of such rows.
-    pub two_failures_within: Option<Duration>,
+    /// The row that has been retried for the [`Self::SEVERAL`]th longest time.
+    pub several_retried: Option<OutstandingRow>,
+    /// The shortest period until now in which [`Self::SEVERAL`] such rows have failed.
+    pub several_failed_within: Option<Duration>,
 }
 
 impl OutstandingWork {
     /// The maximum number of rows that a store reads from one index.
     pub const MAX_ROWS: i64 = 1000;
+
+    /// The failures of this many different rows are evidence about their queue, and not just about those rows.
+    pub const SEVERAL: u32 = 3;
+
+    /// The maximum number of rows that [`AdminStore::backlog_size`](crate::AdminStore::backlog_size) counts.
+    pub const MAX_BACKLOG_SIZE: i64 = 2_000_000;
 
     /// Collects the rows of a store's `outstanding.sql`, each with its `kind`.
     #[must_use]
@@ -65,14 +76,17 @@ impl OutstandingWork {
             ready: find("ready"),
             due: find("due"),
             unblocked: find("unblocked"),
+            blocked: find("blocked"),
             running_blocker: find("running_blocker"),
             failed_blocker: find("failed_blocker"),
             other_blocker: find("other_blocker"),
             stranded: find("stranded"),
             snoozed: find("snoozed"),
-            snoozed_again: find("snoozed_again"),
+            polling: find("polling"),
+            returned: find("returned"),
             retried: find("retried"),
-            two_failures_within: age("second_latest_failure").into_iter().chain(age("failed_twice")).min(),
+            several_retried: find("several_retried"),
+            several_failed_within: age("several_failed"),
         }
     }
 }

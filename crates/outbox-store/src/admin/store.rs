@@ -133,6 +133,13 @@ pub trait AdminStore: Send + Sync {
         Ok(OutstandingWork::default())
     }
 
+    /// Counts the ready, due, parked and snoozed rows of a queue that have been waiting for at least `min_age`. Deliveries that
+    /// wait for their endpoints are left out. The default implementation finds none.
+    #[doc(hidden)]
+    async fn backlog_size(&self, _queue: &str, _min_age: Duration) -> Result<u64, StoreError> {
+        Ok(0)
+    }
+
     /// Returns the open claims, grouped by queue and relay. A claim is overdue if it expired more than
     /// `overdue` ago. The default implementation returns an empty list.
     async fn open_claims(&self, _overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {

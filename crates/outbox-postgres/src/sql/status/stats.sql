@@ -43,10 +43,10 @@ select /*escape*/(n.queue) as queue,
       where t.queue = n.queue and settled_at is null and held_since is not null and not n.has_jobs
       order by held_since limit 1)
     union all
-    select greatest(b.since, first.created_at)
+    select least(first.parked_at, greatest(b.since, first.created_at))
     from (select * from {schema}.outbox_blocked_keys b where b.queue = n.queue limit $1) b
     cross join lateral (
-      select created_at from {schema}.outbox_tasks t
+      select created_at, case when available_at = 'infinity' then updated_at end as parked_at from {schema}.outbox_tasks t
       where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
         and seq >= b.follow_from and settled_at is null and available_at is not null
         and (available_at = 'infinity' or last_error is not null)

@@ -156,6 +156,7 @@ fn runner(
     queue.lease = args.lease;
     queue.timeout = args.timeout;
     let mut runner = Runner::new(process_name(&settings.relay), vec![queue]);
+    runner.table_check = Some(outbox_admin::adoption::is_broken);
     runner.schedules.clone_from(&settings.schedules);
     runner.schedule_file.clone_from(&settings.file);
     runner.grace = args.grace;

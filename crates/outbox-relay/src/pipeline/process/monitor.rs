@@ -27,7 +27,7 @@ const COUNTING: &str = "counting rows";
 
 /// Polls the store and the sinks until the relay stops.
 pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
-    let mut gauges = Gauges::new(served.clone());
+    let mut gauges = Gauges::new(served.clone(), Some(outbox_admin::adoption::is_broken));
     let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
     let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 3 + CHECK_TIMEOUT * 2;
     while !shared.stop.is_cancelled() {
@@ -113,7 +113,7 @@ mod tests {
     /// Records each list of queues as one poll of a relay that serves `served`. Returns the recorder's text.
     fn record(polls: impl IntoIterator<Item = Vec<String>>) -> String {
         let served = BTreeSet::from(["served".to_owned()]);
-        let mut gauges = Gauges::new(served.clone());
+        let mut gauges = Gauges::new(served.clone(), None);
         let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
         let recorder = PrometheusBuilder::new().build_recorder();
         ::metrics::with_local_recorder(&recorder, || {

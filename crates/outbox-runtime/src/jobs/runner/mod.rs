@@ -26,8 +26,9 @@ use self::blocked_threads::BlockedThreads;
 use self::context::{Context, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use crate::process::database_errors::{RETRY_BACKOFF, is_transient};
-use crate::process::{HEARTBEAT_INTERVAL, database_replaced, run_worker_loops, schema};
+use crate::process::{HEARTBEAT_INTERVAL, WorkerProcess, database_replaced, run_worker_loops, schema};
 use crate::schedule::{Scheduler, ValidSchedule, source_id};
+use crate::stalls::TableCheck;
 pub use context::{ACK_NOT_COMMITTED, Executor, HealthObserver, JobControl, QueueRunner, RunError};
 
 /// The default for [`Runner::grace`].
@@ -55,6 +56,8 @@ pub struct Runner {
     pub sweeper: SweeperSettings,
     /// Receives the worker's health.
     pub on_heartbeat: HealthObserver,
+    /// Inspects adopted tables that have no pending rows.
+    pub table_check: Option<TableCheck>,
 }
 
 impl Runner {
@@ -70,6 +73,7 @@ impl Runner {
             once: false,
             sweeper: SweeperSettings::default(),
             on_heartbeat: Box::new(|_, _| {}),
+            table_check: None,
         }
     }
 
@@ -156,13 +160,13 @@ impl Runner {
             let allowance = (HEARTBEAT_INTERVAL + store.longest_call()) * 2;
             (self.on_heartbeat)(allowance, error.map(str::to_owned).or_else(|| dispatcher.database_error()));
         };
-        let (activity, schedules) = (dispatcher.activity(), &self.schedules);
+        let process =
+            WorkerProcess { name: &self.name, schedules: &self.schedules, table_check: self.table_check };
         let errors = || dispatcher.database_errors();
         let status = run_worker_loops(
             store.as_ref(),
-            &self.name,
-            activity,
-            schedules,
+            process,
+            dispatcher.activity(),
             errors,
             on_heartbeat,
             &work_ended,

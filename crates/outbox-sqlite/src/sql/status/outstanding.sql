@@ -1,5 +1,6 @@
 -- Returns the oldest unfinished row of each kind in queue ?1. OutstandingWork in outbox-store describes the kinds. At most ?2
--- rows are read per index, and ?3 is the current time. ?4 is the last_error of a snoozed job.
+-- rows are read per index, and ?3 is the current time. ?4 is the last_error of a snoozed job, ?5 and ?6 begin the reasons of a
+-- returned job, and ?7 is OutstandingWork::SEVERAL. PostgreSQL's outstanding.sql explains the times.
 WITH this AS MATERIALIZED (SELECT count(job_policy) AS has_jobs FROM outbox_queues WHERE queue = ?1),
 ready AS MATERIALIZED (
     SELECT seq, status, claim_token, created_at, updated_at FROM outbox_tasks INDEXED BY outbox_ready
@@ -13,18 +14,12 @@ parked AS MATERIALIZED (
     SELECT seq, aggregate_type, aggregate_id, status, claim_token, updated_at, available_at
     FROM outbox_tasks INDEXED BY outbox_parked WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NOT NULL LIMIT ?2),
 snoozed AS MATERIALIZED (
-    SELECT seq, created_at, held_since FROM outbox_tasks INDEXED BY outbox_held
+    SELECT seq, held_since FROM outbox_tasks INDEXED BY outbox_held
     WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL ORDER BY held_since LIMIT ?2),
--- A short run must not interrupt the report of jobs that keep snoozing or failing, but a long one may well succeed.
-recently_run AS MATERIALIZED (SELECT * FROM timed WHERE status = 'PENDING' OR updated_at > ?3 - 120000),
-snoozed_again AS MATERIALIZED (
-    SELECT seq, created_at, first_at, last_at
-    FROM (SELECT seq, created_at FROM this, snoozed WHERE has_jobs UNION SELECT seq, created_at FROM recently_run WHERE was_snoozed)
-    CROSS JOIN outbox_snoozes USING (seq) WHERE count > 1),
-retried AS MATERIALIZED (SELECT * FROM recently_run WHERE failures > 0 AND held_since IS NULL),
 -- The keys that have a parked row, each with its first such row.
 waiting_keys AS MATERIALIZED (
-    SELECT b.released, b.hold_after, follower.seq AS follower_seq, max(b.since, follower.created_at) AS waits_since
+    SELECT b.released, b.hold_after, b.since AS blocked_since, follower.seq AS follower_seq,
+        min(follower.updated_at, max(b.since, follower.created_at)) AS waits_since
     FROM (SELECT * FROM (SELECT * FROM outbox_blocked_keys WHERE queue = ?1 LIMIT ?2 * 10) ORDER BY since LIMIT ?2) AS b
     CROSS JOIN outbox_tasks AS follower ON follower.seq = (
         SELECT seq FROM outbox_tasks AS t INDEXED BY outbox_parked
@@ -32,6 +27,21 @@ waiting_keys AS MATERIALIZED (
           AND t.seq >= b.follow_from AND t.settled_at IS NULL AND t.available_at IS NOT NULL
           AND +t.available_at = 9223372036854775807
         ORDER BY t.seq LIMIT 1)),
+snoozes AS MATERIALIZED (
+    SELECT seq, count, first_at, last_at, reason, running_since
+    FROM (SELECT seq, NULL AS running_since FROM this, snoozed WHERE has_jobs
+        UNION SELECT seq, CASE status WHEN 'PROCESSING' THEN updated_at END FROM timed WHERE was_snoozed)
+    CROSS JOIN outbox_snoozes USING (seq)),
+first_failures AS MATERIALIZED (
+    SELECT t.seq, min(t.updated_at, coalesce((
+        SELECT min(at) FROM (
+            SELECT at, row_number() OVER (ORDER BY at DESC) AS position FROM outbox_tries WHERE seq = t.seq AND at >= t.created_at)
+        WHERE position <= t.retry_count AND t.aggregate_type NOT GLOB 'endpoint:*'), t.updated_at)) AS first_at
+    FROM (SELECT seq FROM timed WHERE failures > 0 UNION SELECT hold_after FROM waiting_keys WHERE released = 0) AS attempted
+    CROSS JOIN outbox_tasks AS t ON t.seq = attempted.seq WHERE t.retry_count > 0 OR t.lost_count > 0),
+retried AS MATERIALIZED (
+    SELECT timed.*, ?3 - (CASE status WHEN 'PROCESSING' THEN updated_at ELSE min(max(available_at, first_at), ?3) END - first_at) AS retried_since
+    FROM timed JOIN first_failures USING (seq) WHERE held_since IS NULL AND was_snoozed IS NOT 1),
 -- The last column is the seq of a row that has the key, because a blocking event may no longer exist.
 found (kind, since, seq, key_seq) AS (
     -- Cancelled and discarded rows are in the same index.
@@ -45,15 +55,18 @@ found (kind, since, seq, key_seq) AS (
     UNION ALL
     SELECT 'due', available_at, seq, seq FROM timed WHERE available_at <= ?3 AND status IN ('PENDING', 'PROCESSING')
     UNION ALL
-    SELECT 'unblocked', waits_since, follower_seq, follower_seq FROM waiting_keys WHERE released = 1
+    SELECT CASE WHEN released THEN 'unblocked' ELSE 'blocked' END, waits_since, follower_seq, follower_seq FROM waiting_keys
     UNION ALL
     SELECT CASE WHEN head.failed_at IS NOT NULL THEN 'failed_blocker'
             WHEN has_jobs AND head.status = 'PROCESSING' THEN 'running_blocker' ELSE 'other_blocker' END,
-        -- The `since` of a key with events remains when the key moves on to its next blocking event.
-        max(waits_since, CASE WHEN has_jobs THEN waits_since ELSE coalesce(
-            head.failed_at, head.held_since, CASE WHEN head.retry_count <= 1 THEN head.updated_at END, waits_since) END),
+        max(waits_since, coalesce(head.failed_at,
+            min(coalesce(first_failures.first_at, ?3), coalesce(snoozes.first_at, ?3),
+                CASE WHEN has_jobs OR head.seq IS NULL THEN blocked_since ELSE head.updated_at END)
+            + ?3 - min(coalesce(head.available_at, ?3), ?3))),
         hold_after, follower_seq
-    FROM this, waiting_keys LEFT JOIN outbox_tasks AS head ON head.seq = hold_after WHERE released = 0
+    FROM this, waiting_keys LEFT JOIN outbox_tasks AS head ON head.seq = hold_after
+    LEFT JOIN first_failures ON first_failures.seq = hold_after LEFT JOIN snoozes ON snoozes.seq = hold_after
+    WHERE released = 0 AND (has_jobs OR head.held_since IS NULL)
     UNION ALL
     SELECT 'stranded', updated_at, seq, seq FROM (
         SELECT seq, claim_token, updated_at FROM ready WHERE status = 'PROCESSING'
@@ -68,15 +81,16 @@ found (kind, since, seq, key_seq) AS (
     UNION ALL
     SELECT 'snoozed', held_since, seq, seq FROM this, snoozed WHERE NOT has_jobs
     UNION ALL
-    SELECT 'snoozed', min(created_at, first_at), seq, seq FROM snoozed_again
+    SELECT CASE WHEN count >= ?7 AND (instr(reason, ?5) = 1 OR instr(reason, ?6) = 1) THEN 'returned' ELSE 'polling' END,
+        ?3 - (last_at - first_at), seq, seq FROM snoozes
+    WHERE running_since IS NULL OR running_since >= ?3 - 2 * (last_at - first_at) / max(count - 1, 1)
     UNION ALL
-    SELECT 'snoozed_again', ?3 - (last_at - first_at), seq, seq FROM snoozed_again
-    UNION ALL
-    SELECT 'retried', created_at, seq, seq FROM retried
+    SELECT 'retried', retried_since, seq, seq FROM retried
     UNION ALL SELECT * FROM (
-        SELECT 'second_latest_failure', updated_at, 0, 0 FROM retried ORDER BY updated_at DESC LIMIT 1 OFFSET 1)
+        SELECT 'several_retried', retried_since, seq, seq FROM retried ORDER BY retried_since LIMIT 1 OFFSET ?7 - 1)
     UNION ALL SELECT * FROM (
-        SELECT 'failed_twice', created_at, 0, 0 FROM retried WHERE failures > 1 ORDER BY created_at DESC LIMIT 1))
+        SELECT 'several_failed', updated_at, 0, 0 FROM retried WHERE status = 'PENDING' OR updated_at > ?3 - 120000
+        ORDER BY updated_at DESC LIMIT 1 OFFSET ?7 - 1))
 -- With min(), SQLite takes the other columns from the row that has the minimum.
 SELECT kind, ?3 - since, count, t.id, oldest.seq, k.aggregate_type, k.aggregate_id
 FROM (SELECT kind, min(since) AS since, count(*) AS count, seq, key_seq FROM found GROUP BY kind) AS oldest

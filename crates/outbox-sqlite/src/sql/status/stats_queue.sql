@@ -33,13 +33,14 @@ SELECT
             SELECT held_since FROM outbox_tasks INDEXED BY outbox_held
             WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL AND NOT has_jobs
             ORDER BY held_since LIMIT 1)
-        UNION ALL SELECT max(b.since, (
-            SELECT created_at FROM outbox_tasks AS t INDEXED BY outbox_parked
+        UNION ALL SELECT (
+            SELECT min(iif(t.available_at = 9223372036854775807, t.updated_at, 9223372036854775807), max(b.since, t.created_at))
+            FROM outbox_tasks AS t INDEXED BY outbox_parked
             WHERE t.queue = b.queue AND t.aggregate_type = b.aggregate_type AND t.aggregate_id = b.aggregate_id
               AND t.seq >= b.follow_from AND t.settled_at IS NULL AND t.available_at IS NOT NULL
               AND (t.available_at = 9223372036854775807 OR t.last_error IS NOT NULL)
               AND (NOT has_jobs OR t.status = 'PENDING' AND t.held_since IS NULL)
-            ORDER BY t.seq LIMIT 1))
+            ORDER BY t.seq LIMIT 1)
         FROM (SELECT * FROM outbox_blocked_keys WHERE queue = ?1 LIMIT ?3) AS b)),
     coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_tasks'), 0),
     coalesce((SELECT paused FROM outbox_queues WHERE queue = ?1), 0),

@@ -1,0 +1,75 @@
+//! Tells whether a backlog is shrinking.
+//!
+//! A queue's statistics cannot, because they include delayed rows and stop counting early. Running processes therefore count
+//! an old backlog from time to time, and share the results in their heartbeats.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+/// Younger rows are not counted, because a healthy queue always has some, and their number fluctuates.
+pub const MIN_BACKLOG_AGE: Duration = Duration::from_secs(30);
+
+/// The next count is due after this multiple of a count's duration, but not before [`MIN_COUNT_INTERVAL`].
+pub(crate) const COUNT_INTERVAL_FACTOR: u32 = 100;
+const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(25);
+
+/// The counts of one queue's backlog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct BacklogTrend {
+    /// `None` until there are two counts. Only a count of overdue work makes it `false`.
+    pub(crate) is_shrinking: Option<bool>,
+    sizes: Option<Sizes>,
+    has_timed_out: bool,
+    #[serde(with = "time::serde::timestamp")]
+    pub(crate) valid_until: OffsetDateTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+struct Sizes {
+    latest: u64,
+    /// The size one to two wait times ago, or the peak before the backlog became overdue.
+    earlier: u64,
+    /// The largest size since the checkpoint.
+    peak: u64,
+    /// The size that replaces `earlier` one wait time after `checkpoint_at`.
+    checkpoint: u64,
+    #[serde(with = "time::serde::timestamp")]
+    checkpoint_at: OffsetDateTime,
+}
+
+impl BacklogTrend {
+    /// Adds a count that took the time `cost`. `size` is `None` if it timed out, and `wait` if no work is overdue yet.
+    pub(crate) fn after(
+        previous: Option<Self>,
+        size: Option<u64>,
+        cost: Duration,
+        wait: Option<Duration>,
+        now: OffsetDateTime,
+    ) -> Self {
+        let valid_until = now + MIN_COUNT_INTERVAL.max(cost * COUNT_INTERVAL_FACTOR);
+        let previous =
+            previous.unwrap_or(Self { is_shrinking: None, sizes: None, has_timed_out: false, valid_until });
+        let Some(size) = size else {
+            let is_shrinking = if previous.has_timed_out { Some(false) } else { previous.is_shrinking };
+            return Self { is_shrinking, has_timed_out: true, valid_until, ..previous };
+        };
+        let first = Sizes { latest: size, earlier: size, peak: size, checkpoint: size, checkpoint_at: now };
+        let Some(last) = previous.sizes else {
+            return Self { is_shrinking: None, sizes: Some(first), has_timed_out: false, valid_until };
+        };
+        let sizes = match wait {
+            None => Sizes { earlier: last.earlier.max(size), ..first },
+            Some(wait) if now - last.checkpoint_at >= wait => Sizes { earlier: last.checkpoint, ..first },
+            Some(_) => Sizes { latest: size, peak: last.peak.max(size), ..last },
+        };
+        // A level backlog fluctuates by about this much, which must not end its report.
+        let noise = if previous.is_shrinking == Some(false) { size.isqrt() } else { 0 };
+        // After a second burst, a backlog is larger than it was earlier, but falls with every count.
+        let is_falling = size < last.latest && size + noise < last.peak;
+        let is_shrinking =
+            Some(size + noise < sizes.earlier || is_falling).filter(|yes| *yes || wait.is_some());
+        Self { is_shrinking, sizes: Some(sizes), has_timed_out: false, valid_until }
+    }
+}
