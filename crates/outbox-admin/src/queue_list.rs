@@ -104,6 +104,9 @@ pub fn row(view: &View, stats: &QueueStats, state: QueueState) -> [String; 11] {
         number(served.rate),
         view.jobs.get(&stats.queue).map_or(served.relays, |jobs| jobs.workers.len()).to_string(),
         served.sink.unwrap_or_else(|| "-".to_owned()),
-        state.label().to_owned(),
+        match view.survey.stalled_for(&stats.queue) {
+            Some(_) if state != QueueState::Stalled => format!("{}, stalled", state.label()),
+            _ => state.label().to_owned(),
+        },
     ]
 }

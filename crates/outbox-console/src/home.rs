@@ -138,10 +138,10 @@ fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'stati
         QueueState::NoWorker => ("nobody", "is waiting for", "no worker is running", "warn"),
         QueueState::NoRelay => ("nobody", "is served by", "no relay serves this queue", "warn"),
         QueueState::Limited => ("flow", "delivers within its limits to", "waiting for its limit", ""),
-        QueueState::SinkUnavailable
-        | QueueState::Locked
-        | QueueState::DatabaseError
-        | QueueState::Stalled => ("refused", "cannot deliver to", state.label(), "bad"),
+        QueueState::SinkUnavailable | QueueState::Locked | QueueState::DatabaseError => {
+            ("refused", "cannot deliver to", state.label(), "bad")
+        }
+        QueueState::Stalled => ("refused", "has stalled work for", state.label(), "bad"),
         _ => ("blocked", "partly blocked, delivers to", state.label(), "warn"),
     }
 }

@@ -156,7 +156,8 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
     let is_routine = view.jobs.contains_key(queue) || totals.due_in.is_none();
     let waited = totals.waited.max(totals.key.map(|key| key.held_for).unwrap_or_default());
     let is_stalled = view.survey.stalls_of(queue).any(|stall| is_about_retries(view, stall));
-    if is_routine && waited < RETRY_THRESHOLD && !is_stalled {
+    let advice = failing_advice(view, queue);
+    if is_routine && waited < RETRY_THRESHOLD && !is_stalled && advice.is_none() {
         return None;
     }
     let noun = view.noun(queue);
@@ -184,7 +185,7 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
         );
     }
     text += &totals.describe_behind(noun);
-    text.extend(failing_advice(view, queue).map(|advice| format!(" {advice}")));
+    text.extend(advice.map(|advice| format!(" {advice}")));
     text += " Once you have fixed the cause, you can end the backoff and retry now.";
     let reason = Reason::new(ReasonCode::RetriedKey, Severity::Notice, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
