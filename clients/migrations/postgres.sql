@@ -58,6 +58,8 @@ declare
     , (46, '0046_functions', false, '', null)
     , (47, '0047_endpoint_lines', false, 'outbox_tasks outbox_deliveries outbox_endpoints', $outbox_sql${include migrations/postgres/0047_endpoint_lines.sql}$outbox_sql$)
     , (48, '0048_functions', false, '', null)
+    , (49, '0049_attempt_workers', false, 'outbox_tries', $outbox_sql${include migrations/postgres/0049_attempt_workers.sql}$outbox_sql$)
+    , (50, '0050_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
 

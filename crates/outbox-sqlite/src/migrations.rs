@@ -107,6 +107,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0016_endpoint_lines.sql"),
     },
+    Migration {
+        version: 17,
+        name: "attempt_workers",
+        breaking: false,
+        sql: include_str!("../migrations/0017_attempt_workers.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

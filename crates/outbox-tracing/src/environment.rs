@@ -24,7 +24,7 @@ pub(crate) fn exporter_variable(setting: &str) -> Option<Variable> {
 /// Returns a message for a relay whose export is off, if the environment names a collector.
 #[must_use]
 pub fn unused_endpoint_notice() -> Option<String> {
-    let name = exporter_variable("ENDPOINT")?.name;
+    let name = exporter_variable("ENDPOINT").filter(|_| cfg!(feature = "otlp"))?.name;
     Some(format!(
         "{name} is set, but tracing.endpoint is \"off\"; set it to \"env\" to export spans to that collector"
     ))

@@ -264,11 +264,11 @@ async fn later_activity_does_not_reset_the_age_of_waiting_work() {
     for harness in each_engine().await {
         let hour = if harness.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
         let queue =
-            Queue::new(&*harness, &[row("1", "a"), row("2", "a"), row("3", "a"), row("4", "a")]).await;
+            Queue::new(&*harness, &[row("a", "1"), row("a", "2"), row("a", "3"), row("a", "4")]).await;
         let backlog_size = async || queue.admin().backlog_size("default", HOUR / 2).await.unwrap();
         let first = queue.claim("one").await;
         // This claim parks the waiting jobs.
-        insert(&*harness, &[row("other", "b"), row("later", "c").when(When::In(HOUR))]).await;
+        insert(&*harness, &[row("b", "other"), row("c", "later").when(When::In(HOUR))]).await;
         let other = queue.claim("one").await;
         queue.report(&other, JobReport::Ack { result: None }).await;
         assert_eq!(backlog_size().await, 0);

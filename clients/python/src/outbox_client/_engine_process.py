@@ -104,7 +104,7 @@ class EngineProcess:
                 level, text = _parse_log_line(line.decode(errors="replace").strip())
                 if text:
                     self.last_log_line = text
-                    # The engine blocks unless its log is read, so a faulty log filter must not end this loop.
+                    # The engine's log must be read, so a faulty log filter must not end this loop.
                     with suppress(Exception):
                         log.log(level, "%s", text)
 

@@ -133,8 +133,8 @@ impl AdminStore for PostgresStore {
             .query(&shared.statements.event_attempts)
             .bind(history.event.seq)
             .bind(micros(Some(history.event.created_at)));
-        history.set_stored_tries(read(&shared.rows(&shared.slow, query).await?, |row| {
-            Ok(EventTry { at: time_at(row, "at")?, error: row.try_get("error")? })
+        history.set_tries(read(&shared.rows(&shared.slow, query).await?, |row| {
+            Ok((EventTry { at: time_at(row, "at")?, error: row.try_get("error")? }, row.try_get("worker")?))
         })?);
         if history.event.last_error.as_deref() == Some(SNOOZED) {
             let query = shared.query(&shared.statements.event_snoozes).bind(history.event.seq);

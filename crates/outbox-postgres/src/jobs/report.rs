@@ -147,7 +147,6 @@ impl Batch<'_> {
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for Settling { index, mut job, max_retries } in jobs {
             let verdict = self.reports[index].1.verdict(policy, job.attempt - 1, max_retries);
-            let verdict = verdict.map(|(verdict, outcome)| (job.name_worker(verdict), outcome));
             successes.push(verdict.as_ref().map(|&(_, outcome)| {
                 job.outcome = outcome;
                 job

@@ -34,6 +34,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (41, "column outbox_claims.slot_key_id"),
     (43, "outbox_take_jobs_v1"),
     (47, "outbox_wake_lines_v1"),
+    (49, "column outbox_tries.worker"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

@@ -136,6 +136,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 46, name: "0046_functions", breaking: false, change: Change::Functions },
     migration!(47, "0047_endpoint_lines", breaking: false, locks: &["outbox_tasks", "outbox_deliveries", "outbox_endpoints"]),
     Migration { version: 48, name: "0048_functions", breaking: false, change: Change::Functions },
+    migration!(49, "0049_attempt_workers", breaking: false, locks: &["outbox_tries"]),
+    Migration { version: 50, name: "0050_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

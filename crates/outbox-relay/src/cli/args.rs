@@ -242,7 +242,7 @@ Examples:
     #[command(
         mut_arg("status", retry_status),
         after_help = "\
-Dead letters are queued first, and their attempt counts are reset. Events and jobs in backoff then become due, \
+Dead letters are queued first, and their attempt counts are reset. Events and jobs in backoff or snoozed then become due, \
 and keep their counts. The audit log records these steps as the actions `retry` and `retry-now`. Neither can be undone.
 
 Examples:

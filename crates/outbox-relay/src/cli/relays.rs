@@ -16,7 +16,8 @@ use crate::config::ResolvedConfig;
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let mut relays = unless_blocked(&*store, RelayView::all(admin(&*store)?)).await?;
-    relays.retain(|relay| !relay.is_finished_worker());
+    // Earlier releases list an engine as a relay, which stays in the JSON after it has stopped.
+    relays.retain(|relay| !relay.is_finished_worker() || format == Format::Json && relay.is_engine());
     store.close().await;
     match format {
         Format::Json => out::json(&relays.iter().map(as_json).collect::<Vec<_>>()),

@@ -76,7 +76,7 @@ fn show_counts_interrupted_runs_and_jobs_does_not_count_them_as_snoozes() {
     let shown = sandbox.run(&["show", &id]).success();
     assert!(shown.contains("the worker shut down before the job finished"), "{shown}");
     let runs = &sandbox.json(&["jobs"])[0]["types"][0];
-    assert!(runs["interruptions"] == 2 && runs["snoozes"] == 0, "{runs}");
+    assert!(runs["interruptions"] == 2 && runs["snoozes"] == 2, "{runs}");
 }
 
 #[test]

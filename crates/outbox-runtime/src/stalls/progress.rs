@@ -209,7 +209,7 @@ fn has_worker(jobs: &JobQueueStats, processes: &[RelayView]) -> bool {
             .any(|process| process.heartbeat.relay == *name && process.is_worker() && !process.is_alive())
     };
     let is_asking = |process: &RelayView| {
-        let is_own_worker = process.report.is_worker && process.is_alive();
+        let is_own_worker = process.is_worker() && !process.is_engine() && process.is_alive();
         process.jobs_of(&jobs.queue).is_some_and(|report| is_own_worker || !report.workers.is_empty())
     };
     jobs.workers.iter().any(|worker| !has_crashed(&worker.relay)) || processes.iter().any(is_asking)

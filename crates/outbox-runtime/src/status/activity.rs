@@ -152,11 +152,8 @@ impl QueueActivity {
                 runs.failed += 1;
                 self.failed += 1;
             }
-            _ if error == Some(INTERRUPTED) => {
-                runs.interruptions += 1;
-                return;
-            }
             _ => {
+                runs.interruptions += u64::from(error == Some(INTERRUPTED));
                 runs.snoozes += 1;
                 return;
             }

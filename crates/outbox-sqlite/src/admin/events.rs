@@ -185,11 +185,16 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     }
     let tries = query_all(
         conn,
-        "SELECT at, error FROM outbox_tries WHERE seq = ?1 ORDER BY at, rowid",
+        "SELECT at, error, worker FROM outbox_tries WHERE seq = ?1 ORDER BY at, rowid",
         [history.event.seq],
-        |row| Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? }),
+        |row| {
+            Ok((
+                EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? },
+                rows::optional_text(row, 2)?,
+            ))
+        },
     )?;
-    history.set_stored_tries(tries);
+    history.set_tries(tries);
     history.actions = query_all(
         conn,
         "SELECT action FROM outbox_action_events WHERE id = ?1 ORDER BY action",

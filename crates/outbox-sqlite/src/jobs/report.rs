@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outbox_store::jobs::{
-    DETAILS_SEPARATOR, FinishedJob, JobQueue, JobReport, JobStatus, JobToken, Reply, SNOOZED,
+    DETAILS_SEPARATOR, FinishedJob, JobOutcome, JobQueue, JobReport, JobStatus, JobToken, Reply, SNOOZED,
 };
 use outbox_store::{QueuePolicy, Verdict};
 use rusqlite::{Connection, Row, params};
@@ -106,8 +106,12 @@ fn record_one(
                 conn,
                 &policy.for_queue(queue),
                 token.claim,
-                RowVerdict { seq: claim.seq, verdict: claim.job.name_worker(verdict), line: None },
+                RowVerdict { seq: claim.seq, verdict, line: None },
             )?;
+            if matches!(outcome, JobOutcome::Nack | JobOutcome::Failed) {
+                conn.prepare_cached(include_str!("../sql/jobs/attempt_worker.sql"))?
+                    .execute(params![claim.seq, claim.job.worker])?;
+            }
             if report.resets_lost_count() {
                 conn.prepare_cached(
                     "UPDATE outbox_tasks SET lost_count = 0 WHERE seq = ?1 AND lost_count > 0",

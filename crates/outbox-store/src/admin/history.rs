@@ -3,7 +3,6 @@
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use crate::jobs::split_worker;
 use crate::{JobRun, Payload, StoredEvent};
 
 /// The full record of one event, including its payload, failed attempts and operator actions.
@@ -82,19 +81,13 @@ impl EventHistory {
         }
     }
 
-    /// Sets `tries` from the rows of `outbox_tries`, in which a job's error is followed by the name of its worker.
+    /// Sets `tries`, each with its worker.
     #[doc(hidden)]
-    pub fn set_stored_tries(&mut self, rows: Vec<EventTry>) {
-        let split = |row: EventTry| match split_worker(&row.error) {
-            Some((error, worker)) => {
-                (EventTry { at: row.at, error: error.to_owned() }, Some(worker.to_owned()))
-            }
-            None => (row, None),
-        };
-        (self.tries, self.try_workers) = rows.into_iter().map(split).unzip();
+    pub fn set_tries(&mut self, rows: Vec<(EventTry, Option<String>)>) {
+        (self.tries, self.try_workers) = rows.into_iter().unzip();
     }
 
-    /// Returns the worker of the attempt at this index of `tries`. Events, and the attempts of earlier releases, have none.
+    /// Returns the worker of the attempt at this index of `tries`. Events have none.
     #[doc(hidden)]
     #[must_use]
     pub fn worker_of_try(&self, index: usize) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! The stored form of a job's error: a message, optionally followed by details such as a stack trace.
 //!
-//! `outbox_tries` gets the whole text, and a last line that names the worker. `last_error` gets only the message, so that
-//! lists stay readable and errors with the same cause form one group.
+//! `outbox_tries` gets the whole text. `last_error` gets only the message, so that lists stay readable and errors with
+//! the same cause form one group.
 
 use crate::storable;
 
@@ -16,21 +16,6 @@ pub const MAX_DETAIL_BYTES: usize = 4000;
 
 /// Replaces the middle of details that are too long. Some languages print the innermost frame first, and others last.
 const OMISSION: &str = "\n[...]\n";
-
-/// Starts the line `[worker NAME]`.
-const WORKER_PREFIX: &str = "[worker ";
-
-/// Appends the line that names the worker to an error's details.
-pub(super) fn with_worker(error: &str, worker: &str) -> String {
-    let separator = if error.contains(DETAILS_SEPARATOR) { '\n' } else { DETAILS_SEPARATOR };
-    format!("{error}{separator}{WORKER_PREFIX}{}]", worker.replace(char::is_control, " "))
-}
-
-/// Splits a text of `outbox_tries` into the error and the worker. Returns `None` if it names no worker.
-pub(crate) fn split_worker(stored: &str) -> Option<(&str, &str)> {
-    let (error, last_line) = stored.rsplit_once('\n')?;
-    Some((error, last_line.strip_prefix(WORKER_PREFIX)?.strip_suffix(']')?))
-}
 
 /// Returns the first line of an error.
 #[must_use]
@@ -72,15 +57,6 @@ mod tests {
                 && stored.contains(OMISSION)
                 && stored.ends_with("inner")
         );
-    }
-
-    #[test]
-    fn an_error_cannot_imitate_the_line_that_names_the_worker() {
-        for error in ["", "broken", "broken\u{c}output\n[worker other]"] {
-            let stored = with_worker(error, "a]\nb").replace(DETAILS_SEPARATOR, "\n");
-            assert_eq!(split_worker(&stored), Some((&*error.replace(DETAILS_SEPARATOR, "\n"), "a] b")));
-        }
-        assert_eq!(split_worker("broken\noutput"), None);
     }
 
     #[test]

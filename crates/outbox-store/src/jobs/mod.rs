@@ -12,7 +12,6 @@ mod report;
 mod store;
 mod token;
 
-pub(crate) use error_text::split_worker;
 pub use error_text::{DETAILS_SEPARATOR, MAX_DETAIL_BYTES, summary};
 pub use lease::{JobsClaimed, LeaseRequest, LeasedJob};
 pub use policy::{JobQueue, PolicyChange};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::error_text::{DETAILS_SEPARATOR, MAX_LINE_BYTES, bounded, summary, with_worker};
+use super::error_text::{DETAILS_SEPARATOR, MAX_LINE_BYTES, bounded, summary};
 use super::policy::JobPolicy;
 use crate::{RetryPolicy, Verdict, storable};
 
@@ -126,8 +126,10 @@ impl JobReport {
             | Self::RequestedSnooze { delay }
             | Self::SnoozeWithReason { delay, .. } => {
                 let reason = self.text();
-                // A release leaves no record, which would hide a job that every deployment interrupts.
-                if delay == Some(Duration::ZERO) && reason.as_deref() != Some(INTERRUPTED) {
+                // A release leaves no record, which would hide a job that every deployment interrupts. A job that has
+                // failed keeps its error instead, and its age counts from that failure.
+                let needs_record = reason.as_deref() == Some(INTERRUPTED) && retry_count == 0;
+                if delay == Some(Duration::ZERO) && !needs_record {
                     return Some((Verdict::Release, JobOutcome::Snooze));
                 }
                 let error = reason.map_or_else(
@@ -208,18 +210,6 @@ impl FinishedJob {
     pub fn new(queue: String, job_type: Option<String>, retry_count: u32, duration: Duration) -> Self {
         let attempt = retry_count.saturating_add(1);
         Self { queue, job_type, attempt, duration, outcome: JobOutcome::Ack, worker: None }
-    }
-
-    /// Adds the worker's name to the details of a failed attempt, for the attempt history.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn name_worker(&self, mut verdict: Verdict) -> Verdict {
-        if let (Verdict::Retry { error, .. } | Verdict::Failed { error }, Some(worker)) =
-            (&mut verdict, &self.worker)
-        {
-            *error = with_worker(error, worker);
-        }
-        verdict
     }
 }
 

@@ -144,7 +144,10 @@ async fn the_documented_relay_role_can_run_jobs() {
         assert_eq!(worker.jobs().take_sql_acks("default", 10).await.unwrap().len(), 1);
         let [token] = worker.expect(["A3"]).await;
         worker.report(token, nack(true)).await;
-        assert_eq!(h.texts("SELECT error FROM outbox_tries").await, ["nack\n[worker worker]"; 2]);
+        assert_eq!(
+            h.texts("SELECT error || ' on ' || worker FROM outbox_tries").await,
+            ["nack on worker"; 2]
+        );
 
         // A new worker has no reason to avoid `outbox_take_jobs_v1`.
         let mut worker = Worker::declare(worker.store, "default", &JobPolicy::default()).await;

@@ -62,7 +62,7 @@ async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
             (SNOOZE, snoozed, 1, None),
             (JobReport::snooze(None, "server is down\n  at send", false), snoozed, 2, Some("server is down")),
             (REQUEUE, snoozed, 2, Some("server is down")),
-            (JobReport::interrupted(), snoozed, 3, Some(outbox_store::jobs::INTERRUPTED)),
+            (JobReport::interrupted(), snoozed, 2, Some("server is down")),
         ] {
             let [token] = worker.expect(["A1"]).await;
             worker.report(token, report).await;
@@ -72,10 +72,8 @@ async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
             assert!(worker.store.alarms(Duration::ZERO).await.unwrap().is_empty());
             h.make_due(&[]).await;
         }
-        assert_eq!(
-            h.texts("SELECT error FROM outbox_tries").await,
-            ["mailbox\nis full\n  at send\n[worker worker]"]
-        );
+        assert_eq!(h.texts("SELECT error FROM outbox_tries").await, ["mailbox\nis full\n  at send"]);
+        assert_eq!(h.texts("SELECT worker FROM outbox_tries").await, ["worker"]);
         h.sql("DELETE FROM outbox_tasks").await;
         h.sql("DELETE FROM outbox_blocked_keys").await;
         assert!(h.texts("SELECT reason FROM outbox_snoozes").await.is_empty());

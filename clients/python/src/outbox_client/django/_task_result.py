@@ -50,7 +50,7 @@ def new_result(task: Any, job_id: str, payload: Any, status: object, attempts: i
         args=payload["args"],
         kwargs=payload["kwargs"],
         backend=task.backend,
-        # Django counts these to get the attempts. The outbox does not keep the names of past workers.
+        # Django counts these to get the attempts. The outbox does not keep the worker of every run.
         worker_ids=["outbox"] * attempts,
         **defaults | {"errors": []} | fields,
     )
@@ -93,8 +93,7 @@ def _errors(conn: object, job: JobInfo) -> list[str]:
     sqlite = """SELECT tried.error FROM outbox_tasks AS job JOIN outbox_tries AS tried USING (seq)
         WHERE job.id = ? ORDER BY tried.at"""
     rows = query(conn, Statement("", (postgresql, [job.id]), (sqlite, [job.id])))
-    errors = [re.sub(r"\n\[worker .*\]\Z", "", error or "") for (error,) in rows]
-    return errors or ([job.error] if job.error else [])
+    return [error or "" for (error,) in rows] or ([job.error] if job.error else [])
 
 
 def _task_error(text: str) -> object:
