@@ -16,7 +16,8 @@ const INSERT: &str = "
 fn overflow_log(sandbox: &Sandbox) -> (Running, PipeReader) {
     sandbox.sql(INSERT);
     let (log, pipe) = std::io::pipe().unwrap();
-    let relay = sandbox.start_into(&["run", "--log=json"], pipe);
+    // A batch is logged after it has been settled. With small batches, nearly all lines precede the last dead letter.
+    let relay = sandbox.start_into(&["run", "--log=json", "--set=queues.default.batch=5"], pipe);
     let id = sandbox.enqueue("last");
     let failed = "(SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED')";
     wait_until("the dead letters", || sandbox.column(&id, failed) == "300");

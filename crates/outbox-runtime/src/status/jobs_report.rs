@@ -57,7 +57,7 @@ pub struct TypeReport {
     pub failed: u64,
     /// The number of runs that were snoozed or requeued.
     pub snoozes: u64,
-    /// The number of runs that a shutdown has interrupted.
+    /// The number of those that a shutdown has interrupted.
     pub interruptions: u64,
     /// The durations of the runs that ended with an ack or a nack.
     pub durations: DurationHistogram,
