@@ -81,13 +81,12 @@ impl LineProgress {
                 || observed.is_empty() && endpoint.paused_until.is_none())
                 && !busy_tenants.contains(endpoint.tenant.as_str())
         })?;
-        let earlier = observed.iter().flatten().filter(|row| row.seq == line.first_seq);
-        let seen_at = earlier.map(|row| row.seen_at).fold(now, Ord::min);
-        let since = if observed.is_empty() { line.joined_at } else { seen_at };
+        let first = FirstRow::observe(line.first_seq, observed.iter().flatten(), now);
+        let since = if observed.is_empty() { line.joined_at } else { first.seen_at };
         let mut row = OutstandingRow::default();
         (row.id, row.seq, row.key.0) = (Some(line.first_id), line.first_seq, line.endpoint.clone());
         row.age = Duration::try_from(now - since).unwrap_or_default();
         self.idle = Some(row);
-        Some(FirstRow { seq: line.first_seq, seen_at })
+        Some(first)
     }
 }

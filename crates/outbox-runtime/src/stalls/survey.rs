@@ -15,7 +15,9 @@ use super::progress::{AlertLimits, QueueProgress};
 use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall, Symptom};
 use super::tables::{self, COUNT_TIMEOUT, TableCheck};
 use crate::schedule::{ScheduleSummary, Snapshot};
-use crate::status::{MIN_BACKLOG_AGE, Observations, RelayView, ScheduleState, ScheduleView, SinkReport};
+use crate::status::{
+    FirstRow, MIN_BACKLOG_AGE, Observations, RelayView, ScheduleState, ScheduleView, SinkReport,
+};
 
 /// The number of audit log entries that are searched for the end of a pause.
 const MAX_SEARCHED_ACTIONS: u32 = 1000;
@@ -123,6 +125,16 @@ impl Survey {
                 let size = timeout(COUNT_TIMEOUT, admin.backlog_size(queue, MIN_BACKLOG_AGE)).await;
                 progress.record_count(size.ok().transpose()?, started.elapsed(), now);
                 time_counting += started.elapsed();
+            }
+            if let Some(ready) = &progress.work.ready
+                && processes.iter().any(|process| process.is_alive() && process.serves(queue))
+            {
+                let earlier =
+                    processes.iter().filter_map(|process| process.report.observations.first_rows.get(queue));
+                survey
+                    .observations
+                    .first_rows
+                    .insert(queue.clone(), FirstRow::observe(ready.seq, earlier, now));
             }
             survey.observations.backlogs.extend(progress.backlog.map(|trend| (queue.clone(), trend)));
             survey.queues.insert(queue.clone(), progress);

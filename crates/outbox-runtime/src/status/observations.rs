@@ -15,6 +15,8 @@ use super::backlog_trend::BacklogTrend;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Observations {
+    /// The first ready row of each served queue that has one. Only release 5e9f2d13 and users of `outbox relays` read this.
+    pub(crate) first_rows: BTreeMap<String, FirstRow>,
     /// The counts of each queue that has an old backlog.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub backlogs: BTreeMap<String, BacklogTrend>,
@@ -53,9 +55,20 @@ impl EndpointSummary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct FirstRow {
     pub(crate) seq: i64,
-    /// When a process first saw this row at the front of its line.
+    /// When a process first saw this row at the front of its queue or line.
     #[serde(with = "time::serde::timestamp")]
     pub(crate) seen_at: OffsetDateTime,
+}
+
+impl FirstRow {
+    /// Keeps the time of any earlier observation of the same row.
+    pub(crate) fn observe<'a>(
+        seq: i64,
+        earlier: impl Iterator<Item = &'a Self>,
+        now: OffsetDateTime,
+    ) -> Self {
+        Self { seq, seen_at: earlier.filter(|row| row.seq == seq).map(|row| row.seen_at).fold(now, Ord::min) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
