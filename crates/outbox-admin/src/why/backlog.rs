@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::QueueStats;
+use outbox_store::{OutstandingRow, QueueStats};
 
 use super::code::ReasonCode;
 use super::job::long_run_advice;
@@ -23,10 +22,15 @@ const NOTICE_THRESHOLD: Duration = Duration::from_secs(30);
 pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let jobs = view.jobs.get(name);
-    let age = jobs.map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for).filter(|_| !queue.paused)?;
-    let own_limit = view.survey.alert_limits(name).waiting;
+    let progress = view.survey.queues.get(name).cloned().unwrap_or_default();
+    // It is normal for a job to wait briefly for its key.
+    let oldest =
+        progress.oldest_waiting(true).filter(|row| jobs.is_some() && row.age >= progress.max_wait() / 2);
+    let age = jobs.map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for);
+    let age = age.max(oldest.as_ref().map(|row| row.age)).filter(|_| !queue.paused)?;
+    let own_limit = progress.limits.waiting;
     if age >= own_limit.unwrap_or(NOTICE_THRESHOLD) {
-        return Some(describe_backlog(view, queue, age, None));
+        return Some(describe_backlog(view, queue, age, oldest.as_ref(), false));
     }
     // A sink normally gets an event within a second. A delivery proves progress only if it was reported after the wait began.
     let silence = view.serving(name).map(|relay| relay.heartbeat.silent_for).min()?;
@@ -44,15 +48,16 @@ pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> 
     })
 }
 
-/// Returns the most specific description of a backlog whose oldest row has this age.
+/// Returns the most specific description of a backlog whose oldest row has this age. `is_stopped` means that nothing completes.
 pub(super) fn describe_backlog(
     view: &View,
     queue: &QueueStats,
     age: Duration,
-    stall: Option<&Stall>,
+    oldest: Option<&OutstandingRow>,
+    is_stopped: bool,
 ) -> Reason {
     let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
-    let (jobs, oldest) = (view.jobs.get(name), stall.map(|stall| &stall.row).filter(|row| row.id.is_some()));
+    let (jobs, oldest) = (view.jobs.get(name), oldest.filter(|row| row.id.is_some()));
     let waiting = format!("{} (oldest: {}).", counted_waiting(queue.pending, noun), duration(age));
     let reason = |code, title: &str, text: String, command: &CommandLine| {
         let (title, text) = (format!("Queue {name:?}{title}"), format!("{waiting} {text}"));
@@ -65,7 +70,6 @@ pub(super) fn describe_backlog(
     let longest_run = jobs.and_then(|jobs| jobs.stats.longest_run);
     // A claimable job that is much younger than the oldest one shows that the workers keep up with the other keys.
     let lacks_worker = jobs.is_some_and(|jobs| jobs.stats.due_for.is_some_and(|due_for| due_for >= age / 2));
-    let is_stopped = stall.is_some_and(|stall| stall.symptom == Symptom::Waiting);
     let progress = view.survey.queues.get(name).cloned().unwrap_or_default();
     let needs_slot = (lacks_worker || is_stopped) && !progress.is_at_rate_limit;
     if let Some((id, time)) = longest_run.filter(|(_, time)| needs_slot && *time >= progress.max_wait() / 2) {

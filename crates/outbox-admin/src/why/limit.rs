@@ -60,7 +60,7 @@ pub(super) fn queue_limit(view: &View, queue: &QueueStats) -> Option<Reason> {
                 Duration::try_from_secs_f64(queue.pending as f64 / limit.rate()).unwrap_or_default(),
             );
             let cause = format!(
-                "They are claimed at {limit}{}, which takes about {time}.",
+                "They are claimed at {limit}{}, which takes about {time} if no more arrive.",
                 burst.unwrap_or_default()
             );
             ("rate_limit", cause, None)

@@ -73,8 +73,13 @@ fn describe(view: &View, stall: &Stall) -> Reason {
     match symptom {
         Symptom::Waiting | Symptom::Behind | Symptom::ScheduleLate | Symptom::ScheduleSkipping => {
             let unknown = QueueStats { queue: queue.clone(), ..QueueStats::default() };
-            let mut reason =
-                describe_backlog(view, view.queue(queue).unwrap_or(&unknown), stall.duration, Some(stall));
+            let mut reason = describe_backlog(
+                view,
+                view.queue(queue).unwrap_or(&unknown),
+                stall.duration,
+                Some(row),
+                *symptom == Symptom::Waiting,
+            );
             reason.text += &match view.survey.alert_limits(queue).waiting {
                 Some(limit) => format!(" The queue's alert_after_waiting is {}.", duration(limit)),
                 None => format!(" Work has been waiting for {time}, and the backlog is not shrinking."),

@@ -189,7 +189,7 @@ impl QueueProgress {
     }
 
     /// Returns the row of the backlog that has been due the longest.
-    pub(super) fn oldest_waiting(&self, includes_blocked: bool) -> Option<OutstandingRow> {
+    pub fn oldest_waiting(&self, includes_blocked: bool) -> Option<OutstandingRow> {
         let work = &self.work;
         // The age of an unblocked delivery includes the outage of its endpoint, so it counts only while nothing is delivered.
         let is_stopped = self.idle() >= self.max_wait();

@@ -149,6 +149,14 @@ fn the_verdict_on_a_backlog_survives_noise_steps_and_one_slow_count() {
 }
 
 #[test]
+fn a_backlog_that_grows_in_batches_is_reported_while_it_falls() {
+    let sizes = [60, 45, 30, 90, 75, 60, 120, 105, 90, 150, 135, 120];
+    for minutes in 7..=sizes.len() {
+        assert_eq!(symptoms(&backlog(&sizes[..minutes])), [Symptom::Behind], "after {minutes} minutes");
+    }
+}
+
+#[test]
 fn a_shrinking_backlog_hides_no_work_that_has_had_its_turn() {
     let mut progress = backlog(&[9, 8, 7, 6, 5]);
     (progress.work.returned, progress.work.failed_blocker, progress.work.stranded) =

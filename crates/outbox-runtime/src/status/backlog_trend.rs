@@ -21,6 +21,7 @@ pub struct BacklogTrend {
     /// `None` until there are two counts. Only a count of overdue work makes it `false`.
     pub(crate) is_shrinking: Option<bool>,
     sizes: Option<Sizes>,
+    troughs: Troughs,
     has_timed_out: bool,
     #[serde(with = "time::serde::timestamp")]
     pub(crate) valid_until: OffsetDateTime,
@@ -39,6 +40,26 @@ struct Sizes {
     checkpoint_at: OffsetDateTime,
 }
 
+/// The low points of a backlog whose work arrives in batches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+struct Troughs {
+    /// Whether the backlog has fallen since the latest batch.
+    has_fallen: bool,
+    latest: Option<u64>,
+    /// Whether the latest trough was at least as high as the one before.
+    are_rising: bool,
+}
+
+impl Troughs {
+    fn after(self, previous_size: u64, size: u64) -> Self {
+        if self.has_fallen && size > previous_size + previous_size.isqrt() {
+            let are_rising = self.latest.is_some_and(|earlier| previous_size >= earlier);
+            return Self { has_fallen: false, latest: Some(previous_size), are_rising };
+        }
+        Self { has_fallen: self.has_fallen || size < previous_size, ..self }
+    }
+}
+
 impl BacklogTrend {
     /// Adds a count that took the time `cost`. `size` is `None` if it timed out, and `wait` if no work is overdue yet.
     pub(crate) fn after(
@@ -49,15 +70,26 @@ impl BacklogTrend {
         now: OffsetDateTime,
     ) -> Self {
         let valid_until = now + MIN_COUNT_INTERVAL.max(cost * COUNT_INTERVAL_FACTOR);
-        let previous =
-            previous.unwrap_or(Self { is_shrinking: None, sizes: None, has_timed_out: false, valid_until });
+        let previous = previous.unwrap_or(Self {
+            is_shrinking: None,
+            sizes: None,
+            troughs: Troughs::default(),
+            has_timed_out: false,
+            valid_until,
+        });
         let Some(size) = size else {
             let is_shrinking = if previous.has_timed_out { Some(false) } else { previous.is_shrinking };
             return Self { is_shrinking, has_timed_out: true, valid_until, ..previous };
         };
         let first = Sizes { latest: size, earlier: size, peak: size, checkpoint: size, checkpoint_at: now };
         let Some(last) = previous.sizes else {
-            return Self { is_shrinking: None, sizes: Some(first), has_timed_out: false, valid_until };
+            return Self {
+                is_shrinking: None,
+                sizes: Some(first),
+                has_timed_out: false,
+                valid_until,
+                ..previous
+            };
         };
         let sizes = match wait {
             None => Sizes { earlier: last.earlier.max(size), ..first },
@@ -66,10 +98,12 @@ impl BacklogTrend {
         };
         // A level backlog fluctuates by about this much, which must not end its report.
         let noise = if previous.is_shrinking == Some(false) { size.isqrt() } else { 0 };
-        // After a second burst, a backlog is larger than it was earlier, but falls with every count.
-        let is_falling = size < last.latest && size + noise < last.peak;
+        // After a second burst, a backlog is larger than it was earlier, but falls with every count. So does one that grows in
+        // batches, which only its troughs reveal.
+        let troughs = previous.troughs.after(last.latest, size);
+        let is_falling = size < last.latest && size + noise < last.peak && !troughs.are_rising;
         let is_shrinking =
             Some(size + noise < sizes.earlier || is_falling).filter(|yes| *yes || wait.is_some());
-        Self { is_shrinking, sizes: Some(sizes), has_timed_out: false, valid_until }
+        Self { is_shrinking, sizes: Some(sizes), troughs, has_timed_out: false, valid_until }
     }
 }
