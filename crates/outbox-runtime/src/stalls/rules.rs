@@ -152,19 +152,17 @@ fn total_failure(progress: &QueueProgress) -> Option<(Symptom, OutstandingRow)> 
         .iter()
         .filter(|(first, last)| first.saturating_sub(*last) >= MIN_FAILING_TIME && *last < idle);
     let is_own = !progress.waits_for_endpoints() || endpoints.iter().any(|all| all.has_other_dead_letters);
-    let (symptom, mut row, age) = match (outage, retried) {
-        (Some(age), _) => (Symptom::EndpointOutage, OutstandingRow::default(), age),
-        (None, Some(row)) => {
-            let age = row.age.max(work.several_failed_within?);
-            (Symptom::Failing, row, age)
-        }
-        (None, None) => {
-            let age = series.map(|(first, _)| *first).max().filter(|_| is_own)?;
-            (Symptom::DeadLetters, OutstandingRow::default(), age)
-        }
-    };
-    row.age = age.min(idle);
-    Some((symptom, row))
+    let failing_for = retried.as_ref().and_then(|row| Some(row.age.max(work.several_failed_within?)));
+    let signs = [
+        (Symptom::EndpointOutage, None, outage),
+        (Symptom::Failing, retried, failing_for),
+        (Symptom::DeadLetters, None, series.map(|(first, _)| *first).max().filter(|_| is_own)),
+    ];
+    signs.into_iter().find_map(|(symptom, row, age)| {
+        let mut row = row.unwrap_or_default();
+        row.age = age.filter(|age| *age >= MIN_FAILING_TIME)?.min(idle);
+        Some((symptom, row))
+    })
 }
 
 /// Returns the stalls of a schedule whose queue could have been delivering for the last `enabled_for`.

@@ -88,6 +88,10 @@ fn a_series_of_dead_letters_is_a_stall_but_a_burst_is_not() {
         &failed(20, 5, 30),
         &[failed(20, 6, 30), failed(20, 5, 29), failed(90, 60, 40)],
     );
+    let mut with_short_retries = failed(20, 5, 30);
+    (with_short_retries.work.retried, with_short_retries.work.several_failed_within) =
+        (row(5), Some(seconds(1)));
+    assert_eq!(symptoms(&with_short_retries), [Symptom::DeadLetters]);
 }
 
 #[test]
