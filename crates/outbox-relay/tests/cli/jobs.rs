@@ -88,7 +88,6 @@ fn a_new_job_queue_needs_a_worker_and_no_relay() {
 fn a_running_job_has_no_error_and_is_reported_only_when_its_lease_expires() {
     let sandbox = unconfigured();
     let [id, follower] = ["first", "second"].map(|name| sandbox.enqueue_job("mail", name, KEY));
-    sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 900000");
     let worker = start_long_job(&sandbox);
     sandbox.sql("UPDATE outbox_blocked_keys SET since = since - 900000");
     assert_eq!(sandbox.json(&["why"]), json!([]));
