@@ -154,8 +154,9 @@ fn the_verdict_on_a_backlog_survives_noise_steps_and_one_slow_count() {
 
 #[test]
 fn a_backlog_that_grows_in_batches_is_reported_while_it_falls() {
-    let sizes = [60, 45, 30, 90, 75, 60, 120, 105, 90, 150, 135, 120];
-    for minutes in 7..=sizes.len() {
+    let sizes = [60, 30, 90, 60, 120, 90, 150, 120, 100];
+    assert_eq!(symptoms(&backlog(&[60, 30, 90, 60, 120, 90, 70, 50])), [], "the batches have ended");
+    for minutes in 5..=sizes.len() {
         assert_eq!(symptoms(&backlog(&sizes[..minutes])), [Symptom::Behind], "after {minutes} minutes");
     }
 }

@@ -98,12 +98,12 @@ impl BacklogTrend {
         };
         // A level backlog fluctuates by about this much, which must not end its report.
         let noise = if previous.is_shrinking == Some(false) { size.isqrt() } else { 0 };
-        // After a second burst, a backlog is larger than it was earlier, but falls with every count. So does one that grows in
-        // batches, which only its troughs reveal.
+        // After a second burst, a backlog is larger than it was earlier, but falls with every count.
+        let is_smaller = size + noise < sizes.earlier || size < last.latest && size + noise < last.peak;
+        // A backlog that grows in batches looks like that too, except for its troughs.
         let troughs = previous.troughs.after(last.latest, size);
-        let is_falling = size < last.latest && size + noise < last.peak && !troughs.are_rising;
-        let is_shrinking =
-            Some(size + noise < sizes.earlier || is_falling).filter(|yes| *yes || wait.is_some());
+        let is_growing = troughs.are_rising && Some(size) >= troughs.latest;
+        let is_shrinking = Some(is_smaller && !is_growing).filter(|yes| *yes || wait.is_some());
         Self { is_shrinking, sizes: Some(sizes), troughs, has_timed_out: false, valid_until }
     }
 }
