@@ -112,11 +112,7 @@ async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     let mut command = fixture.start(&step.split(' ').collect::<Vec<_>>())?;
     let status = block_in_place(|| command.wait(Duration::from_secs(60)))?;
     // A cancel fails if one of its jobs is running, or has just finished.
-    ensure!(
-        status.success() || command.log().contains("already delivered or in flight"),
-        "{}",
-        command.log()
-    );
+    ensure!(status.success() || command.log().contains("already completed or running"), "{}", command.log());
     Ok(())
 }
 
