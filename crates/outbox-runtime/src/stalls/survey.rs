@@ -116,7 +116,7 @@ impl Survey {
                         live.find_map(|process| process.report.observations.endpoints.get(queue)).copied();
                 }
                 progress.endpoints = Some(found);
-                // The wait for a failing endpoint is no wait for a relay.
+                // Leave out the time for which deliveries have waited for a failing endpoint.
                 progress.unserved_for =
                     progress.unserved_for.min(progress.oldest_waiting(true).map(|row| row.age));
             }

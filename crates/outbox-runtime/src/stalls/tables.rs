@@ -73,7 +73,7 @@ async fn count(
         match timeout(COUNT_TIMEOUT, check(store, adoption)).await {
             Ok(true) => counted = Ok(1),
             Ok(false) => {}
-            // The table is too large to count by status. The previous result would stay for good, even after a repair.
+            // The table is too large to count by status. Keeping the previous result would report it even after a repair.
             Err(_) => {
                 warn!(
                     table,

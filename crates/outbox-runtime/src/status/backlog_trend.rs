@@ -61,7 +61,7 @@ impl Troughs {
 }
 
 impl BacklogTrend {
-    /// Adds a count that took the time `cost`. `size` is `None` if it timed out, and `wait` if no work is overdue yet.
+    /// Adds a count that took the time `cost`. `size` is `None` if it timed out. `wait` is `None` if no work is overdue.
     pub(crate) fn after(
         previous: Option<Self>,
         size: Option<u64>,
