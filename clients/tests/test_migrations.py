@@ -74,7 +74,8 @@ def migrated_by_binary(database, **options):
 
 def recipe(text):
     """Returns the code block in the guide that contains the text."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```", (ROOT / "docs/writing.md").read_text(), re.S | re.M)
+    guide = (ROOT / "docs/migration-tools.md").read_text()
+    blocks = re.findall(r"^```\w+\n(.*?)^```", guide, re.S | re.M)
     [block] = [block for block in blocks if text in block]
     return block
 

@@ -23,7 +23,7 @@
 //! * [`EventMeta`] parses the metadata that the relay sends with each event.
 //! * [`SeqGuard`] detects events that arrive out of order.
 //!
-//! See `docs/consuming.md` for the full guide.
+//! See `docs/rust-consumer.md` for the full guide.
 //!
 //! # Features
 //!
@@ -89,5 +89,5 @@ pub use table::{Engine, MAX_SCHEMA_BYTES, MAX_TABLE_BYTES};
     feature = "tokio-postgres",
     feature = "_rusqlite"
 ))]
-#[doc = include_str!("../../../docs/consuming.md")]
+#[doc = include_str!("../../../docs/rust-consumer.md")]
 mod guide {}

@@ -1,4 +1,4 @@
-//! A minimal sqlx producer. README.md shows the code between the `docs:` markers.
+//! A minimal sqlx producer. docs/rust.md shows the code between the `docs:` markers.
 
 // docs: begin
 use outbox_schema::{EnqueueError, Enqueued, NewEvent, enqueue};

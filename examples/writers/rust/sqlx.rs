@@ -1,6 +1,5 @@
 //! Writes orders and their events with sqlx on PostgreSQL. For SQLite, only the transaction type changes.
 
-// docs: begin
 use std::time::Duration;
 
 use outbox_schema::{EnqueueError, Enqueued, NewEvent, enqueue, enqueue_all};
@@ -40,4 +39,3 @@ pub(crate) async fn remind(
     });
     enqueue_all(tx, reminders).await
 }
-// docs: end

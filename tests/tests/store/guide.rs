@@ -1,5 +1,4 @@
-//! Runs the Rust examples in `README.md` and `docs/writing.md`, and the SQL in the producer and consumer
-//! guides.
+//! Runs the Rust examples in `docs/rust.md`, and the SQL in the pages for producers and consumers.
 
 use outbox_schema::{Enqueued, Outbox, idempotent_id};
 use outbox_tests::postgres::shared;
@@ -18,7 +17,7 @@ mod with_sqlx;
 mod with_tokio_postgres;
 
 const ORDERS: &str = include_str!("../../../examples/writers/orders.sql");
-pub(crate) const CONSUMER_GUIDE: &str = include_str!("../../../docs/consuming.md");
+pub(crate) const CONSUMER_GUIDE: &str = include_str!("../../../docs/reference/messages.md");
 
 /// Returns the SQL code blocks of a Markdown page, in order.
 pub(crate) fn sql_blocks(page: &str) -> impl Iterator<Item = &str> {
@@ -61,7 +60,7 @@ async fn sqlx() {
 }
 
 #[tokio::test]
-async fn readme_example() {
+async fn short_example() {
     let mut db = with_orders().await;
     let mut tx = db.producer.begin().await.unwrap();
     assert_eq!(short::place_order(&mut tx, "101", 4200).await.unwrap(), created("101"));
@@ -107,19 +106,21 @@ async fn custom_schema() {
     assert_eq!(rows, ["101", "102"]);
 }
 
-/// Runs every SQL block of the producer guide on the engine that the block names. The default is PostgreSQL.
+/// Runs every SQL block of the producer guide and the event reference on the engine that the block names. The
+/// default is PostgreSQL.
 #[tokio::test]
 async fn producer_sql() {
     let guide = include_str!("../../../docs/writing.md");
+    let reference = include_str!("../../../docs/reference/events.md");
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
-        sql_blocks(guide).partition(|block| block.starts_with("-- SQLite"));
-    assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 4));
+        sql_blocks(guide).chain(sql_blocks(reference)).partition(|block| block.starts_with("-- SQLite"));
+    assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 5));
     let mut db = database(shared(), "public").await;
     for block in &on_postgres {
         sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(&mut db.producer).await.expect(block);
     }
     let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
-    assert_eq!(rows, ["Order", "Order", "Invoice", "Invoice"]);
+    assert_eq!(rows, ["Order", "Order", "Order", "Invoice", "Invoice"]);
     // The examples must use the default queue. An event in any other queue would make `outbox check` fail
     // with the quickstart configuration.
     assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
