@@ -25,6 +25,11 @@ class Manifests(unittest.TestCase):
             file.flush()
             subprocess.run(["kubernetes-validate", "--strict", "--quiet", file.name], check=True)
 
+    def test_manifests_without_helm_match_the_kubernetes_schemas(self) -> None:
+        for name in ["migration.yaml", "deployment.yaml"]:
+            path = ROOT / "deploy/kubernetes" / name
+            subprocess.run(["kubernetes-validate", "--strict", "--quiet", path], check=True)
+
     def test_alert_rules_are_unchanged_and_valid(self) -> None:
         rules = only(render("full.yaml"), "PrometheusRule")["spec"]
         self.assertEqual(rules, yaml.safe_load((ROOT / "deploy/prometheus/rules.yaml").read_text()))

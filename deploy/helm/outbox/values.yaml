@@ -1,4 +1,4 @@
-# docs/kubernetes.md in the repository explains these values.
+# docs/reference/helm.md in the repository explains these values.
 
 image:
   # Required. No image is published, so build one and push it to your registry.
