@@ -22,6 +22,24 @@ async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_documented_grants_leave_out_the_applications_functions() -> Result<()> {
+    let (mut db, role, _) = unprivileged_role().await?;
+    let private = "CREATE FUNCTION pay_v1() RETURNS void LANGUAGE sql SECURITY DEFINER AS '';
+        REVOKE ALL ON FUNCTION pay_v1 FROM public";
+    sql(&mut db, private).await?;
+    let callable = "SELECT proname::text FROM pg_proc
+        WHERE prosecdef AND proname !~ '^outbox_.*_v[0-9]+$' AND has_function_privilege($1, oid, 'EXECUTE')";
+    for (grants, expected) in
+        [(read_only_grants(&role)?, &[][..]), (documented_grants(&role)?, &["outbox_ack"])]
+    {
+        sql(&mut db, &grants).await?;
+        let names: Vec<String> = sqlx::query_scalar(callable).bind(&role).fetch_all(&mut db).await?;
+        assert_eq!(names, expected);
+    }
+    Ok(())
+}
+
 /// The test imitates the catalogue of Citus. A worker node has another group than 0.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_warns_a_role_with_the_documented_grants_about_a_citus_coordinator() -> Result<()> {

@@ -1,4 +1,4 @@
-//! Runs the guide's statements with which an application resends deliveries.
+//! Runs the manual's statements with which an application resends deliveries.
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
@@ -11,13 +11,13 @@ use super::receiver::Receiver;
 use super::roles::create_role;
 use super::{ENDPOINTS_CONFIG, add_endpoint, drain, event};
 
-const GUIDE: &str = include_str!("../../../../docs/webhooks.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/routing.md");
 
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
-/// Returns the guide's statements for one delivery and for all dead letters.
+/// Returns the manual's statements for one delivery and for all dead letters.
 fn statements(engine: Engine) -> Result<[&'static str; 2]> {
-    let (_, section) = GUIDE.split_once("#### Resend from your application").context("no such section")?;
+    let (_, section) = MANUAL.split_once("### Resend from your application").context("no such section")?;
     let block =
         section.split("```sql").nth(if engine == Engine::Postgres { 1 } else { 2 }).context("no SQL")?;
     let mut statements = block.split(';');
@@ -25,11 +25,11 @@ fn statements(engine: Engine) -> Result<[&'static str; 2]> {
 }
 
 fn app_grants(role: &str) -> Result<String> {
-    let grants = GUIDE.lines().filter(|line| line.starts_with("GRANT") && line.ends_with(" TO app;"));
+    let grants = MANUAL.lines().filter(|line| line.starts_with("GRANT") && line.ends_with(" TO app;"));
     Ok(grants.map(|grant| grant.replace(" TO app;", &format!(" TO {role};"))).collect())
 }
 
-/// An application's connection. On PostgreSQL, it has only the privileges that the guide grants to `app`.
+/// An application's connection. On PostgreSQL, it has only the privileges that the manual grants to `app`.
 enum App {
     Postgres(PgConnection),
     Sqlite(rusqlite::Connection),
@@ -159,7 +159,11 @@ async fn a_resend_needs_both_the_grant_and_the_right_to_change_endpoints() -> Re
     let (mut fixture, _receiver) = start(Engine::Postgres).await?;
     let dead_letter = ids(&mut fixture, "endpoint:bad").await?.remove(0);
     let without_execute = |role: &str| Ok(format!("GRANT ALL ON outbox_endpoints TO {role}"));
-    for grants in [read_only_grants, without_execute] {
+    let only_execute = |role: &str| {
+        let functions = "outbox_resend_delivery, outbox_resend_failed";
+        Ok(format!("{} GRANT EXECUTE ON FUNCTION {functions} TO {role}", read_only_grants(role)?))
+    };
+    for grants in [only_execute, without_execute] {
         let mut app = App::Postgres(connect(&create_role(&fixture.url, grants).await?.1).await?);
         for delivery in [Some(&*dead_letter), None] {
             let error = app.resend("acme", "bad", delivery).await.err().context("the resend was allowed")?;
