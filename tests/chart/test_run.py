@@ -197,6 +197,12 @@ class Run(unittest.TestCase):
         job = self.start(manifests, "Job", {"outbox": {"store-url": self.url("owner")}}, "pre-upgrade")
         self.assertIn("bacth", self.finish(job, code=78))
 
+    def test_an_invalid_sink_option_fails_the_job(self) -> None:
+        sink = ["config.sinks.broker.type=redis", "config.sinks.broker.url=127.0.0.1:1"]
+        manifests = render("minimal.yaml", "config.queues.default.sink=broker", *sink)
+        job = self.start(manifests, "Job", {"outbox": {"store-url": self.url("owner")}}, "pre-upgrade")
+        self.assertIn("sinks.broker", self.finish(job, code=78))
+
     def test_the_probes_pass_during_a_database_outage(self) -> None:
         port = free_port()
         secrets = {"outbox": {"store-url": f"postgres:///postgres?host={self.directory}/no-server&user=owner"}}
@@ -225,7 +231,7 @@ class Run(unittest.TestCase):
         }
         self.sql("CREATE ROLE relay LOGIN")
         self.assertIn("applied", self.finish(self.start(manifests, "Job", secrets)))
-        grants = re.search(r"GRANT USAGE[^`]* TO relay;", (ROOT / "docs/databases/postgres.md").read_text())
+        grants = re.search(r"GRANT USAGE[^`]* TO relay;[^`]*", (ROOT / "docs/databases/postgres.md").read_text())
         assert grants, "docs/databases/postgres.md no longer lists the relay's privileges"
         self.sql(grants[0].replace("public", "events"))
 

@@ -14,7 +14,7 @@ use outbox_store::{Action, ActionState, AdminStore, Store};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use super::failure::Failure;
+use super::failure::{EXIT_RUNTIME, Failure};
 use super::out::{self, Format};
 use super::signals;
 use crate::config::ResolvedConfig;
@@ -100,7 +100,7 @@ impl Report {
                 in_flight: (in_flight > 0).then_some(in_flight),
                 error: error.as_deref(),
             })?;
-            return if error.is_some() { Err(Failure::Reported) } else { Ok(()) };
+            return if error.is_some() { Err(Failure::Reported { exit_code: EXIT_RUNTIME }) } else { Ok(()) };
         }
         actions.iter().try_for_each(|action| out::single_line(words.reword(&summary(action))))?;
         if in_flight > 0 {

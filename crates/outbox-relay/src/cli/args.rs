@@ -139,7 +139,9 @@ Examples:
   outbox enqueue --aggregate-type Invoice --aggregate-id 7 --idempotency-key invoice:7:send-email")]
     Enqueue(EnqueueArgs),
     /// Check the configuration, database, queues and sinks for problems
-    #[command(after_help = "Exits with code 1 if any check fails.")]
+    #[command(
+        after_help = "Exits with code 78 if the configuration is invalid, and with code 1 if any other check fails."
+    )]
     Check {
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
@@ -428,7 +430,12 @@ pub(super) struct DevArgs {
 #[derive(Debug, Subcommand)]
 pub(super) enum MigrateCommand {
     /// Apply pending migrations
-    Up,
+    Up {
+        /// First validate the sinks, certificates and tokens that `outbox run` needs. If one is invalid, change nothing
+        /// and exit with code 78
+        #[arg(long, env = "OUTBOX_CHECK_CONFIG", value_parser = clap::builder::FalseyValueParser::new())]
+        check_config: bool,
+    },
     /// Show whether the database schema is up to date
     Status {
         /// Output format

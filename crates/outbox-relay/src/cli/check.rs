@@ -10,14 +10,15 @@ use outbox_runtime::process::schema::require_current;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, SchemaState, Store};
 use outbox_tracing::{Tracer, unused_endpoint_notice};
-use outbox_worker_api::BearerTokens;
 use tokio::time::Instant;
 
-use super::failure::{Failure, one_line};
+use super::failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use super::out::{self, Format};
+use super::relay_options::RelayOptions;
 use super::sinks::PreparedSink;
 use super::{database, why};
-use crate::config::{ConfigError, ResolvedConfig};
+use crate::config::ResolvedConfig;
+use crate::config::console::ConsoleConfig;
 use crate::pipeline::review_queue;
 use crate::route::Mistake;
 use crate::settings::ResolvedQueue;
@@ -26,20 +27,28 @@ use crate::settings::ResolvedQueue;
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `outbox check`.
-pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
+pub(super) async fn check(
+    settings: &ResolvedConfig,
+    console: &ConsoleConfig,
+    format: Format,
+) -> Result<(), Failure> {
     let (of_database, view) = database(settings).await;
     let mut findings = vec![configuration(settings, view.as_ref())];
     findings.extend(of_database);
-    if !settings.job_queues.is_empty() {
-        findings.push(match worker_api(settings) {
-            Ok(detail) => Finding::passed("worker API", detail),
-            Err(error) => Finding::failed("worker API", error.problems.join("; ")),
-        });
-    }
-    findings.extend(sinks(settings).await);
+    let options = RelayOptions::load(settings, console);
+    let is_valid = options.require_valid().is_ok();
+    findings.extend(options.worker_api.map(|api| match api {
+        Ok(detail) => Finding::passed("worker API", detail),
+        Err(error) => Finding::failed("worker API", error.problems.join("; ")),
+    }));
+    findings.extend(options.console.err().map(|error| Finding::failed("console", error)));
+    findings.extend(sinks(settings, options.sinks).await);
     findings.extend(tracing(settings).await);
     print(&findings, format)?;
-    if findings.iter().all(|finding| finding.ok) { Ok(()) } else { Err(Failure::Reported) }
+    if findings.iter().all(|finding| finding.ok) {
+        return Ok(());
+    }
+    Err(Failure::Reported { exit_code: if is_valid { EXIT_RUNTIME } else { EXIT_CONFIG } })
 }
 
 fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
@@ -73,15 +82,6 @@ fn configuration(settings: &ResolvedConfig, view: Option<&View>) -> Finding {
     } else {
         Finding::failed("configuration", database::NO_QUEUE)
     }
-}
-
-/// Checks the settings with which `outbox run` would serve HTTP workers.
-fn worker_api(settings: &ResolvedConfig) -> Result<String, ConfigError> {
-    let Some(api) = settings.workers.settings()? else { return Ok("off".to_owned()) };
-    if let Some(path) = &api.token_file {
-        BearerTokens::open(path)?;
-    }
-    Ok(format!("configured for {}", api.listen))
 }
 
 /// Checks the collector. Its problems are only notes, because delivery does not depend on it.
@@ -161,11 +161,11 @@ async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, 
     (check::queues(&view, &reasons), Some(view))
 }
 
-async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
+async fn sinks(settings: &ResolvedConfig, prepared: Vec<Result<PreparedSink, String>>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (name, resolved) in &settings.sinks {
+    for ((name, resolved), prepared) in settings.sinks.iter().zip(prepared) {
         let what = format!("sink {name}");
-        let sink = match PreparedSink::new(name, &resolved.kind) {
+        let sink = match prepared {
             Ok(PreparedSink::Ready(sink)) => sink,
             // The database's own findings already report that it is unusable, or that the role is read-only.
             Ok(prepared) => match database::connect(settings, false).await {

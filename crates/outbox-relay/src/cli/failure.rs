@@ -19,7 +19,7 @@ pub(super) enum Failure {
     /// An error occurred while the command was running.
     Runtime(anyhow::Error),
     /// The command has already described the failure in its output.
-    Reported,
+    Reported { exit_code: u8 },
     /// Standard output was closed, as in `outbox status | head -1`.
     BrokenPipe,
 }
@@ -37,7 +37,7 @@ impl Failure {
         let (code, message) = match self {
             Self::Config(error) => ("configuration", error.problems.join("; ")),
             Self::Runtime(error) => (code(error), one_line(error)),
-            Self::Reported | Self::BrokenPipe => return None,
+            Self::Reported { .. } | Self::BrokenPipe => return None,
         };
         Some(serde_json::json!({ "code": code, "message": message }))
     }

@@ -2,18 +2,29 @@
 
 use anyhow::anyhow;
 use outbox_admin::command_line::CommandLine;
-use outbox_store::SchemaState;
+use outbox_store::{SchemaState, Store, StoreError};
 
 use super::args::MigrateCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
+use super::relay_options::RelayOptions;
 use super::{announce, database, signals};
 use crate::config::ResolvedConfig;
+use crate::config::console::ConsoleConfig;
 
 /// Runs `outbox migrate`.
-pub(super) async fn migrate(settings: &ResolvedConfig, command: MigrateCommand) -> Result<(), Failure> {
+pub(super) async fn migrate(
+    settings: &ResolvedConfig,
+    console: &ConsoleConfig,
+    command: MigrateCommand,
+) -> Result<(), Failure> {
     match command {
-        MigrateCommand::Up => up(settings).await,
+        MigrateCommand::Up { check_config } => {
+            if check_config {
+                RelayOptions::load(settings, console).require_valid()?;
+            }
+            up(settings).await
+        }
         MigrateCommand::Status { format } => status(settings, format).await,
         MigrateCommand::Sql { after, no_transaction } => {
             let sql = settings.store.database.migrations_sql(after, !no_transaction)?;
@@ -30,6 +41,9 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
         return Err(database::newer(applied, known).into());
     }
     let outcome = signals::shutdown()?.run_until_cancelled(store.migrate()).await;
+    if matches!(outcome, Some(Ok(_))) {
+        warn_about_unusable_endpoints(settings, &*store).await;
+    }
     // If a signal interrupted the migration, `close` waits until the running SQL statement has been
     // cancelled.
     store.close().await;
@@ -39,6 +53,18 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
         return out::line("nothing to do");
     }
     applied.iter().try_for_each(|version| out::line(format_args!("applied {version}")))
+}
+
+/// Migrations leave out `outbox_endpoints` if it would need grants, which only the owner can choose.
+async fn warn_about_unusable_endpoints(settings: &ResolvedConfig, store: &dyn Store) {
+    if settings.sinks.values().any(|sink| sink.kind.tenant_header().is_some())
+        && let Ok(routing) = store.routing()
+        && let Err(StoreError::Unfit(problem)) = routing.endpoints(Vec::new()).await
+    {
+        out::warning(format_args!(
+            "cannot deliver to customers' endpoints yet: {problem} See \"Roles and grants\" in docs/reference/routing.md."
+        ));
+    }
 }
 
 async fn status(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {

@@ -29,6 +29,7 @@ mod payload;
 mod queues;
 #[cfg(test)]
 mod reference;
+mod relay_options;
 mod relays;
 mod replay;
 mod run;
@@ -113,7 +114,7 @@ fn report(log: LogFormat, failure: &Failure) -> ExitCode {
     let (lines, code) = match failure {
         Failure::Config(error) => (error.problems.clone(), EXIT_CONFIG),
         Failure::Runtime(error) => (vec![one_line(error)], EXIT_RUNTIME),
-        Failure::Reported => (Vec::new(), EXIT_RUNTIME),
+        Failure::Reported { exit_code } => (Vec::new(), *exit_code),
         Failure::BrokenPipe => return ExitCode::SUCCESS,
     };
     for line in lines {
@@ -155,9 +156,9 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         }
         Command::Work(args) => work::work(&settings, args).await,
         Command::Console(args) => console::console(&settings, &loaded.config.console, args).await,
-        Command::Migrate(command) => migrate::migrate(&settings, command).await,
+        Command::Migrate(command) => migrate::migrate(&settings, &loaded.config.console, command).await,
         Command::Enqueue(args) => enqueue::enqueue(&settings, args).await,
-        Command::Check { format } => check::check(&settings, format).await,
+        Command::Check { format } => check::check(&settings, &loaded.config.console, format).await,
         Command::Status { queue, format, watch } => {
             status::status(&settings, queue.get(), format, watch).await
         }

@@ -16,7 +16,7 @@ use crate::text::{self, Undecodable};
 const PREFIX: &str = "OUTBOX_";
 
 /// Environment variables that set command-line flags rather than configuration keys.
-const FLAG_VARIABLES: [&str; 2] = ["OUTBOX_CONFIG", "OUTBOX_LOG"];
+const FLAG_VARIABLES: [&str; 3] = ["OUTBOX_CHECK_CONFIG", "OUTBOX_CONFIG", "OUTBOX_LOG"];
 
 /// Environment variables that are used even when their value is empty. An empty database URL must cause an
 /// error, because falling back to the default could create a new SQLite file.

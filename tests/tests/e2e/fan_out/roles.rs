@@ -76,6 +76,9 @@ async fn an_upgrade_keeps_backups_working_and_gives_no_role_the_secrets() -> Res
     let dump = Command::new(Options::installed()?.bin.join("pg_dump")).arg(&backup).output()?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
 
+    let output = fixture.outbox(&["migrate", "up"])?;
+    ensure!(output.contains("outbox_create_endpoints();"), "{output}");
+
     // Each error of `outbox check` has the next step.
     let owner_url = std::mem::replace(&mut fixture.url, relay_url);
     let output = fixture.outbox_fails(&["check"])?;
