@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use outbox_admin::access::{result_or_lock, unless_blocked};
 use outbox_runtime::process::schema;
+use outbox_sqlite::SqliteOptions;
 use outbox_store::{Address, ExponentialBackoff, ReadAgain, Refused, SchemaState, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -81,6 +82,21 @@ pub(super) async fn for_diagnosis(settings: &ResolvedConfig) -> anyhow::Result<A
         require_usable(settings, state)?;
     }
     Ok(store)
+}
+
+/// Returns whether the SQLite file or the outbox's tables are known to be missing. Any other failure returns false.
+pub(super) async fn has_no_outbox(settings: &ResolvedConfig) -> bool {
+    let ResolvedStore { url, engine, misplaced, .. } = &settings.store;
+    if *engine == "sqlite"
+        && SqliteOptions::from_url(url.expose(), "")
+            .is_ok_and(|file| matches!(file.path.try_exists(), Ok(false)))
+    {
+        return misplaced.is_none();
+    }
+    let Ok(store) = connect(settings, false).await else { return false };
+    let state = unless_blocked(&*store, store.schema_state()).await;
+    store.close().await;
+    matches!(state, Ok(SchemaState::Missing))
 }
 
 fn require_usable(settings: &ResolvedConfig, state: Result<SchemaState, StoreError>) -> anyhow::Result<()> {

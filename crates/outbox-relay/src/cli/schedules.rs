@@ -22,7 +22,7 @@ use crate::config::ResolvedConfig;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-All times are printed in UTC.
+All times are printed in UTC. With --next or --after, you can preview schedules before you have created the database.
 
 Examples:
   outbox schedules --next 5 --after 2027-03-27T00:00:00Z
@@ -31,9 +31,9 @@ pub(super) struct SchedulesArgs {
     #[command(subcommand)]
     command: Option<SchedulesCommand>,
 
-    /// Number of upcoming ticks to show for each schedule
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=10_000))]
-    next: u16,
+    /// Number of upcoming ticks to show for each schedule [default: 1]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=10_000))]
+    next: Option<u16>,
 
     /// Preview the configured expressions after this time, such as 2027-03-28T00:00:00Z, whatever their state
     #[arg(long, value_name = "TIME", value_parser = rfc3339)]
@@ -80,6 +80,14 @@ fn rfc3339(text: &str) -> Result<OffsetDateTime, &'static str> {
 
 /// Runs `outbox schedules`.
 pub(super) async fn schedules(settings: &ResolvedConfig, args: &SchedulesArgs) -> Result<(), Failure> {
+    let is_preview = args.command.is_none() && (args.next.is_some() || args.after.is_some());
+    if is_preview && !settings.schedules.is_empty() && database::has_no_outbox(settings).await {
+        out::note(format_args!(
+            "{} has no outbox yet, so this lists only the configuration.",
+            settings.store.url
+        ));
+        return print_list(settings, &[], &Snapshot::empty(), args);
+    }
     let store = database::migrated(settings).await?;
     let result = match &args.command {
         None => list(settings, &*store, args).await,
@@ -157,12 +165,20 @@ async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Resu
 }
 
 async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs) -> Result<(), Failure> {
+    let read =
+        async { Ok((RelayView::all(admin(store)?).await?, Snapshot::read(schedule_store(store)?).await?)) };
+    let (relays, snapshot) = unless_blocked(store, read).await?;
+    print_list(settings, &relays, &snapshot, args)
+}
+
+fn print_list(
+    settings: &ResolvedConfig,
+    relays: &[RelayView],
+    snapshot: &Snapshot,
+    args: &SchedulesArgs,
+) -> Result<(), Failure> {
     let configured = ScheduleSummary::by_name(&settings.schedules);
-    let read = async {
-        let relays = RelayView::all(admin(store)?).await?;
-        Ok(ScheduleView::all(&configured, &relays, &Snapshot::read(schedule_store(store)?).await?))
-    };
-    let mut shown = unless_blocked(store, read).await?;
+    let mut shown = ScheduleView::all(&configured, relays, snapshot);
     shown.retain(|view| match args.format {
         _ if args.all => true,
         Format::Table => view.state != ScheduleState::Removed,
@@ -182,7 +198,7 @@ async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs
             ));
         }
     }
-    let count = args.next.into();
+    let count = args.next.unwrap_or(1).into();
     let with_ticks = shown.iter().map(|view| {
         (view, args.after.map_or_else(|| view.next_ticks(count), |after| view.preview(after, count)))
     });

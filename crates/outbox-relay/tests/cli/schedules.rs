@@ -241,3 +241,17 @@ fn a_misleading_expression_loads_with_a_warning() {
         assert!(sandbox.run(&[command]).stderr.contains("warning: schedules.report.cron"), "{command}");
     }
 }
+
+#[test]
+fn a_preview_needs_no_database_but_does_not_hide_a_broken_one() {
+    let sandbox = Sandbox::new();
+    sandbox.write("outbox.toml", "schedules.test = { queue = 'reports', cron = '0 9 * * MON#1' }");
+    let preview = || sandbox.run(&["schedules", "--next", "3"]);
+    assert_eq!(preview().success().matches("T09:00:00Z").count(), 3);
+    assert!(!sandbox.path("outbox.db").exists());
+    sandbox.run(&["schedules"]).assert_error(1, &["does not exist"]);
+    sandbox.write("outbox.db", "");
+    assert_eq!(preview().success().matches("T09:00:00Z").count(), 3);
+    sandbox.write("outbox.db", "This text is not a SQLite database.");
+    assert_eq!(preview().code, 1);
+}

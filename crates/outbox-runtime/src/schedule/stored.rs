@@ -45,6 +45,12 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Stands in for a database that has not been created yet, with this machine's time.
+    #[must_use]
+    pub fn empty() -> Self {
+        Self { now: OffsetDateTime::now_utc(), by_name: BTreeMap::new() }
+    }
+
     /// Reads all schedules.
     ///
     /// # Errors
