@@ -122,7 +122,7 @@ async fn bind_worker_api(
         return Ok(None);
     }
     let Some(api) = settings.workers.settings()? else { return Ok(None) };
-    outbox_runtime::http_server::raise_open_file_limit();
+    outbox_runtime::process::open_files::raise_open_file_limit();
     let tokens = match owner {
         Some(owner) => Some(BearerTokens::fixed(owner.token.clone())),
         None => api.token_file.as_deref().map(BearerTokens::open).transpose().map_err(ConfigError::from)?,

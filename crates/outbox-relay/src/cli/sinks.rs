@@ -22,7 +22,7 @@ impl PreparedSink {
             SinkKind::Standalone(spec) => Self::Ready(spec.build(name)?),
             #[cfg(feature = "http")]
             SinkKind::Endpoints(options) => {
-                outbox_runtime::http_server::raise_open_file_limit();
+                outbox_runtime::process::open_files::raise_open_file_limit();
                 Self::NeedsStore(Box::new(options.prepare(name)?))
             }
             SinkKind::FanOut(settings) => {

@@ -425,3 +425,44 @@ fn metrics_count_finished_jobs() {
         response.contains(r#"outbox_job_duration_seconds_count{queue="mail",type="welcome",outcome="ack"} 1"#)
     });
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_killed_worker_takes_its_commands_and_their_children_with_it() {
+    let sandbox = sandbox();
+    sandbox.enqueue_job("mail", "a", &[]);
+    sandbox.enqueue_job("mail", "b", &[]);
+    let script = format!("trap '' TERM HUP IO; ({WAIT_FOR_GO}) & echo started $$ $!; wait");
+    let worker = sandbox.start(&work(&["--concurrency", "2"], &script));
+    let lines = [worker.wait_for_output("started"), worker.wait_for_output("started")];
+    let pids: Vec<_> = lines.iter().flat_map(|line| line.split_whitespace().skip(1)).collect();
+    assert!(pids.len() == 4 && !pids.iter().any(|pid| has_ended(pid)), "{lines:?}");
+    worker.signal(Signal::KILL);
+    pids.into_iter().for_each(wait_for_death);
+}
+
+#[test]
+fn a_command_keeps_the_original_limit_on_open_files() {
+    let sandbox = sandbox();
+    sandbox.enqueue_job("mail", "a", &[]);
+    let line = "ulimit -Sn 200; outbox work mail --once -- /bin/sh -c 'ulimit -Sn'";
+    assert_eq!(sandbox.paste(line).success(), "200\n");
+}
+
+#[test]
+fn fail_on_error_reports_failures_and_timeouts_after_running_every_job() {
+    let sandbox = sandbox();
+    sandbox.write("outbox.toml", "[queues.mail]\nworkers = true\nretry = { initial = '1h', max = '1h' }");
+    let run = |timeout| {
+        sandbox.run(&work(&["--once", "--fail-on-error", "--timeout", timeout], "eval \"$JOB_TYPE\""))
+    };
+    for (script, code) in [("exit 4", 1), ("exit 65", 1), ("exit 75", 0), ("true", 0)] {
+        sandbox.enqueue_job("mail", script, &[]);
+        let next = sandbox.enqueue_job("mail", "true", &[]);
+        assert_eq!(run("1h").code, code, "{script}");
+        assert_eq!(sandbox.column(&next, STATE), DONE);
+    }
+    sandbox.enqueue_job("mail", WAIT_FOR_GO, &[]);
+    let outcome = run("100ms");
+    assert!(outcome.code == 1 && outcome.stderr.contains("1 attempt failed"), "{outcome:?}");
+}

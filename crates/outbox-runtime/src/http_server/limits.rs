@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tracing::debug;
+use rustix::process::{Resource, getrlimit};
 
-/// The limit on open files that a relay with a worker API tries to get. Connection limits do not grow beyond it.
-const OPEN_FILE_LIMIT: u64 = 10_240;
+use crate::process::open_files::OPEN_FILE_LIMIT;
 
 /// The limits of one listener. Together, the listeners use at most 11/16 of the process's file descriptors, which leaves
 /// the rest for the database, sinks and commands.
@@ -52,17 +50,5 @@ impl Limits {
             // Proxies commonly reuse a connection for 60 or 90 seconds, and should be the side that closes it.
             idle_timeout: Duration::from_secs(120),
         }
-    }
-}
-
-/// Raises the soft limit on open files, because the common default of 1,024 has room for few waiting claims. Call this
-/// before creating any [`Limits`].
-pub fn raise_open_file_limit() {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = OPEN_FILE_LIMIT.min(maximum.unwrap_or(u64::MAX));
-    if current.is_some_and(|current| current < wanted)
-        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum })
-    {
-        debug!(%error, "cannot raise the limit on open files");
     }
 }

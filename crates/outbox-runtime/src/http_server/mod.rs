@@ -15,4 +15,4 @@ mod tests;
 pub use accept::serve;
 pub use bind::bind;
 pub use claim_slots::ClaimSlots;
-pub use limits::{Limits, raise_open_file_limit};
+pub use limits::Limits;

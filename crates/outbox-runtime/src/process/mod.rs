@@ -5,6 +5,7 @@ pub mod database_errors;
 mod database_file;
 mod gauges;
 mod heartbeat;
+pub mod open_files;
 pub mod output;
 mod queue_labels;
 mod running_time;

@@ -45,9 +45,13 @@ pub(in crate::cli) struct WorkArgs {
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = announce::duration)]
     pub(super) grace: Duration,
 
-    /// Exit when no job is running or ready to run. The exit code is 0 even if jobs have failed
+    /// Exit when no job is running or ready to run
     #[arg(long)]
     pub(super) once: bool,
+
+    /// With --once, exit with code 1 instead of 0 if a command failed or timed out. The other jobs still run
+    #[arg(long, requires = "once")]
+    pub(super) fail_on_error: bool,
 
     /// Remove the worker's database and sink settings, and PGPASSWORD, from the command's environment
     #[arg(long)]

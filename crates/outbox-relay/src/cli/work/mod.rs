@@ -5,9 +5,11 @@
 mod args;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
+use outbox_admin::format::counted;
 use outbox_admin::work::secrets;
 use outbox_admin::work::warnings::{self, QueueWarning};
 use outbox_runtime::jobs::command::{CommandExecutor, Program};
@@ -87,9 +89,17 @@ async fn serve(
     };
     let store = database::open_lazily(settings).await?;
     let runner = runner(settings, args, Arc::clone(executor), health, shutdown.clone());
+    let failed_attempts = Arc::clone(&runner.queues[0].failed_attempts);
     let result = run_jobs(settings, args, &store, runner, shutdown).await;
     store.close().await;
-    result
+    result?;
+    match failed_attempts.load(Ordering::Relaxed) {
+        count @ 1.. if args.fail_on_error => {
+            let attempts = counted(count, "attempt");
+            Err(anyhow!("{attempts} failed in queue {:?}: see the errors above", args.queue).into())
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn run_jobs(

@@ -77,7 +77,7 @@ impl CommandExecutor {
                 "/proc does not list this worker's processes, so stopping a job stops only its process group"
             );
         }
-        let (sessions, child_signals) = (Arc::<Sessions>::default(), signal(SignalKind::child())?);
+        let (sessions, child_signals) = (Arc::new(Sessions::new()), signal(SignalKind::child())?);
         let reaper = Arc::clone(&sessions);
         let reaper = tokio::spawn(async move { reaper.reap_orphans(child_signals).await });
         Ok(Self {

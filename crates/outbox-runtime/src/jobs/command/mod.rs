@@ -5,6 +5,7 @@ mod cause;
 #[cfg(test)]
 mod cause_tests;
 mod executor;
+mod kill_on_close;
 mod outage;
 mod process_table;
 mod program;

@@ -10,16 +10,20 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::process::{Signal, WaitOptions, getpid, kill_process_group, waitpid};
+use rustix::process::{
+    Resource, Rlimit, Signal, WaitOptions, getpid, getrlimit, kill_process_group, waitpid,
+};
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::kill_on_close::KillOnClose;
 use super::process_table::live_groups;
 use super::program::Program;
 use super::system::{Spawned, exited_child, session_id, spawn_session};
+use crate::process::open_files::raise_open_file_limit;
 
 /// How often to check whether processes have ended. The system has no notification for a session.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -42,10 +46,20 @@ pub(super) struct Pipes {
 }
 
 /// The sessions that may still have processes.
-#[derive(Default)]
-pub(super) struct Sessions(Mutex<HashSet<Spawned>>);
+pub(super) struct Sessions {
+    ids: Mutex<HashSet<Spawned>>,
+    /// The limit with which the worker was started. A higher one breaks commands that use `select`.
+    command_file_limit: Rlimit,
+}
 
 impl Sessions {
+    /// Raises the worker's limit on open files, because each running command needs up to five.
+    pub(super) fn new() -> Self {
+        let command_file_limit = getrlimit(Resource::Nofile);
+        raise_open_file_limit();
+        Self { ids: Mutex::default(), command_file_limit }
+    }
+
     /// Starts a command in a new session.
     pub(super) fn spawn(
         &self,
@@ -54,7 +68,7 @@ impl Sessions {
     ) -> io::Result<(Session<'_>, Pipes)> {
         let (path, child_signals) = (program.path()?, unix::signal(SignalKind::child())?);
         // The lock hides the child from the reaper. On macOS, it also keeps other commands from inheriting the pipes.
-        let mut ids = self.0.lock();
+        let mut ids = self.ids.lock();
         let ((input, stdin), (stdout, output), (stderr, errors)) = (io::pipe()?, io::pipe()?, io::pipe()?);
         let pipes = Pipes {
             stdin: Sender::from_owned_fd(stdin.into())?,
@@ -62,14 +76,25 @@ impl Sessions {
             stderr: Receiver::from_owned_fd(stderr.into())?,
         };
         let streams = [input.into(), output.into(), errors.into()];
-        let id = spawn_session(&path, program.words(), environment, streams)?;
+        let kill_on_close = KillOnClose::new()?;
+        let id = spawn_session(
+            &path,
+            program.words(),
+            environment,
+            streams,
+            &kill_on_close,
+            self.command_file_limit,
+        )?;
         ids.insert(id);
-        Ok((Session { id, sessions: self, child_signals, is_empty: false }, pipes))
+        Ok((
+            Session { id, sessions: self, child_signals, is_empty: false, _kill_on_close: kill_on_close },
+            pipes,
+        ))
     }
 
     /// Kills every session. The process must exit next, because this blocks all jobs forever.
     pub(super) fn kill_before_exit(&self) {
-        let ids = self.0.lock();
+        let ids = self.ids.lock();
         for id in ids.iter() {
             signal_session(*id, &[Signal::KILL]);
         }
@@ -84,7 +109,7 @@ impl Sessions {
         let (mut previous, mut checks) = (None, 0);
         loop {
             let is_reaped = {
-                let ids = self.0.lock();
+                let ids = self.ids.lock();
                 exited_child().map(|child| {
                     checks = if previous.replace(child) == Some(child) { checks + 1 } else { 0 };
                     // Other children of the worker, such as `store.password_command`, stay in the worker's session.
@@ -126,6 +151,7 @@ pub(super) struct Session<'a> {
     sessions: &'a Sessions,
     child_signals: unix::Signal,
     is_empty: bool,
+    _kill_on_close: KillOnClose,
 }
 
 impl Session<'_> {
@@ -159,7 +185,7 @@ impl Session<'_> {
 impl Drop for Session<'_> {
     fn drop(&mut self) {
         // This also leaves a killed command to the reaper.
-        self.sessions.0.lock().remove(&self.id);
+        self.sessions.ids.lock().remove(&self.id);
         if self.is_empty {
             return;
         }

@@ -9,7 +9,9 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Resource, Rlimit, setrlimit};
+
+use super::kill_on_close::{self, KillOnClose};
 
 /// The ids of a command that has been started.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -28,11 +30,16 @@ pub(super) fn spawn_session(
     words: &[CString],
     environment: &[CString],
     [input, output, errors]: [OwnedFd; 3],
+    kill_on_close: &KillOnClose,
+    open_file_limit: Rlimit,
 ) -> io::Result<Spawned> {
     let (mut receiver, sender) = io::pipe()?;
     let (path, arguments, environment) = (path.to_owned(), addresses(words), addresses(environment));
+    let descriptors = kill_on_close.descriptors();
     let start = move || {
         enter_session(sender.as_raw_fd())?;
+        kill_on_close::select_own_group(descriptors);
+        let _ = setrlimit(Resource::Nofile, open_file_limit);
         // SAFETY: Both arrays end with a null pointer, and their strings outlive the call to `spawn` below.
         unsafe { libc::execve(path.as_ptr(), arguments.as_ptr().cast(), environment.as_ptr().cast()) };
         Err(io::Error::last_os_error())

@@ -1,7 +1,7 @@
 //! The types that the runner's parts and its executors share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -93,6 +93,8 @@ pub struct QueueRunner {
     pub lease: Option<Duration>,
     /// The time from a job's start after which it is stopped and nacked.
     pub timeout: Option<Duration>,
+    /// Counts the attempts that have failed or timed out.
+    pub failed_attempts: Arc<AtomicU64>,
     pub(super) executor: Executor,
 }
 
@@ -100,7 +102,15 @@ impl QueueRunner {
     /// Runs one job at a time, with the stored policy and no timeout.
     #[must_use]
     pub fn new(name: String, executor: Executor) -> Self {
-        Self { name, policy: None, concurrency: 1, lease: None, timeout: None, executor }
+        Self {
+            name,
+            policy: None,
+            concurrency: 1,
+            lease: None,
+            timeout: None,
+            failed_attempts: Arc::default(),
+            executor,
+        }
     }
 }
 

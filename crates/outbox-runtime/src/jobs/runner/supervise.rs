@@ -1,6 +1,7 @@
 //! Runs one job: renews its lease during the execution, and records its outcome.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use outbox_store::ExponentialBackoff;
@@ -50,6 +51,9 @@ pub(super) async fn supervise(
         report = execute(context, queue, job, &control, start_guard) => report,
         never = heartbeats => never,
     };
+    if matches!(report, JobReport::Nack { .. }) {
+        queue.failed_attempts.fetch_add(1, Ordering::Relaxed);
+    }
     // Keep the lease while the outcome is delayed, but let it expire if the database keeps rejecting the outcome.
     let heartbeats = async {
         let _ = timeout(REPORT_TIMEOUT, renew_lease(context, token, lease, &control, &mut renewed_at)).await;
