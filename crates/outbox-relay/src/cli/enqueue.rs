@@ -10,7 +10,7 @@ use outbox_admin::command_line::CommandLine;
 use outbox_admin::input::filter::{state_label, state_name};
 use outbox_admin::queue_kinds::QueueKinds;
 use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent, UNIQUE_JOB_TYPE};
-use outbox_store::{EventFilter, EventState, StoredEvent, is_json};
+use outbox_store::{EventFilter, EventState, Ordering, StoredEvent, is_json};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -24,12 +24,13 @@ use crate::text::{self, Undecodable};
 /// mark.
 const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
-/// The time limit for reading the event that already holds an idempotency key.
+/// The time limit for each read after the insert, which only adds to the report.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
     warn_about_likely_mistakes(settings, &args);
+    let prioritized_queue = (args.priority > 0).then(|| args.queue.clone());
     let event = event(args)?;
     event.validate().map_err(|error| match error {
         EnqueueError::NotJson(cause) => {
@@ -45,10 +46,32 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
     let enqueued = enqueued.with_context(|| format!("cannot enqueue into {url}"))?;
     announce::database(settings);
     out::line(enqueued.id())?;
+    if let Some(queue) = prioritized_queue
+        && timeout(LOOKUP_TIMEOUT, ordering(settings, &queue)).await == Ok(Some(Ordering::Key))
+    {
+        out::warning(format_args!(
+            "--priority has no effect, because queue {queue:?} keeps each key in order. Set its ordering = \"none\", or \
+             use a queue of its own for urgent work."
+        ));
+    }
     match enqueued {
         Enqueued::Inserted(_) => Ok(()),
         Enqueued::Duplicate(id) => report_duplicate(settings, id).await,
     }
+}
+
+/// Returns the queue's configured ordering, or else that of its stored policy, if this role can read one.
+async fn ordering(settings: &ResolvedConfig, name: &str) -> Option<Ordering> {
+    if let Some(queue) = settings.queues.iter().find(|queue| queue.policy.name == name) {
+        return Some(queue.policy.ordering);
+    }
+    if let Some(Some(policy)) = settings.job_queues.get(name) {
+        return Some(policy.ordering);
+    }
+    let store = database::open_lazily(settings).await.ok()?;
+    let queues = store.jobs()?.job_queues().await;
+    store.close().await;
+    Some(queues.ok()?.iter().find(|queue| queue.name == name)?.policy().ok()?.ordering)
 }
 
 /// Reports that the event `id` already holds the idempotency key. Fails if an operator has cancelled or discarded

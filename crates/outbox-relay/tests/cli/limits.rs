@@ -132,3 +132,27 @@ fn jobs_that_wait_for_max_in_flight_do_not_need_more_workers() {
     let reasons = console.sandbox.json(&["why"]).to_string();
     assert!(reasons.contains("keeps its slots until") && !reasons.contains("To go faster"), "{reasons}");
 }
+
+#[test]
+fn removing_a_limit_warns_but_changing_it_does_not() {
+    let sandbox = Sandbox::migrated();
+    let run = |extra: &[&str]| {
+        let job_queue = ["--set=queues.mail.workers=true", "--set=queues.mail.ordering=none"];
+        let outcome = sandbox.run(&[&["run", "--once"], &job_queue[..], extra].concat());
+        assert_eq!(outcome.code, 0, "{outcome:?}");
+        outcome.stderr.lines().filter(|line| line.contains("removed a limit")).collect::<String>()
+    };
+    for (queue, limit, first, second) in [
+        ("default", "rate_limit", "5/s", "7/s"),
+        ("default", "max_in_flight", "5", "7"),
+        ("mail", "rate_limit", "5/s", "7/s"),
+        ("mail", "max_in_flight_per_key", "5", "7"),
+    ] {
+        for value in [first, second] {
+            assert_eq!(run(&[&format!("--set=queues.{queue}.{limit}={value}")]), "");
+        }
+        let warning = run(&[]);
+        let words = ["WARN", queue, limit, &format!("was={second}")];
+        assert!(words.iter().all(|word| warning.contains(word)), "{words:?}: {warning}");
+    }
+}

@@ -1,9 +1,11 @@
 //! Decides which policy a job queue has, and prevents a queue from having both workers and a sink.
 
+use std::fmt::Display;
+
 use outbox_store::jobs::{JobQueue, JobStore, PolicyChange};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::status::{self, Consumer};
 
@@ -107,7 +109,14 @@ impl<'a> Policies<'a> {
     ///
     /// Returns the errors of the store.
     pub async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<(), StoreError> {
+        let stored = match self.store.operate() {
+            Some(admin) => admin.limits().await?.into_iter().find(|stored| stored.queue == queue),
+            None => None,
+        };
         if self.store.set_limits(queue, limits).await? {
+            if let Some(stored) = stored {
+                warn_about_removed_limits(queue, stored.limits, limits);
+            }
             info!(queue, %limits, "changed the queue's limits");
             self.record(queue, &limits.to_string()).await?;
         }
@@ -147,6 +156,15 @@ impl<'a> Policies<'a> {
         let expected = stored.map(|stored| stored.policy_json.as_str());
         match job_store(self.store)?.replace_policy(queue, expected, policy).await? {
             PolicyChange::Applied => {
+                if let Some((old, new)) = stored.and_then(|stored| stored.policy().ok()).zip(policy) {
+                    warn_about_removed_limits(queue, old.limits(), new.limits());
+                    warn_if_removed(
+                        queue,
+                        "max_in_flight_per_key",
+                        old.max_in_flight_per_key,
+                        new.max_in_flight_per_key,
+                    );
+                }
                 let policy = policy.map_or_else(|| "removed".to_owned(), JobPolicy::to_json);
                 if stored.is_some() {
                     info!(queue, %policy, "changed the job queue's policy");
@@ -161,5 +179,18 @@ impl<'a> Policies<'a> {
             ))),
             _ => Ok(()),
         }
+    }
+}
+
+/// A process with an outdated configuration removes a limit for all processes, which can overload a receiver.
+fn warn_about_removed_limits(queue: &str, old: QueueLimits, new: QueueLimits) {
+    warn_if_removed(queue, "max_in_flight", old.max_in_flight, new.max_in_flight);
+    warn_if_removed(queue, "rate_limit", old.rate_limit, new.rate_limit);
+    warn_if_removed(queue, "rate_burst", old.rate_burst, new.rate_burst);
+}
+
+fn warn_if_removed<T: Display + Copy>(queue: &str, limit: &str, old: Option<T>, new: Option<T>) {
+    if let (Some(was), None) = (old, new) {
+        warn!(queue, limit, %was, "removed a limit that this process's configuration does not set");
     }
 }
