@@ -2,10 +2,16 @@
 # Applications choose queue names, so commands percent-encode any name that is not safe to paste into a shell.
 # Every aggregation and match keeps the label `store`, so that one database cannot hide another. Without store.name,
 # neither the metrics nor the alerts have that label.
+# The `##` comment of each alert has two paragraphs: when it fires, and how to respond. docs/reference/alerts.md is
+# generated from these comments, so their links are relative to that page.
 groups:
   - name: outbox
     rules:
       - alert: OutboxStalled
+        ## Work in a queue has been reported as [stalled](../stalls.md) for 1 minute.
+        ##
+        ## Run `outbox why QUEUE` to find the cause. If the wait is normal for this queue,
+        ## [raise its alert times](../stalls.md#choose-the-times).
         # The gauge is 0 until a stall has exceeded the queue's own alert time. It is outdated in a process that has lost the database.
         expr: max by (store, queue) (outbox_stalled_seconds unless ignoring (queue) outbox_store_up == 0) > 0
         for: 1m
@@ -17,6 +23,10 @@ groups:
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxTableStalled
+        ## For 1 minute, the rows of an adopted table have not reached the outbox.
+        ##
+        ## Run `outbox why`, and then the `outbox adopt` command that it suggests. See
+        ## [`broken-adoption`](diagnosis.md#events-are-in-your-own-table-but-not-in-the-outbox-broken-adoption).
         expr: max by (store) (outbox_stalled_tables) > 0
         for: 1m
         labels: { severity: page }
@@ -25,6 +35,10 @@ groups:
           description: 'outbox why'
 
       - alert: OutboxStoreDown
+        ## For 2 minutes, no relay or worker has been able to use the database.
+        ##
+        ## Run `outbox check` on a relay's or worker's host to see the database error. A running process reconnects
+        ## automatically.
         # While any process can use the database, it reports the work that stalls because another one cannot.
         expr: max by (store) (outbox_store_up) == 0
         for: 2m
@@ -34,6 +48,10 @@ groups:
           description: 'outbox check'
 
       - alert: OutboxStallCheckFailing
+        ## For 5 minutes, no process has been able to check for stalled work, although the database is available.
+        ##
+        ## Search the log of a relay or worker for `cannot check for stalled work`, which has the error. The check gives up
+        ## after 12 seconds.
         # Every process checks the whole database, so one that succeeds is enough.
         expr: max by (store) (outbox_stall_check_up) == 0 unless max by (store) (outbox_store_up) == 0
         for: 5m
@@ -43,6 +61,12 @@ groups:
           description: 'outbox check'
 
       - alert: OutboxRelaysGone
+        ## No relay or `outbox work` process has reported metrics for 2 minutes. It also fires for each named store.
+        ##
+        ## Run `outbox relays`, and restart any missing relays and workers. If they are running, check the scrape
+        ## configuration. By default, `http.listen` accepts only local connections, and `outbox work` serves metrics only with
+        ## `--metrics`. With [several databases](monitoring.md#several-databases), the alert also names a store whose
+        ## processes have all stopped.
         # absent() misses one store among several, so also report each named store that was seen in the last day.
         expr: >-
           absent(outbox_build_info)
@@ -54,6 +78,10 @@ groups:
           description: 'outbox relays'
 
       - alert: OutboxSinkDown
+        ## A sink has been unavailable to a relay for 5 minutes while events are pending.
+        ##
+        ## Run `outbox check` on that relay's host to test the connection. See
+        ## [`sink-down`](diagnosis.md#the-sink-is-unavailable-or-authentication-fails-sink-down).
         # Require pending events, because a circuit breaker stays open until there is an event to probe the sink with.
         expr: outbox_sink_up == 0 and on (store) sum by (store) (outbox_pending) > 0
         for: 5m
@@ -63,6 +91,9 @@ groups:
           description: 'outbox why'
 
       - alert: OutboxFailed
+        ## A queue has had dead letters for 1 minute. It ignores queues that deliver to endpoints.
+        ##
+        ## The alert clears once you [retry or discard](../operations.md#dead-letters) all of the queue's failed events.
         # Customers' dead endpoints make dead letters all the time. Only their queues have outbox_endpoints.
         expr: max by (store, queue) (outbox_failed) > 0 unless on (store, queue) outbox_endpoints
         for: 1m
@@ -72,6 +103,10 @@ groups:
           description: 'outbox failed groups'
 
       - alert: OutboxEndpointsFailing
+        ## For 15 minutes, at least 10 of a queue's enabled endpoints, and more than half of them, have been failing.
+        ##
+        ## Run `outbox endpoints --status failing`. If most errors are alike, the cause is probably on your side, as in an
+        ## [`endpoint-outage`](diagnosis.md#many-endpoints-fail-together-endpoint-outage).
         # OutboxStalled reports a total outage. A partial one, such as a missing CA certificate, lets some requests succeed.
         expr: >-
           max by (store, queue) (outbox_endpoints{state="failing"}) >= 10
@@ -85,6 +120,11 @@ groups:
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxClaimsExpired
+        ## A claim expired in the last 15 minutes.
+        ##
+        ## The events of the expired claim may be delivered twice. Check whether a relay crashed, ran out of memory or was
+        ## killed during a deployment. Repeated crashes can indicate a [poison message](delivery.md#poison-messages). If no relay exited,
+        ## consider raising the queue's `lease`. In a job queue, check the workers instead.
         expr: sum by (store, queue) (increase(outbox_claims_expired_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
@@ -92,6 +132,11 @@ groups:
           description: 'outbox relays'
 
       - alert: OutboxLeaseLost
+        ## In the last 15 minutes, a relay could not record a batch's results because its claim had expired.
+        ##
+        ## A relay took so long to finish a batch that its claim expired and the events were requeued. Those events may be
+        ## delivered twice. Look for a suspended process, an overloaded host or a slow database. If such delays are normal for
+        ## you, raise the queue's `lease`.
         expr: sum by (store, queue) (increase(outbox_lease_lost_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
@@ -99,6 +144,9 @@ groups:
           description: 'outbox relays'
 
       - alert: OutboxPaused
+        ## A queue has been paused for 1 hour.
+        ##
+        ## `outbox why` shows who paused the queue. Make sure that any repair has finished, then run `outbox resume QUEUE`.
         expr: max by (store, queue) (outbox_queue_paused) == 1
         for: 1h
         labels: { severity: ticket }
@@ -109,6 +157,9 @@ groups:
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxScanMissed
+        ## In the last hour, a safety scan found an event that the relay's regular queries had missed.
+        ##
+        ## The missed event was delayed but not lost. Please report this as a bug, and include the relay's log.
         expr: sum by (store, queue) (increase(outbox_scan_misses_total[1h])) > 0
         labels: { severity: ticket }
         annotations:
@@ -116,6 +167,12 @@ groups:
           description: 'Please report this as a bug, and include the relay log.'
 
       - alert: OutboxUnexpectedDuplicates
+        ## In the last hour, NATS discarded an event as a duplicate on its first attempt. Usually, two databases have no
+        ## `store.name`.
+        ##
+        ## JetStream has discarded an event whose id it already had. If several databases deliver to the stream,
+        ## [name each database](../scaling.md#name-each-database), and then [replay](../operations.md#replay-delivered-events) the events since
+        ## the alert began.
         expr: sum by (store, queue) (increase(outbox_unexpected_duplicates_total[1h])) > 0
         labels: { severity: ticket }
         annotations:
@@ -123,6 +180,10 @@ groups:
           description: 'If several databases deliver to one stream, give each its own store.name. Then replay the discarded events.'
 
       - alert: OutboxJobsFailing
+        ## For 15 minutes, more than half of the attempts of a job type have been failing.
+        ##
+        ## Run `outbox jobs QUEUE` to see the last error. Every failed attempt counts toward `max_retries`, so consider
+        ## pausing the queue until you have fixed the cause.
         expr: >-
           sum by (store, queue, type) (rate(outbox_job_duration_seconds_count{outcome=~"nack|failed"}[10m]))
           / sum by (store, queue, type) (rate(outbox_job_duration_seconds_count{outcome!="snooze"}[10m])) > 0.5
@@ -133,6 +194,10 @@ groups:
           description: 'outbox jobs'
 
       - alert: OutboxJobsOnLastAttempt
+        ## A queue has had jobs on their last attempt for 15 minutes.
+        ##
+        ## Run `outbox list --attempts-left 1` to see their errors. See
+        ## [`last-attempt`](diagnosis.md#jobs-have-one-attempt-left-last-attempt).
         expr: max by (store, queue) (outbox_jobs_last_attempt) > 0
         for: 15m
         labels: { severity: ticket }

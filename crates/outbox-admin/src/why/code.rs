@@ -6,7 +6,7 @@ use outbox_runtime::stalls::Symptom;
 use serde::Serialize;
 
 /// The kind of a problem. Its serialized name is stable across releases, and has a section in
-/// `docs/troubleshooting.md`.
+/// `docs/reference/diagnosis.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 #[serde(rename_all = "kebab-case")]

@@ -510,31 +510,20 @@ fn one_dead_relay_is_one_paragraph() {
     assert_eq!(verdict(&view).headline(), "7 events are waiting. 1 problem found.");
 }
 
-#[track_caller]
-fn assert_documented(names: &[&str]) {
-    let guide = include_str!("../../../../docs/troubleshooting.md");
-    assert!(!names.is_empty(), "found no names to check");
-    for name in names {
-        assert!(
-            guide.lines().any(|line| line.starts_with("### ") && line.contains(&format!("`{name}`"))),
-            "docs/troubleshooting.md has no section for `{name}`"
-        );
-    }
-}
-
 #[test]
-fn every_reason_code_has_a_troubleshooting_section() {
+fn every_reason_code_has_a_section_in_the_reference() {
+    let page = include_str!("../../../../docs/reference/diagnosis.md");
     // The error for an unknown code lists all valid ones.
     let error = serde_json::from_str::<ReasonCode>(r#""""#).unwrap_err().to_string();
     let (_, list) = error.split_once("expected one of").unwrap();
-    assert_documented(&list.split('`').skip(1).step_by(2).collect::<Vec<_>>());
-}
-
-#[test]
-fn every_alert_has_a_troubleshooting_section() {
-    let rules = include_str!("../../../../deploy/prometheus/rules.yaml");
-    let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
-    assert_documented(&alerts);
+    let codes: Vec<&str> = list.split('`').skip(1).step_by(2).collect();
+    assert!(!codes.is_empty(), "found no codes to check");
+    for code in codes {
+        assert!(
+            page.lines().any(|line| line.starts_with("### ") && line.contains(&format!("`{code}`"))),
+            "docs/reference/diagnosis.md has no section for `{code}`"
+        );
+    }
 }
 
 #[test]
