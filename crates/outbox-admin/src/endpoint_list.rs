@@ -10,7 +10,7 @@ use outbox_store::{Store, StoreError};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use crate::actions::endpoints::Repair;
+use crate::actions::endpoints::{Repair, missed_events_advice};
 use crate::command_line::CommandLine;
 use crate::format::{number, timestamp};
 use crate::input::filter;
@@ -190,6 +190,12 @@ impl EndpointList {
             lines.extend(sql.into_iter().chain([command.to_string()]).map(|step| format!("  {step}")));
         }
         lines
+    }
+
+    /// Returns the paragraph that follows [`Self::repair_notes`] if an endpoint is disabled.
+    pub fn missed_events_note(&self) -> Option<String> {
+        let disabled = self.endpoints.iter().find(|endpoint| endpoint.state() == EndpointState::Disabled)?;
+        Some(missed_events_advice(&disabled.id))
     }
 }
 

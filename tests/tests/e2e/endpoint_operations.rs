@@ -121,6 +121,7 @@ async fn endpoints_and_copies_are_listed_without_secrets() -> Result<()> {
             enable,
             "retry-now --endpoint bad-2",
             "failed retry --endpoint bad",
+            "replay --queue SOURCE --endpoint bad",
             "first 2, but there are more",
         ];
         assert_contains(&text(&fixture, "endpoints --limit 2")?, &repairs);

@@ -16,6 +16,7 @@ use serde_json::json;
 use super::causes::at_least;
 use super::code::ReasonCode;
 use super::reason::{Explanation, Reason, Severity};
+use crate::actions::endpoints::missed_events_advice;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, counted_are, duration, number, sentence, since};
 use crate::status::view::{MAX_NAMED_ENDPOINTS, View};
@@ -153,8 +154,9 @@ fn disabled(view: &View, queue: &str, summary: EndpointSummary) -> Option<Reason
     let (names, details) = describe(view, &endpoints, summary.disabled);
     let title = format!("Queue {queue:?}: {} disabled{names}", counted_are(summary.disabled, "endpoint"));
     let text = format!(
-        "{details} A disabled endpoint gets no new events. To enable one, {HOW_TO_ENABLE}. Then retry its failed deliveries with `{}`.",
-        CommandLine::new("failed retry").option("endpoint", "ID")
+        "{details} A disabled endpoint gets no new events. To enable one, {HOW_TO_ENABLE}. Then retry its failed deliveries with `{}`. {}",
+        CommandLine::new("failed retry").option("endpoint", "ID"),
+        missed_events_advice("ID")
     );
     let reason = Reason::new(ReasonCode::EndpointDisabled, Severity::Notice, title, text);
     Some(reason.holding(queue, 0).command(&list_command(queue, EndpointState::Disabled)))

@@ -33,6 +33,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: &EndpointsArgs) -> Res
         Format::Table => {
             out::table(HEADINGS, &list.rows())?;
             list.repair_notes().into_iter().for_each(out::single_line_note);
+            list.missed_events_note().into_iter().for_each(out::note);
         }
     }
     list.warnings().chain(list.note()).for_each(out::note);
