@@ -12,15 +12,18 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from typing import Any
+
+Json = dict[str, Any]
 
 API = (sys.argv[1] if len(sys.argv) > 1 else "http://127.0.0.1:9466") + "/v1"
 
 
-def handle(job, stop):
+def handle(job: Json, stop: threading.Event) -> None:
     print("sending mail to", job["payload"]["to"], flush=True)
 
 
-def post(path, body, timeout):
+def post(path: str, body: Json, timeout: float) -> Any:
     """Returns the response, or None if the request should be repeated."""
     try:
         with urllib.request.urlopen(API + path, json.dumps(body).encode(), timeout) as response:
@@ -29,14 +32,15 @@ def post(path, body, timeout):
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
             raise
         print("request failed:", error, flush=True)
+        return None
 
 
-def report(action, job, **fields):
+def report(action: str, job: Json, **fields: object) -> Any:
     response = post(f"/jobs/{action}", {"jobs": [{"token": job["token"], **fields}]}, 10)
     return response and response["results"][0]["status"]
 
 
-def send_heartbeats(job, renewed_at, stop):
+def send_heartbeats(job: Json, renewed_at: float, stop: threading.Event) -> None:
     lease, status = job["lease_seconds"], "ok"
     while not stop.wait(lease / 3 if status == "ok" else 1):
         status = report("heartbeat", job)
@@ -46,12 +50,13 @@ def send_heartbeats(job, renewed_at, stop):
             stop.set()
 
 
-def run(job, leased_at):
+def run(job: Json, leased_at: float) -> None:
     if time.monotonic() - leased_at >= job["lease_seconds"]:
         report("snooze", job, delay_seconds=0)
         return
     stop = threading.Event()
     threading.Thread(target=send_heartbeats, args=(job, leased_at, stop), daemon=True).start()
+    fields: Json
     try:
         handle(job, stop)
         action, fields = "ack", {}
