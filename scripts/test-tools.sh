@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# Functions that install the servers and clients used by the tests. scripts/test and scripts/check-clients source this file.
+# Functions that install the servers and clients used by the tests. Other scripts source this file.
 
 readonly postgres13_version=13.23
 readonly litestream_version=0.5.10
+readonly mdbook_version=0.5.2
 readonly postgres18_version=18.4.0-beta.17
 readonly node_version=20.20.2
 readonly pypi_node_version=22.20.0
@@ -160,6 +161,17 @@ install_litestream() {
     micromamba create -q -y -p "$home" --override-channels -c conda-forge "litestream=$litestream_version" || return 0
   fi
   export OUTBOX_TEST_LITESTREAM=$home/bin/litestream
+}
+
+# Without micromamba, this compiles mdBook, which takes a few minutes.
+install_mdbook() {
+  local home=$tools/mdbook-$mdbook_version
+  if [ ! -x "$home/bin/mdbook" ]; then
+    rm -rf "$home"
+    { command -v micromamba >/dev/null && micromamba create -q -y -p "$home" --override-channels -c conda-forge "mdbook=$mdbook_version"; } ||
+      cargo install "mdbook@$mdbook_version" --locked --debug --no-default-features --features search --root "$home"
+  fi
+  PATH=$home/bin:$PATH
 }
 
 # The TypeScript client needs Node 20, and ESLint needs 20.19. Debian 12 has Node 18.
