@@ -12,7 +12,7 @@ spec:
       containers:
         - name: migrate
           image: outbox
-          args: [migrate, up]
+          args: [migrate, up, --check-config]
           env:
             - { name: OUTBOX_STORE__URL_FILE, value: /run/secrets/outbox/store-url }
           volumeMounts:
