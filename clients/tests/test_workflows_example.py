@@ -28,9 +28,9 @@ def reach(point):
 def hold(job):
     reach("start")
     yield
-    reach("after commit")
 
 event.listen(db, "commit", lambda conn: reach("before commit"))
+event.listen(db, "checkin", lambda conn, record: reach("after commit"))
 app.queue("shop", lease="1h")
 app.run(once=True)
 """
