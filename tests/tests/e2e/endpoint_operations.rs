@@ -122,6 +122,7 @@ async fn endpoints_and_copies_are_listed_without_secrets() -> Result<()> {
             "retry-now --endpoint bad-2",
             "failed retry --endpoint bad",
             "replay --queue SOURCE --endpoint bad",
+            "pause",
             "first 2, but there are more",
         ];
         assert_contains(&text(&fixture, "endpoints --limit 2")?, &repairs);

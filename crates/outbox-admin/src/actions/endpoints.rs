@@ -32,7 +32,8 @@ pub fn missed_events_advice(id: &str) -> String {
     let replay =
         CommandLine::new("replay").option("queue", "SOURCE").option("endpoint", id).option("since", "TIME");
     format!(
-        "To send the events that it missed while it was disabled, also run `{replay}` with the queue that fans out."
+        "To send the events that it missed while it was disabled, also run `{replay}` with the queue that fans out. \
+         If their order matters, pause that queue before you enable the endpoint, and resume it after the replay."
     )
 }
 
