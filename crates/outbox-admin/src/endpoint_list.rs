@@ -10,10 +10,11 @@ use outbox_store::{Store, StoreError};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use crate::actions::endpoints::{Repair, missed_events_advice};
+use crate::actions::endpoints::Repair;
 use crate::command_line::CommandLine;
 use crate::format::{number, timestamp};
 use crate::input::filter;
+use crate::why::endpoint::missed_events_advice;
 
 pub const HEADINGS: [&str; 9] =
     ["ID", "STATE", "SINCE", "QUEUE", "TENANT", "EVENT TYPES", "WAITING", "NEXT REQUEST", "LAST ERROR"];

@@ -27,16 +27,6 @@ impl Repair {
     }
 }
 
-/// Retrying is not the whole repair, because a disabled endpoint gets no deliveries that could be retried.
-pub fn missed_events_advice(id: &str) -> String {
-    let replay =
-        CommandLine::new("replay").option("queue", "SOURCE").option("endpoint", id).option("since", "TIME");
-    format!(
-        "To send the events that it missed while it was disabled, also run `{replay}` with the queue that fans out. \
-         If their order matters, pause that queue before you enable the endpoint, and resume it after the replay."
-    )
-}
-
 fn enable_sql(id: &str, table: &str) -> String {
     format!("UPDATE {table} SET disabled_at = NULL WHERE id = '{}';", id.replace('\'', "''"))
 }

@@ -16,7 +16,6 @@ use serde_json::json;
 use super::causes::at_least;
 use super::code::ReasonCode;
 use super::reason::{Explanation, Reason, Severity};
-use crate::actions::endpoints::missed_events_advice;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, counted_are, duration, number, sentence, since};
 use crate::status::view::{MAX_NAMED_ENDPOINTS, View};
@@ -25,6 +24,16 @@ use crate::status::view::{MAX_NAMED_ENDPOINTS, View};
 const MAX_ERROR_BYTES: usize = 300;
 
 const HOW_TO_ENABLE: &str = "set its disabled_at to NULL in outbox_endpoints";
+
+/// Retrying is not the whole repair, because a disabled endpoint gets no deliveries that could be retried.
+pub(crate) fn missed_events_advice(id: &str) -> String {
+    let replay =
+        CommandLine::new("replay").option("queue", "SOURCE").option("endpoint", id).option("since", "TIME");
+    format!(
+        "To send the events that it missed while it was disabled, also run `{replay}` with the queue that fans out. \
+         If their order matters, pause that queue before you enable the endpoint, and resume it after the replay."
+    )
+}
 
 /// Returns the reasons that replace the retry rules in a queue that delivers to endpoints.
 pub(super) fn endpoint_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
