@@ -135,6 +135,16 @@ fn the_schedule_of_a_crashed_process_is_known_from_its_heartbeat() {
     assert!(sandbox.json(&["why"]).to_string().contains("If you have retired the schedule"));
 }
 
+#[test]
+fn a_schedule_can_be_run_as_soon_as_its_start_is_logged() {
+    let sandbox = Sandbox::migrated();
+    let relay =
+        sandbox.start(&["run", "--set=schedules.a.cron=0 0 29 2 *", "--set=schedules.a.queue=default"]);
+    relay.wait_for_log("started a new schedule");
+    drop(relay);
+    sandbox.run(&["schedules", "run", "a"]).success();
+}
+
 fn codes(sandbox: &Sandbox) -> Vec<String> {
     let reasons = sandbox.json(&["why"]);
     let codes = reasons.as_array().unwrap().iter().map(|reason| reason["code"].as_str().unwrap().to_owned());

@@ -30,6 +30,8 @@ pub(super) struct Entry {
     pub(super) schedule: ValidSchedule,
     /// The time up to which this process has nothing to fire, or `None` before the schedule was first read.
     pub(super) cursor: Option<OffsetDateTime>,
+    /// Whether this process has registered the schedule, and has yet to log that. Commands can run it only once it has a definition.
+    pub(super) is_new: bool,
     /// Whether this process has already offered its definition.
     has_started: bool,
     /// While another definition is in force: its cursor, and when this process first saw that value.
@@ -38,7 +40,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(schedule: ValidSchedule) -> Self {
-        Self { schedule, cursor: None, has_started: false, standby: None }
+        Self { schedule, cursor: None, is_new: false, has_started: false, standby: None }
     }
 
     pub(super) fn is_on_standby(&self) -> bool {
@@ -73,6 +75,9 @@ impl Entry {
         }
         let is_in_force = self.is_in_force(stored) || self.try_to_take_over(round, stored).await?;
         self.has_started = true;
+        if std::mem::take(&mut self.is_new) {
+            info!(schedule = self.schedule.name, "started a new schedule");
+        }
         if is_in_force {
             self.standby = None;
         }

@@ -167,7 +167,7 @@ impl Scheduler {
             let result = async {
                 let Some(mut stored) = by_name.remove(&name) else {
                     schedules.register_schedule(&name).await?;
-                    info!(schedule = name, "started a new schedule");
+                    entry.is_new = true;
                     return Err(Unsaved::Outdated);
                 };
                 let was_confirmed = stored.row.checked_until.is_some_and(|at| interval(at) >= interval(now));
