@@ -34,14 +34,18 @@ class Server:
         self.execute("DROP DATABASE bench WITH (FORCE)")
 
 
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
 @contextmanager
 def postgres_server() -> Iterator[Server]:
     installed = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
     programs = Path(os.environ.get("OUTBOX_TEST_POSTGRES_BIN") or installed[-1].parent)
     # PostgreSQL refuses to run as root.
     user = "postgres" if os.geteuid() == 0 else None
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
+    port = free_port()
     with tempfile.TemporaryDirectory() as directory:
         if user:
             shutil.chown(directory, user)

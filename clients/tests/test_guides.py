@@ -67,8 +67,6 @@ def follow(example, terminal, directory):
             assert path.is_relative_to(directory)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(step["code"])
-            if step["code"].startswith("#!"):
-                path.chmod(0o755)
         elif step["language"] != "text":
             assert step["language"] == "bash", f"this block is neither saved nor run:\n{step['code']}"
             terminal.run(step["code"])
