@@ -38,6 +38,20 @@ def test_the_readme_example_runs(language, node_app, tmp_path, start):
     run_first_example(language, tmp_path, start, [sys.executable if language == "python" else "node"])
 
 
+def test_the_python_readme_delivers_an_event_with_a_relay_and_with_a_worker(tmp_path, start):
+    readme = (ROOT / "clients/python/README.md").read_text()
+    blocks = re.compile(r"^```\w+\n(.*?)^```", re.S | re.M)
+    program, config, commands, app = blocks.findall(readme.split("\n## Deliver an event\n")[1])[:4]
+    (tmp_path / "orders.py").write_text(program)
+    (tmp_path / "outbox.toml").write_text(config)
+    (tmp_path / "jobs.py").write_text(re.sub(r"app = .*", app, blocks.search(readme)[1]))
+    environment = ENVIRONMENT | {"PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"}
+    with_worker = commands.replace("outbox run", "python -m outbox_client worker jobs:app")
+    for events, script in enumerate([commands, with_worker], 1):
+        shell = start(["bash", "-ec", script], cwd=tmp_path, env=environment)
+        assert (shell.wait(), shell.output.count('{"total_cents":4200}')) == (0, events)
+
+
 def test_the_python_client_installs_and_runs_from_a_git_url(tmp_path, start):
     repository, site, programs = tmp_path / "repository", tmp_path / "site", tmp_path / "bin"
     sources = ["clients/python", "clients/migrations", "migrations"]

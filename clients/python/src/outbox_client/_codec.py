@@ -15,7 +15,8 @@ from functools import cache
 from typing import Any, get_args, get_origin
 
 from . import _codec_pydantic as pydantic
-from ._codec_scalars import SCALARS, decode_scalar, encode_scalar, wrong_type
+from ._codec_scalars import SCALARS, decode_scalar, encode_scalar, loses_time_zone, wrong_type
+from ._payload_tree import is_model
 from ._warn import warn_changed
 
 _LISTS = {list: list, abc.Sequence: list, tuple: tuple, set: set, frozenset: frozenset, abc.Set: frozenset}
@@ -55,7 +56,7 @@ class _Converter(ABC):
         if isinstance(annotation, type):
             if issubclass(kind, enum.Enum):
                 return self.member(value, kind, path)
-            if pydantic.is_model(kind):
+            if is_model(kind):
                 return self.model(value, kind, path)
             if dataclasses.is_dataclass(kind):
                 return self.dataclass(value, kind, path)
@@ -142,9 +143,10 @@ class _Converter(ABC):
 
 
 class _Encoder(_Converter):
-    def __init__(self, *, is_typed: bool = True) -> None:
+    def __init__(self, *, is_typed: bool = True, omits_defaults: bool = True) -> None:
         # Without an annotation, the receiver gets the JSON values instead of an equal object.
         self._is_typed = is_typed
+        self._omits_defaults = is_typed and omits_defaults
 
     def untyped(self, value: Any, path: str) -> Any:
         kind = type(value)
@@ -160,6 +162,10 @@ class _Encoder(_Converter):
         if member is not members[0] and data is not None:
             decoded_as, _ = _Decoder().first_match(data, members, path)
             if decoded_as is not member:
+                if self._omits_defaults:
+                    # An omitted field may be what tells two models apart.
+                    with suppress(TypeError, ValueError):
+                        return _Encoder(omits_defaults=False).union(value, members, path)
                 names = [getattr(each, "__name__", each) for each in (member, decoded_as)]
                 raise TypeError(
                     f"{path}: the handler would receive this {names[0]} as a {names[1]}; "
@@ -173,7 +179,10 @@ class _Encoder(_Converter):
         return self.untyped(value, path)
 
     def scalar(self, value: Any, kind: type, path: str) -> Any:
-        return encode_scalar(value, kind, path)
+        data = encode_scalar(value, kind, path)
+        if loses_time_zone(value):
+            warn_changed(path, "a time keeps only a fixed UTC offset", "pass the time zone's name separately")
+        return data
 
     def items(self, value: Any, kind: Any, arguments: tuple[Any, ...], path: str) -> Any:
         if not isinstance(value, kind) or isinstance(value, str):
@@ -182,7 +191,14 @@ class _Encoder(_Converter):
 
     def key(self, value: Any, annotation: Any, path: str) -> Any:
         data = self.convert(value, annotation, path)
-        return data if isinstance(data, str) else json.dumps(data)
+        if isinstance(data, str):
+            return data
+        text = json.dumps(data)
+        if self._is_typed and _unwrap(annotation) not in (Any, object):
+            with suppress(TypeError, ValueError):
+                if _Decoder().key(text, annotation, path) != value:
+                    warn_changed(path, "JSON keys are strings", "use keys of one type")
+        return text
 
     def member(self, value: Any, kind: type[enum.Enum], path: str) -> Any:
         if not isinstance(value, kind):
@@ -191,7 +207,9 @@ class _Encoder(_Converter):
 
     def model(self, value: Any, kind: type, path: str) -> Any:
         _require_class(value, kind, path)
-        return pydantic.encode(value, path, arrives_as_model=self._is_typed)
+        return pydantic.encode(
+            value, path, arrives_as_model=self._is_typed, omits_defaults=self._omits_defaults
+        )
 
     def dataclass(self, value: Any, kind: Any, path: str) -> Any:
         _require_class(value, kind, path)

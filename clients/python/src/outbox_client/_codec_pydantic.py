@@ -6,42 +6,50 @@ import sys
 from collections.abc import Iterable
 from typing import Any, Literal, get_origin
 
+from ._codec_scalars import loses_time_zone
+from ._payload_tree import descendants, field_names, is_model
 from ._warn import warn_changed
 
 # Pydantic serialises SecretStr and its relatives as this text.
 _MASK = "**********"
 
 _CAUSES = (
-    "of a validator that runs again, an exclusion, a subclass, differing aliases or a missing annotation"
+    "of a validator that runs again, an exclusion, a subclass, differing aliases, a missing annotation "
+    "or data that JSON does not keep"
 )
 
 
-def is_model(kind: type) -> bool:
-    return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate_json")
-
-
-def encode(model: Any, path: str, *, arrives_as_model: bool) -> Any:
-    """A model that will be decoded leaves out its unset fields, so that they are still unset on arrival."""
-    unset = _unset_defaults(model) if arrives_as_model else {}
-    results = []
-    # With fewer fields, a union can choose another member. The whole model is then the better form.
+def encode(model: Any, path: str, *, arrives_as_model: bool, omits_defaults: bool) -> Any:
+    """Omitted defaults stay unset even in a worker that does not read the header with the unset fields."""
+    unset = _unset_defaults(model) if omits_defaults else {}
+    names = [*type(model).model_fields, *(model.model_extra or ())]
+    results, errors = [], []
+    # With fewer fields, a union can choose another member or none. The whole model is then the better form.
     for exclude in [unset, None] if unset else [None]:
-        # Pydantic's warnings would show values. Decoding finds the same mistakes.
-        data = model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False, exclude=exclude)
+        data = _dump(model, exclude=exclude)
         # A model can become invalid after it was created, and its aliases can differ between the directions.
-        decoded = decode(data, type(model), path)
-        names = [*type(model).model_fields, *(model.model_extra or ())]
+        try:
+            decoded = decode(data, type(model), path)
+        except ValueError as error:
+            errors.append(error)
+            continue
         changed = [name for name in names if getattr(decoded, name, None) != getattr(model, name)]
-        results.append((changed, data))
+        results.append((changed, data, decoded))
         if not changed:
             break
-    changed, data = min(results, key=lambda result: len(result[0]))
+    if not results:
+        raise errors[0]
+    changed, data, decoded = min(results, key=lambda result: len(result[0]))
     for name in changed:
         if _MASK in model.model_dump_json(include={name}, warnings=False):
             raise ValueError(f"{path}.{name}: Pydantic would store a mask instead of the secret; pass an id")
     if arrives_as_model:
-        for name in changed:
-            warn_changed(f"{path}.{name}", _CAUSES)
+        for name in names:
+            if not is_same(getattr(model, name), getattr(decoded, name, None)):
+                warn_changed(f"{path}.{name}", _CAUSES)
+        for name, value in (model.__pydantic_private__ or {}).items():
+            if not is_same(value, getattr(decoded, name, None)):
+                warn_changed(f"{path}.{name}", "private attributes are not stored", "make it a field")
     return data
 
 
@@ -54,6 +62,44 @@ def decode(data: object, kind: Any, path: str) -> Any:
     # Pydantic's exception shows the input, so it must not become the context of this one.
     location = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in problem["loc"])
     raise ValueError(f"{path}{location}: {problem['msg']}")
+
+
+def encode_fields(model: Any, keys: list[str]) -> dict[str, Any]:
+    """Returns the JSON values of some fields. A field that cannot be serialised is missing."""
+    names = field_names(model)
+    try:
+        data = _dump(model, include={names[key] for key in keys}) if keys else {}
+        return {key: data[key] for key in keys if key in data}
+    except Exception:
+        # Defaults can be any object, and custom serialisers can raise anything.
+        return {}
+
+
+def decode_field(model: Any, key: str, data: dict[str, Any]) -> Any:
+    """Returns the value that is serialised as `data[key]`. Validators can reject it, but not convert it."""
+    kind, name = type(model), field_names(model)[key]
+    decoded = decode(data, kind, kind.__name__)
+    if encode_fields(decoded, [key]) == {key: data[key]}:
+        return getattr(decoded, name)
+    plain = sys.modules["pydantic"].RootModel[kind.model_fields[name].annotation]
+    return decode(data[key], plain, f"{kind.__name__}.{name}").root
+
+
+def is_same(value: Any, decoded: Any) -> bool:
+    """Unlike `==`, this notices a lost time zone, and does not raise for values such as NumPy arrays."""
+    try:
+        return bool(value == decoded) and _time_zones(value) == _time_zones(decoded)
+    except Exception:
+        return False
+
+
+def _time_zones(value: object) -> list[object]:
+    return [each.tzinfo for each in descendants(value) if loses_time_zone(each)]
+
+
+def _dump(model: Any, **selection: object) -> Any:
+    # Pydantic's warnings would show values. Decoding finds the same mistakes.
+    return model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False, **selection)
 
 
 def _unset_defaults(value: Any) -> dict[Any, Any]:

@@ -64,6 +64,11 @@ def decode_scalar(data: object, kind: type, path: str) -> object:
         raise ValueError(f"{path}: is not a valid {kind.__name__}") from None
 
 
+def loses_time_zone(value: object) -> bool:
+    """Without a date, a named time zone has no UTC offset that could be stored."""
+    return isinstance(value, time) and value.tzinfo is not None and value.utcoffset() is None
+
+
 def wrong_type(path: str, expected: str, value: object) -> TypeError:
     return TypeError(f"{path}: expected {expected}, got {type(value).__name__}".replace("NoneType", "None"))
 

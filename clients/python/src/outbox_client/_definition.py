@@ -7,17 +7,23 @@ import typing
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, update_wrapper
+from types import NoneType
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, overload
 from uuid import UUID
 
 from . import _codec as codec
 from . import _signature as signature
+from . import _unset_header as unset_header
 from . import _validate as validate
+from ._codec_pydantic import is_same
 from ._drivers import execute, execute_async
 from ._enqueue import CommonOptions, SharedOptions
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_all, insert_event, insert_job
 from ._job import Job
 from ._statement import Statement
+from ._unset_record import record_unset
+from ._unset_restore import decode_with_unset
+from ._warn import warn_caller
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -25,6 +31,8 @@ if TYPE_CHECKING:
 Payload = TypeVar("Payload")
 Result = TypeVar("Result")
 
+# Differs from None, which is a payload.
+_OMITTED: Any = object()
 
 # A type checker takes a handler's only parameter for the payload, even if it is the Job.
 _WithoutPayload: TypeAlias = "JobDefinition[None, Result] | JobDefinition[Job, Result]"
@@ -56,6 +64,8 @@ class JobDefinition(Generic[Payload, Result]):
         self.queue, self.type = queue, job_type
         self._function, self._defaults, self._schema = function, defaults, schema
         self._payload = signature.payload_parameter(function)
+        self._has_default = self._payload is not None and self._payload.default is not self._payload.empty
+        self._default: Any = self._payload.default if self._payload and self._has_default else None
         self._takes_job = signature.takes_job(function, ["payload"] if self._payload else [])
         # A class that is defined further down in the module can only be resolved later.
         with suppress(TypeError):
@@ -68,15 +78,19 @@ class JobDefinition(Generic[Payload, Result]):
     def __call__(self, payload: Payload, job: Job | None = None, /) -> Result: ...
     @overload
     def __call__(self: _WithoutPayload[Result], /) -> Result: ...
-    def __call__(self, payload: Any = None, job: Job | None = None, /) -> Result:
+    def __call__(self, payload: Any = _OMITTED, job: Job | None = None, /) -> Result:
         """Calls the handler directly. In a unit test, you can omit `job`."""
+        is_omitted = payload is _OMITTED
+        if is_omitted:
+            payload = self._default
+            self._warn_if_payload_is_required()
         leading = [payload] if self._payload else []
         if not self._takes_job:
             return self._function(*leading)
         if job is None and not self._payload:
             job = payload
         if job is None:
-            data = codec.encode(payload, self._payload_type)
+            data = self._encode_default()[0] if is_omitted else codec.encode(payload, self._payload_type)
             job = Job.for_test(data, queue=self.queue, event_type=self.type)
         return self._function(*leading, job)
 
@@ -86,8 +100,12 @@ class JobDefinition(Generic[Payload, Result]):
     def enqueue(
         self: _WithoutPayload[Result], conn: object, **options: Unpack[DefinitionOptions]
     ) -> str | None: ...
-    def enqueue(self, conn: object, payload: Any = None, **options: Unpack[DefinitionOptions]) -> str | None:
+    def enqueue(
+        self, conn: object, payload: Any = _OMITTED, **options: Unpack[DefinitionOptions]
+    ) -> str | None:
         """Inserts the job in the transaction of `conn`, without committing.
+
+        Without `payload`, the handler gets the default of its parameter.
 
         The options are `run_at`, `delay`, `key`, `unique_key`, `idempotency_key`, `priority`, `max_retries`
         and `headers`.
@@ -107,7 +125,7 @@ class JobDefinition(Generic[Payload, Result]):
         self: _WithoutPayload[Result], conn: object, **options: Unpack[DefinitionOptions]
     ) -> str | None: ...
     async def enqueue_async(
-        self, conn: object, payload: Any = None, **options: Unpack[DefinitionOptions]
+        self, conn: object, payload: Any = _OMITTED, **options: Unpack[DefinitionOptions]
     ) -> str | None:
         """Like `enqueue`, for an async connection or session."""
         job_id, statement = self._insert(payload, options)
@@ -135,9 +153,37 @@ class JobDefinition(Generic[Payload, Result]):
         return job_ids
 
     def _handle(self, job: Job) -> Result:
+        if not self._payload:
+            return self(_OMITTED, job)
+        record = unset_header.parse(job._unset_header, self.type)
+        if record.get("omitted") and job.payload is None and self._has_default:
+            return self(_OMITTED, job)
         # Another deployment may be able to decode the payload, so a failure is not permanent.
-        payload: Any = codec.decode(job.payload, self._payload_type) if self._payload else None
-        return self(payload, job)
+        return self(decode_with_unset(job.payload, self._payload_type, record), job)
+
+    def _warn_if_payload_is_required(self) -> None:
+        if self._payload is None or self._has_default:
+            return
+        if signature.resolve_if_possible(self._function, self._payload) is not NoneType:
+            warn_caller(
+                f"{self.type}: the payload is missing, so None is used; "
+                f"pass a payload, or give the parameter {self._payload.name} a default"
+            )
+
+    def _encode(self, payload: object, field: str = "payload") -> tuple[Any, unset_header.Record]:
+        data = codec.encode(payload, self._payload_type, field)
+        return data, record_unset(payload, data, self._payload_type, field)
+
+    def _encode_default(self) -> tuple[Any, unset_header.Record]:
+        """Stores the default like any payload, unless it would arrive as something else."""
+        if not self._has_default:
+            return self._encode(None)
+        with suppress(TypeError, ValueError):
+            data, record = self._encode(self._default)
+            decoded = codec.decode(data, self._payload_type)
+            if type(decoded) is type(self._default) and is_same(self._default, decoded):
+                return data, record
+        return None, {"omitted": True}
 
     def _insert_many(self, payloads: Iterable[Payload], options: BatchOptions) -> tuple[list[str], Statement]:
         validate.known_options(options, BatchOptions.__annotations__)
@@ -152,7 +198,12 @@ class JobDefinition(Generic[Payload, Result]):
         validate.known_options(options, DefinitionOptions.__annotations__)
         merged: dict[str, Any] = {**self._defaults, **options, "schema": self._schema()}
         key, unique_key = merged.pop("key", None), merged.pop("unique_key", None)
-        data = codec.encode(payload, self._payload_type, field)
+        if payload is _OMITTED:
+            data, record = self._encode_default()
+            self._warn_if_payload_is_required()
+        else:
+            data, record = self._encode(payload, field)
+        merged["headers"] = unset_header.add(merged.get("headers"), record, self.type, field)
         if key is None:
             return insert_job(self.queue, self.type, data, unique_key=unique_key, **merged)
         if unique_key is not None:

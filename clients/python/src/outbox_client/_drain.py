@@ -8,7 +8,7 @@ from ._drivers import execute, execute_async
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE
 from ._handler import Handler
 from ._job import Job, Permanent, Snooze
-from ._job_info import SNOOZED, JobInfo, job_info, select_job, select_jobs
+from ._job_info import SNOOZED, JobInfo, job_info, select_job, select_jobs, stored_headers
 from ._outcome import ACKED_IN_SQL, MAX_TEXT_BYTES, failure
 from ._session import Session
 from ._statement import SQLITE_NOW, Parameters, Statement, qualified
@@ -38,23 +38,24 @@ class Drain:
         select = select_unfinished(self._schema, self._app._select_queues(queue), delayed=delayed)
         states: dict[str, JobInfo] = {}
         for _ in range(_MAX_GENERATIONS):
-            jobs = [job for job in map(job_info, await self._db.query(select)) if job.id not in states]
+            jobs = [(job_info(row), stored_headers(row)) for row in await self._db.query(select)]
+            jobs = [(job, headers) for job, headers in jobs if job.id not in states]
             if not jobs:
                 return list(states.values())
-            for job in jobs:
+            for job, headers in jobs:
                 if job.key and job.key[0] == UNIQUE_JOB_TYPE:
                     # An earlier job of this round may have absorbed it.
                     if (await self._read(job)).finished_at:
                         continue
                     await self._db.execute(_merge_duplicates(job.id, self._schema))
-                states[job.id] = await self._run_one(job)
+                states[job.id] = await self._run_one(job, headers)
         raise RuntimeError(
             f"cannot drain the jobs: after {_MAX_GENERATIONS} rounds, they still enqueue further jobs; "
             "end the chain, or give the next job a delay and drain without delayed=True"
         )
 
-    async def _run_one(self, info: JobInfo) -> JobInfo:
-        job = self._job(info)
+    async def _run_one(self, info: JobInfo, headers: dict[str, str]) -> JobInfo:
+        job = self._job(info, headers)
         try:
             handler = self._handler(job)
             result = await self._run_job(handler, job)
@@ -75,7 +76,7 @@ class Drain:
             await self._update(job, "status = 'PUBLISHED', receipt = ?", [receipt])
         return await self._read(info)
 
-    def _job(self, info: JobInfo) -> "_DrainedJob":
+    def _job(self, info: JobInfo, headers: dict[str, str]) -> "_DrainedJob":
         limit = self._app._policies.get(info.queue, {}).get("max_retries", _MAX_RETRIES)
         max_retries = validate.integer("max_retries", limit, 0, 2**32)
         key_type, key_id = info.key or (KEYLESS_JOB_TYPE, info.id)
@@ -86,7 +87,7 @@ class Drain:
             event_type=info.event_type or "",
             aggregate_type=key_type,
             aggregate_id=key_id,
-            headers=info.headers,
+            headers=headers,
             attempt=info.attempts + 1,
             max_attempts=1 + (max_retries if info.max_retries is None else info.max_retries),
             created_at=info.created_at,

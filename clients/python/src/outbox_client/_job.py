@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
+from . import _unset_header as unset_header
 from . import _validate as validate
 from ._drivers import execute, execute_async
 from ._statement import Statement, qualified
@@ -58,7 +59,8 @@ class Job:
         self.event_type: str = fields["event_type"]
         self.aggregate_type: str = fields["aggregate_type"]
         self.aggregate_id: str = fields["aggregate_id"]
-        self.headers: dict[str, str] = fields["headers"]
+        self.headers: dict[str, str] = unset_header.application_headers(fields["headers"])
+        self._unset_header: str | None = fields["headers"].get(unset_header.NAME)
         self.attempt: int = fields["attempt"]
         self.max_attempts: int = fields["max_attempts"]
         self.lost_count: int = fields["lost_count"]

@@ -10,6 +10,7 @@ from ._driver_adapters import Row
 from ._drivers import query, query_async
 from ._event import KEYLESS_JOB_TYPE
 from ._statement import Parameters, Statement, qualified
+from ._unset_header import application_headers
 
 State = Literal["waiting", "running", "retrying", "completed", "failed", "cancelled"]
 
@@ -87,7 +88,7 @@ def select_jobs(schema: str | None, postgresql: str, sqlite: str, parameters: Pa
 
 
 def job_info(row: Row) -> JobInfo:
-    job_id, queue, event_type, key_type, key_id, headers = row[:6]
+    job_id, queue, event_type, key_type, key_id = row[:5]
     status, is_dead_letter, retry_count, max_retries, priority, last_error, receipt = row[6:13]
     payload, payload_bytes, available_at, created_at, settled_at = row[13:]
     error = None if last_error in (SNOOZED, _CLAIMED) else last_error
@@ -112,9 +113,15 @@ def job_info(row: Row) -> JobInfo:
         created_at=_time(created_at),
         finished_at=None if settled_at is None else _time(settled_at),
         payload=_payload(payload) if payload_bytes is None else bytes(payload_bytes),
-        headers=json.loads(headers or "{}") or {},
+        headers=application_headers(stored_headers(row)),
         result=_json_or(receipt, receipt) if state == "completed" and receipt is not None else None,
     )
+
+
+def stored_headers(row: Row) -> dict[str, str]:
+    # A plain INSERT can store any JSON value.
+    headers = json.loads(row[5] or "{}")
+    return headers if isinstance(headers, dict) else {}
 
 
 def _time(milliseconds: int) -> datetime:

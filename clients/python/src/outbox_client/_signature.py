@@ -14,7 +14,7 @@ from ._warn import warn_caller
 def payload_parameter(function: Callable[..., object]) -> inspect.Parameter | None:
     """Returns the first parameter, unless it receives the job or cannot be passed by position."""
     first = next(iter(_positional(function)), None)
-    return None if first is None or _resolve_if_possible(function, first) is Job else first
+    return None if first is None or resolve_if_possible(function, first) is Job else first
 
 
 def takes_job(function: Callable[..., object], leading: list[str]) -> bool:
@@ -46,7 +46,7 @@ def resolve(function: Callable[..., object], parameter: inspect.Parameter) -> An
     return typing.get_type_hints(holder, getattr(inspect.unwrap(function), "__globals__", {}))["value"]
 
 
-def _resolve_if_possible(function: Callable[..., object], parameter: inspect.Parameter) -> Any:
+def resolve_if_possible(function: Callable[..., object], parameter: inspect.Parameter) -> Any:
     try:
         return resolve(function, parameter)
     except Exception:
@@ -54,7 +54,7 @@ def _resolve_if_possible(function: Callable[..., object], parameter: inspect.Par
 
 
 def _is_job(function: Callable[..., object], parameter: inspect.Parameter) -> bool:
-    if (annotation := _resolve_if_possible(function, parameter)) is None:
+    if (annotation := resolve_if_possible(function, parameter)) is None:
         return bool(re.search(r"\bJob\b", str(parameter.annotation)))
     is_union = type(None) in typing.get_args(annotation)
     return Job in (typing.get_args(annotation) if is_union else [annotation])

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from uuid import UUID
 
 DAY = 24 * 60 * 60
+MAX_HEADER_VALUE_BYTES = 4096
 
 _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
@@ -84,7 +85,10 @@ def headers(value: object) -> dict[str, str]:
     if not isinstance(value, Mapping):
         raise TypeError(f"headers: must be a mapping, not {type(value).__name__}")
     limit("headers", len(value), 64, "headers")
-    return {_header_name(name): text("header value", item, 4096, empty=True) for name, item in value.items()}
+    return {
+        _header_name(name): text("header value", item, MAX_HEADER_VALUE_BYTES, empty=True)
+        for name, item in value.items()
+    }
 
 
 def _header_name(value: object) -> str:

@@ -12,5 +12,5 @@ def warn_caller(message: str) -> None:
     warnings.warn(message, RuntimeWarning, stacklevel=level)
 
 
-def warn_changed(path: str, cause: str) -> None:
-    warn_caller(f"{path}: the handler will receive another value, because {cause}; enqueue a plainer class")
+def warn_changed(path: str, cause: str, fix: str = "enqueue a plainer class") -> None:
+    warn_caller(f"{path}: the handler will receive another value, because {cause}; {fix}")

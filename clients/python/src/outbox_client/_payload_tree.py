@@ -1,0 +1,78 @@
+"""Walks a payload's Python objects together with their JSON values."""
+
+import dataclasses
+from collections.abc import Iterator, Mapping, Sequence, Set
+from itertools import repeat
+from typing import Any
+
+# The JSON keys and indexes that lead to a value.
+Location = tuple[str | int, ...]
+
+
+def is_model(kind: type) -> bool:
+    return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate_json")
+
+
+def without_root(value: Any) -> Any:
+    """A RootModel adds no level to the JSON."""
+    while is_model(type(value)) and value.__pydantic_root_model__:
+        value = value.root
+    return value
+
+
+def field_names(value: Any) -> dict[str, str]:
+    """Maps the JSON keys of a model or dataclass to its attributes. Other values have none."""
+    if is_model(type(value)):
+        fields = type(value).model_fields.items()
+        return {field.serialization_alias or name: name for name, field in fields if not field.exclude}
+    if dataclasses.is_dataclass(value):
+        return {field.name: field.name for field in dataclasses.fields(value) if field.init}
+    return {}
+
+
+def children(value: Any, data: Any = None) -> Iterator[tuple[Any, Any]]:
+    """Yields each child's key or index in `data`, and the child.
+
+    The key is `None` if it is unknown, as in a set or after a custom serialiser.
+    """
+    if value is None or isinstance(value, str | bytes | int | float):
+        return
+    keys = data if isinstance(data, dict) else {}
+    if names := field_names(value):
+        yield from ((key if key in keys else None, getattr(value, name, None)) for key, name in names.items())
+    elif isinstance(value, Mapping):
+        # A TypedDict changes the order of its keys, and other dicts can change their type.
+        if all(type(key) is str and key in keys for key in value):
+            yield from value.items()
+        else:
+            yield from zip(keys if len(keys) == len(value) else repeat(None), value.values(), strict=False)
+    elif isinstance(value, Sequence) and isinstance(data, list) and len(data) == len(value):
+        yield from enumerate(value)
+    elif isinstance(value, Sequence | Set):
+        yield from zip(repeat(None), value)
+
+
+def descendants(value: Any) -> Iterator[Any]:
+    """Yields the value and everything in it."""
+    yield value
+    for _, child in children(value):
+        yield from descendants(child)
+
+
+def has_model(value: object) -> bool:
+    return any(is_model(type(each)) for each in descendants(value))
+
+
+def models(value: Any, data: Any, location: Location = ()) -> dict[Location, Any]:
+    value = without_root(value)
+    found = {location: value} if is_model(type(value)) else {}
+    for key, child in children(value, data):
+        if key is not None and isinstance(data[key], dict | list):
+            found |= models(child, data[key], (*location, key))
+    return found
+
+
+def at(data: Any, location: Location) -> Any:
+    for key in location:
+        data = data[key]
+    return data

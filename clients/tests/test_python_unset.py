@@ -1,0 +1,273 @@
+"""What a handler receives for an omitted payload, and for the unset fields of a Pydantic model."""
+
+import asyncio
+import json
+import random
+import warnings
+from contextlib import closing
+from datetime import time, timedelta
+from typing import Annotated, Any, Literal
+from zoneinfo import ZoneInfo
+
+import psycopg
+import pydantic
+import pytest
+from pydantic import BaseModel, Field, create_model
+
+from outbox_client import Job, Outbox, enqueue_job, testing
+from payload_generator import SEEDS, Generator, describe
+
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
+
+HEADER = "x-outbox-unset"
+
+
+class Deployment:
+    def __init__(self, annotation, schema=None):
+        self._app, self._received = Outbox(schema=schema), []
+
+        @self._app.job(queue="mail")
+        def handle(payload: annotation, job):
+            assert HEADER not in job.headers
+            self._received.append(payload)
+
+        self.job = handle
+
+    def receive(self, conn):
+        self._received = []
+        testing.drain(self._app, conn)
+        return self._received
+
+
+@pytest.fixture
+def conn(sqlite):
+    with closing(sqlite.connect()) as connection:
+        yield connection
+
+
+def charge_class(currency):
+    visibility = (Literal["public", "private"], "public")
+    return create_model("Charge", cents=(int, ...), currency=(str, currency), visibility=visibility)
+
+
+Charge, LaterCharge = charge_class("USD"), charge_class("EUR")
+
+
+def test_random_payloads_keep_their_values_and_set_fields_or_enqueue_reports_it(conn):
+    delivered = 0
+    for seed in SEEDS:
+        annotation, draw = Generator(seed, "first").payload()
+        producer, later = Deployment(annotation), Deployment(Generator(seed, "second").payload()[0])
+        rng = random.Random(seed)
+        print(f"OUTBOX_TEST_SEED={seed} OUTBOX_TEST_CASES=1")
+        for worker in [producer, later, later, later]:
+            value = draw(rng)
+            expected = describe(value)
+            with warnings.catch_warnings(record=True) as caught:
+                warnings.simplefilter("always")
+                try:
+                    producer.job.enqueue(conn, value)
+                except TypeError as error:
+                    if "the handler would receive this" not in str(error):
+                        raise
+                    continue
+            if not caught:
+                assert [describe(each) for each in worker.receive(conn)] == [expected]
+                assert describe(value) == expected
+                delivered += 1
+            conn.rollback()
+    # A client that warns about everything must not pass.
+    assert delivered >= 3 * len(SEEDS) - 10
+
+
+def test_every_way_to_enqueue_keeps_the_unset_fields(outbox):
+    job = Deployment(Charge, outbox.schema).job
+    values = [Charge(cents=1), Charge(cents=2, visibility="public"), Charge(cents=3), Charge(cents=4)]
+
+    async def enqueue_async():
+        async with await psycopg.AsyncConnection.connect(outbox.url) as conn:
+            await job.enqueue_async(conn, values[0])
+            await job.enqueue_many_async(conn, values[1:])
+
+    if outbox.is_postgres:
+        asyncio.run(enqueue_async())
+    with closing(outbox.connect()) as conn:
+        job.enqueue_many(conn, values[:2])
+        job.enqueue(conn, values[2], key=("Order", 1))
+        job.enqueue(conn, values[3], unique_key=1)
+        job.enqueue(conn, Charge(cents=5, currency="GBP"), unique_key=1, headers={"a": "b"})
+        assert testing.enqueued(conn, schema=outbox.schema)[-1].headers == {"a": "b"}
+        received = Deployment(LaterCharge, outbox.schema).receive(conn)
+    assert describe(received) == describe(values * (1 + outbox.is_postgres))
+
+
+def test_a_field_can_lose_its_default_or_be_removed_while_a_job_waits(conn):
+    class Without(BaseModel, extra="forbid"):
+        cents: int
+        visibility: str
+
+    for later, currency in [(charge_class(...), "USD"), (Without, None)]:
+        Deployment(Charge).job.enqueue(conn, Charge(cents=1))
+        [received] = Deployment(later).receive(conn)
+        assert (getattr(received, "currency", None), received.model_fields_set) == (currency, {"cents"})
+
+
+def test_validators_use_the_producers_default_and_can_replace_or_reject_it(conn):
+    class Labelled(LaterCharge):
+        label: str = ""
+
+        @pydantic.model_validator(mode="after")
+        def derive(self):
+            self.label = f"{self.cents} {self.currency}"
+            if self.cents == 0:
+                self.currency = "none"
+            return self
+
+    class OnlyEuros(LaterCharge):
+        currency: Literal["EUR"] = "EUR"
+
+    Deployment(Charge).job.enqueue_many(conn, [Charge(cents=1), Charge(cents=0)])
+    assert [each.model_dump(exclude_unset=True) for each in Deployment(Labelled).receive(conn)] == [
+        {"cents": 1, "label": "1 USD"},
+        {"cents": 0, "label": "0 USD", "currency": "none"},
+    ]
+    Deployment(Charge).job.enqueue(conn, Charge(cents=1))
+    with pytest.raises(ValueError, match=r"payload\.currency: Input should be 'EUR'"):
+        Deployment(OnlyEuros).receive(conn)
+
+
+def test_an_unchanged_default_is_not_validated(conn):
+    class Contact(BaseModel):
+        email: str = None
+        phone: str = Field("", min_length=5)
+
+    Deployment(Contact).job.enqueue(conn, Contact())
+    assert describe(Deployment(Contact).receive(conn)) == describe([Contact()])
+
+
+def test_a_job_does_not_change_a_default_that_instances_share(conn):
+    class Address(BaseModel, frozen=True):
+        city: str = "Oslo"
+
+    first, later = (create_model("Order", to=(Address, to)) for to in [Address(city="Oslo"), Address()])
+    Deployment(first).job.enqueue(conn, first())
+    assert describe(Deployment(later).receive(conn)) == describe([first()])
+    assert later().to.model_fields_set == set()
+
+
+def test_a_union_keeps_a_member_that_only_an_unset_field_identifies(conn):
+    class Short(BaseModel, extra="forbid"):
+        cents: int
+        visibility: str
+
+    for other in [Short, create_model("Required", currency=(str, ...))]:
+        Deployment(other | Charge).job.enqueue(conn, Charge(cents=1))
+        assert describe(Deployment(other | LaterCharge).receive(conn)) == describe([Charge(cents=1)])
+
+
+def test_an_edit_of_the_payload_takes_precedence(conn):
+    for edit in [{"cents": 2}, {"currency": "GBP"}, {"visibility": "private"}]:
+        Deployment(list[Charge]).job.enqueue(conn, [Charge(cents=0), Charge(cents=1)])
+        [job] = testing.enqueued(conn)
+        conn.execute("UPDATE outbox_tasks SET payload = ?", [json.dumps([job.payload[1] | edit])])
+        [received] = Deployment(list[LaterCharge]).receive(conn)
+        assert describe(received) == describe([Charge(**{"cents": 1} | edit)])
+
+
+def test_the_header_of_another_job_type_is_ignored_and_an_invalid_one_fails_the_attempt(conn):
+    def receive(header):
+        enqueue_job(conn, "mail", "handle", {"cents": 1}, headers={HEADER: header})
+        return Deployment(Charge).receive(conn)[0].currency
+
+    # Stored jobs have this format.
+    record = {"type": "handle", "root": {"defaults": {"currency": "GBP"}}, "checksums": {}}
+    assert receive(json.dumps(record)) == "GBP"
+    assert receive(json.dumps(record | {"type": "other"})) == "USD"
+    for header in ["", "{", "{}", "AAAA", json.dumps(record | {"root": 1})]:
+        with pytest.raises(ValueError, match=f"the header {HEADER} is invalid"):
+            receive(header)
+
+
+def test_a_long_list_fits_in_the_header_and_an_excess_is_only_a_warning(conn):
+    values = random.Random(1).choices([Charge(cents=1), Charge(cents=1, currency="GBP")], k=1000)
+    Deployment(list[Charge]).job.enqueue(conn, values)
+    assert describe(Deployment(list[LaterCharge]).receive(conn)) == describe([values])
+    large = charge_class(random.Random(1).randbytes(5000).hex())
+    for kind, headers in [(large, {}), (Charge, {f"h{number}": "" for number in range(64)})]:
+        with pytest.warns(RuntimeWarning, match=f"{HEADER} does not fit"):
+            Deployment(kind).job.enqueue(conn, kind(cents=1), headers=headers)
+        assert Deployment(kind).receive(conn) == [kind(cents=1)]
+
+
+def test_the_header_has_no_secrets_excluded_fields_or_payload_data(conn):
+    revealed = Annotated[pydantic.SecretStr, pydantic.PlainSerializer(lambda value: value.get_secret_value())]
+
+    class Login(BaseModel):
+        password: revealed = pydantic.SecretStr("s3cret")
+        key: str = Field("s3cret", exclude=True)
+        token: str = Field(default_factory=lambda: "s3cret")
+
+    deployment = Deployment(dict[str, Login])
+    with pytest.warns(RuntimeWarning, match=r"\.password: the handler will receive the worker's") as caught:
+        deployment.job.enqueue(conn, {"s3cret": Login()})
+    [(headers,)] = conn.execute("SELECT headers FROM outbox_tasks")
+    assert ("token" in headers, "s3cret" in headers, len(caught)) == (True, False, 1)
+    assert deployment.receive(conn) == [{"s3cret": Login()}]
+
+
+def test_enqueue_warns_about_what_it_cannot_keep(conn):
+    class Alarm(BaseModel, frozen=True):
+        at: time | None = None
+        note: str = Field("", exclude=True)
+
+    class Session(BaseModel):
+        _user: int = 0
+
+    session, nine = Session(), time(9, tzinfo=ZoneInfo("Europe/Berlin"))
+    Deployment(Session).job.enqueue(conn, session)
+    session._user = 7
+    pair, opaque = (create_model("Odd", value=(Any, default)) for default in [(1, 2), len])
+    for annotation, value, message in [
+        (time, nine, "payload: .* only a fixed UTC offset"),
+        (Alarm, Alarm(at=nine), "payload.at: the handler will receive another value"),
+        (dict[int | str, int], {1: 1}, "payload key: .* JSON keys are strings"),
+        (Session, session, "payload._user: .* private attributes"),
+        (set[Alarm], {Alarm()}, "payload: the unset fields of Alarm"),
+        (Alarm, Alarm(note=""), "payload.note: will arrive unset"),
+        (pair, pair(), "payload.value: .* the worker's default"),
+        (opaque, opaque(), "payload.value: .* the worker's default"),
+    ]:
+        with pytest.warns(RuntimeWarning, match=message) as caught:
+            assert Deployment(annotation).job.enqueue(conn, value)
+        assert [each.filename for each in caught] == [__file__]
+
+
+def test_an_omitted_payload_is_the_handlers_default_and_none_stays_none(conn):
+    app, received = Outbox(), []
+    cases = [(Any, True), (int | None, 100), (Charge | None, Charge(cents=1))]
+    # JSON would change or reject these defaults.
+    cases += [(Any, ("a",)), (Any, timedelta(1)), (Any, object()), (int | None, "all")]
+    for number, (annotation, default) in enumerate(cases):
+
+        @app.job(queue="mail", type=str(number))
+        def handle(value: annotation = default, job: Job | None = None):
+            received.append(value)
+
+        received.clear()
+        handle()
+        handle(None)
+        handle.enqueue(conn)
+        handle.enqueue(conn, None)
+        testing.drain(app, conn)
+        assert describe(received) == describe([default, None] * 2)
+
+
+def test_an_omitted_payload_without_a_default_is_none_with_a_warning(conn):
+    deployment = Deployment(Any)
+    for call in [deployment.job, lambda: deployment.job.enqueue(conn)]:
+        with pytest.warns(RuntimeWarning, match="handle: the payload is missing"):
+            call()
+    Deployment(None).job.enqueue(conn)
+    assert deployment.receive(conn) == [None, None]
+    with pytest.raises(TypeError, match="payload: expected int, got None"):
+        Deployment(int).job.enqueue(conn)

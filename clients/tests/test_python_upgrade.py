@@ -1,0 +1,74 @@
+"""Producers and workers of different releases share a database."""
+
+import json
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+PROGRAM = """
+import importlib, os, sys
+from typing import Literal
+from pydantic import BaseModel, Field
+import outbox_client
+
+action, currency, url = sys.argv[1:]
+assert outbox_client.__file__.startswith(os.environ.get("PYTHONPATH", ""))
+app = outbox_client.Outbox(database=url, engine=os.environ["OUTBOX_BIN"])
+
+class Charge(BaseModel):
+    cents: int
+    currency: str = currency
+    kind: Literal["card"] = "card"
+    tags: list[str] = Field(default_factory=lambda: ["new"])
+
+@app.job(queue="mail")
+def charge(charges: list[Charge]):
+    return [charges[0].currency, sorted(charges[0].model_fields_set)]
+
+@app.job(queue="mail")
+def purge(dry_run=True):
+    return [dry_run]
+
+if action == "work":
+    app.run(once=True)
+else:
+    driver = importlib.import_module("sqlite3" if url.startswith("sqlite") else "psycopg")
+    with driver.connect(url.removeprefix("sqlite://")) as conn:
+        charge.enqueue(conn, [Charge(cents=500)])
+        purge.enqueue(conn, None)
+        if action == "enqueue-with-omitted":
+            purge.enqueue(conn)
+"""
+
+
+@pytest.mark.parametrize("engine", ["sqlite", "postgres"])
+def test_jobs_run_across_releases_and_after_a_replay(engine, create_outbox, start):
+    outbox = create_outbox(engine, schema=None)
+
+    def run(release, action, currency):
+        archive = Path(__file__).with_name("released") / f"python-{release}.zip"
+        environment = os.environ | ({} if release == "current" else {"PYTHONPATH": str(archive)})
+        command = [sys.executable, "-c", PROGRAM, action, currency, outbox.url]
+        assert start(command, cwd=outbox.directory, env=environment).wait() == 0
+
+    def results(job_type):
+        rows = outbox.query("SELECT receipt FROM outbox_tasks WHERE event_type = ? ORDER BY seq", job_type)
+        return [json.loads(receipt) for (receipt,) in rows]
+
+    run("5e9f2d13", "enqueue", "USD")
+    run("d180041f", "enqueue", "USD")
+    run("current", "enqueue-with-omitted", "USD")
+    payloads = outbox.payloads("mail")
+    assert payloads[2:4] == payloads[4:6]
+    whole, partial = ["USD", ["cents", "currency", "kind", "tags"]], ["EUR", ["cents", "kind", "tags"]]
+    purges = [[None], [None], [None], [True]]
+
+    run("d180041f", "work", "EUR")
+    assert (results("charge"), results("purge")) == ([whole, partial, partial], purges)
+
+    outbox.run("replay", "--queue", "mail", "--since", "1d", "--new-ids", "--yes")
+    outbox.run("replay", "--queue", "mail", "--since", "1d", "--yes")
+    run("current", "work", "EUR")
+    assert (results("charge"), results("purge")) == ([whole, partial, ["USD", ["cents"]]] * 2, purges * 2)
