@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use uuid::Uuid;
 
+use crate::event::Identity;
 use crate::{EnqueueError, Enqueued, NewEvent};
 
 /// Maximum number of events per statement. On SQLite, a statement can have 32,766 parameters, and each event
@@ -41,11 +42,16 @@ impl Table {
     }
 }
 
-/// Validates the event. With the `opentelemetry` feature, first adds the `traceparent` header.
-pub(crate) fn prepare(event: NewEvent) -> Result<NewEvent, EnqueueError> {
+/// Validates an event that is about to be inserted. With the `opentelemetry` feature, first adds the `traceparent` header.
+pub(crate) fn prepare(mut event: NewEvent) -> Result<NewEvent, EnqueueError> {
     #[cfg(feature = "opentelemetry")]
-    let event = event.traced();
+    {
+        event = event.traced();
+    }
     event.validate()?;
+    if let Identity::Generated(id) = &mut event.identity {
+        id.record_enqueue();
+    }
     Ok(event)
 }
 
@@ -54,32 +60,49 @@ pub(crate) fn prepare_all(events: impl IntoIterator<Item = NewEvent>) -> Result<
     events.into_iter().map(prepare).collect()
 }
 
-/// Returns the outcome of a single-event insert, given the number of rows inserted.
-pub(crate) fn outcome(event: &NewEvent, inserted: u64) -> Enqueued {
-    let id = event.event_id();
-    if inserted == 1 { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
+/// Fails if a row with the event's id could be a different event, which makes "duplicate" a wrong result.
+pub(crate) fn reject_ambiguous_id(event: &NewEvent) -> Result<(), EnqueueError> {
+    match event.generated_id() {
+        Some(id) if id.is_ambiguous() => Err(EnqueueError::AmbiguousId { id: id.value }),
+        _ => Ok(()),
+    }
 }
 
-/// Returns `true` if any event could be a duplicate, in which case the inserted ids must be read back.
-pub(crate) fn may_have_duplicates(events: &[NewEvent]) -> bool {
-    events.iter().any(NewEvent::may_be_duplicate)
+pub(crate) fn outcome(event: &NewEvent, is_inserted: bool) -> Result<Enqueued, EnqueueError> {
+    if is_inserted {
+        return Ok(Enqueued::Inserted(event.row_id()));
+    }
+    reject_ambiguous_id(event)?;
+    Ok(Enqueued::Duplicate(event.row_id()))
 }
 
-/// Reports every event as inserted. Call this only if none of the events can be a duplicate.
-pub(crate) fn all_inserted(events: &[NewEvent]) -> impl Iterator<Item = Enqueued> {
-    events.iter().map(|event| Enqueued::Inserted(event.event_id()))
+/// Returns `true` if the caller chose any event's id or key, in which case the inserted ids must be read back.
+pub(crate) fn has_chosen_ids(events: &[NewEvent]) -> bool {
+    events.iter().any(|event| event.generated_id().is_none())
+}
+
+/// Returns each event's outcome, given the number of inserted rows.
+pub(crate) fn outcomes_by_count(events: &[NewEvent], inserted: u64) -> Result<Vec<Enqueued>, EnqueueError> {
+    let expected = events.len() as u64;
+    if inserted != 0 && inserted != expected {
+        return Err(EnqueueError::PartlyInserted { inserted, expected });
+    }
+    events.iter().map(|event| outcome(event, inserted != 0)).collect()
 }
 
 /// Returns each event's outcome, given the inserted ids. If several events share an id, all but the first are
 /// duplicates.
-pub(crate) fn outcomes(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> impl Iterator<Item = Enqueued> {
-    events.iter().map(move |event| {
-        let id = event.event_id();
-        if inserted.remove(&id) { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
-    })
+pub(crate) fn outcomes_by_id(
+    events: &[NewEvent],
+    mut inserted: HashSet<Uuid>,
+) -> Result<Vec<Enqueued>, EnqueueError> {
+    events.iter().map(|event| outcome(event, inserted.remove(&event.row_id()))).collect()
 }
 
 /// Splits the events into consecutive chunks, one per statement.
+///
+/// A generated id that was enqueued before gets its own statement, whose row count shows whether it is a duplicate.
+/// Reading back the ids instead would need the `SELECT` privilege.
 pub(crate) fn chunks(events: &[NewEvent]) -> impl Iterator<Item = &[NewEvent]> {
     let mut rest = events;
     std::iter::from_fn(move || {
@@ -90,6 +113,10 @@ pub(crate) fn chunks(events: &[NewEvent]) -> impl Iterator<Item = &[NewEvent]> {
 }
 
 fn chunk_length(events: &[NewEvent]) -> usize {
+    let is_repeat = |event: &NewEvent| event.generated_id().is_some_and(|id| id.is_repeat);
+    if events.first().is_some_and(is_repeat) {
+        return 1;
+    }
     let mut bytes = 0;
     events
         .iter()
@@ -97,7 +124,7 @@ fn chunk_length(events: &[NewEvent]) -> usize {
         .take_while(|event| {
             let has_room = bytes < CHUNK_BYTES_THRESHOLD;
             bytes += event.payload_bytes();
-            has_room
+            has_room && !is_repeat(event)
         })
         .count()
 }

@@ -2,8 +2,8 @@
 
 /// An error from building or inserting an event.
 ///
-/// Only `Database`, `TokioPostgres` and `Rusqlite` come from the database. The other variants are returned
-/// before any SQL is sent, so the transaction remains usable.
+/// `TooLarge`, `Invalid`, `Serialize` and `NotJson` are returned before any SQL is sent, so the transaction remains
+/// usable. After any other error, roll it back. Your own statements' errors convert into this type too.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnqueueError {
@@ -35,16 +35,39 @@ pub enum EnqueueError {
     NotJson(#[source] serde_json::Error),
     /// sqlx returned an error. If the outbox tables are missing, create them with `outbox migrate up`.
     #[cfg(any(feature = "postgres", feature = "_sqlite"))]
-    #[error("inserting into outbox_tasks failed: {0}")]
+    #[error("database operation failed: {0}")]
     Database(#[from] sqlx::Error),
     /// tokio-postgres returned an error.
     #[cfg(feature = "tokio-postgres")]
-    #[error("inserting into outbox_tasks failed: {}", message(.0))]
+    #[error("database operation failed: {}", message(.0))]
     TokioPostgres(#[from] tokio_postgres::Error),
     /// rusqlite returned an error.
     #[cfg(feature = "_rusqlite")]
-    #[error("inserting into outbox_tasks failed: {0}")]
+    #[error("database operation failed: {0}")]
     Rusqlite(#[from] rusqlite::Error),
+    /// An event was changed after it had been [cloned](crate::NewEvent#clones) and its id had been read, and both
+    /// versions were enqueued.
+    #[error(
+        "cannot enqueue two different events with the id {id}: an event was changed after clone() and event_id(); \
+         change a clone instead of the original, or set an id with id()"
+    )]
+    #[non_exhaustive]
+    AmbiguousId {
+        /// The id that both events have.
+        id: uuid::Uuid,
+    },
+    /// The database skipped some events of a batch, although none had an explicit id or an idempotency key.
+    #[error(
+        "only {inserted} of {expected} events were inserted, because the others conflict with rows in outbox_tasks; \
+         roll back, and enqueue the events one at a time to find the duplicates"
+    )]
+    #[non_exhaustive]
+    PartlyInserted {
+        /// The number of rows that the statement inserted.
+        inserted: u64,
+        /// The number of events in the statement.
+        expected: u64,
+    },
 }
 
 /// Returns the server's error message if there is one, because tokio-postgres only displays "db error".

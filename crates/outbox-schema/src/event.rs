@@ -8,11 +8,31 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::EnqueueError;
+use crate::generated_id::GeneratedId;
 
 /// A builder for an event to insert into the outbox.
 ///
 /// Limits are checked by [`validate`](Self::validate), which `enqueue` calls for you. The `Debug` output
-/// omits the payload and header values.
+/// omits the payload and header values. To read a field, for example in a test, call its `get_` method.
+///
+/// # Clones
+///
+/// An unchanged clone has the same id, so you can retry with it. A clone gets a new id when you first change
+/// anything but its trace headers, so you can also use an event as a template:
+///
+/// ```
+/// let template = outbox_schema::NewEvent::new("Order", "101").header("tenant", "acme");
+/// let paid = template.clone().event_type("OrderPaid");
+/// assert_ne!(paid.event_id(), template.event_id());
+/// assert_eq!(paid.clone().event_id(), paid.event_id());
+/// ```
+///
+/// An original that you change after cloning it gets a new id too, unless you have called
+/// [`event_id`](Self::event_id). It then keeps its id, and enqueueing both it and an earlier, unchanged clone fails
+/// with [`EnqueueError::AmbiguousId`].
+///
+/// An [`id`](Self::id) or [`idempotency_key`](Self::idempotency_key) that you set is never replaced, so set none
+/// on a template.
 #[derive(Clone)]
 pub struct NewEvent {
     pub(crate) identity: Identity,
@@ -32,7 +52,7 @@ pub struct NewEvent {
 
 #[derive(Clone)]
 pub(crate) enum Identity {
-    Random(Uuid),
+    Generated(GeneratedId),
     Explicit(Uuid),
     Key(String),
 }
@@ -55,7 +75,7 @@ impl NewEvent {
     #[must_use]
     pub fn new(aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
         Self {
-            identity: Identity::Random(Uuid::now_v7()),
+            identity: Identity::Generated(GeneratedId::new()),
             aggregate_type: aggregate_type.into(),
             aggregate_id: aggregate_id.into(),
             event_type: None,
@@ -82,7 +102,8 @@ impl NewEvent {
     /// Derives the event's id from the queue and `key`, replacing any explicit id.
     ///
     /// Enqueueing the same key again reports a duplicate for as long as the first event remains in the
-    /// outbox. See [`idempotent_id`] and the [crate documentation](crate).
+    /// outbox. Start the key with your service's name, because consumers also skip another service's event with the
+    /// same id. See [`idempotent_id`] and the [crate documentation](crate).
     #[must_use]
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.identity = Identity::Key(key.into());
@@ -91,47 +112,49 @@ impl NewEvent {
 
     /// Sets the event type, such as `OrderCreated`.
     #[must_use]
-    pub fn event_type(mut self, event_type: impl Into<String>) -> Self {
-        self.event_type = Some(event_type.into());
-        self.with_unique_aggregate()
+    pub fn event_type(self, event_type: impl Into<String>) -> Self {
+        self.set(|event| &mut event.event_type, Some(event_type.into())).with_unique_aggregate()
     }
 
     /// Sets the payload to `value`, serialised as JSON.
     ///
     /// # Errors
     /// Returns [`EnqueueError::Serialize`] if serialisation fails.
-    pub fn json(mut self, value: &(impl Serialize + ?Sized)) -> Result<Self, EnqueueError> {
-        self.payload = Payload::Json(serde_json::to_string(value).map_err(EnqueueError::Serialize)?);
-        Ok(self)
+    pub fn json(self, value: &(impl Serialize + ?Sized)) -> Result<Self, EnqueueError> {
+        let text = serde_json::to_string(value).map_err(EnqueueError::Serialize)?;
+        Ok(self.set(|event| &mut event.payload, Payload::Json(text)))
     }
 
     /// Sets the payload to JSON text, which is delivered byte for byte. [`validate`](Self::validate) checks
     /// its syntax.
     #[must_use]
-    pub fn json_text(mut self, text: impl Into<String>) -> Self {
-        self.payload = Payload::JsonText(text.into());
-        self
+    pub fn json_text(self, text: impl Into<String>) -> Self {
+        self.set(|event| &mut event.payload, Payload::JsonText(text.into()))
     }
 
     /// Sets a binary payload. Use [`content_type`](Self::content_type) to declare its format.
     #[must_use]
-    pub fn bytes(mut self, bytes: impl Into<Vec<u8>>) -> Self {
-        self.payload = Payload::Bytes(bytes.into());
-        self
+    pub fn bytes(self, bytes: impl Into<Vec<u8>>) -> Self {
+        self.set(|event| &mut event.payload, Payload::Bytes(bytes.into()))
     }
 
     /// Sets the payload's media type. The default is `application/json` for JSON and
     /// `application/octet-stream` for bytes.
     #[must_use]
-    pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
-        self.content_type = Some(content_type.into());
-        self
+    pub fn content_type(self, content_type: impl Into<String>) -> Self {
+        self.set(|event| &mut event.content_type, Some(content_type.into()))
     }
 
     /// Adds a header to deliver with the event, replacing any header with the same name.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
+        // A retry is the same event, even if it runs in another span.
+        let is_trace_header =
+            ["traceparent", "tracestate"].iter().any(|header| name.eq_ignore_ascii_case(header));
+        if !is_trace_header && self.get_header(&name) != Some(&value) {
+            self.record_change();
+        }
         match self.headers.iter_mut().find(|(existing, _)| *existing == name) {
             Some((_, existing)) => *existing = value,
             None => self.headers.push((name, value)),
@@ -150,17 +173,15 @@ impl NewEvent {
 
     /// Sets the topic, routing key, stream or subject, overriding the queue's destination template.
     #[must_use]
-    pub fn destination(mut self, destination: impl Into<String>) -> Self {
-        self.destination = Some(destination.into());
-        self
+    pub fn destination(self, destination: impl Into<String>) -> Self {
+        self.set(|event| &mut event.destination, Some(destination.into()))
     }
 
     /// Sets the queue name. The default is `default`. At least one relay must be configured to serve the
     /// queue.
     #[must_use]
-    pub fn queue(mut self, queue: impl Into<String>) -> Self {
-        self.queue = queue.into();
-        self
+    pub fn queue(self, queue: impl Into<String>) -> Self {
+        self.set(|event| &mut event.queue, queue.into())
     }
 
     /// Delays delivery until `delay` after the insert, measured by the database's clock.
@@ -171,42 +192,61 @@ impl NewEvent {
     ///
     /// The resolution is 1 µs on PostgreSQL and 1 ms (rounded up) on SQLite.
     #[must_use]
-    pub fn delay(mut self, delay: Duration) -> Self {
-        self.delay = (!delay.is_zero()).then_some(delay);
-        self
+    pub fn delay(self, delay: Duration) -> Self {
+        self.set(|event| &mut event.delay, (!delay.is_zero()).then_some(delay))
     }
 
     /// Sets how many retries are allowed before the event becomes a dead letter, overriding the queue's
     /// setting. With 0, the event gets a single attempt.
     #[must_use]
-    pub fn max_retries(mut self, max_retries: u32) -> Self {
-        self.max_retries = Some(max_retries);
-        self
+    pub fn max_retries(self, max_retries: u32) -> Self {
+        self.set(|event| &mut event.max_retries, Some(max_retries))
     }
 
     /// Sets the priority. Events with a priority above 0 are delivered first, highest first. Only queues with
     /// `ordering = "none"` use priorities.
     #[must_use]
-    pub fn priority(mut self, priority: i16) -> Self {
-        self.priority = priority;
-        self
+    pub fn priority(self, priority: i16) -> Self {
+        self.set(|event| &mut event.priority, priority)
     }
 
-    /// Returns the id that the event will be inserted with.
+    /// Returns the id that the event will be inserted with. On a [clone](Self#clones), call this after your changes.
     #[must_use]
     pub fn event_id(&self) -> Uuid {
+        if let Some(id) = self.generated_id() {
+            id.record_read();
+        }
+        self.row_id()
+    }
+
+    /// Returns the id without promising it to the caller.
+    pub(crate) fn row_id(&self) -> Uuid {
         match &self.identity {
-            Identity::Random(id) | Identity::Explicit(id) => *id,
+            Identity::Generated(id) => id.value,
+            Identity::Explicit(id) => *id,
             Identity::Key(key) => idempotent_id(&self.queue, key),
         }
     }
-}
 
-impl NewEvent {
-    pub(crate) fn key(&self) -> Option<&str> {
+    pub(crate) fn generated_id(&self) -> Option<&GeneratedId> {
         match &self.identity {
-            Identity::Key(key) => Some(key),
-            Identity::Random(_) | Identity::Explicit(_) => None,
+            Identity::Generated(id) => Some(id),
+            Identity::Explicit(_) | Identity::Key(_) => None,
+        }
+    }
+
+    /// Sets a field. Setters must use this, so that a changed clone gets its own id.
+    pub(crate) fn set<T: PartialEq>(mut self, field: fn(&mut Self) -> &mut T, value: T) -> Self {
+        if *field(&mut self) != value {
+            self.record_change();
+        }
+        *field(&mut self) = value;
+        self
+    }
+
+    fn record_change(&mut self) {
+        if let Identity::Generated(id) = &mut self.identity {
+            id.record_change();
         }
     }
 }
@@ -221,11 +261,17 @@ impl Payload {
     }
 }
 
+impl PartialEq for Payload {
+    fn eq(&self, other: &Self) -> bool {
+        (self.json(), self.bytes()) == (other.json(), other.bytes())
+    }
+}
+
 impl fmt::Debug for NewEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let header_names: Vec<&str> = self.headers.iter().map(|(name, _)| name.as_str()).collect();
         f.debug_struct("NewEvent")
-            .field("id", &self.event_id())
+            .field("id", &self.row_id())
             .field("queue", &self.queue)
             .field("aggregate_type", &self.aggregate_type)
             .field("aggregate_id", &self.aggregate_id)

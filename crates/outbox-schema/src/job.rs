@@ -69,10 +69,9 @@ impl NewEvent {
     ///
     /// In a queue with `ordering = "key"`, jobs with the same key run one at a time, in insertion order.
     #[must_use]
-    pub fn aggregate(mut self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
-        self.aggregate_type = aggregate_type.into();
-        self.aggregate_id = aggregate_id.into();
-        self
+    pub fn aggregate(self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
+        self.set(|event| &mut event.aggregate_type, aggregate_type.into())
+            .set(|event| &mut event.aggregate_id, aggregate_id.into())
     }
 
     /// Makes the job unique: when it starts, the waiting jobs with the same queue, type and `key` are merged into it.
@@ -81,9 +80,8 @@ impl NewEvent {
     /// collect a burst into one run. A unique job needs a type, and cannot have an ordering key, an idempotency key or
     /// a priority.
     #[must_use]
-    pub fn unique_key(mut self, key: impl Into<String>) -> Self {
-        self.unique_key = Some(key.into());
-        self.with_unique_aggregate()
+    pub fn unique_key(self, key: impl Into<String>) -> Self {
+        self.set(|event| &mut event.unique_key, Some(key.into())).with_unique_aggregate()
     }
 
     /// Derives a unique job's aggregate. An ordering key stays, so that validation can report the conflict.

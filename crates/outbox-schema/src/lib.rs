@@ -28,8 +28,9 @@
 //! # Idempotency keys
 //!
 //! [`NewEvent::idempotency_key`] derives the event's id from the queue and a key that you choose, such as
-//! `invoice:123:send-email`. Enqueueing the same key again returns [`Enqueued::Duplicate`] instead of an
-//! error.
+//! `billing:invoice:123:sent`. Enqueueing the same key again returns [`Enqueued::Duplicate`] instead of an
+//! error. Start the key with your service's name. If two services use the same key, their events have the same id, and
+//! a consumer of both skips the second.
 //!
 //! Duplicates are detected only as long as the first event remains in the outbox. The queue's `published` and
 //! `keep_for` settings control when that event is deleted. Reusing the key after the deletion delivers the
@@ -74,6 +75,8 @@ mod enqueue;
 mod enqueued;
 mod error;
 mod event;
+mod generated_id;
+mod getters;
 mod job;
 mod limits;
 #[cfg(feature = "postgres")]

@@ -48,7 +48,7 @@ impl NewEvent {
 }
 
 fn check(event: &NewEvent) -> Result<(), EnqueueError> {
-    if event.event_id().is_nil() {
+    if event.row_id().is_nil() {
         return Err(invalid("id", "must not be the nil UUID, which usually means that the id was never set"));
     }
     check_unique_key(event)?;
@@ -58,7 +58,7 @@ fn check(event: &NewEvent) -> Result<(), EnqueueError> {
     check_text("queue", Some(&event.queue), MAX_QUEUE_BYTES)?;
     check_text("destination", event.destination.as_deref(), MAX_DESTINATION_BYTES)?;
     check_text("content_type", event.content_type.as_deref(), MAX_CONTENT_TYPE_BYTES)?;
-    check_text("idempotency_key", event.key(), MAX_IDEMPOTENCY_KEY_BYTES)?;
+    check_text("idempotency_key", event.get_idempotency_key(), MAX_IDEMPOTENCY_KEY_BYTES)?;
     check_limit("headers", event.headers.len(), MAX_HEADERS, "headers")?;
     for (name, value) in &event.headers {
         check_header(name, value)?;
@@ -77,7 +77,7 @@ fn check_unique_key(event: &NewEvent) -> Result<(), EnqueueError> {
     let job_type = event.event_type.as_ref().ok_or_else(|| invalid("unique_key", "needs a job type"))?;
     let conflicts = [
         (event.aggregate_type != UNIQUE_JOB_TYPE, "an ordering key"),
-        (event.key().is_some(), "an idempotency key"),
+        (event.get_idempotency_key().is_some(), "an idempotency key"),
         (event.priority != 0, "a priority"),
     ];
     if let Some((_, other)) = conflicts.into_iter().find(|(is_set, _)| *is_set) {

@@ -5,14 +5,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::NewEvent;
-use crate::event::{Identity, Payload};
+use crate::event::Payload;
 
 impl NewEvent {
-    /// Returns `true` unless the id was generated randomly. Random ids are assumed never to collide.
-    pub(crate) fn may_be_duplicate(&self) -> bool {
-        !matches!(self.identity, Identity::Random(_))
-    }
-
     pub(crate) fn payload_bytes(&self) -> usize {
         self.payload.len()
     }

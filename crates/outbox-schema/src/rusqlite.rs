@@ -56,7 +56,7 @@ impl Outbox {
     pub fn enqueue(&self, connection: &Connection, event: NewEvent) -> Result<Enqueued, EnqueueError> {
         let event = batch::prepare(event)?;
         let inserted = insert(connection, &self.table, std::slice::from_ref(&event))?;
-        Ok(batch::outcome(&event, inserted))
+        batch::outcome(&event, inserted == 1)
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -71,12 +71,12 @@ impl Outbox {
         let events = batch::prepare_all(events)?;
         let mut enqueued = Vec::with_capacity(events.len());
         for chunk in batch::chunks(&events) {
-            if batch::may_have_duplicates(chunk) {
+            if batch::has_chosen_ids(chunk) {
                 let inserted = insert_returning(connection, &self.table, chunk)?;
-                enqueued.extend(batch::outcomes(chunk, inserted));
+                enqueued.extend(batch::outcomes_by_id(chunk, inserted)?);
             } else {
-                insert(connection, &self.table, chunk)?;
-                enqueued.extend(batch::all_inserted(chunk));
+                let inserted = insert(connection, &self.table, chunk)?;
+                enqueued.extend(batch::outcomes_by_count(chunk, inserted)?);
             }
         }
         Ok(enqueued)
@@ -95,7 +95,7 @@ pub fn enqueue(connection: &Connection, event: NewEvent) -> Result<Enqueued, Enq
 /// Inserts several events in order and returns their outcomes in the same order.
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
-/// 1,000 events or 32 MiB of payload.
+/// 1,000 events or 32 MiB of payload. An unchanged clone of an event that was already enqueued can need its own statement.
 ///
 /// # Errors
 /// Returns the same errors as [`enqueue`]. Outside a transaction, a batch that needs several statements may

@@ -5,7 +5,10 @@ use std::fmt;
 use crate::batch::{self, Table};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
-const POSTGRES_INSERT: &str = include_str!("sql/postgres_insert_one.sql");
+/// sqlx caches prepared statements by their text. The comment keeps this one apart from that of `enqueue`, whose
+/// parameters have other types.
+const POSTGRES_INSERT: &str =
+    concat!("-- With text parameters.\n", include_str!("sql/postgres_insert_one.sql"));
 const SQLITE_INSERT: &str = include_str!("sql/sqlite_insert.sql");
 const SQLITE_ROW: &str = include_str!("sql/sqlite_text_row.sql");
 
@@ -29,7 +32,7 @@ const SQLITE_ROW: &str = include_str!("sql/sqlite_text_row.sql");
 ///
 /// The SQL text and the number of text parameters can change between releases. They do not depend on the
 /// event, so your driver can cache the prepared statement. The `Debug` output omits the payload and header
-/// values. `docs/rust-drivers.md` has examples for sqlx 0.8, Diesel and SeaORM.
+/// values.
 #[derive(Clone)]
 pub struct EnqueueStatement {
     event: NewEvent,
@@ -46,7 +49,7 @@ impl EnqueueStatement {
     /// Returns the PostgreSQL statement that enqueues `event`. The role needs only `INSERT` on `outbox_tasks`.
     ///
     /// # Errors
-    /// Returns an error if the event fails [validation](NewEvent::validate).
+    /// Returns an error if the event fails [validation](NewEvent::validate) or has an [ambiguous id](EnqueueError::AmbiguousId).
     pub fn postgres(event: NewEvent) -> Result<Self, EnqueueError> {
         Self::new(event, POSTGRES_INSERT.to_owned(), NewEvent::delay_us)
     }
@@ -54,7 +57,7 @@ impl EnqueueStatement {
     /// Returns the SQLite statement that enqueues `event`.
     ///
     /// # Errors
-    /// Returns an error if the event fails [validation](NewEvent::validate).
+    /// Returns an error if the event fails [validation](NewEvent::validate) or has an [ambiguous id](EnqueueError::AmbiguousId).
     pub fn sqlite(event: NewEvent) -> Result<Self, EnqueueError> {
         Self::new(event, SQLITE_INSERT.replace("{rows}", SQLITE_ROW.trim_end()), NewEvent::delay_ms)
     }
@@ -65,10 +68,12 @@ impl EnqueueStatement {
         delay: fn(&NewEvent) -> Option<i64>,
     ) -> Result<Self, EnqueueError> {
         let event = batch::prepare(event)?;
+        // `outcome` cannot fail, so this check cannot wait for the row count.
+        batch::reject_ambiguous_id(&event)?;
         Ok(Self {
             sql: Table::default().render(&template),
             template,
-            id: event.event_id().to_string(),
+            id: event.row_id().to_string(),
             headers: event.headers_json(),
             max_retries: event.max_retries.map(|retries| retries.to_string()),
             priority: event.priority.to_string(),
@@ -125,7 +130,8 @@ impl EnqueueStatement {
     /// Returns the outcome, given the number of rows that the statement affected.
     #[must_use]
     pub fn outcome(&self, rows_affected: u64) -> Enqueued {
-        batch::outcome(&self.event, rows_affected)
+        let id = self.event.row_id();
+        if rows_affected == 1 { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
     }
 }
 

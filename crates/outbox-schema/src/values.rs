@@ -41,7 +41,7 @@ pub(crate) fn values(events: &[NewEvent]) -> impl Iterator<Item = Value<'_>> {
 
 fn row(event: &NewEvent) -> [Value<'_>; 12] {
     [
-        Value::Text(Some(event.event_id().to_string().into())),
+        Value::Text(Some(event.row_id().to_string().into())),
         Value::text(Some(&event.queue)),
         Value::text(Some(&event.aggregate_type)),
         Value::text(Some(&event.aggregate_id)),
