@@ -158,7 +158,7 @@ impl<T> Job<T> {
     /// Call it last and commit promptly. Heartbeats continue, but their result is ignored, so they no longer
     /// cancel the job. After this call, only the commit completes the job. Without a commit, the attempt
     /// fails even if the handler returns `Ok`. After the commit, the job is complete even if the handler
-    /// returns an error.
+    /// returns an error. Outside a transaction, the ack commits at once, and the first such call logs a warning.
     ///
     /// The transaction must be on the worker's database. On PostgreSQL, the ack uses the schema of the
     /// worker's store, and your role needs `EXECUTE` on the function `outbox_ack`. On SQLite, use

@@ -1,10 +1,13 @@
 //! Abstracts over sqlx's connection and transaction types.
 
+use crate::autocommit;
+use crate::table::Table;
+
 /// A sqlx transaction, connection or pooled connection that can mark events as processed.
 ///
 /// Pass the transaction that applies the event. If you pass a connection with no open transaction, the event
 /// is marked as processed immediately. If the consumer then crashes before applying the event, the event is
-/// lost.
+/// lost. The first such call in a process logs a warning.
 ///
 /// This trait is sealed. It is implemented for each database whose Cargo feature is enabled.
 pub trait Connection: sealed::Sealed {}
@@ -24,6 +27,26 @@ pub(crate) mod sealed {
 }
 
 use sealed::{Handle, Sealed};
+
+impl Handle<'_> {
+    pub(crate) async fn migrate(self, table: &Table) -> Result<(), sqlx::Error> {
+        match self {
+            #[cfg(feature = "postgres")]
+            Self::Postgres(connection) => crate::postgres::migrate(connection, table).await,
+            #[cfg(feature = "_sqlite")]
+            Self::Sqlite(connection) => crate::sqlite::migrate(connection, table).await,
+        }
+    }
+
+    pub(crate) async fn warn_if_autocommit(self, function: &str) -> Result<(), sqlx::Error> {
+        match self {
+            #[cfg(feature = "postgres")]
+            Self::Postgres(connection) => autocommit::check_postgres(connection, function).await,
+            #[cfg(feature = "_sqlite")]
+            Self::Sqlite(connection) => autocommit::check_sqlite(connection, function).await,
+        }
+    }
+}
 
 macro_rules! connections {
     ($feature:literal, $engine:ident, $database:ty, $connection:ty) => {

@@ -3,7 +3,7 @@
 use crate::table::{Table, named_table};
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
-use crate::{Connection, Engine, ProcessedError, connection::sealed::Handle, validate::validate_key};
+use crate::{Connection, ProcessedError, connection::sealed::Handle, validate::validate_key};
 
 /// Whether an event arrived in order relative to other events of its aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,21 +46,11 @@ impl SeqGuard {
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate<C: Connection + ?Sized>(&self, connection: &mut C) -> Result<(), ProcessedError> {
-        match connection.handle() {
-            #[cfg(feature = "postgres")]
-            Handle::Postgres(connection) => {
-                crate::postgres::migrate(connection, self.table.migration(Engine::Postgres)).await?;
-            }
-            #[cfg(feature = "_sqlite")]
-            Handle::Sqlite(connection) => {
-                crate::sqlite::migrate(connection, self.table.migration(Engine::Sqlite)).await?;
-            }
-        }
-        Ok(())
+        Ok(connection.handle().migrate(&self.table).await?)
     }
 
     /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
-    /// The update is part of the caller's transaction.
+    /// The update is part of the caller's transaction. Pass the event's [`position`](crate::EventMeta::position) as `seq`.
     ///
     /// The aggregate's row stays locked until the transaction ends, so the aggregate's events are applied one
     /// at a time. This lock does not block other aggregates. If a transaction handles several aggregates,
@@ -79,6 +69,7 @@ impl SeqGuard {
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
         let key = validate_key(aggregate_type, aggregate_id)?;
+        tx.handle().warn_if_autocommit("advance").await?;
         let last = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => {

@@ -23,7 +23,8 @@
 //! * [`EventMeta`] parses the metadata that the relay sends with each event.
 //! * [`SeqGuard`] detects events that arrive out of order.
 //!
-//! See `docs/rust-consumer.md` for the full guide.
+//! Outside a transaction, the id commits at once, so the event is lost if your handler then fails. The first such call
+//! in a process logs a warning through `tracing`.
 //!
 //! # Features
 //!
@@ -43,6 +44,9 @@
 //! application must use one of these versions. Dropping a version of a driver is a breaking change for this
 //! crate.
 
+#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
+#[doc(hidden)]
+pub mod autocommit;
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 mod connection;
 mod error;

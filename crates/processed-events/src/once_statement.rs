@@ -23,8 +23,7 @@ use crate::{Engine, EventId, Outcome, ProcessedError, ProcessedEvents};
 /// # Ok::<(), processed_events::ProcessedError>(())
 /// ```
 ///
-/// The SQL text can change between releases. `docs/rust-drivers.md` has examples for sqlx 0.8, Diesel and
-/// SeaORM.
+/// The SQL text can change between releases.
 #[derive(Clone, Debug)]
 pub struct OnceStatement {
     sql: String,

@@ -9,10 +9,8 @@ use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::Table;
 
-pub(crate) async fn migrate(connection: &mut PgConnection, migration: String) -> Result<(), sqlx::Error> {
-    // Statements sent in one string share a transaction, so the lock is held until the migration finishes.
-    let locked = format!("{}{migration}", sql::LOCK);
-    sqlx::raw_sql(AssertSqlSafe(locked)).execute(connection).await?;
+pub(crate) async fn migrate(connection: &mut PgConnection, table: &Table) -> Result<(), sqlx::Error> {
+    sqlx::raw_sql(AssertSqlSafe(table.conditional_migration())).execute(connection).await?;
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::{collections::HashSet, time::Duration};
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 use crate::{
-    Connection, Engine, EventId, Outcome, ProcessedError,
+    Connection, EventId, Outcome, ProcessedError,
     connection::sealed::Handle,
     validate::{Batch, validate_id, validate_purge},
 };
@@ -30,20 +30,13 @@ named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
 impl ProcessedEvents {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
+    /// If the table exists, this takes no lock and needs no privileges. The exception is a table without an index on
+    /// `processed_at`, which gets one if the role can create it.
+    ///
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate<C: Connection + ?Sized>(&self, connection: &mut C) -> Result<(), ProcessedError> {
-        match connection.handle() {
-            #[cfg(feature = "postgres")]
-            Handle::Postgres(connection) => {
-                crate::postgres::migrate(connection, self.table.migration(Engine::Postgres)).await?;
-            }
-            #[cfg(feature = "_sqlite")]
-            Handle::Sqlite(connection) => {
-                crate::sqlite::migrate(connection, self.table.migration(Engine::Sqlite)).await?;
-            }
-        }
-        Ok(())
+        Ok(connection.handle().migrate(&self.table).await?)
     }
 
     /// Marks one event as processed in this table. See [`once`](crate::once()).
@@ -56,6 +49,7 @@ impl ProcessedEvents {
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
         let id = validate_id(&event_id)?;
+        tx.handle().warn_if_autocommit("once").await?;
         let inserted = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => crate::postgres::once(connection, &self.table, &id).await?,
@@ -75,6 +69,7 @@ impl ProcessedEvents {
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
         let batch = Batch::new(event_ids)?;
+        tx.handle().warn_if_autocommit("first_of").await?;
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
             match tx.handle() {
@@ -95,7 +90,8 @@ impl ProcessedEvents {
     /// deleted. Each statement deletes at most `batch` rows. Age is measured by the database's clock.
     ///
     /// `older_than` must exceed the longest possible redelivery delay. Otherwise an event could arrive again
-    /// after its id was deleted, and be applied twice. `docs/consuming.md` explains how to choose the value.
+    /// after its id was deleted, and be applied twice. Allow for the broker's retention, and for the time during
+    /// which an operator can still retry or replay the event.
     ///
     /// Call this outside a transaction, so that each batch commits separately. Several consumers can purge
     /// concurrently.
@@ -137,7 +133,8 @@ impl ProcessedEvents {
 
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit. Outside a transaction,
+/// the event is lost if your handler fails, and the first such call logs a warning.
 ///
 /// If another open transaction has marked the same event, this call waits until that transaction ends. The
 /// result is [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back. On

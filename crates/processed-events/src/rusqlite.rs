@@ -23,7 +23,7 @@ use rusqlite::{Connection, params, params_from_iter};
 use crate::statements::sqlite as sql;
 use crate::table::{Table, named_table};
 use crate::validate::{Batch, validate_id, validate_key, validate_purge};
-use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
+use crate::{Arrival, Engine, EventId, Outcome, ProcessedError, autocommit};
 
 /// A handle to a consumer's table of processed ids. This is the rusqlite version of
 /// [`crate::ProcessedEvents`].
@@ -49,6 +49,7 @@ impl ProcessedEvents {
     /// Returns the same errors as [`once`].
     pub fn once(&self, tx: &Connection, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
         let id = validate_id(&event_id)?;
+        autocommit::check_rusqlite(tx, "once");
         let inserted = tx.prepare_cached(&self.table.render(sql::ONCE))?.execute([&*id])?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
     }
@@ -63,6 +64,7 @@ impl ProcessedEvents {
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
         let batch = Batch::new(event_ids)?;
+        autocommit::check_rusqlite(tx, "first_of");
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
             let mut statement = tx.prepare(&self.table.render(&sql::first_of(ids.len())))?;
@@ -135,6 +137,7 @@ impl SeqGuard {
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
         validate_key(aggregate_type, aggregate_id)?;
+        autocommit::check_rusqlite(tx, "advance");
         let mut advance = tx.prepare_cached(&self.table.render(sql::ADVANCE))?;
         if advance.execute(params![aggregate_type, aggregate_id, seq])? == 1 {
             return Ok(Arrival::InOrder);
@@ -147,7 +150,8 @@ impl SeqGuard {
 
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit. Outside a transaction,
+/// the event is lost if your handler fails, and the first such call logs a warning.
 ///
 /// Start the transaction with `TransactionBehavior::Immediate`. The transaction then waits up to
 /// `busy_timeout` for other writers, including one that is processing the same event.

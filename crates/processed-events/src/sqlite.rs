@@ -4,11 +4,12 @@ use std::collections::HashSet;
 
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
+use crate::Engine;
 use crate::statements::sqlite as sql;
 use crate::table::Table;
 
-pub(crate) async fn migrate(connection: &mut SqliteConnection, migration: String) -> Result<(), sqlx::Error> {
-    sqlx::raw_sql(AssertSqlSafe(migration)).execute(connection).await?;
+pub(crate) async fn migrate(connection: &mut SqliteConnection, table: &Table) -> Result<(), sqlx::Error> {
+    sqlx::raw_sql(AssertSqlSafe(table.migration(Engine::Sqlite))).execute(connection).await?;
     Ok(())
 }
 

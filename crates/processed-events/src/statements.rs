@@ -7,7 +7,7 @@ pub(crate) const SQLITE_ONCE: &str = include_str!("sql/sqlite_once.sql");
 pub(crate) mod postgres {
     pub(crate) use super::POSTGRES_ONCE as ONCE;
 
-    pub(crate) const LOCK: &str = include_str!("sql/postgres_lock.sql");
+    pub(crate) const IS_AUTOCOMMIT: &str = include_str!("sql/postgres_is_autocommit.sql");
     pub(crate) const FIRST_OF: &str = include_str!("sql/postgres_first_of.sql");
     pub(crate) const PURGE: &str = include_str!("sql/postgres_purge.sql");
     pub(crate) const ADVANCE: &str = include_str!("sql/postgres_advance.sql");

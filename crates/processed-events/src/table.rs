@@ -128,6 +128,17 @@ impl Table {
         self.render(sql).replace("{index}", &index).replace("{name}", &quoted(&self.name))
     }
 
+    /// Returns a PostgreSQL statement that runs the migration only if there is something to create.
+    #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
+    pub(crate) fn conditional_migration(&self) -> String {
+        let literal = |text: &str| format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"));
+        let body = include_str!("sql/postgres_migrate.sql")
+            .replace("{schema_name}", &self.schema.as_deref().map_or_else(|| "NULL".to_owned(), literal))
+            .replace("{table_name}", &literal(&self.name))
+            .replace("{migration}", &self.migration(Engine::Postgres));
+        format!("DO {}", literal(&body))
+    }
+
     fn qualified(&self, name: &str) -> String {
         match &self.schema {
             Some(schema) => format!("{}.{}", quoted(schema), quoted(name)),

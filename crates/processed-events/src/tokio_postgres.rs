@@ -24,7 +24,7 @@ use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::{Table, named_table};
 use crate::validate::{Batch, validate_id, validate_key, validate_purge};
-use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
+use crate::{Arrival, EventId, Outcome, ProcessedError, autocommit};
 
 /// A handle to a consumer's table of processed ids. This is the tokio-postgres version of
 /// [`crate::ProcessedEvents`].
@@ -41,7 +41,7 @@ impl ProcessedEvents {
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate(&self, client: &(impl GenericClient + Sync)) -> Result<(), ProcessedError> {
-        migrate(client, &self.table).await
+        Ok(client.batch_execute(&self.table.conditional_migration()).await?)
     }
 
     /// Marks one event as processed in this table. See [`once`].
@@ -54,6 +54,7 @@ impl ProcessedEvents {
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
         let id = validate_id(&event_id)?;
+        autocommit::check_tokio_postgres(tx, "once").await?;
         let inserted = tx
             .execute_typed(&self.table.render(sql::ONCE), &[(&id, Type::TEXT)])
             .await
@@ -71,6 +72,7 @@ impl ProcessedEvents {
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
         let batch = Batch::new(event_ids)?;
+        autocommit::check_tokio_postgres(tx, "first_of").await?;
         let statement = self.table.render(sql::FIRST_OF);
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
@@ -129,7 +131,7 @@ impl SeqGuard {
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate(&self, client: &(impl GenericClient + Sync)) -> Result<(), ProcessedError> {
-        migrate(client, &self.table).await
+        Ok(client.batch_execute(&self.table.conditional_migration()).await?)
     }
 
     /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
@@ -147,6 +149,7 @@ impl SeqGuard {
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
         validate_key(aggregate_type, aggregate_id)?;
+        autocommit::check_tokio_postgres(tx, "advance").await?;
         let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
             [(&aggregate_type, Type::TEXT), (&aggregate_id, Type::TEXT), (&seq, Type::INT8)];
         if tx.execute_typed(&self.table.render(sql::ADVANCE), &parameters).await? == 1 {
@@ -157,15 +160,10 @@ impl SeqGuard {
     }
 }
 
-async fn migrate(client: &(impl GenericClient + Sync), table: &Table) -> Result<(), ProcessedError> {
-    // Statements sent in one string share a transaction, so the lock is held until the migration finishes.
-    let locked = format!("{}{}", sql::LOCK, table.migration(Engine::Postgres));
-    Ok(client.batch_execute(&locked).await?)
-}
-
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit. Outside a transaction,
+/// the event is lost if your handler fails, and the first such call logs a warning.
 ///
 /// If another open transaction has marked the same event, this call waits until that transaction ends. The
 /// result is [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back.

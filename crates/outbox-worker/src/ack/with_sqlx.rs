@@ -25,12 +25,14 @@ async fn postgres(
     schema: Option<&str>,
     token: &str,
 ) -> sqlx::Result<()> {
+    processed_events::autocommit::check_postgres(connection, "ack").await?;
     let statement = sqlx::AssertSqlSafe(super::postgres_statement(schema));
     sqlx::query(statement).bind(token).execute(connection).await.map(drop)
 }
 
 #[cfg(feature = "_sqlite")]
 async fn sqlite(connection: &mut sqlx::SqliteConnection, _: Option<&str>, token: &str) -> sqlx::Result<()> {
+    processed_events::autocommit::check_sqlite(connection, "ack").await?;
     sqlx::query(super::SQLITE_STATEMENT).bind(token).execute(connection).await.map(drop)
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_schema::Outbox;
 use outbox_worker::{AckError, Job, JobError, Store, Worker};
+use tracing::instrument::WithSubscriber;
 
 use crate::fixture::{Db, Step, on_each_engine, queue, step, with_pool};
 
@@ -113,4 +114,18 @@ async fn the_ack_uses_the_schema_of_the_store() {
     });
     Worker::new(store).state(db.clone()).queue(queue).run_once().await.unwrap();
     assert_eq!(db.texts("SELECT step FROM effects ORDER BY step").await, ["sqlx", "tokio-postgres"]);
+}
+
+/// The warning is logged once per process, so no other test in this binary may ack outside a transaction.
+#[tokio::test]
+async fn an_ack_outside_a_transaction_completes_the_job_with_a_warning() {
+    let (db, log) = (Db::postgres().await, tempfile::NamedTempFile::new().unwrap());
+    db.enqueue([step(log.path().to_str().unwrap())]).await;
+    let queue = queue().handle(async |job: Job<Step>, db: Db| {
+        let logger = tracing_subscriber::fmt().with_writer(std::fs::File::create(&job.args.0)?).finish();
+        Ok(with_pool!(db, pool => job.ack(&mut pool.acquire().await?).with_subscriber(logger).await)?)
+    });
+    db.worker().await.queue(queue).run_once().await.unwrap();
+    assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
+    assert!(std::fs::read_to_string(&log).unwrap().contains("outside a transaction"));
 }

@@ -46,6 +46,7 @@ pub(super) struct Headers {
     attributes: Attributes,
     content_type: Option<String>,
     pub(super) traceparent: Option<String>,
+    original_seq: Option<String>,
 }
 
 /// The `outbox-*` headers, which carry the metadata when the relay does not use CloudEvents.
@@ -83,6 +84,7 @@ impl Headers {
             attributes: Attributes::default(),
             content_type: None,
             traceparent: None,
+            original_seq: None,
         };
         for (name, value) in headers {
             all.insert(binding, name.as_ref(), value.as_ref());
@@ -128,20 +130,27 @@ impl Headers {
             "outbox-event-type" => Some(&mut self.outbox.event_type),
             "outbox-created-at" => Some(&mut self.outbox.created_at),
             "content-type" => Some(&mut self.content_type),
+            "x-outbox-original-seq" => Some(&mut self.original_seq),
             "traceparent" => Some(&mut self.traceparent),
             _ => None,
         }
     }
 
+    /// Ignores a value that is not a number, because only an application can have written it.
+    pub(super) fn original_seq(&self) -> Option<i64> {
+        self.original_seq.as_ref()?.parse().ok()
+    }
+
     /// Builds the metadata. If a message has both `outbox-*` and CloudEvents headers, the `outbox-*` headers
     /// are used, because the application may have added the CloudEvents headers itself.
     pub(super) fn meta(self) -> Result<EventMeta, MetaError> {
+        let original_seq = self.original_seq();
         let meta = match (self.outbox.id.is_some(), self.attributes.id.is_some()) {
             (true, _) => self.outbox.meta()?,
             (false, true) => self.attributes.meta()?,
             (false, false) => return Err(MetaError::NotAnEvent),
         };
-        Ok(EventMeta { content_type: self.content_type, traceparent: self.traceparent, ..meta })
+        Ok(EventMeta { content_type: self.content_type, traceparent: self.traceparent, original_seq, ..meta })
     }
 }
 
@@ -158,6 +167,7 @@ impl RawEnvelope {
             created_at: created_at("outbox-created-at", self.created_at)?,
             content_type: None,
             traceparent: None,
+            original_seq: None,
         })
     }
 }
@@ -182,6 +192,7 @@ impl Attributes {
             created_at: created_at("time", self.time)?,
             content_type: None,
             traceparent: None,
+            original_seq: None,
         })
     }
 }

@@ -51,13 +51,11 @@ pub(super) fn from_cloudevent(body: &[u8]) -> Result<EventMeta, MetaError> {
 
 pub(super) fn from_line(line: &[u8]) -> Result<EventMeta, MetaError> {
     let line: Line = parse(line)?;
-    let header = |wanted: &str| {
-        let found = line.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
-        found.map(|(_, value)| value.clone())
-    };
-    Ok(EventMeta {
-        content_type: line.content_type.or_else(|| header("content-type")),
-        traceparent: header("traceparent"),
+    let content_type_header = line.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+    let meta = EventMeta {
+        content_type: line.content_type.or_else(|| content_type_header.map(|(_, value)| value.clone())),
+        traceparent: None,
+        original_seq: None,
         id: line.id,
         seq: line.seq,
         store: line.store,
@@ -66,7 +64,8 @@ pub(super) fn from_line(line: &[u8]) -> Result<EventMeta, MetaError> {
         aggregate_id: line.aggregate_id,
         event_type: line.event_type,
         created_at: created_at("created_at", Some(line.created_at))?,
-    })
+    };
+    Ok(meta.with_headers(line.headers))
 }
 
 /// Parses JSON. Errors report only the line and column, because serde's message could quote sensitive input.

@@ -67,7 +67,7 @@ pub enum MetaError {
 pub struct EventMeta {
     /// The event's id, which is unique within its database. See also [`qualified_id`](Self::qualified_id).
     pub id: Uuid,
-    /// The event's sequence number in the outbox. Pass it to [`SeqGuard`](crate::SeqGuard) to check ordering.
+    /// The event's sequence number in the outbox. To check ordering, use [`position`](Self::position) instead.
     pub seq: i64,
     /// The relay's `store.name`, if it has one. It identifies the database that the event came from.
     pub store: Option<String>,
@@ -84,11 +84,12 @@ pub struct EventMeta {
     pub created_at: OffsetDateTime,
     /// The payload's media type.
     ///
-    /// The file and stdout sinks do not write the event's `content_type` column. With those sinks, this field
-    /// is set only if the producer added a `content-type` header.
+    /// With the file and stdout sinks, this field is set only if the producer set a content type or added a
+    /// `content-type` header.
     pub content_type: Option<String>,
     /// The producer's W3C trace context, if it attached one.
     pub traceparent: Option<String>,
+    original_seq: Option<i64>,
 }
 
 impl EventMeta {
@@ -105,6 +106,15 @@ impl EventMeta {
     #[must_use]
     pub fn qualified_aggregate_type(&self) -> String {
         self.qualify(&self.aggregate_type)
+    }
+
+    /// Returns the sequence number to pass to [`SeqGuard`](crate::SeqGuard).
+    ///
+    /// This is [`seq`](Self::seq), except for a copy from `outbox replay --new-ids`. A copy has the position of its original,
+    /// from the header `x-outbox-original-seq`, so that it cannot overwrite newer state.
+    #[must_use]
+    pub fn position(&self) -> i64 {
+        self.original_seq.unwrap_or(self.seq)
     }
 
     fn qualify(&self, value: impl Display) -> String {
@@ -185,8 +195,8 @@ impl EventMeta {
 
     /// Parses the body of a structured-mode CloudEvent (`application/cloudevents+json`) from any broker.
     ///
-    /// The body does not contain the [`traceparent`](Self::traceparent). Add it with
-    /// [`with_headers`](Self::with_headers).
+    /// The body contains neither the [`traceparent`](Self::traceparent) nor the [`position`](Self::position) of a
+    /// replayed copy. Add them with [`with_headers`](Self::with_headers).
     ///
     /// # Errors
     /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
@@ -202,14 +212,15 @@ impl EventMeta {
         json::from_line(line)
     }
 
-    /// Sets `traceparent` from `headers`, if they contain one.
+    /// Sets `traceparent` and the [`position`](Self::position) from `headers`, if they contain them.
     #[must_use]
     pub fn with_headers<N: AsRef<str>, V: AsRef<[u8]>>(
         mut self,
         headers: impl IntoIterator<Item = (N, V)>,
     ) -> Self {
-        let traceparent = Headers::collect(Binding::Kafka, headers).traceparent;
-        self.traceparent = traceparent.or(self.traceparent);
+        let headers = Headers::collect(Binding::Kafka, headers);
+        self.original_seq = headers.original_seq().or(self.original_seq);
+        self.traceparent = headers.traceparent.or(self.traceparent);
         self
     }
 }

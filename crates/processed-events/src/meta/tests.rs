@@ -41,6 +41,7 @@ fn expected() -> EventMeta {
         created_at: datetime!(2026-01-02 01:04:05.678 UTC),
         content_type: Some("application/json".to_owned()),
         traceparent: Some(TRACE.to_owned()),
+        original_seq: None,
     }
 }
 
@@ -82,6 +83,29 @@ fn cloudevents_headers_are_parsed_for_each_binding() {
     assert_eq!(EventMeta::from_http(encoded), event);
     for wrong in [cloudevent("ce-"), cloudevent("")] {
         assert_eq!(EventMeta::from_kafka(wrong), Err(MetaError::NotAnEvent));
+    }
+}
+
+#[test]
+fn a_replayed_copy_has_the_position_of_its_original() {
+    assert_eq!(expected().position(), 42);
+    for (value, position) in [("7", 7), ("not a number", 42)] {
+        let header = [("X-Outbox-Original-Seq", value)];
+        let owned = header.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let packed = format!(r#"{{"x-outbox-original-seq":"{value}"}}"#);
+        let line = format!(
+            r#"{{"id":"{}","seq":42,"queue":"q","aggregate_type":"A","aggregate_id":"1","headers":{packed},"created_at":"2026-01-02T01:04:05Z"}}"#,
+            Uuid::max()
+        );
+        for meta in [
+            EventMeta::from_amqp(None, RAW.into_iter().chain(header)),
+            EventMeta::from_kafka(cloudevent("ce_").into_iter().chain(owned)),
+            EventMeta::from_sqs(RAW.into_iter().chain([("outbox-headers", &*packed)])),
+            EventMeta::from_line(line.as_bytes()),
+            Ok(expected_of_a_cloudevent().with_headers(header).with_headers([("tenant", "acme")])),
+        ] {
+            assert_eq!(meta.map(|meta| (meta.seq, meta.position())), Ok((42, position)));
+        }
     }
 }
 

@@ -1,7 +1,7 @@
--- SKIP LOCKED lets concurrent purges share the work. Rows are never updated, so their ctid is stable.
+-- SKIP LOCKED lets concurrent purges share the work. Rows are deleted by primary key, because a ctid repeats across partitions.
 -- $1 is the retention period in microseconds.
-DELETE FROM {table} WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM {table}
+DELETE FROM {table} WHERE event_id = ANY (ARRAY(
+    SELECT event_id FROM {table}
     WHERE processed_at < now() - $1::bigint * interval '1 microsecond'
     ORDER BY processed_at
     LIMIT $2::bigint

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_tests::postgres::{Postgres, shared};
+use outbox_tests::postgres::shared;
 use processed_events::{
     Arrival, Outcome, ProcessedError, ProcessedEvents, SeqGuard, rusqlite, tokio_postgres,
 };
@@ -19,7 +19,7 @@ const EFFECTS: &str = "CREATE TABLE effects (event_id TEXT NOT NULL)";
 
 /// A fresh database for a consumer.
 pub(super) enum Database {
-    Postgres { server: &'static Postgres, url: String },
+    Postgres { url: String },
     Sqlite(TempDir),
 }
 
@@ -38,10 +38,8 @@ impl Database {
     /// and `effects`.
     pub(super) async fn all() -> Vec<Self> {
         let (server, directory) = (shared(), TempDir::new().unwrap());
-        let all = vec![
-            Self::Sqlite(directory),
-            Self::Postgres { server, url: server.create_database().await.unwrap() },
-        ];
+        let all =
+            vec![Self::Sqlite(directory), Self::Postgres { url: server.create_database().await.unwrap() }];
         for db in &all {
             let mut client = db.connect(Library::Sqlx).await;
             if !db.is_postgres() {
@@ -70,37 +68,13 @@ impl Database {
     /// Returns the connection URL for sqlx.
     pub(super) fn url(&self) -> String {
         match self {
-            Self::Postgres { url, .. } => url.clone(),
+            Self::Postgres { url } => url.clone(),
             Self::Sqlite(directory) => format!("sqlite://{}", directory.path().join("app.db").display()),
         }
     }
 
     pub(super) async fn connect(&self, library: Library) -> Client {
-        match (self, library) {
-            (Self::Postgres { url, .. }, Library::Sqlx) => {
-                Client::SqlxPostgres(PgConnection::connect(url).await.unwrap())
-            }
-            (Self::Postgres { server, url }, Library::Native) => {
-                let database = url.rsplit('/').next().unwrap();
-                let options =
-                    format!("host=127.0.0.1 port={} user=postgres dbname={database}", server.port());
-                let connecting = ::tokio_postgres::connect(&options, ::tokio_postgres::NoTls);
-                let (client, connection) = connecting.await.unwrap();
-                // Connection errors also surface through the client, so they can be ignored here.
-                tokio::spawn(async { drop(connection.await) });
-                Client::TokioPostgres(client)
-            }
-            (Self::Sqlite(directory), Library::Sqlx) => {
-                let path = directory.path().join("app.db");
-                let options = SqliteConnectOptions::new().filename(path).create_if_missing(true);
-                Client::SqlxSqlite(options.busy_timeout(LOCK_TIMEOUT).connect().await.unwrap())
-            }
-            (Self::Sqlite(directory), Library::Native) => {
-                let connection = ::rusqlite::Connection::open(directory.path().join("app.db")).unwrap();
-                connection.busy_timeout(LOCK_TIMEOUT).unwrap();
-                Client::Rusqlite(connection)
-            }
-        }
+        Client::connect(&self.url(), library).await
     }
 }
 
@@ -113,6 +87,28 @@ pub(super) enum Client {
 }
 
 impl Client {
+    pub(super) async fn connect(url: &str, library: Library) -> Self {
+        match (url.strip_prefix("sqlite://"), library) {
+            (None, Library::Sqlx) => Self::SqlxPostgres(PgConnection::connect(url).await.unwrap()),
+            (None, Library::Native) => {
+                let (client, connection) =
+                    ::tokio_postgres::connect(url, ::tokio_postgres::NoTls).await.unwrap();
+                // Connection errors also surface through the client, so they can be ignored here.
+                tokio::spawn(async { drop(connection.await) });
+                Self::TokioPostgres(client)
+            }
+            (Some(path), Library::Sqlx) => {
+                let options = SqliteConnectOptions::new().filename(path).create_if_missing(true);
+                Self::SqlxSqlite(options.busy_timeout(LOCK_TIMEOUT).connect().await.unwrap())
+            }
+            (Some(path), Library::Native) => {
+                let connection = ::rusqlite::Connection::open(path).unwrap();
+                connection.busy_timeout(LOCK_TIMEOUT).unwrap();
+                Self::Rusqlite(connection)
+            }
+        }
+    }
+
     /// Runs one or more statements.
     pub(super) async fn execute(&mut self, sql: &str) -> Result<(), ProcessedError> {
         let text = AssertSqlSafe(sql.to_owned());

@@ -1,5 +1,6 @@
 //! Tests the `processed-events` crate with all four drivers, on SQLite and PostgreSQL.
 
+mod autocommit;
 mod batches;
 mod client;
 mod guard;

@@ -87,6 +87,50 @@ async fn concurrent_migrations_succeed() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn migrating_an_existing_table_waits_for_no_transaction() {
+    for db in Database::all().await {
+        let mut running = db.connect(Library::Sqlx).await;
+        running.migrate_guard().await.unwrap();
+        running.execute(db.begin()).await.unwrap();
+        assert!(running.once("e").await.unwrap().is_first());
+        running.migrate("another_table").await.unwrap();
+        for library in LIBRARIES {
+            let mut starting = db.connect(library).await;
+            starting
+                .execute(db.dialect("SET lock_timeout = '60s'", "PRAGMA busy_timeout = 0"))
+                .await
+                .unwrap();
+            starting.migrate("processed_events").await.unwrap();
+            starting.migrate_guard().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_creates_only_what_is_missing_and_permitted() {
+    const INDEXES: &str = "SELECT count(*) FROM pg_indexes WHERE tablename = 'processed_events'";
+    for library in LIBRARIES {
+        for db in Database::all().await.into_iter().filter(Database::is_postgres) {
+            let mut client = db.connect(library).await;
+            for (change, indexes) in [
+                ("ALTER INDEX processed_events_processed_at RENAME TO by_time", 2),
+                // This built-in role owns nothing.
+                ("SET ROLE pg_monitor", 2),
+                ("RESET ROLE; DROP INDEX by_time; SET ROLE pg_monitor", 1),
+                ("RESET ROLE", 2),
+                // A consumer with its own schema must not share the table of another.
+                ("CREATE SCHEMA billing; SET search_path = billing, public", 4),
+            ] {
+                client.execute(change).await.unwrap();
+                client.migrate("processed_events").await.expect(change);
+                client.migrate_guard().await.expect(change);
+                assert_eq!(client.number(INDEXES).await, indexes, "{change}");
+            }
+        }
+    }
+}
+
 /// Uses table and schema names that need quoting. These tables must be independent of the default table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn custom_tables_are_independent() {
@@ -94,7 +138,7 @@ async fn custom_tables_are_independent() {
     for db in Database::all().await {
         let schema = db.dialect("CREATE SCHEMA \"my \"\"schema\"", "ATTACH ':memory:' AS \"my \"\"schema\"");
         for (round, library) in LIBRARIES.into_iter().enumerate() {
-            for name in ["Billing.\"processed", &longest] {
+            for name in ["Billing.\"pro'ce\\ss$$ed", &longest] {
                 let mut client = db.connect(library).await;
                 if !db.is_postgres() || (round == 0 && name != longest) {
                     client.execute(schema).await.unwrap();
@@ -196,6 +240,29 @@ async fn a_purge_deletes_only_expired_rows() {
             assert_eq!(client.purge(DAY / 2, 15).await.unwrap(), 30);
             let error = client.purge(DAY, 0).await.unwrap_err().to_string();
             assert_eq!(error, "batch: must be 1 to 100000 rows");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_keeps_the_unexpired_rows_of_a_partitioned_table() {
+    const PARTITION: &str = "DROP TABLE processed_events;
+        CREATE TABLE processed_events (event_id text PRIMARY KEY, processed_at timestamptz) PARTITION BY HASH (event_id);
+        CREATE TABLE even PARTITION OF processed_events FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+        CREATE TABLE odd PARTITION OF processed_events FOR VALUES WITH (MODULUS 2, REMAINDER 1)";
+    for db in Database::all().await.into_iter().filter(Database::is_postgres) {
+        for library in LIBRARIES {
+            let mut client = db.connect(library).await;
+            client.execute(PARTITION).await.unwrap();
+            client.migrate("processed_events").await.unwrap();
+            // With an odd number, an expired row has the same ctid as an unexpired row of the other partition.
+            fill(&mut client, &db, "old", 51, 25).await;
+            fill(&mut client, &db, "new", 50, 0).await;
+            assert_eq!(client.purge(DAY, 20).await.unwrap(), 51);
+            assert_eq!(
+                client.number("SELECT count(*) FROM processed_events WHERE event_id LIKE 'new%'").await,
+                50
+            );
         }
     }
 }
