@@ -1,0 +1,58 @@
+//! Creates the outbox tables in a test database, and reads the events that your code has enqueued.
+//!
+//! Add this crate as a dev-dependency, with the feature `postgres` or `sqlite`. It works with any pool of sqlx 0.9,
+//! such as the one that `#[sqlx::test]` passes to your test.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # #[cfg(feature = "sqlite")] {
+//! use outbox_schema::{NewEvent, enqueue};
+//!
+//! let pool = sqlx::SqlitePool::connect("sqlite::memory:").await?;
+//! outbox_testing::create_tables(&pool).await?;
+//!
+//! enqueue(&mut pool.acquire().await?, NewEvent::new("Order", "101").event_type("OrderPaid")).await?;
+//!
+//! let events = outbox_testing::enqueued(&pool).await?;
+//! assert_eq!(events[0].get_event_type(), Some("OrderPaid"));
+//! # }
+//! # Ok(())
+//! # }
+//! ```
+
+mod engine;
+mod row;
+
+use outbox_schema::NewEvent;
+use sqlx::{Acquire, Pool};
+
+pub use engine::Database;
+
+/// Creates the outbox tables in a database that has none, with the migrations of `outbox migrate up`.
+///
+/// On PostgreSQL, they go into the first schema of the `search_path`. A SQLite file is switched to WAL mode.
+///
+/// # Errors
+/// Returns the database's error, for example if the tables exist.
+pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
+    DB::create_tables(pool).await
+}
+
+/// Returns the events and jobs in the outbox in insertion order, whatever their state.
+///
+/// Pass a pool to read the committed events, or `&mut tx` to include those of an open transaction.
+///
+/// The table stores neither idempotency keys nor delays. To check a key, compare [`NewEvent::event_id`] with
+/// [`outbox_schema::idempotent_id`]. [`NewEvent::get_delay`] is the time from the row's creation until it is due. On
+/// PostgreSQL, that includes the time since the start of its transaction, so compare it with `>=`.
+///
+/// # Errors
+/// Returns the database's error, for example if the tables are missing.
+pub async fn enqueued<'c, DB: Database>(
+    database: impl Acquire<'c, Database = DB>,
+) -> sqlx::Result<Vec<NewEvent>> {
+    let rows = DB::rows(&mut *database.acquire().await?).await?;
+    let events = rows.into_iter().map(|(columns, bytes)| row::event(&columns, bytes));
+    events.collect::<Result<_, _>>().map_err(sqlx::Error::decode)
+}
