@@ -28,7 +28,7 @@ func tell(ctx context.Context, tx pgx.Tx, orderID string, totalCents int64) (*st
 	err := tx.QueryRow(ctx,
 		`SELECT outbox_enqueue('Order', $1, $2,
 		    event_type => 'OrderCreated', idempotency_key => $3)::text`,
-		orderID, map[string]int64{"total_cents": totalCents}, "order:"+orderID+":created",
+		orderID, map[string]int64{"total_cents": totalCents}, "shop:order:"+orderID+":created",
 	).Scan(&id)
 	return id, err
 }

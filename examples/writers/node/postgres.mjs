@@ -12,7 +12,7 @@ async function tell(client, orderId, totalCents) {
   const { rows } = await client.query(
     `SELECT outbox_enqueue('Order', $1, $2,
        event_type => 'OrderCreated', idempotency_key => $3) AS id`,
-    [orderId, JSON.stringify({ total_cents: totalCents }), `order:${orderId}:created`],
+    [orderId, JSON.stringify({ total_cents: totalCents }), `shop:order:${orderId}:created`],
   );
   return rows[0].id;
 }

@@ -18,7 +18,7 @@ function placeOrder(db, orderId, totalCents) {
 }
 
 function tell(db, orderId, totalCents) {
-  const id = idempotentId("default", `order:${orderId}:created`);
+  const id = idempotentId("default", `shop:order:${orderId}:created`);
   const { changes } = db
     .prepare(
       `INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)

@@ -22,7 +22,7 @@ def tell(connection, order_id, total_cents):
         {
             "order_id": order_id,
             "payload": Json({"total_cents": total_cents}),
-            "key": f"order:{order_id}:created",
+            "key": f"shop:order:{order_id}:created",
         },
     ).fetchone()
     return row[0]

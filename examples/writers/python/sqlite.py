@@ -23,7 +23,7 @@ def place_order(connection, order_id, total_cents):
 
 
 def tell(connection, order_id, total_cents):
-    event_id = idempotent_id("default", f"order:{order_id}:created")
+    event_id = idempotent_id("default", f"shop:order:{order_id}:created")
     inserted = connection.execute(
         """
         INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)

@@ -13,7 +13,7 @@ pub(crate) fn place_order(
     tx.execute("INSERT INTO orders (id, total_cents) VALUES (?, ?)", (order_id, total_cents))?;
     let event = NewEvent::new("Order", order_id)
         .event_type("OrderCreated")
-        .idempotency_key(format!("order:{order_id}:created"))
+        .idempotency_key(format!("shop:order:{order_id}:created"))
         .json(&serde_json::json!({ "total_cents": total_cents }))?;
     Ok(enqueue(tx, event)?)
 }

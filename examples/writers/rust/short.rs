@@ -15,7 +15,7 @@ pub(crate) async fn place_order(
         .await?;
     let event = NewEvent::new("Order", id)
         .event_type("OrderCreated")
-        .idempotency_key(format!("order:{id}:created"))
+        .idempotency_key(format!("shop:order:{id}:created"))
         .json(&serde_json::json!({ "total_cents": total_cents }))?;
     enqueue(tx, event).await // The event commits with the caller's transaction.
 }

@@ -23,7 +23,7 @@ pub(crate) async fn place_order(
     let event = NewEvent::new("Order", order_id)
         .event_type("OrderCreated")
         .header("tenant", "acme")
-        .idempotency_key(format!("order:{order_id}:created"))
+        .idempotency_key(format!("shop:order:{order_id}:created"))
         .json(&OrderCreated { total_cents })?;
     enqueue(tx, event).await
 }

@@ -226,7 +226,7 @@ impl Writer {
         ensure!(printed[1..] == again, "{printed:?}");
         let kept: Uuid = printed[0].strip_prefix("enqueued ").context("the event id is missing")?.parse()?;
         if self.null_literal.is_some() {
-            ensure!(kept == idempotent_id("default", "order:kept 'ü':created"), "{printed:?}");
+            ensure!(kept == idempotent_id("default", "shop:order:kept 'ü':created"), "{printed:?}");
         }
         let printed = self.place_order(&url, &["gone", "--rollback"])?;
         ensure!(printed[1..] == [again, vec!["rolled back".to_owned()]].concat(), "{printed:?}");

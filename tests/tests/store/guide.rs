@@ -34,7 +34,7 @@ fn consumer_blocks(engine: Engine) -> impl Iterator<Item = &'static str> {
 }
 
 fn created(order_id: &str) -> Enqueued {
-    Enqueued::Inserted(idempotent_id("default", &format!("order:{order_id}:created")))
+    Enqueued::Inserted(idempotent_id("default", &format!("shop:order:{order_id}:created")))
 }
 
 async fn with_orders() -> Database {
@@ -65,6 +65,9 @@ async fn short_example() {
     let mut tx = db.producer.begin().await.unwrap();
     assert_eq!(short::place_order(&mut tx, "101", 4200).await.unwrap(), created("101"));
     tx.commit().await.unwrap();
+    let error =
+        short::place_order(&mut db.producer.begin().await.unwrap(), "101", 1).await.unwrap_err().to_string();
+    assert!(error.contains("orders_pkey") && !error.contains("outbox_tasks"), "{error}");
     assert_eq!(db.column("SELECT id FROM orders").await, ["101"]);
     assert_eq!(db.column("SELECT payload::text FROM outbox_tasks").await, ["{\"total_cents\":4200}"]);
 }

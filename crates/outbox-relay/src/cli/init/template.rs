@@ -121,6 +121,9 @@ impl SinkTemplate {
 # The database that your application writes events to: postgres://USER@HOST/DATABASE or sqlite://PATH.
 # A relative path starts at the working directory. To read the URL from a file, use url_file instead.
 url = {url}
+# If a consumer also receives events from another database, give each database its own name. Otherwise, events with
+# the same idempotency key look like duplicates.
+# name = \"orders\"
 
 # Events go to this queue unless they name another one.
 [queues.default]

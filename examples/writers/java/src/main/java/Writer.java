@@ -25,7 +25,7 @@ public final class Writer {
         try (var statement = connection.prepareStatement(enqueue)) {
             statement.setString(1, orderId);
             statement.setString(2, "{\"total_cents\": %d}".formatted(totalCents));
-            statement.setString(3, "order:" + orderId + ":created");
+            statement.setString(3, "shop:order:" + orderId + ":created");
             try (var row = statement.executeQuery()) {
                 row.next();
                 return row.getObject(1, UUID.class);
