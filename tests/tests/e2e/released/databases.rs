@@ -50,7 +50,7 @@ ranked = { workers = true, ordering = "none" }
 listen = "off"
 "#;
 
-/// The queues of the relay that wrote the databases of 5e9f2d13, without [`ROUTED_QUEUES`].
+/// The queues of the relay that wrote the databases of 5e9f2d13, without [`ROUTED_QUEUES`]. Later releases have them too.
 const QUEUES_WITH_UNIQUE_JOBS: &str = r#"
 [queues]
 archive = { sink = "s" }
@@ -73,11 +73,15 @@ search = { workers = true, lease = "1h" }
 listen = "off"
 "#;
 
-/// The queues of 5e9f2d13 that lead to endpoints. Only a test that has replaced the endpoints' URLs may serve them.
-pub(super) const ROUTED_QUEUES: [&str; 2] = ["customers", "orders"];
+/// The queues that lead to endpoints. Only a test that has replaced the endpoints' URLs may serve them.
+pub(super) const ROUTED_QUEUES: [&str; 4] = ["customers", "invoices", "orders", "partners"];
 
 /// The job queues that 5e9f2d13 added to [`JOB_QUEUES`].
 pub(super) const LATER_JOB_QUEUES: [&str; 5] = ["bulk", "exports", "receipts", "reports", "search"];
+
+/// The job queues that d180041f added. Each test configures those that it needs.
+pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 5] =
+    ["interrupted", "ordering-off", "ordering-on", "rounds", "unlimited"];
 
 /// A release whose databases have [`JOB_QUEUES`] and an adopted table, and the numbers of its recorded actions.
 #[derive(Clone, Copy)]
@@ -90,9 +94,10 @@ pub(super) struct JobRelease {
     pub(super) replay: &'static str,
 }
 
-pub(super) const JOB_RELEASES: [JobRelease; 2] = [
+pub(super) const JOB_RELEASES: [JobRelease; 3] = [
     JobRelease { name: "722e7b8", discard: "8", cancels: ["9", "10"], replay: "12" },
     JobRelease { name: "5e9f2d13", discard: "17", cancels: ["18", "19"], replay: "21" },
+    JobRelease { name: "d180041f", discard: "27", cancels: ["28", "29"], replay: "31" },
 ];
 
 /// The job queues in the databases since 722e7b8, including those that only `outbox work` served.
@@ -100,7 +105,7 @@ pub(super) const JOB_QUEUES: [&str; 7] =
     ["cron", "limited", "lost", "mail", "ranked", "scripts", "unstarted"];
 
 /// The data that an upgrade must preserve. Each entry is a query without its `SELECT` keyword.
-const PRESERVED: [&str; 24] = [
+const PRESERVED: [&str; 29] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
      priority, last_error, receipt, created_at, settled_at, failed_at FROM outbox_tasks",
@@ -127,10 +132,15 @@ const PRESERVED: [&str; 24] = [
     "queue, rate_burst FROM outbox_limits",
     "name, paused_at, checked_until FROM outbox_schedules",
     "name, id, scheduled_at, is_manual, status FROM outbox_schedule_runs",
+    "id, paused_until FROM outbox_endpoints",
+    "queue, block_after_due_at, block_after_seq FROM outbox_queues",
+    "queue, aggregate_type, aggregate_id, round_from, round_to FROM outbox_blocked_keys",
+    "token, slot_key_type, slot_key_id FROM outbox_claims",
+    "seq, at, worker FROM outbox_tries",
 ];
 
 /// How many of the first entries of `PRESERVED` apply to each release.
-const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24];
+const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29];
 
 /// Copies the database saved from `release` and returns the copy's URL. The copy is not upgraded. A SQLite
 /// file is placed in `directory`.
@@ -151,12 +161,14 @@ pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> 
 
 /// Shifts all timestamps by the same amount, so that the last change to an event is `age` ago. The tests
 /// therefore do not depend on today's date. Triggers are off, because they would see a manual change.
+/// A time from the year 9000 onwards identifies an endpoint's line, so it stays as it is.
 fn set_age(engine: Engine, url: &str, age: Duration) -> Result<()> {
     let seconds = age.as_secs();
     if engine == Engine::Postgres {
         let script = format!(
             "SET session_replication_role = replica;
-             SELECT format('UPDATE %I SET %I = %2$I + make_interval(secs => %s)', table_name, column_name,
+             SELECT format('UPDATE %I SET %I = %2$I + make_interval(secs => %s) WHERE %2$I < ''9000-01-01 UTC''',
+                           table_name, column_name,
                            (SELECT extract(epoch FROM now() - max(updated_at)) - {seconds} FROM outbox_tasks))
              FROM information_schema.columns JOIN pg_tables ON (schemaname, tablename) = (table_schema, table_name)
              WHERE table_schema = 'public' AND udt_name = 'timestamptz' \\gexec"

@@ -10,7 +10,7 @@ use super::databases::{
     JOB_QUEUES, JOB_RELEASES, JobRelease, LEASES_EXPIRED, LEASES_HELD, id_of, token_of, upgraded,
 };
 use super::routes::Listeners;
-use super::{ENGINES, json_of};
+use super::{ENGINES, check_sequences, databases_since, json_of};
 
 /// The jobs that must run exactly once. The jobs in each list must run in that order.
 const EXPECTED_RUNS: [&[&str]; 17] = [
@@ -62,11 +62,7 @@ async fn run_stored_jobs(release: JobRelease, engine: Engine) -> Result<()> {
         fixture.outbox(&["work", queue, "--once", "--lease", "1h", "--", "sh", "-c", &record])?;
     }
     let runs = std::fs::read_to_string(file)?;
-    for expected in EXPECTED_RUNS {
-        let found: Vec<&str> = runs.lines().filter(|run| expected.contains(run)).collect();
-        ensure!(found == expected, "expected {expected:?} in these runs:\n{runs}");
-    }
-    ensure!(runs.lines().count() == EXPECTED_RUNS.concat().len(), "a finished or delayed job ran:\n{runs}");
+    check_sequences(&runs.lines().collect::<Vec<_>>(), &EXPECTED_RUNS)?;
     let unfinished = format!(
         "SELECT event_type FROM outbox_tasks WHERE status <> 'PUBLISHED' AND queue IN ('{}')",
         JOB_QUEUES.join("', '")
@@ -136,6 +132,27 @@ async fn a_snoozed_job_keeps_counting_its_snoozes() -> Result<()> {
             json!({ "token": token, "delay_seconds": 3600, "reason": "again", "reset_lost_count": true });
         assert_eq!(relay.report("snooze", &item)?, "ok", "{engine:?}");
         assert_eq!(snoozes(&fixture)?, json!([3, "again"]), "{engine:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn jobs_keep_their_interruptions_and_the_workers_of_their_attempts() -> Result<()> {
+    for (release, engine) in databases_since("d180041f") {
+        let directory = TempDir::new()?;
+        let mut fixture = upgraded(release, engine, &directory, LEASES_HELD).await?;
+        for (name, pointer, expected) in [
+            ("job-retrying", "/tries/0/worker", json!("worker")),
+            ("job-interrupted", "/job/interrupted", json!(true)),
+        ] {
+            let id = id_of(&mut fixture, name).await?;
+            let shown = json_of(&fixture.outbox(&["show", &id, "--format", "json"])?)?;
+            assert_eq!(shown.pointer(pointer), Some(&expected), "{release}, {engine:?}: {shown}");
+        }
+        fixture.outbox(&["work", "interrupted", "--once", "--lease", "1h", "--", "true"])?;
+        let completed = "SELECT event_type FROM outbox_tasks
+                         WHERE queue = 'interrupted' AND status = 'PUBLISHED' AND retry_count = 0";
+        assert_eq!(fixture.texts(completed).await?, ["job-interrupted"], "{release}, {engine:?}");
     }
     Ok(())
 }

@@ -22,10 +22,12 @@ fn invocations(release: &str, command: &str) -> Vec<String> {
             let ids = ["{job-snoozed}", "{copied-retrying}", "{delivery}", "{merged}"];
             return ids.map(|id| command.replace("ID", id)).into();
         }
+        ("d180041f", [_, "ID", ..]) => return vec![command.replace("ID", "{job-retrying}")],
         (_, [_, "ID", ..]) => {
             return ["{limited-running}", "{replay-1}"].map(|id| command.replace("ID", id)).into();
         }
         ("722e7b8", ["cancel"]) => "--type keyed-running",
+        (_, ["retry", ..]) => "--queue mail",
         (_, ["move", ..]) => "--type none --to default",
         (_, ["cancel" | "replay" | "retry-now", ..] | ["failed", "retry" | "discard" | "restore", ..]) => {
             "--type none"

@@ -10,6 +10,7 @@ mod interfaces;
 mod jobs;
 mod json;
 mod keys;
+mod policy_changes;
 mod routes;
 mod schedules;
 
@@ -25,11 +26,16 @@ pub(crate) use self::databases::restore;
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];
 
 /// The folders of `tests/released/`, oldest first.
-pub(crate) const RELEASES: [&str; 4] = ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13"];
+pub(crate) const RELEASES: [&str; 5] = ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13", "d180041f"];
 
 /// Returns the index of `release` in [`RELEASES`].
 fn position(release: &str) -> usize {
     RELEASES.iter().take_while(|other| **other != release).count()
+}
+
+/// Returns each engine with `first` and with every later release.
+fn databases_since(first: &str) -> impl Iterator<Item = (&'static str, Engine)> {
+    RELEASES.into_iter().skip(position(first)).flat_map(|release| ENGINES.map(|engine| (release, engine)))
 }
 
 fn released(release: &str, file: &str) -> PathBuf {
@@ -51,6 +57,16 @@ pub(crate) fn lines(file: &str) -> Result<Vec<String>> {
 
 fn nothing_broken(broken: &[String]) -> Result<()> {
     ensure!(broken.is_empty(), "these released interfaces have changed:\n{}", broken.join("\n"));
+    Ok(())
+}
+
+/// Checks that `found` has exactly the names in `sequences`, and those of each sequence in its order.
+fn check_sequences(found: &[&str], sequences: &[&[&str]]) -> Result<()> {
+    for &sequence in sequences {
+        let matching = found.iter().filter(|name| sequence.contains(name));
+        ensure!(matching.eq(sequence), "expected {sequence:?} in {found:?}");
+    }
+    ensure!(found.len() == sequences.concat().len(), "expected only {sequences:?} in {found:?}");
     Ok(())
 }
 

@@ -18,6 +18,8 @@ use super::{has_path, lines, nothing_broken};
 
 const LATEST: JobRelease = JOB_RELEASES[JOB_RELEASES.len() - 1];
 
+const CLAIM_ROUTE: &str = "POST /v1/queues/{queue}/claim";
+
 /// A relay with all its listeners, by their names in `routes.txt`.
 pub(super) struct Listeners {
     addresses: HashMap<&'static str, String>,
@@ -81,6 +83,13 @@ impl Listeners {
         let response = self.post(&format!("/v1/jobs/{route}"), &json!({ "jobs": [item] }))?;
         response["results"][0]["status"].as_str().map(str::to_owned).with_context(|| response.to_string())
     }
+
+    /// Acks the running job whose type is `name`.
+    pub(super) async fn ack(&self, fixture: &mut Fixture, name: &str) -> Result<()> {
+        let status = self.report("ack", &json!({ "token": token_of(fixture, name).await? }))?;
+        ensure!(status == "ok", "the ack of {name} returned {status}");
+        Ok(())
+    }
 }
 
 /// Returns the status and body of the response. Each of the `headers` must end with a line break.
@@ -121,6 +130,7 @@ async fn routes_are_still_served() -> Result<()> {
             .replace("{id}", &id)
             .replace("{action}", LATEST.discard)
             .replace("/schedule", "/schedule?name=paused")
+            .replace("GET /queue", "GET /queue?name=mail")
             .replace("{queue}", "mail")
             .replace("/ask", "/ask?what=retry&queue=hooks");
         let [listener, method, path] = route.split(' ').collect::<Vec<_>>()[..] else {
@@ -134,17 +144,38 @@ async fn routes_are_still_served() -> Result<()> {
     nothing_broken(&broken)
 }
 
+/// Returns the response to an ack that claims one job with a JSON payload and one with a binary payload.
+async fn ack_and_claim(fixture: &mut Fixture, relay: &Listeners) -> Result<Value> {
+    let enqueue = ["enqueue", "--queue", "reports", "--type", "report", "--payload", "{}", "--content-type"];
+    for content_type in ["application/json", "application/json", "application/octet-stream"] {
+        fixture.outbox(&[&enqueue[..], &[content_type]].concat())?;
+    }
+    // An ack claims only if the previous claim has found a backlog, and claims at most one job for each that it acks.
+    relay
+        .post("/v1/queues/reports/claim", &json!({ "max": 1, "wait_seconds": 60, "lease_seconds": 3600 }))?;
+    let mut acks = Vec::new();
+    for running in ["report", "per-key-running"] {
+        acks.push(json!({ "token": token_of(fixture, running).await? }));
+    }
+    let claim = json!({ "queue": "reports", "max": 2, "lease_seconds": 3600, "worker": "test" });
+    relay.post("/v1/jobs/ack", &json!({ "jobs": acks, "claim": claim }))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_api_responses_keep_their_keys() -> Result<()> {
     let directory = TempDir::new()?;
     let mut fixture = upgraded(LATEST.name, Engine::Sqlite, &directory, LEASES_HELD).await?;
     let relay = Listeners::start(&mut fixture)?;
     let mut responses = vec![("error".to_owned(), relay.post("/v1/queues/no-such-queue/claim", &json!({}))?)];
+    // The queue's only slot is taken, so its waiting job is held back.
+    let held_back = relay.post("/v1/queues/limited/claim", &json!({ "wait_seconds": 0 }))?;
+    responses.push((CLAIM_ROUTE.to_owned(), held_back));
+    responses.push(("POST /v1/jobs/ack".to_owned(), ack_and_claim(&mut fixture, &relay).await?));
     for (route, name, mut item) in [
         ("heartbeat", "job-running-http", json!({})),
         ("ack", "job-running-http", json!({ "result": "sent" })),
         ("nack", "keyed-running", json!({ "error": "busy", "permanent": false, "delay_seconds": 3600 })),
-        // This requeues the only job with a binary payload.
+        // This requeues a job with a binary payload.
         ("snooze", "limited-running", json!({ "delay_seconds": 0 })),
     ] {
         item["token"] = token_of(&mut fixture, name).await?.into();
@@ -153,7 +184,7 @@ async fn worker_api_responses_keep_their_keys() -> Result<()> {
     }
     for queue in ["mail", "limited"] {
         let response = json!({ "jobs": relay.wait_for_jobs(queue)? });
-        responses.push(("POST /v1/queues/{queue}/claim".to_owned(), response));
+        responses.push((CLAIM_ROUTE.to_owned(), response));
     }
     let mut broken = lines("api.txt")?;
     broken.retain(|line| {

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::databases::{LEASES_EXPIRED, upgraded_with};
-use super::{ENGINES, json_of};
+use super::{ENGINES, databases_since, json_of};
 
-/// Two of the schedules in the databases of 5e9f2d13, as its relay defined them.
+/// Two of the schedules in the databases since 5e9f2d13, as their relays defined them.
 const HOURLY_SCHEDULES: &str = r#"
 [schedules]
 active = { cron = "0 * * * *", queue = "reports", type = "active-tick", missed = "all" }
@@ -58,23 +58,23 @@ fn state_of_paused(fixture: &Fixture) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_schedule_keeps_its_runs_and_stays_paused_until_it_is_resumed() -> Result<()> {
-    for engine in ENGINES {
+    for (release, engine) in databases_since("5e9f2d13") {
         let directory = TempDir::new()?;
         let mut fixture =
-            upgraded_with("5e9f2d13", engine, &directory, LEASES_EXPIRED, HOURLY_SCHEDULES).await?;
+            upgraded_with(release, engine, &directory, LEASES_EXPIRED, HOURLY_SCHEDULES).await?;
         let relay = fixture.relay("relay")?;
         // The other schedule has the same ticks, and has missed two.
         wait_for_events(&mut fixture, "event_type = 'active-tick'", 2)
             .await
-            .with_context(|| format!("{engine:?}: {}", relay.log()))?;
-        assert_eq!(state_of_paused(&fixture)?, "paused", "{engine:?}");
+            .with_context(|| format!("{release}, {engine:?}: {}", relay.log()))?;
+        assert_eq!(state_of_paused(&fixture)?, "paused", "{release}, {engine:?}");
         let runs = json_of(&fixture.outbox(&["schedules", "runs", "paused", "--format", "json"])?)?;
         let runs: Vec<Value> =
             runs.as_array().into_iter().flatten().map(|run| json!([run["manual"], run["result"]])).collect();
-        assert_eq!(runs, [json!([true, "completed"])], "{engine:?}");
+        assert_eq!(runs, [json!([true, "completed"])], "{release}, {engine:?}");
 
         fixture.outbox(&["schedules", "resume", "paused"])?;
-        assert_ne!(state_of_paused(&fixture)?, "paused", "{engine:?}");
+        assert_ne!(state_of_paused(&fixture)?, "paused", "{release}, {engine:?}");
         // A run gets its settings from the stored definition.
         fixture.outbox(&["schedules", "run", "paused"])?;
         wait_for_events(&mut fixture, "event_type = 'manual-run' AND max_retries = 2", 2).await?;
