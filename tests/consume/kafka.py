@@ -2,6 +2,7 @@
 
 kafka.py read BROKERS TOPIC            every message, partition by partition, as lines of JSON
 kafka.py create BROKERS TOPIC PARTITIONS REPLICAS [SETTING=VALUE ...]
+kafka.py malformed BROKERS TOPIC       sends each partition an empty message with a header name that is not UTF-8
 """
 
 import base64
@@ -11,7 +12,7 @@ import time
 
 sys.path.pop(0)  # or this file would be the module `kafka`
 
-from kafka import KafkaConsumer, TopicPartition  # noqa: E402
+from kafka import KafkaConsumer, KafkaProducer, TopicPartition  # noqa: E402
 from kafka.admin import KafkaAdminClient, NewTopic  # noqa: E402
 
 
@@ -54,5 +55,15 @@ def create(brokers, topic, partitions, replicas, *settings):
         time.sleep(0.05)
 
 
+def malformed(brokers: str, topic: str) -> None:
+    class Name(str):
+        def encode(self, *_: str) -> bytes:
+            return b"\xff"
+
+    producer = KafkaProducer(bootstrap_servers=brokers.split(","))
+    for partition in producer.partitions_for(topic):
+        producer.send(topic, b"", headers=[(Name("x"), b"")], partition=partition).get()
+
+
 command, *arguments = sys.argv[1:]
-{"read": read, "create": create}[command](*arguments)
+{"read": read, "create": create, "malformed": malformed}[command](*arguments)

@@ -6,6 +6,7 @@
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 mod gate;
+mod inbox;
 mod load;
 mod other_brokers;
 
