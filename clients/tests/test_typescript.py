@@ -50,3 +50,11 @@ def test_the_commonjs_build_runs_a_job(node_app, start, tmp_path):
     )
     assert program.wait() == 0, program.output
     assert "Hello, CommonJS" in program.output
+
+
+def test_the_readme_example_delivers_an_event(node_app, start, tmp_path):
+    section = (ROOT / "clients/typescript/README.md").read_text().split("\n## Deliver an event\n")[1]
+    (tmp_path / "event.mjs").write_text(section.split("```")[1].removeprefix("js"))
+    (tmp_path / "node_modules").symlink_to(node_app / "node_modules")
+    assert start(["node", "event.mjs"], cwd=tmp_path).wait() == 0
+    assert "OrderPaid" in (tmp_path / "events.jsonl").read_text()

@@ -154,3 +154,9 @@ def test_once_recovers_the_job_of_a_crashed_worker(sqlite, start_worker, release
     release(job_id)
     assert start_worker(None, database=sqlite, once=True).wait() == 0
     assert sqlite.row(job_id, "status, lost_count") == ("PUBLISHED", 1)
+
+
+def test_the_log_explains_an_error_after_a_committed_ack(sqlite, start_worker):
+    job_id, worker = sqlite.add_job("copy_and_fail"), start_worker(None, database=sqlite)
+    worker.wait_for("the job is completed anyway")
+    wait_until_done(worker, sqlite, job_id)

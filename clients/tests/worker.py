@@ -126,6 +126,12 @@ def copy(job):
             conn.commit()
 
 
+@worker.handler("copy_and_fail")
+def copy_and_fail(job):
+    copy(job)
+    raise OSError("the hook failed")
+
+
 @worker.handler("copy_and_wait")
 async def copy_and_wait(job):
     copy(job)

@@ -57,7 +57,7 @@ export function engineSettings(
   name: string,
   queues: string[],
   schedules: Map<string, Table>,
-): EngineSettings {
+): Omit<EngineSettings, "scheduleQueues" | "once"> {
   const config = copyTable("config", options.config);
   // The constructor accepts it, so that a test can pass the application's worker to `drain`.
   if (tableAt(config, ["store"]).url === IN_MEMORY_URL) {

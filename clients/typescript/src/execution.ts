@@ -64,7 +64,8 @@ export class Execution {
         return { ...snooze(error.seconds, error.reason), resetsLostCount: true };
       }
       const isFinal = error instanceof Permanent || attempt >= job.maxAttempts;
-      log(isFinal ? "error" : "warn", "job failed", { ...fields(), cause: error });
+      const note = this.flags.isAcked && { note: "the job is completed anyway if its ack was committed" };
+      log(isFinal ? "error" : "warn", "job failed", { ...fields(), ...note, cause: error });
       return failure(error);
     }
   }

@@ -5,6 +5,7 @@ import { types } from "node:util";
 import type { Job, Middleware } from "./job.js";
 import { stringify } from "./json.js";
 import { messageOf } from "./log.js";
+import { callMiddleware } from "./middleware.js";
 import { inJobSpan } from "./tracing.js";
 import * as validate from "./validate.js";
 
@@ -53,6 +54,10 @@ export class Handlers {
     return this.#byQueue.get(queue)?.has(jobType) ?? false;
   }
 
+  types(queue: string): string[] {
+    return [...(this.#byQueue.get(queue)?.keys() ?? [])];
+  }
+
   hasDefinitions(queue: string): boolean {
     return [...(this.#byQueue.get(queue)?.values() ?? [])].some((handler) => handler.parse);
   }
@@ -94,7 +99,7 @@ export class Handlers {
   async #callFrom(index: number, handler: Handler, job: Job): Promise<unknown> {
     const middleware = this.#middleware[index];
     if (!middleware) return notGenerator("handler", await handler.run.call(undefined, job as Job<never>));
-    return notGenerator("middleware", await middleware(job, () => this.#callFrom(index + 1, handler, job)));
+    return notGenerator("middleware", await callMiddleware(middleware, job, () => this.#callFrom(index + 1, handler, job)));
   }
 }
 

@@ -34,6 +34,9 @@ export interface EngineSettings {
   worker: { name: string; language: string; instance: string | undefined };
   /** The tables of outbox.toml. */
   config: Record<string, unknown>;
+  /** The queues in which every job type has a schedule. */
+  scheduleQueues: string[];
+  once: boolean;
 }
 
 export interface QueueSettings {

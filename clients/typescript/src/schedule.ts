@@ -37,6 +37,10 @@ export class Schedules {
     this.#payloads.push({ name, payload, definition });
   }
 
+  has(queue: string, jobType: string): boolean {
+    return [...this.tables.values()].some((table) => table.queue === queue && table.type === jobType);
+  }
+
   /** Otherwise, an invalid payload would go unnoticed until the first run. A schema can be async. */
   async checkPayloads(): Promise<void> {
     for (const { name, payload, definition } of this.#payloads) {

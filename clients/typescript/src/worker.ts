@@ -81,7 +81,7 @@ export class Worker {
   /**
    * Runs jobs until {@link stop} is called or, unless `handleSignals` is false, the process receives SIGINT, SIGTERM
    * or nodemon's SIGUSR2. A second signal ends the process. With `once`, the worker also stops when no job is running
-   * or ready to run.
+   * or ready to run, and its engine has delivered the events that are due.
    *
    * Rejects with a `WorkerError` if the worker cannot work, or if an outcome could not be recorded.
    */
@@ -140,10 +140,13 @@ export class Worker {
     const served = this.#handlers.queues;
     const unused = [...queues.keys()].find((name) => !served.includes(name));
     if (unused !== undefined) throw new Error(`queues.${unused}: has no handlers; register one, or correct the name`);
+    const schedules = this.#schedules;
+    const scheduleQueues = served.filter((queue) => this.#handlers.types(queue).every((type) => schedules.has(queue, type)));
     return {
       ...settings,
       once,
-      relay: "url" in relay ? relay : engineSettings(relay, settings.name, served, this.#schedules.tables),
+      relay:
+        "url" in relay ? relay : { ...engineSettings(relay, settings.name, served, schedules.tables), scheduleQueues, once },
       queues: served.map((name) => ({
         name,
         concurrency: queues.get(name)?.concurrency ?? concurrency,

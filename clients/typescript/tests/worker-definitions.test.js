@@ -249,3 +249,36 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
   await assert.rejects(run(), /queues\.mial: has no handlers/);
   await assert.rejects(createWorker(t, { database: ":memory:" }).worker.handle(job, String).run(), /database: .*in-memory/);
 });
+
+test("the handler decides a job unless its middleware observes the promise of next", async (t) => {
+  const ignoring = [
+    (next) => void next(),
+    (next) => void next().catch(String),
+    async (next) => void next().then(String).finally(String),
+    (next) => (next(), sleep(20)),
+  ];
+  const deciding = [(next) => Promise.race([next(), "own"]), (next) => next().catch(() => "own"), () => "own"];
+  const styles = [...ignoring, ...deciding];
+  const job = defineJob({ queue: "styles", type: "style", maxRetries: 0 });
+  const failing = await job.enqueueMany(conn, styles.map((_, style) => ({ style })));
+  const succeeding = await job.enqueueMany(conn, ignoring.map((_, style) => ({ style, result: "handler" })));
+  await createWorker(t, { database, schema })
+    .worker.use(({ payload }, next) => styles[payload.style](next))
+    .handle(job, ({ payload }) => sleep(1).then(() => payload.result ?? assert.fail("broken")))
+    .run({ once: true, handleSignals: false });
+  const outcomes = [];
+  for (const id of [...failing, ...succeeding]) {
+    const { result, state } = await getJob(conn, id);
+    outcomes.push(result ?? state);
+  }
+  assert.deepEqual(outcomes, [...ignoring.map(() => "failed"), ...deciding.map(() => "own"), ...ignoring.map(() => "handler")]);
+});
+
+test("a schedule that is deleted with its queue counts as removed", async (t) => {
+  const [kept, deleted] = ["kept", "deleted"].map((queue) => defineJob({ queue, type: queue }));
+  const create = () => createWorker(t, { database, schema }).worker.handle(kept, String);
+  await create().handle(deleted, String).schedule(deleted, "0 0 1 1 *").run({ once: true, handleSignals: false });
+  await create().run({ once: true, handleSignals: false });
+  const [{ state }] = await query("SELECT CAST(state AS text) AS state FROM outbox_schedules WHERE name = 'deleted'");
+  assert.ok(JSON.parse(state).removed_at);
+});

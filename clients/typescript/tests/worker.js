@@ -79,6 +79,7 @@ worker
   .handler("wait", wait)
   .handler("copy", copy)
   .handler("copy_without_commit", copy)
+  .handler("copy_and_fail", (job) => copy(job).then(() => Promise.reject(new Error("the hook failed"))))
   .handler("copy_and_wait", (job) => copy(job).then(() => wait(job)))
   .handler("work_and_copy", (job) => work(job).then(() => copy(job)));
 if (secondQueue) worker.handle(defineJob({ queue: secondQueue, type: "succeed" }), async () => {});

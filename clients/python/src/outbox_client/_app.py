@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -175,7 +176,7 @@ class Outbox:
         """Runs the jobs and schedules of `queues`, or of all queues, until SIGINT or SIGTERM.
 
         `concurrency` is the number of jobs that run at once in each queue. `grace` is how long jobs may
-        continue after a shutdown begins. With `once`, the worker stops when no job is running or ready.
+        continue after a shutdown begins. With `once`, the worker stops when no due job or event is left.
         `metrics` is an address, such as "127.0.0.1:9467", at which the engine serves /metrics, /livez and
         /readyz. Raises `WorkerError` if the worker cannot continue.
         """
@@ -233,6 +234,13 @@ class Outbox:
             raise ValueError("queues: must not be empty; omit it to run all queues")
         return selected
 
+    def _schedule_queues(self, selected: list[str]) -> list[str] | None:
+        """Returns the queues that only schedules use, or `None` if a schedule is left to other workers."""
+        counts = Counter(str(table["queue"]) for table in self._schedules.values())
+        if counts.keys() - selected:
+            return None
+        return [queue for queue, count in counts.items() if count == len(self._handlers[queue])]
+
     def _worker(self, queues: Iterable[str] | None, **options: Any) -> WorkerGroup:
         selected, connection = self._select_queues(queues), self._connection()
         for definition in self._definitions:
@@ -261,6 +269,7 @@ class Outbox:
             config=connection.config if connection.url else _merge(connection.config or {}, tables),
             engine=connection.engine,
             application=self._name,
+            schedule_queues=self._schedule_queues(selected),
             snoozes_unknown_types=True,
             fallback=self._fallback,
             **options,

@@ -32,13 +32,13 @@ class Claimer:
         slots: Slots,
         executor: Executor,
         on_outcome: Callable[[ClaimedJob], None],
-        on_drained: Callable[[], None],
+        on_idle: Callable[[int], None],
         is_stopping: Callable[[], bool],
         spawn: Callable[[str, Callable[[], None]], object],
     ) -> None:
         self._queue, self._settings, self._relay, self._slots = queue, settings, relay, slots
         self._api, self._executor, self._on_outcome = Api(relay), executor, on_outcome
-        self._on_drained, self._is_stopping, self._spawn = on_drained, is_stopping, spawn
+        self._on_idle, self._is_stopping, self._spawn = on_idle, is_stopping, spawn
         self.is_paused = False
         # Held while claimed jobs wait for a renewed lease or for the snooze of a surplus suspect.
         self._delayed_start = threading.Lock()
@@ -47,7 +47,7 @@ class Claimer:
         queue, is_failing, wait = self._queue, False, 0 if self._settings.once else CLAIM_WAIT
         with closing(self._api):
             while free_slots := self._wait_for_slots():
-                requested_at, address, outcomes = time.monotonic(), self._relay.address, self._slots.outcomes
+                requested_at, address, changes = time.monotonic(), self._relay.address, self._slots.changes
                 try:
                     claimed, is_held_back = self._api.claim(queue, self._claim_fields(free_slots), wait)
                 except Unavailable as error:
@@ -64,7 +64,7 @@ class Claimer:
                 self._start(jobs)
                 if self._settings.once:
                     wait = _ONCE_POLL_INTERVAL if is_held_back else 0
-                    self._stop_if_drained(None if jobs or is_held_back else outcomes)
+                    self._note_claim(None if jobs or is_held_back else changes)
 
     def claim_for_ack(self, freed_slots: int) -> dict[str, object] | None:
         """Returns the claim for the slots that an ack frees, or `None` if the queue must not claim now."""
@@ -112,12 +112,13 @@ class Claimer:
         )
         return 0 if self._is_stopping() else free()
 
-    def _stop_if_drained(self, empty_since: int | None) -> None:
-        if self._slots.note_claim(self._queue, empty_since):
-            self._on_drained()
+    def _note_claim(self, empty_since: int | None) -> None:
+        is_idle = self._slots.note_claim(self._queue, empty_since)
         if empty_since is not None:
+            if is_idle:
+                self._on_idle(empty_since)
             self._slots.wait_for(
-                lambda: self._is_stopping() or self._slots.outcomes != empty_since, _ONCE_POLL_INTERVAL
+                lambda: self._is_stopping() or self._slots.changes != empty_since, _ONCE_POLL_INTERVAL
             )
 
     def _back_off(self, address: object) -> None:

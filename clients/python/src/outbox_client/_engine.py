@@ -10,7 +10,7 @@ from ._claimed import log
 from ._connection import NETWORK_ERRORS, REQUEST_TIMEOUT, Address, Connection, Relay
 from ._engine_binary import find_binary
 from ._engine_options import EngineOptions, describe_worker
-from ._engine_process import EngineProcess
+from ._engine_process import EngineProcess, OnDrained
 
 _POLL_INTERVAL = 0.2
 
@@ -38,12 +38,15 @@ class Engine:
         options: EngineOptions,
         relay: Relay,
         on_ready: Callable[[], None],
+        on_drained: OnDrained,
         on_error: Callable[[WorkerError], None],
     ) -> None:
         self._options, self._relay, self._on_ready, self._on_error = options, relay, on_ready, on_error
         self._stopping, self._stopped = threading.Event(), threading.Event()
         self._stop_deadline = 0.0
-        self._has_served = False
+        self._on_drained = on_drained
+        # The latest process that has become ready.
+        self._served: EngineProcess | None = None
         self._failures = 0
 
     def run(self, queues: list[str], name: str) -> None:
@@ -63,6 +66,10 @@ class Engine:
         finally:
             self._stopped.set()
 
+    def request_drain(self, request: int) -> bool:
+        """Returns false if the engine is too old. Repeat the request, because a restart discards it."""
+        return self._served is not None and self._served.request_drain(request)
+
     def stop(self, timeout: float) -> None:
         """Kills the engine if it has not exited within the timeout."""
         self._stop_deadline = time.monotonic() + timeout
@@ -74,7 +81,9 @@ class Engine:
         """Returns why the process has ended, or `None` if the worker has stopped it."""
         process, stop_timeout = None, 0.0
         try:
-            process = EngineProcess(binary, self._options.request(queues, self._relay.token, worker))
+            process = EngineProcess(
+                binary, self._options.request(queues, self._relay.token, worker), self._on_drained
+            )
             address = self._wait_until_ready(process)
             cause = self._serve(process, address) if address else "it is still waiting for the database"
             if self._stopping.is_set():
@@ -84,7 +93,7 @@ class Engine:
         except WorkerError as error:
             # A supervisor's SIGTERM kills an engine that has only just begun, and is no fault of the setup.
             was_killed = process and (process.exit_code or 0) < 0
-            if not self._has_served and not was_killed:
+            if not self._served and not was_killed:
                 raise
             self._failures += 1
             return str(error)
@@ -103,7 +112,7 @@ class Engine:
         return None
 
     def _serve(self, process: EngineProcess, address: Address) -> str:
-        self._relay.address, self._has_served = address, True
+        self._served, self._relay.address = process, address
         self._on_ready()
         ready_at = probed_at = time.monotonic()
         failed_probes = 0

@@ -30,12 +30,18 @@ class EngineOptions:
         binary: str | os.PathLike[str] | None,
         application: str | None = None,
         metrics: str | None = None,
+        once: bool = False,
+        schedule_queues: list[str] | None = None,
     ) -> None:
         self._database, self.binary = database, binary
         is_sqlite = self._url().startswith("sqlite:")
         if binary is not None and not isinstance(binary, str | os.PathLike):
             raise TypeError(f"engine: must be the path of the outbox binary, not {type(binary).__name__}")
-        self._application = application or _program_name()
+        self._fields = {
+            "application": application or _program_name(),
+            "once": bool(once),
+            "schedule_queues": schedule_queues,
+        }
         self._config = _copy(config)
         store = _table(self._config, "store")
         if "url" in store or "url_file" in store:
@@ -59,8 +65,8 @@ class EngineOptions:
         for queue in queues:
             if "queues" in config and queue in _table(config, "queues"):
                 _table(config["queues"], queue).setdefault("workers", True)
-        request = {"protocol": PROTOCOL, "token": token, "application": self._application, "config": config}
-        return json.dumps({**request, "worker": worker}).encode() + b"\n"
+        request = {"protocol": PROTOCOL, "token": token, "worker": worker, "config": config}
+        return json.dumps({**request, **self._fields}).encode() + b"\n"
 
     def _url(self) -> str:
         return engine_url(self._database() if callable(self._database) else self._database)

@@ -5,6 +5,7 @@ import logging
 import os
 import subprocess
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from typing import IO, cast
 
@@ -20,9 +21,12 @@ _LEVELS = {"ERROR": logging.ERROR, "WARN": logging.WARNING, "INFO": logging.INFO
 # A forked process can keep a pipe open after the engine has exited, so the end of its output may never come.
 _OUTPUT_TIMEOUT = 10.0
 
+# Takes the number of the request, and the error if due work is left.
+OnDrained = Callable[[int, str | None], None]
+
 
 class EngineProcess:
-    def __init__(self, binary: str, request: bytes) -> None:
+    def __init__(self, binary: str, request: bytes, on_drained: OnDrained) -> None:
         self._binary, pipe = binary, subprocess.PIPE
         try:
             # In its own session, the engine misses a Ctrl-C that comes before it can ignore the signal.
@@ -34,9 +38,10 @@ class EngineProcess:
         self._stdin = cast(IO[bytes], self._popen.stdin)
         self._response = b""
         self.last_log_line = ""
-        self._handshake = threading.Thread(target=self._exchange, args=[request], daemon=True)
+        self._can_drain = False
+        self._has_responded = threading.Event()
         self._logger = threading.Thread(target=self._forward_log, daemon=True)
-        self._handshake.start()
+        threading.Thread(target=self._exchange, args=[request, on_drained], daemon=True).start()
         self._logger.start()
 
     @property
@@ -45,15 +50,15 @@ class EngineProcess:
 
     def wait_until_ready(self, timeout: float) -> Address | None:
         """Returns `None` if the engine is still starting. Raises `WorkerError` if it cannot start."""
-        self._handshake.join(timeout)
-        if self._handshake.is_alive() and self.exit_code is None:
+        if not self._has_responded.wait(timeout) and self.exit_code is None:
             return None
-        self._handshake.join(_OUTPUT_TIMEOUT)
+        self._has_responded.wait(_OUTPUT_TIMEOUT)
         with suppress(LookupError, TypeError, ValueError):
             response = json.loads(self._response)
             if "error" in response:
                 raise WorkerError(f"cannot start the engine: {response['error']['message']}")
             if response["protocol"] == PROTOCOL:
+                self._can_drain = response.get("drains") is True
                 return Address(response["url"])
         # Without a response, only the exit code shows the cause.
         self.stop(0 if self._response else _OUTPUT_TIMEOUT)
@@ -63,6 +68,11 @@ class EngineProcess:
             )
         raise WorkerError(f"cannot start the engine: {self.describe_exit()}")
 
+    def request_drain(self, request: int) -> bool:
+        if self._can_drain:
+            self._send(json.dumps({"drain": request}))
+        return self._can_drain
+
     def describe_exit(self) -> str:
         self._wait_for_log()
         code = self.exit_code or 0
@@ -71,12 +81,8 @@ class EngineProcess:
 
     def stop(self, timeout: float) -> None:
         """Kills the engine if it has not stopped within the timeout."""
-        # Closing the pipe is not enough while a forked process has a copy. An engine that has not read its
-        # request must not block the write.
-        with suppress(OSError, ValueError):
-            if self.exit_code is None:
-                os.set_blocking(self._stdin.fileno(), False)
-                os.write(self._stdin.fileno(), b"\n")
+        # Closing the pipe is not enough while a forked process has a copy.
+        self._send("")
         with suppress(subprocess.TimeoutExpired):
             self._popen.wait(timeout)
         self._popen.kill()
@@ -86,17 +92,29 @@ class EngineProcess:
         with suppress(OSError):
             self._stdin.close()
 
+    def _send(self, line: str) -> None:
+        # An engine that does not read its input must not block the write.
+        with suppress(OSError, ValueError):
+            if self.exit_code is None:
+                os.set_blocking(self._stdin.fileno(), False)
+                os.write(self._stdin.fileno(), f"{line}\n".encode())
+
     def _wait_for_log(self) -> None:
         # The log does not explain a kill, so it must not delay the restart.
         if (code := self.exit_code) is not None and code >= 0:
             self._logger.join(_OUTPUT_TIMEOUT)
 
-    def _exchange(self, request: bytes) -> None:
+    def _exchange(self, request: bytes, on_drained: OnDrained) -> None:
         with suppress(OSError, ValueError):  # The engine has exited, and its output or exit code tells why.
             self._stdin.write(request)
             self._stdin.flush()
         with cast(IO[bytes], self._popen.stdout) as stdout:
             self._response = stdout.readline()
+            self._has_responded.set()
+            for line in stdout:
+                with suppress(LookupError, TypeError, ValueError):  # The log also has any other reply.
+                    reply = json.loads(line)
+                    on_drained(reply["drained"], reply["error"] and reply["error"]["message"])
 
     def _forward_log(self) -> None:
         with cast(IO[bytes], self._popen.stderr) as stderr:

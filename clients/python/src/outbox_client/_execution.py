@@ -162,7 +162,8 @@ class Executor:
             # An application that exits cancels all tasks. That is not the job's fault.
             job.end(INTERRUPTED)
         else:
-            job.end(failure(error), lambda: job.log_failure(describe(error)[:MAX_TEXT_BYTES], error))
+            note = "; the job is completed anyway if its ack was committed" if job.control.acked else ""
+            job.end(failure(error), lambda: job.log_failure(describe(error)[:MAX_TEXT_BYTES] + note, error))
 
 
 def _succeed(job: ClaimedJob, handler: Handler, result: object) -> None:

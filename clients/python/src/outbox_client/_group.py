@@ -37,6 +37,7 @@ class WorkerGroup:
         config: Mapping[str, object] | None = None,
         engine: str | os.PathLike[str] | None = None,
         application: str | None = None,
+        schedule_queues: list[str] | None = None,
         concurrency: int | Mapping[str, int] = 1,
         name: str | None = None,
         lease: float | timedelta | None = None,
@@ -59,7 +60,9 @@ class WorkerGroup:
         elif database is not None:
             _reject("with database, because the worker generates a token for its engine", token=token)
             relay = Relay(None, secrets.token_urlsafe(32))
-            options = EngineOptions(database, schema, config, engine, application, metrics)
+            options = EngineOptions(
+                database, schema, config, engine, application, metrics, once, schedule_queues
+            )
         else:
             raise ValueError("database: is missing; pass your database's URL, or a shared relay's as url")
         self._settings = Settings(

@@ -9,6 +9,7 @@ from queue import SimpleQueue
 from ._api import WorkerError
 from ._claimed import log
 from ._claimer import Claimer
+from ._completion import Completion
 from ._connection import REQUEST_TIMEOUT, Relay
 from ._engine import Engine
 from ._engine_options import EngineOptions
@@ -41,12 +42,22 @@ class Runner:
         self._stops.put(None)
 
     def run(self, loop: asyncio.AbstractEventLoop) -> None:
-        slots, engine = Slots(self._settings.handlers), None
+        slots = Slots(self._settings.handlers)
+        engine: Engine | None = None
+        completion = Completion(
+            slots, lambda request: engine is not None and engine.request_drain(request), self.stop, self._fail
+        )
         try:
             if self._engine_options:
-                engine = Engine(self._engine_options, self._relay, lambda: self._on_ready(slots), self._fail)
+                engine = Engine(
+                    self._engine_options,
+                    self._relay,
+                    lambda: self._on_ready(slots),
+                    completion.on_drained,
+                    self._fail,
+                )
                 self._spawn("engine", engine.run, list(self._settings.handlers), self._settings.name)
-            self._work(slots, loop)
+            self._work(slots, completion.on_idle, loop)
         except BaseException as error:
             self._fail(error)
         if engine:
@@ -54,7 +65,7 @@ class Runner:
         if self._error:
             raise self._error
 
-    def _work(self, slots: Slots, loop: asyncio.AbstractEventLoop) -> None:
+    def _work(self, slots: Slots, on_idle: Callable[[int], None], loop: asyncio.AbstractEventLoop) -> None:
         settings, relay = self._settings, self._relay
         reporter = Reporter(relay, slots, self._fail)
 
@@ -64,7 +75,7 @@ class Runner:
         executors = {queue: Executor(queue, settings, loop, is_stopping) for queue in settings.handlers}
         claimers = {
             queue: Claimer(
-                queue, settings, relay, slots, executor, reporter.add, self.stop, is_stopping, self._spawn
+                queue, settings, relay, slots, executor, reporter.add, on_idle, is_stopping, self._spawn
             )
             for queue, executor in executors.items()
         }

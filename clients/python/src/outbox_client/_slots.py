@@ -19,8 +19,8 @@ class Slots:
         self._conditions: list[Callable[[], object]] = []
         self._jobs: dict[str, set[ClaimedJob]] = {queue: set() for queue in queues}
         self._closed = threading.Event()
-        # The number of outcomes that have been recorded. Each can make further jobs ready.
-        self.outcomes = 0
+        # The number of recorded outcomes and drains of the sinks. Each can make further jobs ready.
+        self.changes = 0
         # That number at the start of each queue's latest claim, if the claim found nothing.
         self._empty_since: dict[str, int | None] = dict.fromkeys(self._jobs)
 
@@ -45,7 +45,7 @@ class Slots:
                 self._jobs[job.queue].add(job)
             for job in jobs:
                 job.is_recorded = True
-            self.outcomes += len(jobs)
+            self.changes += len(jobs)
             self.release(*jobs)
 
     def are_recorded(self) -> bool:
@@ -55,7 +55,15 @@ class Slots:
         """Returns whether all queues are empty, and no job is left that could change that."""
         with self._changed:
             self._empty_since[queue] = empty_since
-            return set(self._empty_since.values()) == {self.outcomes} and self.are_recorded()
+            return set(self._empty_since.values()) == {self.changes} and self.are_recorded()
+
+    def note_drain(self, requested_at: int) -> bool:
+        """Counts a drain as a change, unless there has been another change since its request."""
+        with self._changed:
+            if is_current := requested_at == self.changes:
+                self.changes += 1
+                self.notify()
+            return is_current
 
     def release(self, *jobs: ClaimedJob) -> None:
         """Frees the slots that these jobs no longer need."""

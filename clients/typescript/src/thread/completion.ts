@@ -1,37 +1,54 @@
-// Decides when a worker that runs with `once` is done. A job can enqueue others in any queue, or release the next job of
-// its key, so an empty response counts only if its claim was sent after the latest outcome was recorded.
+// Decides when a worker that runs with `once` is done. A job can enqueue others in any queue, release the next job of its
+// key, or write events. A drain of the engine's sinks can create jobs by fan-out. An empty claim or a drain therefore
+// counts only if it was requested after the latest such change.
 
 import type { Latch } from "./latch.js";
 
 export class Completion {
   readonly #emptyQueues = new Set<string>();
   #heldJobs = 0;
-  #outcomes = 0;
+  #changes = 0;
+  /** The result of the drain, if that is the latest change. */
+  #drain: { error: string | undefined } | undefined;
 
+  /** `requestDrain` returns false if the relay cannot drain. */
   constructor(
     private readonly queueCount: number,
-    private readonly onOutcome: () => void,
-    private readonly onDone: () => void,
+    private readonly requestDrain: (request: number) => boolean,
+    private readonly onChange: () => void,
+    private readonly onDone: (error: string | undefined) => void,
   ) {}
 
   async holdUntil(reported: Latch): Promise<void> {
     this.#heldJobs++;
     await reported.wait();
     this.#heldJobs--;
-    this.#outcomes++;
-    this.#emptyQueues.clear();
-    this.onOutcome();
+    this.#drain = undefined;
+    this.#noteChange();
   }
 
   /** Returns the function to call if the response is empty. That returns whether the response is still current. */
   beginClaim(queue: string): () => boolean {
-    const outcomes = this.#outcomes;
+    const changes = this.#changes;
     this.#emptyQueues.delete(queue);
     return () => {
-      if (outcomes !== this.#outcomes) return false;
+      if (changes !== this.#changes) return false;
       this.#emptyQueues.add(queue);
-      if (this.#heldJobs === 0 && this.#emptyQueues.size === this.queueCount) this.onDone();
+      const isIdle = this.#heldJobs === 0 && this.#emptyQueues.size === this.queueCount;
+      if (isIdle && (this.#drain || !this.requestDrain(changes))) this.onDone(this.#drain?.error);
       return true;
     };
+  }
+
+  onDrained(request: number, error: string | undefined): void {
+    if (request !== this.#changes) return;
+    this.#drain = { error };
+    this.#noteChange();
+  }
+
+  #noteChange(): void {
+    this.#changes++;
+    this.#emptyQueues.clear();
+    this.onChange();
   }
 }

@@ -21,10 +21,14 @@ const LEVELS: Record<string, Level> = { warn: "warn", error: "error" };
 
 const WRONG_BINARY_FIX = "install the outbox release that matches this package";
 
-interface Greeting {
+export type OnDrained = (request: number, error: string | undefined) => void;
+
+interface Reply {
   protocol?: unknown;
   url?: unknown;
-  error?: { message?: string };
+  drains?: unknown;
+  drained?: unknown;
+  error?: { message?: string } | null;
 }
 
 export class EngineProcess {
@@ -37,9 +41,10 @@ export class EngineProcess {
   /** Ctrl-C or a supervisor can reach a new engine before it has begun to ignore signals. */
   wasInterrupted = false;
   loggedLines = 0;
+  #canDrain = false;
   readonly #child: ChildProcessWithoutNullStreams;
 
-  constructor({ binary, application, worker, config }: EngineSettings, log: Log) {
+  constructor({ binary, application, worker, config, scheduleQueues, once }: EngineSettings, log: Log, onDrained: OnDrained) {
     const token = randomBytes(32).toString("hex");
     // The pipe closes when this thread or process ends in any way, and the engine then stops.
     const child = (this.#child = spawn(binary, ["engine"]));
@@ -61,12 +66,22 @@ export class EngineProcess {
     });
     // A write fails if the engine has exited, which is reported above.
     child.stdin.on("error", () => undefined);
-    child.stdin.write(`${JSON.stringify({ protocol: PROTOCOL, token, application, worker, config })}\n`);
-    createInterface(child.stdout).once("line", (line) => this.#readGreeting(binary, line, token));
+    this.#send({ protocol: PROTOCOL, token, application, worker, config, schedule_queues: scheduleQueues, once });
+    createInterface(child.stdout).on("line", (line) => {
+      const reply = parseObject(line) as Reply;
+      if (!this.endpoint) this.#readGreeting(binary, reply, token);
+      else if (typeof reply.drained === "number") onDrained(reply.drained, reply.error?.message);
+    });
     createInterface(child.stderr).on("line", (line) => {
       this.loggedLines++;
       forward(line, log);
     });
+  }
+
+  /** Returns false if the engine is too old. The caller repeats its request, so one that is not ready can ignore it. */
+  requestDrain(request: number): boolean {
+    if (this.#canDrain) this.#send({ drain: request });
+    return this.#canDrain || !this.endpoint;
   }
 
   kill(cause: string): void {
@@ -83,10 +98,14 @@ export class EngineProcess {
     await this.exited.wait(OUTPUT_TIMEOUT_MS);
   }
 
-  #readGreeting(binary: string, line: string, token: string): void {
-    const { protocol, url, error } = parseObject(line) as Greeting;
+  #send(message: object): void {
+    this.#child.stdin.write(`${JSON.stringify(message)}\n`);
+  }
+
+  #readGreeting(binary: string, { protocol, url, drains, error }: Reply, token: string): void {
     if (protocol === PROTOCOL && typeof url === "string") {
       this.endpoint = { url, token };
+      this.#canDrain = drains === true;
       this.settled.set();
     } else {
       const mismatch = `${binary} does not use version ${PROTOCOL} of the engine protocol; ${WRONG_BINARY_FIX}`;

@@ -4,7 +4,7 @@ import { WorkerError } from "../errors.js";
 import type { Log } from "../log.js";
 import type { EngineSettings } from "../messages.js";
 import { Api, REQUEST_TIMEOUT_MS, Unavailable } from "./api.js";
-import { EngineProcess } from "./engine-process.js";
+import { EngineProcess, type OnDrained } from "./engine-process.js";
 import { Latch } from "./latch.js";
 
 /** The worker fails after this many runs in a row that were shorter than STABLE_RUN_MS. */
@@ -36,6 +36,7 @@ export class Engine {
     private readonly settings: EngineSettings,
     private readonly log: Log,
     private readonly fail: (error: unknown) => void,
+    private readonly onDrained: OnDrained,
   ) {}
 
   /** Resolves when the engine is ready for the first time. If it cannot start, `fail` is called instead. */
@@ -52,6 +53,10 @@ export class Engine {
     throw this.#error ?? new Unavailable("the engine is restarting");
   }
 
+  requestDrain(request: number): boolean {
+    return this.#process?.requestDrain(request) ?? false;
+  }
+
   /** Kills the engine if it has not exited within the timeout. */
   async stop(timeoutMs: number): Promise<void> {
     this.#stopping.set();
@@ -60,7 +65,7 @@ export class Engine {
 
   async #supervise(): Promise<void> {
     for (let failedRuns = 1; ; failedRuns++) {
-      const child = (this.#process = new EngineProcess(this.settings, this.log));
+      const child = (this.#process = new EngineProcess(this.settings, this.log, this.onDrained));
       const isStable = await this.#watch(child);
       if (this.#stopping.isSet) return;
       if (isStable) failedRuns = 1;

@@ -48,11 +48,14 @@ export class Runner {
       this.#error ??= messageOf(error);
       stopping.set();
     };
-    const relay = "url" in settings.relay ? new Api(settings.relay) : new Engine(settings.relay, log, fail);
+    const onDrained = (request: number, error?: string) => this.#context.completion?.onDrained(request, error);
+    const relay = "url" in settings.relay ? new Api(settings.relay) : new Engine(settings.relay, log, fail, onDrained);
     const api = () => (relay instanceof Engine ? relay.api() : relay);
     this.#relay = relay;
     const wakeQueues = () => this.#queues.forEach((queue) => queue.wake());
-    const completion = settings.once ? new Completion(settings.queues.length, wakeQueues, () => stopping.set()) : undefined;
+    const requestDrain = (request: number) => relay instanceof Engine && relay.requestDrain(request);
+    const onDone = (error?: string) => (error === undefined ? stopping.set() : fail(new WorkerError(error)));
+    const completion = settings.once ? new Completion(settings.queues.length, requestDrain, wakeQueues, onDone) : undefined;
     this.#context = { settings, api, reporter: new Reporter(api, fail), stopping, completion, send, log, fail };
     const keepChecking = () => (this.#checkTimer ??= setInterval(() => this.#onTimer(), CHECK_INTERVAL_MS));
     this.#queues = settings.queues.map((queue) => new Queue(this.#context, queue, keepChecking));

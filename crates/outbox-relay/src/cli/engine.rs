@@ -1,23 +1,26 @@
 //! `outbox engine`: the private relay of a client library's worker. `docs/internals/engine.md` specifies the protocol.
 
-use std::io::{self, Read};
+use std::io;
 use std::net::SocketAddr;
 use std::os::unix::process::parent_id;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use figment::value::Dict;
+use outbox_runtime::schedule::Source;
 use outbox_runtime::settings::{host_and, host_and_pid};
 use outbox_runtime::status::ClientWorker;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
 use super::run::{self, Owner};
 use super::{out, signals};
-use crate::config::ConfigError;
 use crate::config::load::LoadedConfig;
+use crate::config::{ConfigError, ResolvedConfig};
+use crate::pipeline::{DrainReport, Drains};
 
 const PROTOCOL: u64 = 1;
 
@@ -30,6 +33,16 @@ struct Request {
     application: Option<PathBuf>,
     config: Dict,
     worker: Option<Worker>,
+    /// The queues that only schedules use.
+    schedule_queues: Option<Vec<String>>,
+    #[serde(default)]
+    once: bool,
+}
+
+/// A later line of standard input.
+#[derive(Deserialize)]
+struct DrainRequest {
+    drain: u64,
 }
 
 /// How the client describes itself.
@@ -43,31 +56,56 @@ struct Worker {
 
 /// Runs `outbox engine`.
 pub(super) async fn engine() -> Result<(), Failure> {
-    serve()
-        .await
-        .inspect_err(|failure| failure.to_json().into_iter().for_each(|error| reply("error", &error)))
+    serve().await.inspect_err(|failure| {
+        failure.to_json().into_iter().for_each(|error| reply(json!({ "error": error })));
+    })
 }
 
 async fn serve() -> Result<(), Failure> {
     signals::ignore()?;
     let parent = parent_id();
-    let Request { token, application, config, worker } = read_request()?;
-    let shutdown = watch_client(parent);
+    let Request { token, application, config, worker, schedule_queues, once } = read_request()?;
+    let (drain_sender, requests) = watch::channel(None);
+    let shutdown = watch_client(parent, drain_sender);
     let mut loaded = LoadedConfig::from_client(config)?;
     let mut settings = loaded.resolve()?;
     loaded.warnings.drain(..).for_each(out::warning);
     if settings.job_queues.is_empty() {
         return Err(ConfigError::from("the worker has no job queue: register a job".to_owned()).into());
     }
-    settings.file = application;
+    let source =
+        application.map(|application| schedule_source(&application, &settings, schedule_queues.as_deref()));
     if settings.relay == host_and_pid() {
         settings.relay = process_name(worker.as_ref(), parent);
     }
     let mut client = ClientWorker::default();
     (client.language, client.pid) = (worker.map(|worker| worker.language), parent);
     let console = loaded.config.console.settings().map_err(ConfigError::from)?;
-    let on_ready = |address: SocketAddr| reply("url", &json!(format!("http://{address}")));
-    run::run(settings, console, false, Some(Owner { token, client, shutdown, on_ready })).await
+    let on_ready = |address: SocketAddr| reply(json!({ "url": format!("http://{address}"), "drains": true }));
+    let drains = once.then_some(Drains { requests, on_drained });
+    run::run(settings, console, false, Some(Owner { token, client, shutdown, source, drains, on_ready }))
+        .await
+}
+
+fn schedule_source(
+    application: &Path,
+    settings: &ResolvedConfig,
+    schedule_queues: Option<&[String]>,
+) -> Source {
+    let mut queues = settings.queue_names();
+    let source = Source::new(application, queues.clone(), false);
+    let Some(schedule_queues) = schedule_queues else { return source };
+    queues.retain(|queue| schedule_queues.iter().all(|omitted| omitted != queue));
+    // Without any other job queue, nothing would tell the services of one name apart.
+    if !queues.iter().any(|queue| settings.job_queues.contains_key(*queue)) {
+        return source;
+    }
+    source.with_base(Source::new(application, queues, false))
+}
+
+fn on_drained(request: u64, result: anyhow::Result<DrainReport>) {
+    let failure = result.map_err(Failure::from).and_then(run::finish).err();
+    reply(json!({ "drained": request, "error": failure.and_then(|failure| failure.to_json()) }));
 }
 
 /// Names the engine after its worker's process. The name must be unique, because it is the key of the heartbeat.
@@ -101,13 +139,18 @@ fn read_request() -> Result<Request, ConfigError> {
     Err(problem.into())
 }
 
-/// Returns a token that is cancelled when the client closes standard input, writes to it again, or dies.
-fn watch_client(parent: u32) -> CancellationToken {
+/// Returns a token that is cancelled when the client closes standard input, writes a line that requests no drain, or dies.
+fn watch_client(parent: u32, drains: watch::Sender<Option<u64>>) -> CancellationToken {
     let shutdown = CancellationToken::new();
     let (on_input, on_orphaned) = (shutdown.clone(), shutdown.clone());
     // The runtime would wait for its own blocking threads before the process could exit.
     std::thread::spawn(move || {
-        let _ = io::stdin().read_exact(&mut [0]);
+        for DrainRequest { drain } in
+            io::stdin().lines().map_while(|line| serde_json::from_str(&line.ok()?).ok())
+        {
+            // A client repeats its request while it waits, in case the engine was restarted.
+            drains.send_if_modified(|latest| latest.replace(drain) != Some(drain));
+        }
         on_input.cancel();
     });
     // A process that the client has forked can keep standard input open.
@@ -121,6 +164,7 @@ fn watch_client(parent: u32) -> CancellationToken {
 }
 
 /// The write fails only if the client has gone, which stops the engine anyway.
-fn reply(key: &str, value: &Value) {
-    let _ = out::json(&json!({ "protocol": PROTOCOL, key: value }));
+fn reply(mut fields: Value) {
+    fields["protocol"] = PROTOCOL.into();
+    let _ = out::json(&fields);
 }

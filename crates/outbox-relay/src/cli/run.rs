@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use outbox_console::ConsoleSettings;
-use outbox_runtime::schedule::source_id;
+use outbox_runtime::schedule::Source;
 use outbox_runtime::status::ClientWorker;
 use outbox_store::Store;
 use outbox_tracing::{Tracer, unused_endpoint_notice};
@@ -17,7 +17,7 @@ use super::failure::Failure;
 use super::sinks::PreparedSink;
 use super::{database, endpoints, outage, signals};
 use crate::config::{ConfigError, ResolvedConfig};
-use crate::pipeline::DrainReport;
+use crate::pipeline::{DrainReport, Drains};
 use crate::settings::EnvelopeFormat;
 use crate::{Relay, http};
 
@@ -26,6 +26,8 @@ pub(super) struct Owner {
     pub(super) token: String,
     pub(super) client: ClientWorker,
     pub(super) shutdown: CancellationToken,
+    pub(super) source: Option<Source>,
+    pub(super) drains: Option<Drains>,
     /// Receives the address of the worker API when the relay can hand out jobs.
     pub(super) on_ready: fn(SocketAddr),
 }
@@ -60,10 +62,15 @@ pub(super) async fn run(
     };
     let listening =
         listener.as_ref().map(TcpListener::local_addr).transpose().map_err(anyhow::Error::from)?;
-    let mut relay = build_relay(&settings, &store, sinks, once)?;
+    let source = match &owner {
+        Some(owner) => owner.source.clone(),
+        None => settings.file.as_ref().map(|file| Source::new(file, settings.queue_names(), once)),
+    };
+    let mut relay = build_relay(&settings, &store, sinks, source)?;
     // An owner stops the relay only after it has finished its jobs, or by dying.
     relay.waits_for_jobs = worker_api.is_some() && owner.is_none();
     relay.client_worker = owner.as_ref().map(|owner| owner.client.clone());
+    relay.drains = owner.as_ref().and_then(|owner| owner.drains.clone());
     let server = listener
         .map(|listener| endpoints::serve(listener, settings.store.name.as_deref(), relay.health(), &shutdown))
         .transpose()?;
@@ -80,9 +87,9 @@ pub(super) async fn run(
         .transpose()?;
     let is_replaceable = owner.is_some() && settings.store.database.may_come_up();
     if let (Some(Owner { on_ready, .. }), Some(WorkerApi { address, .. })) = (owner, &worker_api) {
-        let (dispatcher, address) = (relay.worker_api_state().dispatcher, *address);
+        let (started, address) = (Arc::clone(&relay.started), *address);
         tokio::spawn(async move {
-            dispatcher.wait().await;
+            started.wait().await;
             on_ready(address);
         });
     }
@@ -148,7 +155,8 @@ async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyh
     relay.run(shutdown.clone()).await.map(|()| DrainReport::default())
 }
 
-fn finish(DrainReport { drained, misconfigured }: DrainReport) -> Result<(), Failure> {
+/// Fails if a drain has left due events undelivered.
+pub(super) fn finish(DrainReport { drained, misconfigured }: DrainReport) -> Result<(), Failure> {
     if drained.is_complete() {
         return Ok(());
     }
@@ -173,9 +181,8 @@ fn build_relay(
     settings: &ResolvedConfig,
     store: &Arc<dyn Store>,
     sinks: Vec<NamedSink>,
-    once: bool,
+    source: Option<Source>,
 ) -> Result<Relay, ConfigError> {
-    let source = settings.file.as_ref().map(|file| source_id(file, settings.queue_names(), once));
     let tracer =
         settings.tracing.as_ref().map(|options| Tracer::start(options, &settings.relay)).transpose()?;
     let mut builder = Relay::builder(&settings.relay, Arc::clone(store))

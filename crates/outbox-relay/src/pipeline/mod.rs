@@ -15,5 +15,5 @@ mod store_backoff;
 
 pub(crate) use delivery::encode::encode;
 pub(crate) use delivery::misconfiguration::review_queue;
-pub(crate) use process::DrainReport;
+pub(crate) use process::{DrainReport, Drains};
 pub use process::{Drained, Relay, RelayBuilder};

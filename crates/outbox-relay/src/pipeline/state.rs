@@ -61,7 +61,6 @@ impl Queue {
             )
         })?;
         let template = settings.template().map_err(|error| format!("queues.{name}.destination: {error}"))?;
-        sink.open_queues.send_modify(|count| *count += 1);
         Ok(Arc::new(Self {
             settings,
             template,

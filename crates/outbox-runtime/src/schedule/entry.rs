@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use super::definition::{ScheduleSummary, ValidSchedule, rfc3339};
 use super::firing::{due_ticks, fire, shared_due_ticks, warn_about_missed_ticks};
 use super::peers::Peers;
-use super::removal;
+use super::removal::{self, Source};
 use super::stored::{ABANDONED_AFTER, StoredSchedule, Unsaved};
 
 /// How long a process may take to write its first heartbeat after it has changed a definition.
@@ -20,7 +20,7 @@ const FIRST_HEARTBEAT_DELAY: time::Duration = time::Duration::seconds(2);
 pub(super) struct Round<'a> {
     pub(super) store: &'a dyn Store,
     pub(super) schedules: &'a dyn ScheduleStore,
-    pub(super) source: Option<&'a str>,
+    pub(super) source: Option<&'a Source>,
     pub(super) now: OffsetDateTime,
     /// The heartbeats from before this process's first one, which may have replaced that of its predecessor.
     pub(super) peers_at_start: &'a Peers,

@@ -16,7 +16,7 @@ mod tick_set;
 pub use calendar::Calendar;
 pub use definition::{Missed, Overlap, ScheduleOptions, ScheduleSummary, ValidSchedule};
 pub use firing::LATE_THRESHOLD;
-pub use removal::source_id;
+pub use removal::Source;
 pub use scheduler::{ScheduleError, Scheduler};
 pub use stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, State, StoredSchedule, schedule_store};
 pub use tick_set::TickSet;

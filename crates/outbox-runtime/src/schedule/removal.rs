@@ -8,16 +8,45 @@ use time::OffsetDateTime;
 use tracing::info;
 
 use super::peers::Peers;
-use super::stored::{StoredSchedule, Unsaved};
+use super::stored::{State, StoredSchedule, Unsaved};
 
 /// How long a running process may take to fire a tick. Restoring a schedule must not take that tick away from it.
 const FIRING_DELAY: time::Duration = time::Duration::seconds(2);
 
 /// Identifies the configuration of a process across restarts and hosts, by its file and the queues that it serves.
-///
-/// Processes that run `once` also differ by host. They never run long enough to show that two configurations have one id.
-#[must_use]
-pub fn source_id<'a>(file: &Path, queues: impl IntoIterator<Item = &'a str>, once: bool) -> String {
+#[derive(Clone, Debug)]
+pub struct Source {
+    id: String,
+    /// The id without the queues that only schedules use. It stays the same when such a queue is deleted with its schedule.
+    base_id: Option<String>,
+}
+
+impl Source {
+    /// Processes that run `once` also differ by host. They never run long enough to show that two configurations have one id.
+    #[must_use]
+    pub fn new<'a>(file: &Path, queues: impl IntoIterator<Item = &'a str>, once: bool) -> Self {
+        Self { id: source_id(file, queues, once), base_id: None }
+    }
+
+    /// Also identifies the configuration by `base`, which omits the queues that only schedules use.
+    #[must_use]
+    pub fn with_base(self, base: Self) -> Self {
+        Self { base_id: Some(base.id), ..self }
+    }
+
+    /// Returns whether the last process that started with the schedule had this source.
+    pub(super) fn owns(&self, state: &State) -> bool {
+        let Some(id) = &state.source else { return false };
+        *id == self.id || (state.source_base.is_some() && state.source_base == self.base_for(id))
+    }
+
+    /// Ties the base to an id, because an earlier release replaces a schedule's source and keeps its base.
+    fn base_for(&self, id: &str) -> Option<String> {
+        self.base_id.as_ref().map(|base| format!("{base}/{id}"))
+    }
+}
+
+fn source_id<'a>(file: &Path, queues: impl IntoIterator<Item = &'a str>, once: bool) -> String {
     let mut queues = Vec::from_iter(queues);
     queues.sort_unstable();
     let host = once.then(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
@@ -55,11 +84,13 @@ pub(super) async fn review(
 pub(super) async fn record_start(
     store: &dyn ScheduleStore,
     stored: &mut StoredSchedule,
-    source: Option<&str>,
+    source: Option<&Source>,
     peers: &Peers,
     now: OffsetDateTime,
 ) -> Result<(), Unsaved> {
-    if stored.state.removed_at.is_none() && stored.state.source.as_deref() == source {
+    let id = source.map(|source| source.id.clone());
+    let base = source.and_then(|source| source.base_for(&source.id));
+    if stored.state.removed_at.is_none() && stored.state.source == id && stored.state.source_base == base {
         return Ok(());
     }
     let was_removed = stored.is_removed();
@@ -67,7 +98,7 @@ pub(super) async fn record_start(
         stored.advance_to(if peers.is_running(&stored.row.name) { now - FIRING_DELAY } else { now });
         stored.state.in_force_since = Some(now);
     }
-    (stored.state.source, stored.state.removed_at) = (source.map(str::to_owned), None);
+    (stored.state.source, stored.state.source_base, stored.state.removed_at) = (id, base, None);
     stored.save(store).await?;
     if was_removed {
         info!(schedule = stored.row.name, "restored a removed schedule, without the ticks in between");

@@ -12,7 +12,7 @@ use tracing::{debug, info, warn};
 use super::definition::ValidSchedule;
 use super::entry::{Entry, Round};
 use super::peers::Peers;
-use super::removal;
+use super::removal::{self, Source};
 use super::stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, Unsaved, schedule_store};
 
 /// The longest sleep, after which the scheduler notices that the database clock was set or this machine was suspended.
@@ -46,8 +46,8 @@ pub struct ScheduleError {
 pub struct Scheduler {
     store: Arc<dyn Store>,
     entries: Vec<Entry>,
-    /// The result of [`super::source_id`], if this process can tell that a schedule was removed.
-    source: Option<String>,
+    /// The configuration, if this process can tell that a schedule was removed.
+    source: Option<Source>,
     peers_at_start: Peers,
     /// When this process last looked for schedules that its source had and that it lacks.
     reviewed_at: Option<Instant>,
@@ -57,7 +57,7 @@ pub struct Scheduler {
 
 impl Scheduler {
     /// Creates a scheduler. Do this before the process writes its first heartbeat.
-    pub async fn new(store: Arc<dyn Store>, schedules: &[ValidSchedule], source: Option<String>) -> Self {
+    pub async fn new(store: Arc<dyn Store>, schedules: &[ValidSchedule], source: Option<Source>) -> Self {
         let mut peers_at_start = Peers::default();
         if !schedules.is_empty() {
             match Peers::read(store.as_ref()).await {
@@ -157,7 +157,7 @@ impl Scheduler {
         let round = Round {
             store,
             schedules,
-            source: self.source.as_deref(),
+            source: self.source.as_ref(),
             now,
             peers_at_start: &self.peers_at_start,
         };
@@ -181,9 +181,11 @@ impl Scheduler {
         if !to_confirm.is_empty() {
             schedules.confirm_schedules(&to_confirm, now).await?;
         }
-        if self.source.is_some() && self.reviewed_at.is_none_or(|at| at.elapsed() >= MAX_DEPLOYMENT_OVERLAP) {
+        if let Some(source) = &self.source
+            && self.reviewed_at.is_none_or(|at| at.elapsed() >= MAX_DEPLOYMENT_OVERLAP)
+        {
             let mut is_reviewed = true;
-            for stored in by_name.values_mut().filter(|stored| stored.state.source == self.source) {
+            for stored in by_name.values_mut().filter(|stored| source.owns(&stored.state)) {
                 let result = match self.reviewed_at {
                     None => removal::mark_removed(schedules, stored, now).await,
                     Some(_) => removal::review(schedules, stored, now).await,

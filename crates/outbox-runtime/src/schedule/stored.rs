@@ -99,8 +99,10 @@ pub struct State {
     rewound_from: Vec<i64>,
     /// The regular backoff of the run that a tick has last retried early.
     pub(super) backoff: Option<Backoff>,
-    /// The configuration that the schedule comes from. See [`super::source_id`].
+    /// The configuration that the schedule comes from. See [`super::Source`].
     pub(super) source: Option<String>,
+    /// That source without the queues that only schedules use.
+    pub(super) source_base: Option<String>,
     /// Whether that source runs both with and without the schedule, so that it cannot show a removal.
     pub(super) is_source_ambiguous: bool,
     /// When the source started without the schedule.

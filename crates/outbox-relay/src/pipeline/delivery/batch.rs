@@ -19,4 +19,6 @@ pub(super) struct Delivery {
     pub(super) reservation: Reservation,
     /// Whether the relay exits once no more events are due (`outbox run --once`).
     pub(super) is_drain: bool,
+    /// False during and before a drain, which must send every due event.
+    pub(super) postpones_slow: bool,
 }

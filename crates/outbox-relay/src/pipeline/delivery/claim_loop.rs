@@ -16,6 +16,7 @@ use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tracing::{trace, warn};
 
 use super::batch::Delivery;
@@ -52,6 +53,8 @@ const LEFTOVERS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) enum Mode {
     /// Runs until shutdown.
     Forever,
+    /// Runs until a drain takes over.
+    UntilDrain,
     /// Drains the queue: runs until no more events are due.
     Once,
 }
@@ -59,7 +62,7 @@ pub(crate) enum Mode {
 /// Why a queue's loop ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QueueEnd {
-    /// The relay is shutting down.
+    /// The relay is shutting down, or a drain takes over.
     Stopped,
     /// No more events are due.
     Drained,
@@ -84,10 +87,13 @@ pub(crate) struct QueueLoop {
     pacing: ClaimPacing,
     probe_search: ProbeSearch,
     mode: Mode,
+    /// Ends the claims. It is cancelled at shutdown, or when a loop in another mode takes over.
+    stop: CancellationToken,
 }
 
 impl QueueLoop {
-    pub(crate) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode, stop: CancellationToken) -> Self {
+        queue.sink.open_queues.send_modify(|count| *count += 1);
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
         let misconfiguration = Arc::new(Misconfiguration::new(&queue, mode == Mode::Once));
@@ -108,6 +114,7 @@ impl QueueLoop {
             pacing: ClaimPacing::default(),
             probe_search: ProbeSearch::default(),
             mode,
+            stop,
         }
     }
 
@@ -136,7 +143,7 @@ impl QueueLoop {
         }
         for source in &sources {
             let mut open_queues = source.open_queues.subscribe();
-            self.shared.stop.run_until_cancelled(open_queues.wait_for(|count| *count == 0)).await;
+            self.stop.run_until_cancelled(open_queues.wait_for(|count| *count == 0)).await;
         }
         !sources.is_empty()
     }
@@ -144,11 +151,11 @@ impl QueueLoop {
     async fn claim_and_deliver(&mut self) -> anyhow::Result<QueueEnd> {
         loop {
             if let Some(waker) = &mut self.line_waker {
-                self.shared.stop.run_until_cancelled(waker.wake()).await;
+                self.stop.run_until_cancelled(waker.wake()).await;
             }
             self.record_progress();
             self.reap()?;
-            if self.shared.stop.is_cancelled() {
+            if self.stop.is_cancelled() {
                 return Ok(QueueEnd::Stopped);
             }
             let Some(limits) = self.free_capacity().await else { continue };
@@ -269,6 +276,7 @@ impl QueueLoop {
             reservation: self.capacity.reserve(claim.token, &claim.events),
             claim,
             is_drain: self.mode == Mode::Once,
+            postpones_slow: self.mode == Mode::Forever,
         }
     }
 
@@ -281,7 +289,7 @@ impl QueueLoop {
             return Ok(None);
         }
         if let Some(waker) = &mut self.line_waker {
-            match self.shared.stop.run_until_cancelled(waker.wake_idle_queue()).await {
+            match self.stop.run_until_cancelled(waker.wake_idle_queue()).await {
                 Some(Ok(false)) => {}
                 Some(Err(error)) => return self.wait_for_store(error).await.map(|()| None),
                 Some(Ok(true)) | None => return Ok(None),
@@ -289,7 +297,7 @@ impl QueueLoop {
         }
         let leftovers =
             self.misconfiguration.leftovers(&*self.shared.store, self.queue.name(), has_later_events);
-        let Some(leftovers) = self.shared.stop.run_until_cancelled(leftovers).await else { return Ok(None) };
+        let Some(leftovers) = self.stop.run_until_cancelled(leftovers).await else { return Ok(None) };
         let may_be_outage = self.queue.sink.failures.lock().classifier.may_be_outage();
         Ok(match leftovers {
             Leftovers::Undelivered(error) => Some(QueueEnd::Misconfigured(error)),
@@ -308,7 +316,7 @@ impl QueueLoop {
         let limits = self.capacity.claim_limits();
         if limits.is_none() {
             tokio::select! {
-                () = self.shared.stop.cancelled() => {}
+                () = self.stop.cancelled() => {}
                 _ = self.settled.changed() => {}
                 () = sleep(CAPACITY_POLL_INTERVAL) => {}
             }
@@ -324,7 +332,7 @@ impl QueueLoop {
         };
         tokio::select! {
             biased;
-            () = self.shared.stop.cancelled() => None,
+            () = self.stop.cancelled() => None,
             permit = permit => permit,
         }
     }
@@ -332,7 +340,7 @@ impl QueueLoop {
     async fn wait_for_rows(&mut self, at_most: Duration) {
         let began = Instant::now();
         tokio::select! {
-            () = self.shared.stop.cancelled() => return,
+            () = self.stop.cancelled() => return,
             _ = unless_woken(&mut self.line_waker, self.claimer.wait(at_most)) => {}
         }
         // Avoid a busy loop if `claimer.wait` keeps returning immediately.
@@ -355,7 +363,7 @@ impl QueueLoop {
                 () = more => {}
             }
         };
-        self.shared.stop.run_until_cancelled(unless_woken(&mut self.line_waker, settled_or_more)).await;
+        self.stop.run_until_cancelled(unless_woken(&mut self.line_waker, settled_or_more)).await;
     }
 
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
@@ -369,7 +377,7 @@ impl QueueLoop {
 
     async fn pause(&mut self, pause: Duration) {
         tokio::select! {
-            () = self.shared.stop.cancelled() => {}
+            () = self.stop.cancelled() => {}
             () = sleep(pause) => {}
         }
     }
@@ -386,7 +394,7 @@ impl QueueLoop {
     async fn join_one_or_stop(&mut self) -> anyhow::Result<()> {
         tokio::select! {
             joined = unless_woken(&mut self.line_waker, self.in_flight.join_next()) => self.propagate_panic(joined.flatten()),
-            () = self.shared.stop.cancelled() => Ok(()),
+            () = self.stop.cancelled() => Ok(()),
         }
     }
 

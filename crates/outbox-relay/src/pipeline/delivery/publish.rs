@@ -37,8 +37,7 @@ pub(super) async fn publish(delivery: &Delivery, batch: &mut Prepared<'_>, is_pr
         batch.keep_probe();
     }
     batch.find_targets(queue);
-    // A drain must send every due event before it exits.
-    if !delivery.is_drain {
+    if delivery.postpones_slow {
         batch.postpone_slow(delivery.reservation.admission());
     }
     let messages = std::mem::take(&mut batch.messages);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_runtime::schedule::ValidSchedule;
+use outbox_runtime::schedule::{Source, ValidSchedule};
 use outbox_sinks::Sink;
 use outbox_store::{JobPolicy, Store};
 use outbox_sweeper::SweeperSettings;
@@ -27,7 +27,7 @@ pub struct RelayBuilder {
     queues: Vec<ResolvedQueue>,
     job_queues: BTreeMap<String, Option<JobPolicy>>,
     schedules: Vec<ValidSchedule>,
-    schedule_source: Option<String>,
+    schedule_source: Option<Source>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
     sweeper: SweeperSettings,
     shutdown_grace: Duration,
@@ -66,7 +66,7 @@ impl RelayBuilder {
     }
 
     /// Sets the schedules that the relay fires, and the id of the configuration that they come from.
-    pub(crate) fn schedules(self, schedules: Vec<ValidSchedule>, schedule_source: Option<String>) -> Self {
+    pub(crate) fn schedules(self, schedules: Vec<ValidSchedule>, schedule_source: Option<Source>) -> Self {
         Self { schedules, schedule_source, ..self }
     }
 
@@ -130,6 +130,8 @@ impl RelayBuilder {
             worker_requests: TaskTracker::new(),
             waits_for_jobs: false,
             client_worker: None,
+            drains: None,
+            started: Arc::default(),
             sweeper,
             shutdown_grace,
         })

@@ -8,5 +8,5 @@ mod relay;
 mod supervisor;
 
 pub use builder::RelayBuilder;
-pub(crate) use relay::DrainReport;
+pub(crate) use relay::{DrainReport, Drains};
 pub use relay::{Drained, Relay};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_runtime::schedule::ValidSchedule;
+use outbox_runtime::schedule::{Source, ValidSchedule};
 use outbox_runtime::status::ClientWorker;
 use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
+use tokio::sync::{SetOnce, watch};
 use tokio_util::task::TaskTracker;
 
 use crate::health::Health;
@@ -38,19 +39,32 @@ pub(crate) struct DrainReport {
     pub(crate) misconfigured: BTreeMap<String, String>,
 }
 
+/// Lets a worker drain the sinks of its engine. It may need several drains, because jobs write events and fan-out creates jobs.
+#[derive(Clone)]
+pub(crate) struct Drains {
+    /// The number of the latest request.
+    pub(crate) requests: watch::Receiver<Option<u64>>,
+    /// Receives the number of a request and its result.
+    pub(crate) on_drained: fn(u64, anyhow::Result<DrainReport>),
+}
+
 /// Delivers events from a store to sinks. See the [crate documentation](crate) for an example.
 pub struct Relay {
     pub(super) shared: Arc<Shared>,
     pub(super) queues: Vec<Arc<Queue>>,
     pub(super) job_queues: BTreeMap<String, Option<JobPolicy>>,
     pub(super) schedules: Vec<ValidSchedule>,
-    pub(super) schedule_source: Option<String>,
+    pub(super) schedule_source: Option<Source>,
     /// The worker API's requests in progress.
     pub(super) worker_requests: TaskTracker,
     /// Whether a shutdown waits for the jobs that the worker API has handed out.
     pub(crate) waits_for_jobs: bool,
     /// The worker that has started this relay as its engine.
     pub(crate) client_worker: Option<ClientWorker>,
+    /// Set if that worker runs with `once`.
+    pub(crate) drains: Option<Drains>,
+    /// Set when the relay's tasks have started.
+    pub(crate) started: Arc<SetOnce<()>>,
     pub(super) sweeper: SweeperSettings,
     pub(super) shutdown_grace: Duration,
 }

@@ -9,16 +9,16 @@ use futures_util::future::join_all;
 use outbox_runtime::jobs::dispatch::DispatchTasks;
 use outbox_runtime::process::database_errors::{SWEEPING, is_transient};
 use outbox_runtime::process::database_replaced;
-use outbox_runtime::schedule::Scheduler;
+use outbox_runtime::schedule::{ScheduleError, Scheduler};
 use outbox_store::StoreError;
 use outbox_sweeper::Sweeper;
 use tokio::task::{Id, JoinError, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::heartbeat::Heartbeats;
-use super::relay::{DrainReport, Drained, Relay};
+use super::relay::{DrainReport, Drained, Drains, Relay};
 use super::{jobs, monitor};
 use crate::config::error::ConfigError;
 use crate::metrics;
@@ -28,6 +28,9 @@ use crate::pipeline::store_backoff;
 
 /// The grace period divided by this number is reserved for recording results, after unfinished sends are abandoned.
 const SETTLE_RESERVE_DIVISOR: u32 = 4;
+
+/// How long the due ticks may delay the start of an engine that keeps running.
+const FIRST_TICKS_TIMEOUT: Duration = Duration::from_secs(10);
 
 const SWEEPER: &str = "sweeper";
 const SCHEDULER: &str = "scheduler";
@@ -39,10 +42,13 @@ enum TaskEnd {
     Service,
 }
 
+#[derive(Default)]
 struct Tasks {
     set: JoinSet<anyhow::Result<TaskEnd>>,
     names: HashMap<Id, String>,
     queues_left: usize,
+    /// Stops the current queue loops.
+    stop_queues: CancellationToken,
     report: DrainReport,
 }
 
@@ -56,7 +62,8 @@ impl Relay {
     /// Returns an error if the database is not set up correctly, workers are serving one of the queues, a
     /// background task fails, or shutdown exceeds the grace period.
     pub async fn run(self, shutdown: CancellationToken) -> anyhow::Result<()> {
-        supervise(self, Mode::Forever, shutdown).await.map(|_| ())
+        let mode = if self.drains.is_some() { Mode::UntilDrain } else { Mode::Forever };
+        supervise(self, mode, shutdown).await.map(|_| ())
     }
 
     /// Delivers all events that are due, and returns once they are settled.
@@ -87,10 +94,8 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         Scheduler::new(Arc::clone(&relay.shared.store), &relay.schedules, relay.schedule_source.clone())
             .await;
     // A drain must include the events of due ticks, but a schedule that fails must not hold up other events.
-    let fired = match mode {
-        Mode::Once => shutdown.run_until_cancelled(scheduler.fire_due()).await.transpose(),
-        Mode::Forever => Ok(None),
-    };
+    let fired =
+        shutdown.run_until_cancelled(fire_first_ticks(&relay, &mut scheduler, mode)).await.transpose();
     let mut tasks = Tasks::start(&relay, mode, dispatch);
     if mode == Mode::Forever {
         let stop = relay.shared.stop.clone();
@@ -101,8 +106,12 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     }
     let mut heartbeats = Heartbeats::new(&relay);
     info!(relay = relay.shared.name, queues = relay.queues.len() + relay.job_queues.len(), "relay started");
+    let _ = relay.started.set(());
     let work = async {
-        tasks.watch(mode).await?;
+        match relay.drains.clone() {
+            Some(drains) => tasks.serve_drains(&relay, drains, fired.as_ref().err()).await?,
+            None => tasks.watch(mode).await?,
+        }
         jobs::sweep_once(&relay).await
     };
     let result = tokio::select! {
@@ -123,6 +132,17 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     fired?;
     info!(relay = relay.shared.name, delivered, "relay stopped");
     Ok(tasks.report)
+}
+
+async fn fire_first_ticks(relay: &Relay, scheduler: &mut Scheduler, mode: Mode) -> Result<(), ScheduleError> {
+    if mode != Mode::Forever {
+        return scheduler.fire_due().await;
+    }
+    // An older client runs with `once` without telling its engine. The scheduler's task retries and logs a failure.
+    if relay.client_worker.is_some() && !relay.schedules.is_empty() {
+        let _ = timeout(FIRST_TICKS_TIMEOUT, scheduler.fire_due()).await;
+    }
+    Ok(())
 }
 
 async fn close_sinks(shared: &Shared, deadline: Instant) {
@@ -166,20 +186,8 @@ async fn register(relay: &Relay, mode: Mode) -> anyhow::Result<Option<DispatchTa
 
 impl Tasks {
     fn start(relay: &Relay, mode: Mode, dispatch: Option<DispatchTasks>) -> Self {
-        let mut tasks = Self {
-            set: JoinSet::new(),
-            names: HashMap::new(),
-            queues_left: relay.queues.len(),
-            report: DrainReport::default(),
-        };
-        for queue in &relay.queues {
-            let (name, sink) = (queue.name().to_owned(), queue.sink.name.clone());
-            let queue_loop = QueueLoop::new(Arc::clone(&relay.shared), Arc::clone(queue), mode);
-            tasks.spawn(loop_name(&name), async move {
-                let end = queue_loop.run().await?;
-                Ok(TaskEnd::Queue { queue: name, sink, end })
-            });
-        }
+        let mut tasks = Self::default();
+        tasks.start_queues(relay, mode);
         let served = relay.queues.iter().map(|queue| queue.name().to_owned()).collect();
         let shared = Arc::clone(&relay.shared);
         tasks.spawn(monitor::NAME.to_owned(), async move {
@@ -198,6 +206,43 @@ impl Tasks {
         tasks
     }
 
+    fn start_queues(&mut self, relay: &Relay, mode: Mode) {
+        (self.queues_left, self.stop_queues) = (relay.queues.len(), relay.shared.stop.child_token());
+        // All loops must exist before one runs, because a drain waits for those with fan-out.
+        let create = |queue| QueueLoop::new(Arc::clone(&relay.shared), queue, mode, self.stop_queues.clone());
+        let loops: Vec<_> = relay.queues.iter().cloned().map(create).collect();
+        for (queue, queue_loop) in relay.queues.iter().zip(loops) {
+            let (name, sink) = (queue.name().to_owned(), queue.sink.name.clone());
+            self.spawn(loop_name(&name), async move {
+                let end = queue_loop.run().await?;
+                Ok(TaskEnd::Queue { queue: name, sink, end })
+            });
+        }
+    }
+
+    /// Drains the queues at each request, and keeps delivering in between. Returns only if a task fails.
+    async fn serve_drains(
+        &mut self,
+        relay: &Relay,
+        mut drains: Drains,
+        schedule_error: Option<&ScheduleError>,
+    ) -> anyhow::Result<()> {
+        loop {
+            tokio::select! {
+                result = self.watch(Mode::UntilDrain) => return result,
+                Ok(()) = drains.requests.changed() => {}
+            }
+            let Some(request) = *drains.requests.borrow_and_update() else { continue };
+            self.stop_queues.cancel();
+            self.watch(Mode::Once).await?;
+            self.start_queues(relay, Mode::Once);
+            self.watch(Mode::Once).await?;
+            let report = std::mem::take(&mut self.report);
+            (drains.on_drained)(request, schedule_error.map_or(Ok(report), |error| Err(anyhow!("{error}"))));
+            self.start_queues(relay, Mode::UntilDrain);
+        }
+    }
+
     fn spawn(&mut self, name: String, task: impl Future<Output = anyhow::Result<TaskEnd>> + Send + 'static) {
         let handle = self.set.spawn(task);
         self.names.insert(handle.id(), name);
@@ -205,10 +250,10 @@ impl Tasks {
 
     /// Waits until a task fails or, in [`Mode::Once`], until all queue loops have finished.
     async fn watch(&mut self, mode: Mode) -> anyhow::Result<()> {
-        while mode == Mode::Forever || self.queues_left > 0 {
+        while mode != Mode::Once || self.queues_left > 0 {
             let Some(joined) = self.set.join_next_with_id().await else { break };
             let end = self.record_exit(joined)?;
-            if mode == Mode::Forever || matches!(end, TaskEnd::Service) {
+            if mode != Mode::Once || matches!(end, TaskEnd::Service) {
                 bail!("a background task exited unexpectedly");
             }
         }

@@ -27,7 +27,7 @@ use self::context::{Context, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use crate::process::database_errors::{RETRY_BACKOFF, is_transient};
 use crate::process::{HEARTBEAT_INTERVAL, WorkerProcess, database_replaced, run_worker_loops, schema};
-use crate::schedule::{Scheduler, ValidSchedule, source_id};
+use crate::schedule::{Scheduler, Source, ValidSchedule};
 use crate::stalls::TableCheck;
 pub use context::{ACK_NOT_COMMITTED, Executor, HealthObserver, JobControl, QueueRunner, RunError};
 
@@ -110,7 +110,8 @@ impl Runner {
     ) -> Result<(), RunError> {
         let Some(started) = shutdown.run_until_cancelled(self.start(store)).await else { return Ok(()) };
         let ((dispatcher, tasks), sweep_delay) = started?;
-        let source = self.schedule_file.as_ref().map(|file| source_id(file, dispatcher.queues(), self.once));
+        let source =
+            self.schedule_file.as_ref().map(|file| Source::new(file, dispatcher.queues(), self.once));
         let mut scheduler = Scheduler::new(Arc::clone(store), &self.schedules, source).await;
         if self.once {
             dispatcher.sweep_once(&self.sweeper).await?;
