@@ -1,5 +1,7 @@
 """The Django app: its settings, migrations and task backend."""
 
+import json
+import shlex
 from pathlib import Path
 
 import pytest
@@ -105,6 +107,14 @@ result = note.enqueue("drained")
 testing.drain(outbox, connection)
 result.refresh()
 assert result.return_value == "drained"
+"""
+
+SINK_SETTINGS = """
+OUTBOX = {"CONFIG": {
+    "queues": {"Orders.v1": {"sink": "My-Log"}, "reports": {"max_retries": 1}},
+    "sinks": {"My-Log": {"type": "file", "path": "events.jsonl"}},
+}}
+DATABASES["other"] = DATABASES["default"]
 """
 
 DRAIN_TEST = """
@@ -247,3 +257,29 @@ def test_manage_py_runs_the_command_line_on_the_projects_database(tmp_path, star
         "from django.core.management import *; call_command('outbox', 'status'); print('back')"
     )
     assert output.index("mail") < output.index("back")
+    assert project.manage("outbox", "--version").startswith("outbox ")
+
+
+def test_the_command_that_manage_py_suggests_delivers_to_the_projects_sink(tmp_path, start):
+    project = Project(tmp_path, start)
+    project.append("mysite/settings.py", SINK_SETTINGS)
+    project.database.outbox("migrate", "up")
+    for queue in ["Orders.v1", "reports"]:
+        project.database.outbox("enqueue", "--queue", queue, "--type", "OrderPaid")
+    project.database.query("UPDATE outbox_tasks SET created_at = created_at - 86400000")
+    output = project.manage("outbox", "--database", "other", "why", "Orders.v1", "--format=json")
+    assert "CLIENT_CONFIG" not in output
+    [reason] = json.loads(output.splitlines()[0])
+    _, script, *arguments = shlex.split(reason["command"])
+    assert [script, *arguments] == ["manage.py", "outbox", "--database=other", "run"]
+    project.manage(*arguments, "--once")
+    assert "OrderPaid" in (project.directory / "events.jsonl").read_text()
+    environment = project.manage("outbox", "work", "reports", "--once", "--", "env")
+    assert "OrderPaid" in environment
+    assert "My-Log" not in environment
+
+    project.append(
+        "mysite/settings.py", 'OUTBOX["CONFIG"]["sinks"]["a"] = {"type": "http", "url_file": "gone"}'
+    )
+    assert "using only `store`" in project.manage("outbox", "status")
+    assert "cannot be read" in project.manage("outbox", "run", "--once", code=78)

@@ -15,7 +15,7 @@ from django.db import connection, transaction
 from django.utils import translation
 from outbox_client import Worker
 
-database = {"ENGINE": "django.db.backends.postgresql", "NAME": sys.argv[3], "USER": "postgres"}
+database = {"ENGINE": "django.db.backends." + sys.argv[5], "NAME": sys.argv[3], "USER": "postgres"}
 database |= {"HOST": "127.0.0.1", "PORT": sys.argv[2], "CONN_MAX_AGE": None}
 settings.configure(DATABASES={"default": database})
 django.setup()
@@ -38,6 +38,10 @@ def plain(job):
     for step in job.payload:
         if step == "begin":
             transaction.atomic().__enter__()
+        elif step == "manual":
+            transaction.set_autocommit(False)
+        elif step == "commit":
+            transaction.commit()
         elif step == "abandon a generator":
             next(Importer().rows)
         elif step == "collect garbage":
@@ -95,10 +99,11 @@ def insert(name):
 
 @pytest.fixture
 def start_django(mock, postgres, start, tmp_path):
-    def start_program(concurrency=1):
-        database = Database(tmp_path, postgres)
+    def start_program(concurrency=1, backend="postgresql"):
+        database = Database(tmp_path, postgres if backend == "postgresql" else None)
         database.query("CREATE TABLE entries (name text)")
-        arguments = [mock.url, postgres.rsplit(":", 1)[1], database.url.rsplit("/", 1)[1], str(concurrency)]
+        name = database.url.rsplit("/", 1)[1] if database.is_postgres else database.path
+        arguments = [mock.url, postgres.rsplit(":", 1)[1], name, str(concurrency), backend]
         return DjangoWorker(mock, database, start([sys.executable, "-c", PROGRAM, *arguments]))
 
     return start_program
@@ -140,3 +145,13 @@ def test_a_job_that_leaves_a_transaction_open_fails_and_affects_no_other(start_d
     assert worker.error_of("plain", "abandon a generator", "SELECT 1 / 0")
     assert not worker.error_of("atomic", insert("before"), "collect garbage", insert("later"))
     assert worker.entries() == ["async", "before", "later", "plain", "wrapped"]
+
+
+@pytest.mark.parametrize("backend", ["sqlite3", "postgresql"])
+def test_without_autocommit_only_uncommitted_writes_fail_a_job(start_django, backend):
+    worker = start_django(backend=backend)
+    for job_type in ["plain", "async"]:
+        assert "commit or roll back" in worker.error_of(job_type, "manual", insert("lost"))
+        assert worker.error_of(job_type, "BEGIN", insert("lost"))
+        assert not worker.error_of(job_type, "manual", insert(job_type), "commit", "SELECT * FROM entries")
+    assert worker.entries() == ["async", "plain"]

@@ -1,5 +1,6 @@
 //! Wraps long messages, without breaking the ids, names and commands in them.
 
+use crate::command_line::PROGRAM;
 use crate::terminal::escape;
 
 /// The line width if `COLUMNS` is not set, and the narrowest width that is used.
@@ -47,7 +48,7 @@ fn words(text: &str) -> Vec<&str> {
             continue;
         } else if mark == "`" {
             // A stray backtick in an error must not pair up with the start of a command.
-            let end = rest.find('`').filter(|end| !rest[*end..].starts_with("`outbox "));
+            let end = rest.find('`').filter(|end| !rest[*end..].starts_with(&format!("`{} ", *PROGRAM)));
             code_end = end.map_or(0, |end| at + end + 2);
         } else if !rest.trim_start().starts_with('$') {
             words.push(&text[start..at]);

@@ -11,14 +11,19 @@ from typing import Any
 
 from ._claimed import log
 
+# libpq's PQTRANS_INTRANS and PQTRANS_INERROR.
+_IN_TRANSACTION, _IN_FAILED_TRANSACTION = 2, 3
+
 
 def require_no_transaction() -> None:
-    """Fails a handler that has returned inside `atomic`, because its writes will be rolled back."""
-    if aliases := [connection.alias for connection in _connections() if connection.in_atomic_block]:
-        raise RuntimeError(
-            f"the handler returned with an open transaction on the database {aliases[0]!r}, "
-            "so its writes were rolled back; leave atomic() before returning"
-        )
+    """Fails a handler that has returned without committing, because its writes will be rolled back."""
+    for connection in _connections():
+        if connection.in_atomic_block or _has_uncommitted_writes(connection):
+            fix = "leave atomic()" if connection.in_atomic_block else "commit or roll back"
+            raise RuntimeError(
+                f"the handler returned with an open transaction on the database {connection.alias!r}, "
+                f"so its writes were rolled back; {fix} before returning"
+            )
 
 
 def clean_up(*, closes_all: bool = False) -> None:
@@ -31,7 +36,7 @@ def clean_up(*, closes_all: bool = False) -> None:
             if connection.in_atomic_block:
                 log.warning("discarding a connection with an open transaction: database=%r", connection.alias)
                 del sys.modules["django.db"].connections[connection.alias]
-            if closes_all or connection.in_atomic_block:
+            if closes_all or connection.in_atomic_block or _has_transaction(connection):
                 connection.close()
             else:
                 connection.queries_log.clear()
@@ -55,6 +60,29 @@ async def own_thread() -> AsyncIterator[None]:
             await asgiref.sync_to_async(require_no_transaction)()
         finally:
             await asgiref.sync_to_async(clean_up)(closes_all=True)
+
+
+def _has_transaction(connection: Any) -> bool:
+    """Only the driver knows about a transaction that `atomic` has not begun."""
+    if (driver := connection.connection) is None:
+        return False
+    if connection.vendor == "postgresql":
+        return driver.info.transaction_status in (_IN_TRANSACTION, _IN_FAILED_TRANSACTION)
+    return connection.vendor == "sqlite" and bool(driver.in_transaction)
+
+
+def _has_uncommitted_writes(connection: Any) -> bool:
+    if not _has_transaction(connection):
+        return False
+    if (
+        connection.vendor == "sqlite"
+        or connection.connection.info.transaction_status == _IN_FAILED_TRANSACTION
+    ):
+        return True
+    # Without autocommit, a read also begins a transaction on PostgreSQL.
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT txid_current_if_assigned()")
+        return cursor.fetchone()[0] is not None
 
 
 def _is_configured() -> bool:

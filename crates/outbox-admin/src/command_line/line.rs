@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use outbox_store::ChangeKind;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
@@ -12,6 +12,13 @@ use super::shell;
 
 /// The `--config` and `--set` options that are appended to every suggested command.
 pub(super) static GLOBAL_OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
+
+/// The start of every suggested command. A framework's command, such as `manage.py outbox`, passes its own, quoted for a shell.
+/// The variable starts with an underscore, because earlier releases warn about an unknown `OUTBOX_*` variable.
+pub(crate) static PROGRAM: LazyLock<String> = LazyLock::new(|| {
+    let program = std::env::var("_OUTBOX_PROGRAM").ok().filter(|program| is_copyable(program));
+    program.unwrap_or_else(|| "outbox".to_owned())
+});
 
 pub(super) const ENCODED_FLAG: &str = "--percent-encoded";
 const ENCODED_BYTES: &AsciiSet = &CONTROLS.add(b'%').add(b' ').add(b'`');
@@ -112,7 +119,7 @@ impl fmt::Display for CommandLine {
             Some(operand) => arguments.insert(0, operand),
             None => {}
         }
-        write!(f, "outbox {}", render(&self.subcommand, &arguments))
+        write!(f, "{} {}", *PROGRAM, render(&self.subcommand, &arguments))
     }
 }
 

@@ -89,7 +89,9 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         Symptom::Stranded => {
             let title = in_queue(format!("{} cannot be claimed", counted(row.count, noun)));
             let text = format!(
-                "The oldest has not changed for {time}. It is PROCESSING without a claim, or parked behind nothing, as after a restore or a manual change. Run a sweep. If the {noun} stays stuck, cancel it and restore it with `outbox cancel` and `outbox failed restore`. Its id is {}.",
+                "The oldest has not changed for {time}. It is PROCESSING without a claim, or parked behind nothing, as after a restore or a manual change. Run a sweep. If the {noun} stays stuck, cancel it and restore it with `{}` and `{}`. Its id is {}.",
+                CommandLine::new("cancel"),
+                CommandLine::new("failed restore"),
                 row.id.unwrap_or_default()
             );
             reason(ReasonCode::NoProgress, title, text, CommandLine::new("sweep")).holding(queue, row.count)

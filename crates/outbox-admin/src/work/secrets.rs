@@ -20,6 +20,8 @@ pub fn collect(
 ) -> Secrets {
     let mut secrets = Secrets::default();
     add_url(&mut secrets, store_url);
+    // A framework's command passes the settings of its sinks in this variable, which is not meant for other programs.
+    secrets.hide_variable("OUTBOX_CLIENT_CONFIG".into());
     for (variable, value) in environment {
         let (name, value) = (variable.to_string_lossy(), value.to_string_lossy());
         if !name.starts_with("OUTBOX_") && name != "PGPASSWORD" {

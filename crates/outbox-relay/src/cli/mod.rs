@@ -52,7 +52,7 @@ use outbox_store::Change;
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::config::load::LoadedConfig;
-use crate::config::{ConfigError, ResolvedConfig};
+use crate::config::{CLIENT_VARIABLE, ConfigError, ResolvedConfig};
 use crate::logging::{self, BackgroundLog, LogFormat};
 use args::{Cli, Command};
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
@@ -140,10 +140,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         _ => {}
     }
     context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set);
-    let mut loaded = match cli.command {
-        Command::Work(_) => LoadedConfig::load_without_sinks(cli.config.as_deref(), environment(), &cli.set)?,
-        _ => LoadedConfig::load(cli.config.as_deref(), environment(), &cli.set)?,
-    };
+    let mut loaded = load(&cli)?;
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
         return show::config(&loaded, format);
     }
@@ -199,6 +196,29 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         | Command::Commands
         | Command::Engine => Ok(()),
     }
+}
+
+fn load(cli: &Cli) -> Result<LoadedConfig, ConfigError> {
+    let read = |variables: Vec<_>| match cli.command {
+        Command::Work(_) => {
+            LoadedConfig::load_without_sinks(cli.config.as_deref(), variables.into_iter(), &cli.set)
+        }
+        _ => LoadedConfig::load(cli.config.as_deref(), variables.into_iter(), &cli.set),
+    };
+    let loaded = read(environment().collect());
+    if std::env::var_os(CLIENT_VARIABLE).is_none()
+        || matches!(cli.command, Command::Run(_) | Command::Check { .. })
+    {
+        return loaded;
+    }
+    // An operator needs the other commands even on a host that lacks the secrets of the worker's sinks.
+    loaded.and_then(|loaded| loaded.clone().resolve().map(|_| loaded)).or_else(|error| {
+        let mut loaded = read(environment().filter(|(name, _)| name != CLIENT_VARIABLE).collect())?;
+        loaded
+            .warnings
+            .push(format!("using only `store` of the worker's options: {}", error.problems.join("; ")));
+        Ok(loaded)
+    })
 }
 
 /// Returns the environment variables, skipping any that are not valid UTF-8.

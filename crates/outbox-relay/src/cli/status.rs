@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::timestamp;
 use outbox_admin::queue_list::{as_json, headings, is_unused_default, row};
 use outbox_admin::status::job_tables::COUNTS_NOTE;
@@ -73,7 +74,7 @@ fn show(view: &View, only: Option<&str>, format: Format, watch: bool) -> Result<
         out::line(timestamp(view.now))?;
     }
     for table in found.iter().filter(|reason| reason.code == ReasonCode::BrokenAdoption) {
-        out::warning(format_args!("{}. Run `outbox why`.", table.title));
+        out::warning(format_args!("{}. Run `{}`.", table.title, CommandLine::new("why")));
     }
     match format {
         Format::Json => {

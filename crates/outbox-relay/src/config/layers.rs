@@ -15,8 +15,11 @@ use crate::text::{self, Undecodable};
 /// Prefix of the environment variables that are read.
 const PREFIX: &str = "OUTBOX_";
 
-/// Environment variables that set command-line flags rather than configuration keys.
-const FLAG_VARIABLES: [&str; 3] = ["OUTBOX_CHECK_CONFIG", "OUTBOX_CONFIG", "OUTBOX_LOG"];
+/// The variable in which a framework's command, such as `manage.py outbox`, passes the worker's configuration as JSON.
+pub(crate) const CLIENT_VARIABLE: &str = "OUTBOX_CLIENT_CONFIG";
+
+/// Environment variables that do not name a configuration key.
+const FLAG_VARIABLES: [&str; 4] = [CLIENT_VARIABLE, "OUTBOX_CHECK_CONFIG", "OUTBOX_CONFIG", "OUTBOX_LOG"];
 
 /// Environment variables that are used even when their value is empty. An empty database URL must cause an
 /// error, because falling back to the default could create a new SQLite file.
@@ -33,7 +36,7 @@ pub(super) enum Origin {
     File(PathBuf),
     Environment,
     Flags,
-    /// The client that has started `outbox engine`.
+    /// The client that has started this process.
     Client,
 }
 
@@ -183,6 +186,14 @@ pub(super) fn from_environment(variables: impl Iterator<Item = (String, String)>
         }
     }
     layer
+}
+
+/// Reads [`CLIENT_VARIABLE`]. The error does not quote its value, which contains secrets.
+pub(super) fn from_client(variables: &[(String, String)]) -> Result<Option<Layer>, String> {
+    let Some((_, json)) = variables.iter().find(|(name, _)| name == CLIENT_VARIABLE) else { return Ok(None) };
+    let dict = serde_json::from_str(json)
+        .map_err(|_| format!("{CLIENT_VARIABLE} is not a JSON object: unset it"))?;
+    Ok(Some(Layer { origin: Origin::Client, dict }))
 }
 
 /// Reads `--set KEY=VALUE`.

@@ -97,14 +97,14 @@ impl LoadedConfig {
     ) -> Result<Self, ConfigError> {
         let file = layers::locate(path);
         let mut problems = Vec::new();
-        let mut found = Vec::new();
+        let mut environment: Vec<_> = environment.collect();
+        let mut found = Vec::from_iter(layers::from_client(&environment)?);
         let mut warnings = Vec::new();
         match file.as_deref().map(|file| layers::from_file(file, &mut warnings)) {
             Some(Ok(layer)) => found.push(layer),
             Some(Err(error)) => problems.extend(error.problems),
             None => {}
         }
-        let mut environment: Vec<_> = environment.collect();
         for (variable, intended) in IGNORED_VARIABLES {
             for _ in environment
                 .extract_if(.., |(name, _)| name == variable)
@@ -118,10 +118,7 @@ impl LoadedConfig {
         let has_database_url =
             environment.iter().any(|(name, value)| name == "DATABASE_URL" && !value.is_empty());
         let variables = layers::from_environment(environment.into_iter());
-        found.push(match found.first() {
-            Some(file) => variables.with_names_from(file),
-            None => variables,
-        });
+        found.push(found.iter().fold(variables, Layer::with_names_from));
         match layers::from_flags(sets) {
             Ok(layer) => found.push(layer),
             Err(unknown) => problems.extend(unknown),

@@ -38,4 +38,5 @@ pub use crate::compat::{
 };
 pub use entries::Entry;
 pub use error::ConfigError;
+pub(crate) use layers::CLIENT_VARIABLE;
 pub(crate) use resolve::{ResolvedConfig, ResolvedStore};

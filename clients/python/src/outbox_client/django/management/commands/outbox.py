@@ -1,14 +1,18 @@
 import json
 import os
+import shlex
+import shutil
 import subprocess
+import sys
 from argparse import REMAINDER, ArgumentParser
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError
-from django.db import OperationalError
+from django.db import DEFAULT_DB_ALIAS, OperationalError
 
 from ...._api import WorkerError
 from ...._engine_binary import find_binary
@@ -25,27 +29,61 @@ class Command(BaseCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_database_argument(parser)
+        parser.add_argument("--version", action="store_true", help="show the version of the outbox binary")
         parser.add_argument("args", nargs=REMAINDER, help="the command and its options; `help` lists them")
+
+    def create_parser(self, prog_name: str, subcommand: str, **options: Any) -> Any:
+        # This lets --version replace Django's option.
+        return super().create_parser(prog_name, subcommand, conflict_handler="resolve", **options)
 
     def run_from_argv(self, argv: list[str]) -> None:
         self._owns_process = True
         super().run_from_argv(argv)
 
-    def handle(self, *args: str, database: str, **_: Any) -> None:
-        require_outbox(database)
-        options = getattr(settings, "OUTBOX", {})
+    def handle(self, *args: str, database: str, version: bool, **flags: Any) -> None:
+        options, environment = getattr(settings, "OUTBOX", {}), dict(os.environ)
         try:
-            engine = EngineOptions(*engine_database(database), options.get("CONFIG"), options.get("ENGINE"))
-            command = [find_binary(engine.binary), *args]
+            if version:
+                args = ("--version",)
+            else:
+                require_outbox(database)
+                engine = EngineOptions(
+                    *engine_database(database), options.get("CONFIG"), options.get("ENGINE")
+                )
+                # Other users can read a process's arguments, but not its environment.
+                environment |= _configuration(engine.config())
+                environment["_OUTBOX_PROGRAM"] = self._program(database, flags)
+            command = [find_binary(options.get("ENGINE")), *args]
         except (ImproperlyConfigured, OperationalError, TypeError, ValueError, WorkerError) as error:
             raise CommandError(error) from None
-        # Other users can read a process's arguments, but not its environment.
-        environment = os.environ | dict(_variables("OUTBOX_STORE", engine.config()["store"]))
         if self._owns_process:
             # Signals, the terminal and the exit code then belong to the binary.
             os.execve(command[0], command, environment)
         if code := subprocess.call(command, env=environment):
             raise CommandError(f"outbox exited with code {code}", returncode=code)
+
+    def _program(self, database: str, flags: dict[str, Any]) -> str:
+        """Returns the words with which the binary starts the commands that it suggests."""
+        python = Path(sys.executable).name
+        words = [python if shutil.which(python) == sys.executable else sys.executable]
+        script = sys.argv[0] if self._owns_process else "manage.py"
+        words += ["-m", "django"] if script.endswith("/django/__main__.py") else [script]
+        words += [
+            "outbox",
+            *(f"--{name}={flags[name]}" for name in ("settings", "pythonpath") if flags[name]),
+        ]
+        return shlex.join(words if database == DEFAULT_DB_ALIAS else [*words, f"--database={database}"])
+
+
+def _configuration(config: dict[str, Any]) -> dict[str, str]:
+    """Separate variables let `store` override an outbox.toml, but cannot spell the names in other tables."""
+    variables = dict(_variables("OUTBOX_STORE", config.pop("store")))
+    queues = config.get("queues")
+    for queue in queues.values() if isinstance(queues, dict) else ():
+        # The worker infers this from its jobs, which this command does not import.
+        if isinstance(queue, dict) and not queue.keys() & {"sink", "fan_out"}:
+            queue.setdefault("workers", True)
+    return variables | ({"OUTBOX_CLIENT_CONFIG": json.dumps(config)} if config else {})
 
 
 def _variables(name: str, value: object) -> Iterator[tuple[str, str]]:

@@ -49,7 +49,10 @@ class Command(BaseCommand):
         task_queues = _task_queues(database)
         configure_logging()
         if not outbox._handlers:
-            raise CommandError("there are no jobs; define one with @outbox.job in an installed app's jobs.py")
+            raise CommandError(
+                "there are no jobs; define one with @outbox.job in an installed app's jobs.py, "
+                "or deliver only events with manage.py outbox run"
+            )
         try:
             app = outbox._for_worker(settings.SETTINGS_MODULE, _connection(database), task_queues)
             worker = create_worker(app, options)
