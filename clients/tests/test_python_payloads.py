@@ -225,7 +225,12 @@ def nightly(job: Job) -> None: ...
 def bare() -> int: return 1
 @app.job(queue="mail")
 def with_job(job: Job) -> int: return 1
+@app.job(queue="mail")
+def purge(dry_run: bool = True, job: Job | None = None) -> int: return 1
 async def main(conn: object) -> None:
+    purge.enqueue(conn, delay=purge() + purge(False))
+    await purge.enqueue_async(conn)
+    purge.enqueue(conn, "no")  # type: ignore[arg-type]
     bare.enqueue(conn, delay=bare() + with_job())
     await with_job.enqueue_async(conn)
     plain.enqueue_many(conn, [Receipt(1)], key=("Order", 1))

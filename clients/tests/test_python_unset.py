@@ -3,19 +3,23 @@
 import asyncio
 import json
 import random
+import threading
 import warnings
+from collections.abc import Sequence
 from contextlib import closing
 from datetime import time, timedelta
+from http import HTTPStatus
 from typing import Annotated, Any, Literal
 from zoneinfo import ZoneInfo
 
 import psycopg
 import pydantic
 import pytest
-from pydantic import BaseModel, Field, create_model
+from pydantic import AliasChoices, AliasPath, BaseModel, Field, create_model
+from pydantic_core import MISSING
 
 from outbox_client import Job, Outbox, enqueue_job, testing
-from payload_generator import SEEDS, Generator, describe
+from payload_generator import SEEDS, Colour, Generator, describe
 
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 
@@ -132,8 +136,81 @@ def test_validators_use_the_producers_default_and_can_replace_or_reject_it(conn)
         {"cents": 0, "label": "0 USD", "currency": "none"},
     ]
     Deployment(Charge).job.enqueue(conn, Charge(cents=1))
-    with pytest.raises(ValueError, match=r"payload\.currency: Input should be 'EUR'"):
+    with pytest.raises(ValueError, match=r"payload\.currency: Input should be 'EUR'; .* another default"):
         Deployment(OnlyEuros).receive(conn)
+
+
+def test_a_retyped_field_gets_its_new_default_only_if_it_rejects_an_empty_one(conn, caplog):
+    class First(Charge):
+        tags: list[str] | None = None
+        colour: str = ""
+        note: str | None = None
+        limit: int | None = None
+
+    class Later(LaterCharge):
+        tags: list[str] = Field(default_factory=list)
+        colour: Colour = Colour.RED
+        note: Annotated[str, pydantic.BeforeValidator(lambda text: text.strip())] = ""
+        limit: int | None = 100
+
+    Deployment(First).job.enqueue(conn, First(cents=1))
+    [received] = Deployment(Later).receive(conn)
+    assert dict(received) == dict(Later(cents=1, currency="USD", limit=None))
+    assert received.model_fields_set == {"cents"}
+    assert [each.args for each in caplog.records] == [("Later.colour",), ("Later.note",), ("Later.tags",)]
+
+
+def test_a_default_is_restored_whatever_its_aliases(conn):
+    aliases = [{"validation_alias": each} for each in ["c", AliasChoices("c", "d"), AliasPath("c", 0)]]
+    for alias in [*aliases, {"serialization_alias": "c"}]:
+        for config in [{"extra": "forbid"}, {"extra": "allow"}]:
+            first, later = (
+                create_model("Charge", __config__=config, currency=(str, Field(currency, **alias)))
+                for currency in ["USD", "EUR"]
+            )
+            Deployment(first).job.enqueue(conn, first())
+            assert describe(Deployment(later).receive(conn)) == describe([first()])
+
+
+def test_a_renamed_field_keeps_its_default_unless_the_new_name_is_set(conn):
+    class Renamed(BaseModel):
+        unit: str = Field("EUR", validation_alias=AliasChoices("unit", "currency"))
+
+    class Both(Charge):
+        unit: str
+
+    Deployment(Charge).job.enqueue(conn, Charge(cents=1))
+    Deployment(Both).job.enqueue(conn, Both(cents=1, unit="GBP"))
+    received = Deployment(Renamed).receive(conn)
+    assert [(each.unit, each.model_fields_set) for each in received] == [("USD", set()), ("GBP", {"unit"})]
+
+
+def test_a_set_field_stays_set_if_a_new_validator_moves_its_item(conn):
+    line = create_model("Line", position=(int, ...), count=(int, 1))
+    by_position = pydantic.AfterValidator(lambda lines: sorted(lines, key=lambda each: each.position))
+    first, later = pydantic.RootModel[list[line]], pydantic.RootModel[Annotated[list[line], by_position]]
+    lines = [line(position=2), line(position=1, count=1)]
+    Deployment(first).job.enqueue(conn, first(lines))
+    assert describe(Deployment(later).receive(conn)) == describe([lines[::-1]])
+
+
+def test_common_defaults_and_a_private_lock_cause_no_warning(conn):
+    class Report(BaseModel, use_enum_values=True):
+        tags: Sequence[str] = ()
+        colour: Colour = Colour.RED
+        offset: int = Field(0, exclude_if=lambda value: value == 0)
+        limit: int | MISSING = MISSING
+        _lock = pydantic.PrivateAttr(default_factory=threading.Lock)
+
+    class Later(Report):
+        tags: Sequence[str] = ("new",)
+        colour: Colour = Colour.BLUE
+        offset: int = 5
+
+    Deployment(Report).job.enqueue(conn, Report())
+    assert describe(Deployment(Report).receive(conn)) == describe([Report()])
+    Deployment(Report).job.enqueue(conn, Report())
+    assert Deployment(Later).receive(conn)[0].model_dump() == {"tags": [], "colour": 1, "offset": 0}
 
 
 def test_an_unchanged_default_is_not_validated(conn):
@@ -246,7 +323,13 @@ def test_an_omitted_payload_is_the_handlers_default_and_none_stays_none(conn):
     app, received = Outbox(), []
     cases = [(Any, True), (int | None, 100), (Charge | None, Charge(cents=1))]
     # JSON would change or reject these defaults.
-    cases += [(Any, ("a",)), (Any, timedelta(1)), (Any, object()), (int | None, "all")]
+    cases += [
+        (Any, ("a",)),
+        (Any, timedelta(1)),
+        (Any, object()),
+        (Any, [HTTPStatus.OK]),
+        (int | None, "all"),
+    ]
     for number, (annotation, default) in enumerate(cases):
 
         @app.job(queue="mail", type=str(number))

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from . import _codec as codec
 from . import _validate as validate
-from ._definition import JobDefinition, Payload, Result, preserve_async
+from ._definition import JobDecorator, JobDefinition, Result, preserve_async
 from ._engine_options import Database
 from ._enqueue import CommonOptions
 from ._group import WorkerGroup
@@ -28,15 +28,6 @@ if TYPE_CHECKING:
 
 M = TypeVar("M", bound=Middleware)
 CronHandler = TypeVar("CronHandler", bound=Callable[[], object] | Callable[[Job], object])
-
-
-class JobDecorator(Protocol):
-    @overload
-    def __call__(
-        self, function: Callable[[Payload], Result] | Callable[[Payload, Job], Result], /
-    ) -> JobDefinition[Payload, Result]: ...
-    @overload
-    def __call__(self, function: Callable[[], Result], /) -> JobDefinition[None, Result]: ...
 
 
 @dataclass(frozen=True)
@@ -118,7 +109,7 @@ class Outbox:
             self._definitions.append(definition)
             return definition
 
-        return define
+        return cast(JobDecorator, define)
 
     def cron(
         self,

@@ -47,10 +47,18 @@ def encode(model: Any, path: str, *, arrives_as_model: bool, omits_defaults: boo
         for name in names:
             if not is_same(getattr(model, name), getattr(decoded, name, None)):
                 warn_changed(f"{path}.{name}", _CAUSES)
-        for name, value in (model.__pydantic_private__ or {}).items():
-            if not is_same(value, getattr(decoded, name, None)):
-                warn_changed(f"{path}.{name}", "private attributes are not stored", "make it a field")
+        _warn_if_private_state_is_lost(model, decoded, data, path)
     return data
+
+
+def _warn_if_private_state_is_lost(model: Any, decoded: Any, data: object, path: str) -> None:
+    for name, value in (model.__pydantic_private__ or {}).items():
+        if is_same(value, received := getattr(decoded, name, None)):
+            continue
+        # An object that each instance creates for itself, such as a lock, has no value to lose.
+        has_only_identity = type(value) is type(received) and value.__class__.__eq__ is object.__eq__
+        if not has_only_identity or received is getattr(decode(data, type(model), path), name):
+            warn_changed(f"{path}.{name}", "private attributes are not stored", "make it a field")
 
 
 def decode(data: object, kind: Any, path: str) -> Any:
@@ -75,14 +83,26 @@ def encode_fields(model: Any, keys: list[str]) -> dict[str, Any]:
         return {}
 
 
-def decode_field(model: Any, key: str, data: dict[str, Any]) -> Any:
-    """Returns the value that is serialised as `data[key]`. Validators can reject it, but not convert it."""
+def input_keys(model: Any, key: str) -> list[str]:
+    """Returns the keys from which the model reads the field that it serialises as `key`."""
+    name = field_names(model)[key]
+    alias = type(model).model_fields[name].validation_alias or name
+    return [each for each in getattr(alias, "choices", [alias]) if isinstance(each, str)]
+
+
+def as_input(model: Any, fields: dict[str, Any]) -> dict[str, Any]:
+    """Renames serialised fields for validation. A field that has only an AliasPath is left out."""
+    return {alias: value for key, value in fields.items() for alias in input_keys(model, key)[:1]}
+
+
+def decode_field(model: Any, key: str, stored: object, data: dict[str, Any]) -> Any:
+    """Decodes one field along with the model's other `data`. Validators can reject it, but not convert it."""
     kind, name = type(model), field_names(model)[key]
-    decoded = decode(data, kind, kind.__name__)
-    if encode_fields(decoded, [key]) == {key: data[key]}:
+    decoded = decode(data | as_input(model, {key: stored}), kind, kind.__name__)
+    if encode_fields(decoded, [key]) == {key: stored}:
         return getattr(decoded, name)
     plain = sys.modules["pydantic"].RootModel[kind.model_fields[name].annotation]
-    return decode(data[key], plain, f"{kind.__name__}.{name}").root
+    return decode(stored, plain, f"{kind.__name__}.{name}").root
 
 
 def is_same(value: Any, decoded: Any) -> bool:

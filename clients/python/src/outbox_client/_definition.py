@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, update_wrapper
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar, overload
 from uuid import UUID
 
 from . import _codec as codec
@@ -20,6 +20,7 @@ from ._drivers import execute, execute_async
 from ._enqueue import CommonOptions, SharedOptions
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_all, insert_event, insert_job
 from ._job import Job
+from ._payload_tree import classes
 from ._statement import Statement
 from ._unset_record import record_unset
 from ._unset_restore import decode_with_unset
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 
 Payload = TypeVar("Payload")
 Result = TypeVar("Result")
+_Payload_contra = TypeVar("_Payload_contra", contravariant=True)
+_Result_co = TypeVar("_Result_co", covariant=True)
 
 # Differs from None, which is a payload.
 _OMITTED: Any = object()
@@ -181,7 +184,7 @@ class JobDefinition(Generic[Payload, Result]):
         with suppress(TypeError, ValueError):
             data, record = self._encode(self._default)
             decoded = codec.decode(data, self._payload_type)
-            if type(decoded) is type(self._default) and is_same(self._default, decoded):
+            if classes(decoded) == classes(self._default) and is_same(self._default, decoded):
                 return data, record
         return None, {"omitted": True}
 
@@ -219,6 +222,37 @@ class JobDefinition(Generic[Payload, Result]):
                 f"{self.type}: cannot resolve the payload's annotation: {error}; "
                 "define or import it at module level"
             ) from None
+
+
+if TYPE_CHECKING:
+
+    class DefinitionWithDefault(JobDefinition[Payload, Result]):
+        """Lets a type checker accept a call without a payload."""
+
+        def __call__(self, payload: Payload = ..., job: Job | None = None, /) -> Result: ...
+        def enqueue(
+            self, conn: object, payload: Payload = ..., **options: Unpack[DefinitionOptions]
+        ) -> str | None: ...
+        async def enqueue_async(
+            self, conn: object, payload: Payload = ..., **options: Unpack[DefinitionOptions]
+        ) -> str | None: ...
+
+
+class _HandlerWithDefault(Protocol[_Payload_contra, _Result_co]):
+    def __call__(self, payload: _Payload_contra = ..., /) -> _Result_co: ...
+
+
+class JobDecorator(Protocol):
+    @overload
+    def __call__(  # type: ignore[overload-overlap]
+        self, function: _HandlerWithDefault[Payload, Result], /
+    ) -> DefinitionWithDefault[Payload, Result]: ...
+    @overload
+    def __call__(
+        self, function: Callable[[Payload], Result] | Callable[[Payload, Job], Result], /
+    ) -> JobDefinition[Payload, Result]: ...
+    @overload
+    def __call__(self, function: Callable[[], Result], /) -> JobDefinition[None, Result]: ...
 
 
 def preserve_async(function: object, handle: Callable[[Job], object]) -> Callable[[Job], object]:

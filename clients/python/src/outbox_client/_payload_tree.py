@@ -2,11 +2,15 @@
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence, Set
+from functools import lru_cache
 from itertools import repeat
+from types import NoneType
 from typing import Any
 
 # The JSON keys and indexes that lead to a value.
 Location = tuple[str | int, ...]
+
+_LEAF_TYPES = (str, int, float, NoneType, bytes)
 
 
 def is_model(kind: type) -> bool:
@@ -22,21 +26,29 @@ def without_root(value: Any) -> Any:
 
 def field_names(value: Any) -> dict[str, str]:
     """Maps the JSON keys of a model or dataclass to its attributes. Other values have none."""
-    if is_model(type(value)):
-        fields = type(value).model_fields.items()
+    return _field_names(value.__class__)
+
+
+@lru_cache(maxsize=1024)
+def _field_names(kind: Any) -> dict[str, str]:
+    if is_model(kind):
+        fields = kind.model_fields.items()
         return {field.serialization_alias or name: name for name, field in fields if not field.exclude}
-    if dataclasses.is_dataclass(value):
-        return {field.name: field.name for field in dataclasses.fields(value) if field.init}
+    if dataclasses.is_dataclass(kind):
+        return {field.name: field.name for field in dataclasses.fields(kind) if field.init}
     return {}
 
 
 def children(value: Any, data: Any = None) -> Iterator[tuple[Any, Any]]:
-    """Yields each child's key or index in `data`, and the child.
+    """Yields each child's key or index in `data`, and the child. Skips plain strings, numbers and `None`.
 
     The key is `None` if it is unknown, as in a set or after a custom serialiser.
     """
-    if value is None or isinstance(value, str | bytes | int | float):
-        return
+    pairs = () if isinstance(value, _LEAF_TYPES) else _all_children(value, data)
+    return (pair for pair in pairs if type(pair[1]) not in _LEAF_TYPES)
+
+
+def _all_children(value: Any, data: Any) -> Iterator[tuple[Any, Any]]:
     keys = data if isinstance(data, dict) else {}
     if names := field_names(value):
         yield from ((key if key in keys else None, getattr(value, name, None)) for key, name in names.items())
@@ -53,10 +65,14 @@ def children(value: Any, data: Any = None) -> Iterator[tuple[Any, Any]]:
 
 
 def descendants(value: Any) -> Iterator[Any]:
-    """Yields the value and everything in it."""
+    """Yields the value and its children at any depth."""
     yield value
     for _, child in children(value):
         yield from descendants(child)
+
+
+def classes(value: object) -> set[type]:
+    return set(map(type, descendants(value)))
 
 
 def has_model(value: object) -> bool:
@@ -70,6 +86,11 @@ def models(value: Any, data: Any, location: Location = ()) -> dict[Location, Any
         if key is not None and isinstance(data[key], dict | list):
             found |= models(child, data[key], (*location, key))
     return found
+
+
+def item_keys(data: dict[str, Any] | list[Any]) -> Sequence[Any]:
+    """The order does not depend on how the database stores an object."""
+    return sorted(data) if isinstance(data, dict) else range(len(data))
 
 
 def at(data: Any, location: Location) -> Any:

@@ -1,6 +1,7 @@
 """Records the unset fields of a payload's Pydantic models when a job is enqueued."""
 
 import sys
+from enum import Enum
 from typing import Any
 
 from . import _codec as codec
@@ -58,7 +59,7 @@ class _Recorder:
         if names:
             node["fields"] = {key: child for key, child in nodes.items() if child}
         else:
-            items = [nodes[key] for key in sorted(nodes)]
+            items = [nodes.get(key, {}) for key in tree.item_keys(data)]
             node["items"] = items[:1] if items.count(items[0]) == len(items) else items
         return node
 
@@ -87,11 +88,16 @@ def _default(model: Any, key: str, data: dict[str, Any], path: str) -> dict[str,
     value = getattr(model, names[key])
     if value is None:
         return {key: None}
+    if value is getattr(sys.modules["pydantic_core"], "MISSING", None):
+        return {}
     # A custom serialiser could reveal a secret, so the mask is no reliable sign of one.
     if not any(hasattr(each, "get_secret_value") for each in tree.descendants(value)):
         stored = pydantic.encode_fields(model, [key])
-        if key in stored and _restores(model, key, data | stored, value):
+        if key in stored and _restores(model, key, stored[key], data):
             return stored
+        # A serialiser or exclude_if often leaves out empty values, which reveal nothing.
+        if not stored and type(value) in (bool, int, float, str, list, dict) and not value:
+            return {key: value}
     warn_caller(
         f"{path}: the handler will receive the worker's default, because this one is a secret or does not "
         "survive JSON; declare the field with exclude=True if you intend that"
@@ -99,9 +105,14 @@ def _default(model: Any, key: str, data: dict[str, Any], path: str) -> dict[str,
     return {}
 
 
-def _restores(model: Any, key: str, data: dict[str, Any], value: object) -> bool:
+def _restores(model: Any, key: str, stored: object, data: dict[str, Any]) -> bool:
+    name = tree.field_names(model)[key]
+    value = plain = getattr(model, name)
+    if type(model).model_fields[name].annotation is not Any:
+        # Defaults are not validated, so `Sequence[str] = ()` and use_enum_values decode to an equivalent.
+        plain = value.value if isinstance(value, Enum) else list(value) if type(value) is tuple else value
     try:
-        return data[key] == value or pydantic.is_same(value, pydantic.decode_field(model, key, data))
+        return stored == plain or pydantic.is_same(value, pydantic.decode_field(model, key, stored, data))
     except Exception:
         return False
 

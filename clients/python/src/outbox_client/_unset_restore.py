@@ -1,8 +1,10 @@
 """Gives a payload's Pydantic models the producer's defaults and set fields when a job runs."""
 
 import json
+import logging
 import zlib
 from collections import defaultdict
+from contextlib import suppress
 from copy import deepcopy
 from typing import Any
 
@@ -12,8 +14,14 @@ from . import _payload_tree as tree
 from ._payload_tree import Location
 from ._unset_header import Node, Record, invalid
 
+log = logging.getLogger("outbox_client")
+
+# These defaults stand for "no value", so a field that no longer accepts one can use its new default.
+_EMPTY_VALUES: tuple[object, ...] = (None, "", [], {})
+
 # Some of the JSON fields of each model.
 _Fields = dict[Location, dict[str, Any]]
+_Models = dict[Location, Any]
 
 
 def decode_with_unset(data: object, annotation: Any, record: Record) -> Any:
@@ -46,32 +54,26 @@ class UnsetFields:
     def restore(self, annotation: Any, edited: set[str]) -> Any:
         # Pydantic does not validate defaults, so a recorded one is passed in only where that is necessary.
         try:
-            value = codec.decode(self._data, annotation)
+            value, data = codec.decode(self._data, annotation), self._data
         except (TypeError, ValueError):
             # A field may have lost its default, or a validator may reject the new one.
-            data = self._complete_data
-            value, assigned = codec.decode(data, annotation), set()
-        else:
-            assigned = self._assigned_by_validators(value)
-            value, data = self._decode_with_changed_defaults(value, annotation)
-        if data is not self._data:
-            self._assign_changed_defaults(value, data, assigned)
-        self._restore_set_fields(value, edited)
-        return value
-
-    def _assign_changed_defaults(
-        self, value: object, data: object, assigned: set[tuple[Location, str]]
-    ) -> None:
-        """Restores the defaults that decoding has not, except where a validator has `assigned` the field."""
+            value, data = codec.decode(self._complete_data, annotation), self._complete_data
         models = tree.models(value, self._data)
-        for location, fields in self._changed_defaults(value).items():
-            model = models[location]
-            for key in fields:
-                if (location, key) in assigned:
-                    del self._omitted[location][key]
-                else:
-                    restored = pydantic.decode_field(model, key, tree.at(data, location) | fields)
-                    vars(model)[tree.field_names(model)[key]] = restored
+        for location, model in models.items():
+            self._omitted[location] = self._with_current_keys(model, location)
+        if data is self._data:
+            assigned = self._assigned_by_validators(models)
+            if changed := self._changed_defaults(models):
+                decoded, data = self._decode_with_accepted(changed, models, annotation)
+                # With more fields, a union can choose another member.
+                if _classes(decoded_models := tree.models(decoded, self._data)) == _classes(models):
+                    value, models = decoded, decoded_models
+            for location, key in assigned:
+                self._omitted[location].pop(key, None)
+        if data is not self._data:
+            self._assign_changed_defaults(models, data)
+        self._restore_set_fields(models, edited)
+        return value
 
     def _match(self, node: Node, data: Any, location: Location) -> None:
         nodes: dict[Any, Node] = {}
@@ -82,59 +84,103 @@ class UnsetFields:
             data.update(deepcopy(defaults))
             nodes = {key: child for key, child in node.get("fields", {}).items() if key in data}
         if (items := node.get("items")) and isinstance(data, dict | list) and len(items) in (1, len(data)):
-            keys = sorted(data) if isinstance(data, dict) else range(len(data))
-            nodes = {key: items[index % len(items)] for index, key in enumerate(keys)}
+            nodes = {key: items[index % len(items)] for index, key in enumerate(tree.item_keys(data))}
         for key, child in nodes.items():
             self._match(child, data[key], (*location, key))
 
-    def _assigned_by_validators(self, value: object) -> set[tuple[Location, str]]:
-        return {
-            (location, key)
-            for location, model in tree.models(value, self._data).items()
-            for key, name in tree.field_names(model).items()
-            if key in self._omitted[location] and name in model.model_fields_set
-        }
+    def _with_current_keys(self, model: Any, location: Location) -> dict[str, Any]:
+        """Returns the recorded defaults without the removed fields, and with the keys of renamed ones."""
+        names, recorded = tree.field_names(model), self._omitted[location]
+        current = {key: value for key, value in recorded.items() if key in names}
+        if unknown := recorded.keys() - names.keys():
+            for key in names.keys() - recorded.keys():
+                aliases = [*pydantic.input_keys(model, key), names[key]]
+                former = [each for each in aliases if each in unknown]
+                if former and tree.at(self._data, location).keys().isdisjoint(aliases):
+                    current[key] = recorded[former[0]]
+        return current
 
-    def _changed_defaults(self, value: object) -> _Fields:
+    def _assigned_by_validators(self, models: _Models) -> list[tuple[Location, str]]:
+        return [
+            (location, key)
+            for location, model in models.items()
+            for key in self._omitted[location]
+            if tree.field_names(model)[key] in model.model_fields_set
+        ]
+
+    def _changed_defaults(self, models: _Models) -> _Fields:
         changed: _Fields = defaultdict(dict)
-        for location, model in tree.models(value, self._data).items():
+        for location, model in models.items():
             names, recorded = tree.field_names(model), self._omitted[location]
-            # The worker's class may no longer have a field.
-            keys = [key for key in recorded if key in names]
-            keys = [key for key in keys if not (recorded[key] is getattr(model, names[key]) is None)]
+            keys = [key for key in recorded if not _is_same_empty(recorded[key], vars(model).get(names[key]))]
             current = pydantic.encode_fields(model, keys)
             for key in keys:
                 if key not in current or _canonical(current[key]) != _canonical(recorded[key]):
                     changed[location][key] = recorded[key]
         return changed
 
-    def _decode_with_changed_defaults(self, value: object, annotation: Any) -> tuple[Any, Any]:
+    def _decode_with_accepted(self, changed: _Fields, models: _Models, annotation: Any) -> tuple[Any, Any]:
+        """Like `_decode_with`, but gives up the empty defaults that the worker's classes reject."""
+        # A validator that does not expect None can raise anything.
+        with suppress(Exception):
+            return self._decode_with(changed, models, annotation)
+        rejected = set()
+        for location, fields in changed.items():
+            for key in [key for key in fields if fields[key] in _EMPTY_VALUES]:
+                try:
+                    pydantic.decode_field(models[location], key, fields[key], tree.at(self._data, location))
+                except Exception:
+                    del fields[key], self._omitted[location][key]
+                    rejected.add(f"{type(models[location]).__name__}.{key}")
+        for field in sorted(rejected):
+            log.warning("an unset field rejects its empty default and gets the new one: field=%s", field)
+        try:
+            return self._decode_with(changed, models, annotation)
+        except ValueError as error:
+            raise ValueError(
+                f"{error}; the job was enqueued with another default, "
+                "so accept that value in the model, or set the field in the stored payload"
+            ) from None
+
+    def _decode_with(self, changed: _Fields, models: _Models, annotation: Any) -> tuple[Any, Any]:
         """Decodes again, so that validators use the producer's values. Returns the result and its input."""
-        if not (changed := self._changed_defaults(value)):
-            return value, self._data
         data = deepcopy(self._data)
         for location, fields in changed.items():
-            tree.at(data, location).update(fields)
-        decoded = codec.decode(data, annotation)
-        # With more fields, a union can choose another member.
-        return decoded if self._classes(decoded) == self._classes(value) else value, data
+            tree.at(data, location).update(pydantic.as_input(models[location], fields))
+        return codec.decode(data, annotation), data
 
-    def _classes(self, value: object) -> dict[Location, type]:
-        return {location: type(model) for location, model in tree.models(value, self._data).items()}
+    def _assign_changed_defaults(self, models: _Models, data: object) -> None:
+        """Restores the defaults that decoding has converted or ignored."""
+        for location, fields in self._changed_defaults(models).items():
+            model = models[location]
+            for key, stored in fields.items():
+                restored = pydantic.decode_field(model, key, stored, tree.at(data, location))
+                model.__dict__[tree.field_names(model)[key]] = restored
 
-    def _restore_set_fields(self, value: object, edited: set[str]) -> None:
-        for location, model in tree.models(value, self._data).items():
-            for key, name in tree.field_names(model).items():
-                if key in self._omitted[location] and tree.has_model(getattr(model, name)):
+    def _restore_set_fields(self, models: _Models, edited: set[str]) -> None:
+        for location, model in models.items():
+            self._mark_unset(model, location, edited)
+            for key in self._omitted[location]:
+                name, data = tree.field_names(model)[key], tree.at(self._complete_data, location).get(key)
+                if data and isinstance(data, dict | list) and tree.has_model(getattr(model, name)):
                     # All instances share a hashable default, such as a frozen model.
-                    vars(model)[name] = deepcopy(getattr(model, name))
-        for location, model in tree.models(value, self._complete_data).items():
-            unset = self._omitted[location].keys() | (self._stored[location].keys() - edited)
-            for key, name in tree.field_names(model).items():
-                if key in unset:
-                    model.model_fields_set.discard(name)
-                elif key in tree.at(self._complete_data, location):
-                    model.model_fields_set.add(name)
+                    default = model.__dict__[name] = deepcopy(getattr(model, name))
+                    for inner, each in tree.models(default, data, (*location, key)).items():
+                        names, keys = tree.field_names(each), tree.at(self._complete_data, inner)
+                        each.model_fields_set.update(names[known] for known in names if known in keys)
+                        self._mark_unset(each, inner, edited)
+
+    def _mark_unset(self, model: Any, location: Location, edited: set[str]) -> None:
+        unset = self._omitted[location].keys() | (self._stored[location].keys() - edited)
+        model.model_fields_set.difference_update(map(tree.field_names(model).get, unset))
+
+
+def _classes(models: _Models) -> dict[Location, type]:
+    return {location: type(model) for location, model in models.items()}
+
+
+def _is_same_empty(recorded: object, value: object) -> bool:
+    return type(recorded) is type(value) and not recorded and not value
 
 
 def _canonical(data: object) -> str:
