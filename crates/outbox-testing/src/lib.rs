@@ -49,10 +49,16 @@ pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 ///
 /// # Errors
 /// Returns the database's error, for example if the tables are missing.
-pub async fn enqueued<'c, DB: Database>(
-    database: impl Acquire<'c, Database = DB>,
-) -> sqlx::Result<Vec<NewEvent>> {
-    let rows = DB::rows(&mut *database.acquire().await?).await?;
-    let events = rows.into_iter().map(|(columns, bytes)| row::event(&columns, bytes));
-    events.collect::<Result<_, _>>().map_err(sqlx::Error::decode)
+#[expect(
+    clippy::manual_async_fn,
+    reason = "the compiler cannot infer `Send` for an `async fn` that takes an `Acquire`"
+)]
+pub fn enqueued<'c, DB: Database>(
+    database: impl Acquire<'c, Database = DB> + Send,
+) -> impl Future<Output = sqlx::Result<Vec<NewEvent>>> + Send {
+    async move {
+        let rows = DB::rows(&mut *database.acquire().await?).await?;
+        let events = rows.into_iter().map(|(columns, bytes)| row::event(&columns, bytes));
+        events.collect::<Result<_, _>>().map_err(sqlx::Error::decode)
+    }
 }

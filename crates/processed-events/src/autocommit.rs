@@ -38,20 +38,25 @@ pub async fn check_sqlite(connection: &mut sqlx::SqliteConnection, function: &st
     Ok(())
 }
 
+/// Runs `statement` with the check. Both are sent at once, so the statement keeps its place in the caller's pipeline.
 #[cfg(feature = "tokio-postgres")]
-pub async fn check_tokio_postgres(
+pub async fn check_tokio_postgres<T>(
     client: &(impl tokio_postgres::GenericClient + Sync),
     function: &str,
-) -> Result<(), tokio_postgres::Error> {
+    statement: impl Future<Output = T>,
+) -> T {
     // A `Client` returns itself, and a `Transaction` returns the client that it borrows.
     let is_transaction = !std::ptr::addr_eq(client, client.client());
-    if !has_warned() && !is_transaction {
-        let messages = client.simple_query(IS_AUTOCOMMIT).await?;
-        if messages.iter().any(|message| matches!(message, tokio_postgres::SimpleQueryMessage::Row(_))) {
-            warn(function);
-        }
+    if has_warned() || is_transaction {
+        return statement.await;
     }
-    Ok(())
+    let (messages, result) = futures_util::future::join(client.simple_query(IS_AUTOCOMMIT), statement).await;
+    // If an error of the check has aborted the transaction, the statement fails too.
+    if messages.iter().flatten().any(|message| matches!(message, tokio_postgres::SimpleQueryMessage::Row(_)))
+    {
+        warn(function);
+    }
+    result
 }
 
 #[cfg(feature = "_rusqlite")]

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use sqlx::{AssertSqlSafe, PgConnection};
+use sqlx::{AssertSqlSafe, Executor, PgConnection};
 
 use crate::ProcessedError;
 use crate::id_column::explain;
@@ -10,7 +10,9 @@ use crate::statements::postgres as sql;
 use crate::table::Table;
 
 pub(crate) async fn migrate(connection: &mut PgConnection, table: &Table) -> Result<(), sqlx::Error> {
-    sqlx::raw_sql(AssertSqlSafe(table.conditional_migration())).execute(connection).await?;
+    if connection.fetch_all(AssertSqlSafe(table.is_migrated_query())).await?.is_empty() {
+        connection.execute(AssertSqlSafe(table.locked_migration())).await?;
+    }
     Ok(())
 }
 

@@ -128,15 +128,20 @@ impl Table {
         self.render(sql).replace("{index}", &index).replace("{name}", &quoted(&self.name))
     }
 
-    /// Returns a PostgreSQL statement that runs the migration only if there is something to create.
+    /// Returns a PostgreSQL query that has a row if there is nothing to create. It has no parameters, so that it needs no
+    /// prepared statement behind a transaction pooler.
     #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
-    pub(crate) fn conditional_migration(&self) -> String {
+    pub(crate) fn is_migrated_query(&self) -> String {
         let literal = |text: &str| format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"));
-        let body = include_str!("sql/postgres_migrate.sql")
+        include_str!("sql/postgres_is_migrated.sql")
             .replace("{schema_name}", &self.schema.as_deref().map_or_else(|| "NULL".to_owned(), literal))
             .replace("{table_name}", &literal(&self.name))
-            .replace("{migration}", &self.migration(Engine::Postgres));
-        format!("DO {}", literal(&body))
+    }
+
+    /// Statements sent to PostgreSQL in one string share a transaction, so the lock is held until the migration finishes.
+    #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
+    pub(crate) fn locked_migration(&self) -> String {
+        format!("{}{}", include_str!("sql/postgres_lock.sql"), self.migration(Engine::Postgres))
     }
 
     fn qualified(&self, name: &str) -> String {

@@ -20,11 +20,12 @@ use std::time::Duration;
 use tokio_postgres::GenericClient;
 use tokio_postgres::types::Type;
 
+use crate::autocommit::check_tokio_postgres;
 use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::{Table, named_table};
 use crate::validate::{Batch, validate_id, validate_key, validate_purge};
-use crate::{Arrival, EventId, Outcome, ProcessedError, autocommit};
+use crate::{Arrival, EventId, Outcome, ProcessedError};
 
 /// A handle to a consumer's table of processed ids. This is the tokio-postgres version of
 /// [`crate::ProcessedEvents`].
@@ -41,7 +42,7 @@ impl ProcessedEvents {
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate(&self, client: &(impl GenericClient + Sync)) -> Result<(), ProcessedError> {
-        Ok(client.batch_execute(&self.table.conditional_migration()).await?)
+        migrate(client, &self.table).await
     }
 
     /// Marks one event as processed in this table. See [`once`].
@@ -54,9 +55,8 @@ impl ProcessedEvents {
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
         let id = validate_id(&event_id)?;
-        autocommit::check_tokio_postgres(tx, "once").await?;
-        let inserted = tx
-            .execute_typed(&self.table.render(sql::ONCE), &[(&id, Type::TEXT)])
+        let statement = self.table.render(sql::ONCE);
+        let inserted = check_tokio_postgres(tx, "once", tx.execute_typed(&statement, &[(&id, Type::TEXT)]))
             .await
             .map_err(|error| explain(error, &self.table))?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
@@ -72,11 +72,12 @@ impl ProcessedEvents {
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
         let batch = Batch::new(event_ids)?;
-        autocommit::check_tokio_postgres(tx, "first_of").await?;
         let statement = self.table.render(sql::FIRST_OF);
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
-            let rows = tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]).await;
+            let rows =
+                check_tokio_postgres(tx, "first_of", tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]))
+                    .await;
             for row in rows.map_err(|error| explain(error, &self.table))? {
                 inserted.insert(row.try_get(0)?);
             }
@@ -131,7 +132,7 @@ impl SeqGuard {
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate(&self, client: &(impl GenericClient + Sync)) -> Result<(), ProcessedError> {
-        Ok(client.batch_execute(&self.table.conditional_migration()).await?)
+        migrate(client, &self.table).await
     }
 
     /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
@@ -149,15 +150,22 @@ impl SeqGuard {
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
         validate_key(aggregate_type, aggregate_id)?;
-        autocommit::check_tokio_postgres(tx, "advance").await?;
         let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
             [(&aggregate_type, Type::TEXT), (&aggregate_id, Type::TEXT), (&seq, Type::INT8)];
-        if tx.execute_typed(&self.table.render(sql::ADVANCE), &parameters).await? == 1 {
+        let statement = self.table.render(sql::ADVANCE);
+        if check_tokio_postgres(tx, "advance", tx.execute_typed(&statement, &parameters)).await? == 1 {
             return Ok(Arrival::InOrder);
         }
         let row = tx.query_typed_one(&self.table.render(sql::LAST_SEEN), &parameters[..2]).await?;
         Ok(Arrival::OutOfOrder { last: row.try_get(0)? })
     }
+}
+
+async fn migrate(client: &(impl GenericClient + Sync), table: &Table) -> Result<(), ProcessedError> {
+    if client.query_typed(&table.is_migrated_query(), &[]).await?.is_empty() {
+        client.batch_execute(&table.locked_migration()).await?;
+    }
+    Ok(())
 }
 
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.

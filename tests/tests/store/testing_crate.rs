@@ -63,7 +63,10 @@ async fn every_field_is_read_back_on_postgres() -> Result<()> {
     assert!(create_tables(&pool).await.unwrap_err().to_string().contains("CREATE SCHEMA"));
     sqlx::raw_sql("CREATE SCHEMA messaging").execute(&pool).await?;
     check_round_trip(&pool).await?;
-    assert_eq!(enqueued(&mut pool.begin().await?).await?.len(), 3);
+    let mut tx = pool.begin().await?;
+    let never_due = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, available_at) VALUES ('Order', '1', 'infinity')";
+    sqlx::query(never_due).execute(&mut *tx).await?;
+    assert_eq!(tokio::spawn(async move { enqueued(&mut tx).await }).await??.len(), 4);
     Ok(())
 }
 

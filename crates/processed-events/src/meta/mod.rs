@@ -114,7 +114,8 @@ impl EventMeta {
     /// from the header `x-outbox-original-seq`, so that it cannot overwrite newer state.
     #[must_use]
     pub fn position(&self) -> i64 {
-        self.original_seq.unwrap_or(self.seq)
+        // An original precedes its copy. A higher value is not from this outbox, and would make later events look stale.
+        self.original_seq.map_or(self.seq, |original| original.min(self.seq))
     }
 
     fn qualify(&self, value: impl Display) -> String {

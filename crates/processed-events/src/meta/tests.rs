@@ -89,7 +89,7 @@ fn cloudevents_headers_are_parsed_for_each_binding() {
 #[test]
 fn a_replayed_copy_has_the_position_of_its_original() {
     assert_eq!(expected().position(), 42);
-    for (value, position) in [("7", 7), ("not a number", 42)] {
+    for (value, position) in [("7", 7), ("43", 42), ("not a number", 42)] {
         let header = [("X-Outbox-Original-Seq", value)];
         let owned = header.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let packed = format!(r#"{{"x-outbox-original-seq":"{value}"}}"#);

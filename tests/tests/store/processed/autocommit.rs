@@ -47,6 +47,17 @@ async fn run_case(case: &str) {
         _ => client.advance(case, 1).await.unwrap().is_in_order(),
     };
 
+    // The check must not delay a pipelined statement until its transaction has ended.
+    if let Client::TokioPostgres(client) = &client {
+        let once = processed_events::tokio_postgres::once(client, case);
+        let (begun, outcome, ended) = futures_util::future::join3(
+            client.batch_execute("BEGIN"),
+            once,
+            client.batch_execute("ROLLBACK"),
+        )
+        .await;
+        assert!(begun.and(ended).is_ok() && outcome.unwrap().is_first());
+    }
     client.execute("BEGIN").await.unwrap();
     assert!(is_new(&mut client).await);
     client.execute("ROLLBACK").await.unwrap();

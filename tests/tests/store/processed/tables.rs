@@ -116,7 +116,7 @@ async fn a_migration_creates_only_what_is_missing_and_permitted() {
             for (change, indexes) in [
                 ("ALTER INDEX processed_events_processed_at RENAME TO by_time", 2),
                 // This built-in role owns nothing.
-                ("SET ROLE pg_monitor", 2),
+                ("REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC; SET ROLE pg_monitor", 2),
                 ("RESET ROLE; DROP INDEX by_time; SET ROLE pg_monitor", 1),
                 ("RESET ROLE", 2),
                 // A consumer with its own schema must not share the table of another.
