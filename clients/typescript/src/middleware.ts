@@ -1,6 +1,9 @@
 // Calls one middleware, so that a job does not end before its handler if the middleware ignores the promise of `next`.
 
 import type { Job, Middleware } from "./job.js";
+import { messageOf } from "./log.js";
+
+const FIX = "return a promise that waits for next()";
 
 /** One call of `next`. */
 interface Call {
@@ -8,29 +11,53 @@ interface Call {
   promises: Promise<unknown>[];
   /** Whether an error would reach the middleware, as it does with `await`, `catch` and `Promise.race`. */
   isObserved: boolean;
+  /** Whether the middleware waited for anything after the call. */
+  hasWaited: boolean;
+  hasFailed: boolean;
+  /** Receives the error of each of these promises. */
+  onError: (error: unknown) => void;
 }
 
 export async function callMiddleware(middleware: Middleware, job: Job, next: () => Promise<unknown>): Promise<unknown> {
   const calls: Call[] = [];
-  let wasSkipped = false;
-  const returned = middleware(job, () => {
-    if (wasSkipped) {
-      const fix = "return a promise that waits for next()";
-      process.emitWarning(`a middleware called next() after it had returned, so the handler's outcome is ignored; ${fix}`);
+  let hasEnded = false;
+  let fail: (error: unknown) => void;
+  const failed = new Promise<never>((_, reject) => (fail = reject));
+  const watchedNext = (): Promise<unknown> => {
+    if (hasEnded && calls.length === 0) {
+      process.emitWarning(`a middleware called next() after it had returned, so the handler's outcome is ignored; ${FIX}`);
       return next();
     }
-    const call: Call = { promises: [], isObserved: false };
+    const onError = (error: unknown) => {
+      if (call.hasFailed) return;
+      call.hasFailed = true;
+      const isLate = hasEnded;
+      setImmediate(() => {
+        if (call.isObserved || !mayAwaitCallback(call)) return;
+        if (isLate) process.emitWarning(`a handler failed after its middleware had returned: ${messageOf(error)}; ${FIX}`);
+        // A middleware that waits only for a success would never end.
+        else fail(error);
+      });
+    };
+    const call: Call = { promises: [], isObserved: false, hasWaited: false, hasFailed: false, onError };
     calls.push(call);
+    // If the middleware returns without waiting, `hasEnded` is set between these two microtasks.
+    queueMicrotask(() => queueMicrotask(() => (call.hasWaited = !hasEnded)));
     return new WatchedPromise(next(), call);
-  });
-  const result = await returned;
-  wasSkipped = calls.length === 0;
-  // A middleware that returns no promise cannot have waited for anything.
-  const isAsync = !Object.is(result, returned);
-  const ignored = calls.filter((call) => !isAsync || !call.isObserved).flatMap((call) => call.promises);
+  };
+  failed.catch(() => undefined);
+  const ended = Promise.resolve(middleware(job, watchedNext)).finally(() => (hasEnded = true));
+  const result = await Promise.race([ended, failed]);
+  const isIgnored = (call: Call) => !call.isObserved && (call.hasFailed || !mayAwaitCallback(call));
+  const ignored = calls.filter(isIgnored).flatMap((call) => call.promises);
   if (ignored.length === 0) return result;
   await Promise.allSettled(ignored);
   return (await Promise.all(ignored))[0];
+}
+
+/** Recognizes `new Promise((resolve) => next().then(resolve))`, which may also resolve with a fallback. */
+function mayAwaitCallback(call: Call): boolean {
+  return call.hasWaited && call.promises.length > 1;
 }
 
 /** This is a subclass, because `await` bypasses the method `then` of a plain promise. */
@@ -45,7 +72,7 @@ class WatchedPromise<T> extends Promise<T> {
     this.#call = call;
     call.promises.push(source);
     // A handler can fail while the middleware is still running, which must not end the process.
-    void super.then(undefined, () => undefined);
+    void super.then(undefined, call.onError);
   }
 
   override then<A = T, B = never>(

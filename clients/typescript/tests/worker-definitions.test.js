@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
-import { env } from "node:process";
+import { env, nextTick } from "node:process";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -253,11 +253,19 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
 test("the handler decides a job unless its middleware observes the promise of next", async (t) => {
   const ignoring = [
     (next) => void next(),
-    (next) => void next().catch(String),
+    (next) => sleep(1).then(() => void next().then(String)),
+    (next) => new Promise((resolve) => next().then(resolve)),
+    (next) => new Promise((resolve) => next().finally(() => resolve("handler"))),
     async (next) => void next().then(String).finally(String),
     (next) => (next(), sleep(20)),
   ];
-  const deciding = [(next) => Promise.race([next(), "own"]), (next) => next().catch(() => "own"), () => "own"];
+  const deciding = [
+    (next) => Promise.race([next(), "own"]),
+    (next) => new Promise((resolve) => (next().then(resolve), nextTick(resolve, "own"))),
+    (next) => next().catch(() => "own"),
+    (next) => (next().catch(String), "own"),
+    () => "own",
+  ];
   const styles = [...ignoring, ...deciding];
   const job = defineJob({ queue: "styles", type: "style", maxRetries: 0 });
   const failing = await job.enqueueMany(conn, styles.map((_, style) => ({ style })));
