@@ -283,3 +283,18 @@ def test_the_command_that_manage_py_suggests_delivers_to_the_projects_sink(tmp_p
     )
     assert "using only `store`" in project.manage("outbox", "status")
     assert "cannot be read" in project.manage("outbox", "run", "--once", code=78)
+
+
+def test_manage_py_keeps_the_workers_servers_and_queues_out_of_another_relay(tmp_path, start):
+    project = Project(tmp_path, start)
+    project.append("mysite/settings.py", SINK_SETTINGS)
+    project.append("mysite/settings.py", 'OUTBOX["CONFIG"]["console"] = {"listen": "127.0.0.1:1234"}')
+    shown = project.manage("outbox", "config", "show")
+    assert "127.0.0.1:1234" not in shown
+    assert "127.0.0.1:9466" not in shown
+
+    project.database.outbox("migrate", "up")
+    project.database.outbox("enqueue", "--queue", "reports", "--type", "OrderPaid")
+    own = 'queues.reports.sink = "My-Log"\nsinks.My-Log.type = "stdout"'
+    (project.directory / "outbox.toml").write_text(own)
+    assert "OrderPaid" in project.manage("outbox", "run", "--once")

@@ -60,6 +60,11 @@ pub(super) struct Layer {
 }
 
 impl Layer {
+    pub(super) fn has_queues_or_schedules(&self) -> bool {
+        ["queues", "schedules"].iter().any(|table| self.dict.contains_key(*table))
+            || self.get(&["workers", "queues"].map(str::to_owned)).is_some()
+    }
+
     /// Returns the value at `path`, if this layer sets it.
     pub(super) fn get(&self, path: &[String]) -> Option<&Value> {
         let (last, tables) = path.split_last()?;

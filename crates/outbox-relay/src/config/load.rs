@@ -123,6 +123,11 @@ impl LoadedConfig {
             Ok(layer) => found.push(layer),
             Err(unknown) => problems.extend(unknown),
         }
+        // Such a configuration describes a process of its own, whose queues and sinks may reuse the worker's names.
+        let is_own = |layer: &Layer| !matches!(layer.origin, Origin::Client);
+        if found.iter().any(|layer| is_own(layer) && layer.has_queues_or_schedules()) {
+            found.retain(is_own);
+        }
         if sinks == Sinks::Skipped {
             for layer in &mut found {
                 layer.dict.remove("sinks");
