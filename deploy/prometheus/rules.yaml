@@ -8,10 +8,10 @@ groups:
   - name: outbox
     rules:
       - alert: OutboxStalled
-        ## Work in a queue has been reported as [stalled](../stalls.md) for 1 minute.
+        ## Work in a queue has been reported as [stalled](stalls.md) for 1 minute.
         ##
         ## Run `outbox why QUEUE` to find the cause. If the wait is normal for this queue,
-        ## [raise its alert times](../stalls.md#choose-the-times).
+        ## [raise its alert times](stalls.md#choose-the-times).
         # The gauge is 0 until a stall has exceeded the queue's own alert time. It is outdated in a process that has lost the database.
         expr: max by (store, queue) (outbox_stalled_seconds unless ignoring (queue) outbox_store_up == 0) > 0
         for: 1m

@@ -1,4 +1,5 @@
-//! Decides which work is stalled, as a pure function of the evidence. `docs/stalls.md` has the same rule as a table.
+//! Decides which work is stalled, as a pure function of the evidence.
+//! `docs/reference/stalls.md` has the same rule as a table.
 
 use std::time::Duration;
 
