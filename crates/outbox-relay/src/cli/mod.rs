@@ -9,16 +9,17 @@ mod args;
 mod change;
 mod change_args;
 mod check;
+mod config_show;
 mod console;
 mod database;
 mod dev;
 mod endpoint_list;
-mod endpoints;
 mod engine;
 mod enqueue;
 mod events;
 mod failed;
 mod failure;
+mod health_server;
 mod help;
 mod init;
 mod jobs;
@@ -36,7 +37,6 @@ mod run;
 mod schedules;
 mod selection;
 mod shell;
-mod show;
 mod signals;
 mod sinks;
 mod status;
@@ -142,7 +142,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set);
     let mut loaded = load(&cli)?;
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
-        return show::config(&loaded, format);
+        return config_show::show(&loaded, format);
     }
     let settings = validate(&mut loaded, cli.log)?;
     match cli.command {

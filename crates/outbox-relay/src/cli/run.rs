@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
 use super::sinks::PreparedSink;
-use super::{database, endpoints, outage, signals};
+use super::{database, health_server, outage, signals};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::{DrainReport, Drains};
 use crate::settings::EnvelopeFormat;
@@ -72,7 +72,9 @@ pub(super) async fn run(
     relay.client_worker = owner.as_ref().map(|owner| owner.client.clone());
     relay.drains = owner.as_ref().and_then(|owner| owner.drains.clone());
     let server = listener
-        .map(|listener| endpoints::serve(listener, settings.store.name.as_deref(), relay.health(), &shutdown))
+        .map(|listener| {
+            health_server::serve(listener, settings.store.name.as_deref(), relay.health(), &shutdown)
+        })
         .transpose()?;
     let console = console.map(|(listener, console)| {
         let stop = shutdown.clone();

@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 pub(super) use self::args::WorkArgs;
 use super::failure::Failure;
-use super::{database, endpoints, signals};
+use super::{database, health_server, signals};
 use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
 use crate::health::Health;
 use crate::http;
@@ -145,7 +145,7 @@ async fn serve_health(
 ) -> anyhow::Result<AbortOnDropHandle<anyhow::Result<()>>> {
     let listener = http::bind_as("--metrics", address).await?;
     info!(address = %listener.local_addr()?, "listening: /livez /readyz /metrics");
-    endpoints::serve(listener, settings.store.name.as_deref(), health, &CancellationToken::new())
+    health_server::serve(listener, settings.store.name.as_deref(), health, &CancellationToken::new())
         .map(AbortOnDropHandle::new)
 }
 

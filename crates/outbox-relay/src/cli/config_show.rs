@@ -5,7 +5,7 @@ use super::out::{self, Format};
 use crate::config::load::LoadedConfig;
 
 /// Runs `outbox config show`.
-pub(super) fn config(loaded: &LoadedConfig, format: Format) -> Result<(), Failure> {
+pub(super) fn show(loaded: &LoadedConfig, format: Format) -> Result<(), Failure> {
     let entries = loaded.entries();
     match format {
         Format::Json => out::json(&entries)?,
