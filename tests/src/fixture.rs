@@ -124,6 +124,11 @@ impl Fixture {
         let log = directory.path().join("migrate.log");
         let mut migrate = Relay::start(&config, &["migrate", "up"], &log)?;
         ensure!(migrate.wait(COMMAND_TIMEOUT)?.success(), "migrate up: {}", migrate.log());
+        Self::open(engine, directory, url, template).await
+    }
+
+    /// Uses the database at `url` without migrating it.
+    pub async fn open(engine: Engine, directory: TempDir, url: String, template: String) -> Result<Self> {
         let database = Database::connect(engine, &url).await?;
         let (relays_url, environment) = (url.clone(), Vec::new());
         Ok(Self { relays_url, url, directory, database, template, environment })
@@ -192,7 +197,7 @@ impl Fixture {
     }
 
     /// Writes a relay's configuration, and returns the paths of its configuration and log files.
-    fn relay_files(&self, name: &str, listen: &str) -> Result<(PathBuf, PathBuf)> {
+    pub fn relay_files(&self, name: &str, listen: &str) -> Result<(PathBuf, PathBuf)> {
         let config = write_config(&self.directory, &self.relays_url, &self.template, name, listen)?;
         Ok((config, self.path(&format!("{name}.log"))))
     }
