@@ -15,6 +15,7 @@ use crate::command_line::CommandLine;
 use crate::format::{number, timestamp};
 use crate::input::filter;
 use crate::why::endpoint::missed_events_advice;
+use crate::wrap::shortened;
 
 pub const HEADINGS: [&str; 9] =
     ["ID", "STATE", "SINCE", "QUEUE", "TENANT", "EVENT TYPES", "WAITING", "NEXT REQUEST", "LAST ERROR"];
@@ -141,7 +142,7 @@ impl EndpointList {
                 endpoint.state().name().to_owned(),
                 state_since(endpoint).map_or_else(|| "-".to_owned(), timestamp),
                 endpoint.queue.clone(),
-                shortened(&endpoint.tenant),
+                shortened(&endpoint.tenant, MAX_CELL_CHARS),
                 event_types_summary(endpoint),
                 waiting_summary(waiting),
                 endpoint.paused_until.map_or_else(|| "-".to_owned(), timestamp),
@@ -214,18 +215,11 @@ pub fn event_types_summary(endpoint: &EndpointHealth) -> String {
     match event_types(endpoint).as_deref() {
         None => "(all)".to_owned(),
         Some([]) => "(none)".to_owned(),
-        Some(types) => shortened(&types.join(", ")),
+        Some(types) => shortened(&types.join(", "), MAX_CELL_CHARS),
     }
 }
 
 /// Formats a number of waiting deliveries, with a plus sign if there may be more.
 pub fn waiting_summary(count: u64) -> String {
     format!("{}{}", number(count), if count >= MAX_COUNTED_DELIVERIES.into() { "+" } else { "" })
-}
-
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MAX_CELL_CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }

@@ -6,6 +6,7 @@ use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
 use crate::format::{counted, duration};
 use crate::status::view::{QUERY_TIMEOUT, View};
+use crate::wrap::truncated;
 
 /// Maximum number of characters shown of a session's last statement.
 const MAX_STATEMENT_CHARS: usize = 200;
@@ -67,7 +68,7 @@ fn describe_holder(session: &Session) -> String {
         ". Your role needs pg_read_all_stats to see that session's statement".to_owned()
     } else {
         let query = session.query.split_whitespace().collect::<Vec<_>>().join(" ");
-        let query: String = query.chars().take(MAX_STATEMENT_CHARS).collect();
+        let query = truncated(&query, MAX_STATEMENT_CHARS);
         format!(
             ", whose transaction has been open for {}. Its last statement was `{query}`",
             duration(session.open_for)

@@ -32,7 +32,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: &EndpointsArgs) -> Res
         Format::Json => out::json(&list.as_json())?,
         Format::Table => {
             out::table(HEADINGS, &list.rows())?;
-            list.repair_notes().into_iter().for_each(out::single_line_note);
+            out::instructions(&list.repair_notes());
             list.missed_events_note().into_iter().for_each(out::note);
         }
     }

@@ -6,6 +6,7 @@ use clap::Command;
 use clap::builder::styling::Style;
 
 use super::change_args::SELECTOR_GROUP;
+use super::out::fit_to_terminal;
 
 /// The commands that `outbox --help` lists. The others are rare.
 const GROUPS: [(&str, &[&str]); 4] = [
@@ -22,9 +23,12 @@ const GROUPS: [(&str, &[&str]); 4] = [
 pub(super) fn customize(root: Command) -> Command {
     let (heading, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let groups = GROUPS.map(|(title, names)| section(&root, title, names, [heading, literal])).concat();
+    let hint = fit_to_terminal(
+        0,
+        "To list the rarer commands too, run `outbox commands`. For details, run `outbox COMMAND --help`.",
+    );
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}\
-         To list the rarer commands too, run `outbox commands`. For details, run `outbox COMMAND --help`.\n\n\
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}{hint}\n\n\
          {heading}Options:{heading:#}\n{{options}}{{after-help}}"
     );
     root.help_template(template).mut_subcommands(|command| shorten_usage(command, "outbox"))
@@ -45,6 +49,7 @@ fn section(root: &Command, title: &str, names: &[&str], [heading, literal]: [Sty
     for name in names {
         let about =
             root.find_subcommand(name).and_then(Command::get_about).expect("a command with a description");
+        let about = fit_to_terminal(width + 4, &about.to_string());
         let _ = writeln!(text, "  {literal}{name:width$}{literal:#}  {about}");
     }
     text + "\n"

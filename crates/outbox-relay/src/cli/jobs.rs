@@ -91,10 +91,10 @@ fn print_queue(view: &View, queue: &JobQueueView) -> Result<(), Failure> {
         out::paragraph(0, format_args!("Keys at their limit: {keys}"))?;
     }
     if let Some(waits) = job_tables::waits(queue) {
-        out::line(format_args!("Wait for a worker: {waits}"))?;
+        out::message(format_args!("Wait for a worker: {waits}"))?;
     }
     match job_tables::type_rows(queue).as_slice() {
-        [] => out::line("No results were reported in the last hour."),
+        [] => out::message("No results were reported in the last hour."),
         rows => table(TYPE_HEADINGS, rows),
     }
 }

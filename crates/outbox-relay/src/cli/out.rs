@@ -37,9 +37,20 @@ pub(super) fn single_line(text: impl Display) -> Result<(), Failure> {
 
 /// Prints prose with this indent, on as many lines as it needs. Control characters are escaped.
 pub(super) fn paragraph(indent: usize, text: impl Display) -> Result<(), Failure> {
-    wrap::paragraph(&" ".repeat(indent), &text.to_string(), indent, wrap::line_width())
+    wrap::paragraph(&" ".repeat(indent), &text.to_string(), indent, wrap::line_width(io::stdout()))
         .iter()
         .try_for_each(line)
+}
+
+/// Prints prose that is wrapped on a terminal, and is one line in a pipe.
+pub(super) fn message(text: impl Display) -> Result<(), Failure> {
+    line(fit_to_terminal(0, &text.to_string()))
+}
+
+/// Wraps text that starts at column `indent`, if standard output is a terminal.
+pub(super) fn fit_to_terminal(indent: usize, text: &str) -> String {
+    let width = if io::stdout().is_terminal() { wrap::line_width(io::stdout()) } else { usize::MAX };
+    wrap::paragraph(&" ".repeat(indent), text, indent, width).join("\n").trim_start().to_owned()
 }
 
 /// Moves the cursor to the first line and clears the screen.
@@ -74,6 +85,13 @@ pub(super) fn single_line_note(text: impl Display) {
     log("INFO", "", text, false);
 }
 
+/// Prints instructions to standard error. Indented lines are commands. The others are wrapped on a terminal.
+pub(super) fn instructions(lines: &[String]) {
+    for line in lines {
+        log("INFO", "", line, io::stderr().is_terminal() && !line.starts_with(' '));
+    }
+}
+
 /// Prints a warning to standard error. It is wrapped only on a terminal, because a log needs one line per entry.
 pub(super) fn warning(text: impl Display) {
     log("WARN", "warning: ", text, io::stderr().is_terminal());
@@ -99,7 +117,12 @@ fn log(level: &str, prefix: &str, text: impl Display, is_wrapped: bool) {
             json!({ "timestamp": now, "level": level, "message": message, "target": "outbox_relay::cli" });
         escape_json(&entry.to_string()).into_owned()
     } else if is_wrapped {
-        wrap::paragraph(prefix, &message, prefix.len(), wrap::line_width()).join("\n")
+        // Some messages end with SQL to paste, which has no backticks to keep it whole.
+        let sql_start =
+            message.find(" run: ").filter(|at| io::stderr().is_terminal() && !message[*at..].contains('`'));
+        let (prose, sql) = message.split_at(sql_start.unwrap_or(message.len()));
+        let lines = wrap::paragraph(prefix, prose, prefix.len(), wrap::line_width(io::stderr()));
+        format!("{}{}", lines.join("\n"), escape(sql))
     } else {
         format!("{prefix}{}", escape(&message))
     };
@@ -131,5 +154,7 @@ pub(super) fn table<const N: usize>(
     headings: [impl AsRef<str>; N],
     rows: &[[String; N]],
 ) -> Result<(), Failure> {
-    table::lines(headings.each_ref().map(AsRef::as_ref), rows, wrap::line_width()).iter().try_for_each(line)
+    table::lines(headings.each_ref().map(AsRef::as_ref), rows, wrap::line_width(io::stdout()))
+        .iter()
+        .try_for_each(line)
 }

@@ -31,6 +31,7 @@ mod store_name;
 mod store_settings;
 mod suggestions;
 mod sweeps;
+mod terminal;
 mod traces;
 mod typed_input;
 mod undo;

@@ -114,12 +114,7 @@ fn payload(message: &Message<'_>) -> String {
     let Some(body) = &message.body else {
         return "(tombstone)".to_owned();
     };
-    let text = String::from_utf8_lossy(body);
-    let mut shown: String = text.chars().take(MAX_PAYLOAD_CHARS).collect();
-    if text.chars().nth(MAX_PAYLOAD_CHARS).is_some() {
-        shown.push('…');
-    }
-    shown
+    outbox_admin::wrap::shortened(&String::from_utf8_lossy(body), MAX_PAYLOAD_CHARS)
 }
 
 #[async_trait]

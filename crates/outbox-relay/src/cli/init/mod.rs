@@ -74,7 +74,7 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
     }
     out::single_line(format_args!("Created {}", std::path::absolute(&path).unwrap_or(path).display()))?;
     if is_private {
-        out::line(
+        out::message(
             "The file contains a password, so only you can read it. If the relay runs as another user, give that user access.",
         )?;
     }
@@ -136,15 +136,15 @@ fn warn_about_environment(args: &InitArgs) {
 fn print_next_steps(sink: SinkTemplate) -> Result<(), Failure> {
     out::line("")?;
     if sink.has_address() {
-        out::line("Set your sink's address or region under [sinks.events] in that file.")?;
+        out::message("Set your sink's address or region under [sinks.events] in that file.")?;
     }
     if let Some(destination) = sink.destination {
-        out::line(format_args!(
+        out::message(format_args!(
             "Set the destination under [queues.default], or create the {destination} {}.",
             sink.example_destination()
         ))?;
     }
-    out::line("Next, create the tables and deliver a test event:")?;
+    out::message("Next, create the tables and deliver a test event:")?;
     let enqueue = CommandLine::new("enqueue")
         .option("aggregate-type", "Order")
         .option("aggregate-id", 1)
