@@ -1,4 +1,5 @@
 //! Implements `Store::split` and `Store::alarms`, which only programs written against earlier releases call.
+//! Also keeps the released results of `Store::purge` where retention batches cannot give them.
 
 use std::time::Duration;
 
@@ -51,12 +52,30 @@ impl Shared {
         Ok(Some(split))
     }
 
+    /// Deletes up to `limit` expired rows in one statement, which works on every version of the schema.
+    pub(crate) async fn purge_unbatched(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError> {
+        let query = self
+            .query(&self.statements.purge)
+            .bind(&policy.name)
+            .bind(millis(policy.keep_for))
+            .bind(policy.failed_keep_for.map(millis))
+            .bind(i32::try_from(limit).unwrap_or(i32::MAX));
+        self.count(&self.slow, query).await
+    }
+
     /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
     pub(crate) async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
         let query =
             self.query(&self.statements.alarms).bind(millis(overdue)).bind(SINK_IS_DOWN).bind(SNOOZED);
         read(&self.rows(&self.slow, query).await?, read_alarm)
     }
+}
+
+/// Returns whether a retention batch failed because the schema predates a function in its statement, or
+/// because the role may not call it. Errors from inside those functions do not count.
+pub(crate) fn lacks_purge_batch(error: &StoreError) -> bool {
+    let functions = ["outbox_purge_v2", "outbox_escape_text_v1", "outbox_unescape_text_v1"];
+    matches!(error, StoreError::Unfit(text) if functions.iter().any(|name| text.contains(name)))
 }
 
 fn read_alarm(row: &PgRow) -> Result<QueueAlarm, sqlx::Error> {

@@ -75,7 +75,7 @@ statements! {
     adoption: [adoption_blockers, adoption_tables, adoptions, adoptions_exist],
     claim: [claim, claim_jobs, claim_read, claim_read_jobs, claim_release, idle_queues, look_back, register_queues,
         take_jobs, wake_up_lock, wake_up_unlock],
-    compat: [alarms, split],
+    compat: [alarms, purge, split],
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],
     limits: [limits, limits_return_tokens, limits_set],
     routing: [copies_insert, endpoint_counts, endpoint_health, endpoint_subscriptions, endpoints,
@@ -90,7 +90,7 @@ statements! {
         relays, row_locks, sessions, stats],
     support: [has_citus, hidden_tables, is_citus_coordinator, is_read_only, missing_privileges,
         schema_problems],
-    sweep: [purge, purge_batch, recover_orphans, sweep, tidy],
+    sweep: [purge_batch, recover_orphans, sweep, tidy],
 }
 
 #[cfg(test)]

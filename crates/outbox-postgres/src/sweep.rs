@@ -7,6 +7,7 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
+use crate::compat::lacks_purge_batch;
 use crate::shared::Shared;
 use crate::wire::{Timestamp, big_count, count, millis, read};
 
@@ -46,15 +47,26 @@ impl Shared {
         Ok(read(&rows, read_orphans)?.pop().unwrap_or_default())
     }
 
-    /// Deletes one batch of rows whose retention period has passed, and returns how many were deleted.
+    /// Deletes up to `limit` expired rows, however many other rows come first, and returns their number.
     pub(crate) async fn purge(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError> {
-        let query = self
-            .query(&self.statements.purge)
-            .bind(&policy.name)
-            .bind(millis(policy.keep_for))
-            .bind(policy.failed_keep_for.map(millis))
-            .bind(i32::try_from(limit).unwrap_or(i32::MAX));
-        self.count(&self.slow, query).await
+        let mut left = limit;
+        for start in PurgeCursor::starts() {
+            let mut next = Some(start);
+            while let Some(from) = next.filter(|_| left > 0) {
+                match self.purge_batch(policy, &from, left).await {
+                    Ok(batch) if batch.deleted > 0 || batch.rows_read < u64::from(left) => {
+                        left -= u32::try_from(batch.deleted).unwrap_or(left);
+                        next = batch.next;
+                    }
+                    Err(error) if !lacks_purge_batch(&error) => return Err(error),
+                    // The schema has no batches, or a full batch deleted nothing. If its rows are locked,
+                    // the scan skips all others with their `settled_at`. A sweeper finds those in its next
+                    // scan, but our caller would conclude that none is left.
+                    _ => return Ok(u64::from(limit - left) + self.purge_unbatched(policy, left).await?),
+                }
+            }
+        }
+        Ok(u64::from(limit - left))
     }
 
     /// Runs one batch of a retention scan.

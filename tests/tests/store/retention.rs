@@ -118,6 +118,61 @@ async fn retention_passes_rows_that_another_transaction_has_locked() {
     .await;
 }
 
+/// Earlier releases call `outbox_purge_v1`. Callers stop at the first count that is below their limit.
+#[tokio::test]
+async fn purge_counts_like_earlier_releases_whichever_rows_are_locked() {
+    on_each_postgres(async |h| {
+        let store = h.store().await;
+        let mut db = PgConnection::connect(h.url()).await.expect("connect");
+        for (limit, locked) in [(7_u32, 0_u32), (1, 2), (7, 2), (7, 20), (7, 40), (100, 2)] {
+            for is_released in [true, false] {
+                h.sql("DELETE FROM outbox_tasks").await;
+                insert_expired(h, "expired", 20).await;
+                let mut holder = db.begin().await.expect("begin");
+                let lock = sqlx::query("SELECT FROM outbox_tasks ORDER BY seq LIMIT $1 FOR UPDATE");
+                lock.bind(i64::from(locked)).execute(&mut *holder).await.expect("lock");
+                let unlocked: u32 = 40 - locked;
+                for expected in (0..=unlocked / limit).map(|call| limit.min(unlocked - call * limit)) {
+                    let deleted: u64 = if is_released {
+                        let purge = format!("SELECT outbox_purge_v1('default', 0, 0, {limit})::text");
+                        h.texts(&purge).await[0].parse().expect("count")
+                    } else {
+                        store.purge(&policy(), limit).await.expect("purge")
+                    };
+                    assert_eq!(deleted, u64::from(expected), "limit {limit}, {locked} locked, {is_released}");
+                }
+                assert_eq!(count(h, "outbox_tasks").await, u64::from(locked));
+                holder.rollback().await.expect("rollback");
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn purge_passes_protected_rows_and_keeps_its_limit() {
+    on_each_engine(async |h| {
+        let store = h.store().await;
+        insert_protected(h, &*store).await;
+        insert_expired(h, "unprotected", 5).await;
+        for (limit, expected) in [(0, 0), (1, 1), (6, 6), (u32::MAX, 3), (1, 0)] {
+            assert_eq!(store.purge(&policy(), limit).await.expect("purge"), expected);
+        }
+    })
+    .await;
+}
+
+/// Otherwise the contract's retention cases would not check what the sweeper runs.
+#[tokio::test]
+async fn purge_uses_the_sweepers_function_and_reports_its_errors() {
+    on_each_postgres(async |h| {
+        h.sql("DROP FUNCTION outbox_expired_rows_v2").await;
+        let error = h.store().await.purge(&policy(), 10).await.expect_err("purge");
+        assert!(error.to_string().contains("outbox_expired_rows_v2"), "{error}");
+    })
+    .await;
+}
+
 /// Counts the steps of SQLite's virtual machine for statements that handle 10 rows, in a table with thousands of them.
 #[tokio::test]
 async fn sqlite_statements_do_not_read_the_rows_outside_their_batch() {
