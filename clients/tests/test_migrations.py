@@ -19,7 +19,6 @@ from servers import ROOT
 
 RELEASES = sorted(path.parent.name for path in ROOT.glob("tests/released/*/postgres.sql"))
 ODD_SCHEMA = 'O\'dd "Out:box" %s ? $1 {after}.'
-RECORD = r"\((\d+), '(\w+)', (\w+)"
 
 # Connects to the URL with the driver and its version of `db`, and runs the code.
 NODE_PROGRAM = """
@@ -78,33 +77,6 @@ def recipe(text):
     blocks = re.findall(r"^```\w+\n(.*?)^```", guide, re.S | re.M)
     [block] = [block for block in blocks if text in block]
     return block
-
-
-def test_every_migration_of_the_binary_is_packaged(create, dialect):
-    database, template = create(), (ROOT / f"clients/migrations/{dialect}.sql").read_text()
-    fix = f'in clients/migrations/{dialect}.sql (see "Packaging a migration" in migrations/README.md)'
-    script = database.outbox("migrate", "sql")
-    packaged, records = migration_sql(dialect), re.findall(rf"(?i)breaking\) values {RECORD}", script)
-    for version, name, breaking in records:
-        if dialect == "sqlite":
-            line = f"{{include migrations/sqlite/{version:0>4}_{name}.sql}}INSERT INTO _outbox_migrations "
-            line += f"(version, name, breaking) VALUES ({version}, '{name}', {breaking});"
-        else:
-            sql = f"v_tables, $outbox_sql${{include migrations/postgres/{name}.sql}}$outbox_sql$"
-            line = f"    , ({version}, '{name}', {breaking}, {sql})"
-            line = line.replace(sql, "'', null") if name.endswith("_functions") else line
-        assert f"({version}, '{name}', {breaking}" in packaged, f"add this line {fix}:\n{line}"
-    assert re.findall(RECORD, template) == records
-    if dialect == "sqlite":
-        return
-    tables = re.findall(r"outbox_\w+", re.search(r"v_tables text := (.*?);", template, re.S)[1])
-    relations = tables + re.search(r"v_webhook_relations text := '(.*?)';", template)[1].split()
-    needed = set()
-    for version, _, _, locks in reversed(re.findall(rf"{RECORD}, (v_tables|'[\w ]+')", template)[1:]):
-        needed.update(tables if locks == "v_tables" else locks.strip("'").split())
-        upgrade = database.outbox("migrate", "sql", "--after", str(int(version) - 1))
-        expected = re.search(r"string_to_array\('([\w ]+)', ' '\)\) with ordinality", upgrade)[1].split()
-        assert [name for name in relations if name in needed] == expected, f"correct the locks {fix}"
 
 
 @pytest.mark.parametrize("release", [None, *RELEASES])

@@ -2,7 +2,7 @@
 //! version.
 
 use outbox_store::SchemaState;
-use rusqlite::{Connection, params};
+use rusqlite::Connection;
 
 use crate::error::Error;
 
@@ -148,13 +148,17 @@ pub fn migrations_sql_in_transaction(version: i64) -> String {
     }
     let mut sql = if version < 1 { format!("\n{TABLE}") } else { String::new() };
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > version) {
-        let Migration { version, name, breaking, sql: change } = migration;
-        let breaking = i32::from(*breaking);
-        sql.push_str(&format!(
-            "\n{change}\nINSERT INTO _outbox_migrations (version, name, breaking) VALUES ({version}, '{name}', {breaking});\n"
-        ));
+        sql.push_str(&format!("\n{}\n{}", migration.sql, record(migration)));
     }
     sql
+}
+
+/// Returns the SQL that records a migration in `_outbox_migrations`.
+fn record(Migration { version, name, breaking, .. }: &Migration) -> String {
+    let breaking = i32::from(*breaking);
+    format!(
+        "INSERT INTO _outbox_migrations (version, name, breaking) VALUES ({version}, '{name}', {breaking});\n"
+    )
 }
 
 fn newest() -> i64 {
@@ -209,10 +213,7 @@ pub(crate) fn migrate(conn: &Connection) -> Result<Vec<i64>, Error> {
             continue;
         }
         conn.execute_batch(migration.sql)?;
-        conn.execute(
-            "INSERT INTO _outbox_migrations (version, name, breaking) VALUES (?1, ?2, ?3)",
-            params![migration.version, migration.name, migration.breaking],
-        )?;
+        conn.execute_batch(&record(migration))?;
         applied.push(migration.version);
     }
     Ok(applied)
@@ -237,4 +238,50 @@ pub(crate) fn state(conn: &Connection) -> Result<SchemaState, Error> {
         check_wal(&conn.query_row("PRAGMA journal_mode", [], |row| row.get::<_, String>(0))?)?;
     }
     Ok(state)
+}
+
+/// Generates the files that follow from the list of migrations.
+///
+/// A test fails if its file is stale. To rewrite the files, run `UPDATE_EXPECT=1 scripts/test reference`.
+#[cfg(test)]
+mod reference {
+    use expect_test::expect_file;
+
+    use super::*;
+
+    const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
+    const TABLES_HEADER: &str = "# SQLite tables and indexes
+
+<!-- Generated. To update this page, run: UPDATE_EXPECT=1 scripts/test reference -->
+
+These are the tables and indexes after all migrations. To create them, run `outbox migrate up`. The
+[schema reference](../docs/reference/schema.md) describes the columns that applications may use.
+";
+
+    #[test]
+    fn the_page_of_tables_is_up_to_date() {
+        const TABLES: &str = "
+            SELECT tbl_name, group_concat(sql || ';', char(10) ORDER BY type DESC, name) FROM sqlite_schema
+            WHERE type IN ('table', 'index') AND name NOT LIKE 'sqlite%' GROUP BY 1 ORDER BY 1";
+        let conn = Connection::open_in_memory().unwrap();
+        migrate(&conn).unwrap();
+        let mut page = TABLES_HEADER.to_owned();
+        let mut tables = conn.prepare(TABLES).unwrap();
+        for table in tables.query_map([], |row| Ok((row.get(0)?, row.get(1)?))).unwrap() {
+            let (name, sql): (String, String) = table.unwrap();
+            page += &format!("\n## {name}\n\n```sql\n{sql}\n```\n");
+        }
+        expect_file![format!("{ROOT}/migrations/sqlite-tables.md")].assert_eq(&page);
+    }
+
+    #[test]
+    fn the_clients_script_is_up_to_date() {
+        let mut script =
+            "{include crates/outbox-sqlite/src/sql/migrations/migrations_table.sql}\n".to_owned();
+        for migration @ Migration { version, name, .. } in MIGRATIONS {
+            script += &format!("{{include migrations/sqlite/{version:04}_{name}.sql}}{}", record(migration));
+        }
+        expect_file![format!("{ROOT}/clients/migrations/sqlite.sql")].assert_eq(&script);
+    }
 }

@@ -11,6 +11,12 @@ use outbox_store::{Claimed, Payload, QueuePolicy, SchemaState, Settled, Store, S
 use rusqlite::Connection;
 use tempfile::TempDir;
 
+/// Counts the migration files, so that the tests also fail if the crate does not list one of them.
+fn latest_version() -> i64 {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations")).expect("migrations");
+    files.count().try_into().expect("count")
+}
+
 struct Database {
     dir: TempDir,
 }
@@ -137,7 +143,10 @@ async fn a_database_with_an_unknown_breaking_migration_is_rejected() {
     database.application().execute(add, (98, false)).expect("insert");
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: 98 });
     database.application().execute(add, (99, true)).expect("insert");
-    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Newer { applied: 99, known: 17 });
+    assert_eq!(
+        store.schema_state().await.expect("state"),
+        SchemaState::Newer { applied: 99, known: latest_version() }
+    );
 }
 
 #[tokio::test]
@@ -224,8 +233,11 @@ async fn older_tables_are_migrated_with_their_rows() {
     let old = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id) VALUES (?1, 'T', '1')";
     conn.execute(old, [uuid::Uuid::nil().to_string()]).expect("the first schema accepts the nil UUID");
     let store = SqliteStore::open(database.options()).await.expect("open");
-    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Behind { applied: 1, needed: 17 });
-    assert_eq!(store.migrate().await.expect("migrate"), Vec::from_iter(2..=17));
+    assert_eq!(
+        store.schema_state().await.expect("state"),
+        SchemaState::Behind { applied: 1, needed: latest_version() }
+    );
+    assert_eq!(store.migrate().await.expect("migrate"), Vec::from_iter(2..=latest_version()));
     conn.execute(old, [uuid::Uuid::nil().to_string()]).expect_err("the current schema rejects the nil UUID");
     let Claimed::Rows(claim) = store.claimer(policy()).claim().await.expect("claim") else {
         panic!("no rows")

@@ -15,7 +15,10 @@ pub(super) enum Change {
     ///
     /// The tables in `locks` are locked exclusively first. Producers wait while these locks are held, so the
     /// SQL must not scan or rewrite `outbox_tasks`.
-    Sql { sql: &'static str, locks: &'static [&'static str] },
+    ///
+    /// `marker` is an object that the script creates, whose existence shows that the script has run. It is
+    /// a function's name, `table NAME`, `index NAME`, `trigger NAME` or `column TABLE.NAME`.
+    Sql { sql: &'static str, marker: &'static str, locks: &'static [&'static str] },
     /// Installs the current definition of every function. It runs after all pending SQL migrations.
     Functions,
     /// Builds an index on `outbox_tasks` without blocking writes. The build runs after all other pending
@@ -69,16 +72,17 @@ pub(super) const WEBHOOK_RELATIONS: &[&str] = &["outbox_deliveries", "outbox_end
 
 /// Defines a [`Change::Sql`] migration from its file. It locks all [`TABLES`] unless `locks` lists fewer.
 macro_rules! migration {
-    ($version:literal, $name:literal, breaking: $breaking:literal) => {
-        migration!($version, $name, breaking: $breaking, locks: TABLES)
+    ($version:literal, $name:literal, breaking: $breaking:literal, marker: $marker:literal) => {
+        migration!($version, $name, breaking: $breaking, marker: $marker, locks: TABLES)
     };
-    ($version:literal, $name:literal, breaking: $breaking:literal, locks: $locks:expr) => {
+    ($version:literal, $name:literal, breaking: $breaking:literal, marker: $marker:literal, locks: $locks:expr) => {
         Migration {
             version: $version,
             name: $name,
             breaking: $breaking,
             change: Change::Sql {
                 sql: include_str!(concat!("../../migrations/", $name, ".sql")),
+                marker: $marker,
                 locks: $locks,
             },
         }
@@ -88,55 +92,66 @@ macro_rules! migration {
 /// All migrations, in order. They cannot be reverted. The first is marked as breaking because everything else
 /// depends on it. To change a function, edit its file and append a [`Change::Functions`] step.
 pub(super) const MIGRATIONS: &[Migration] = &[
-    migration!(1, "0001_outbox", breaking: true),
-    migration!(2, "0002_claim", breaking: false),
-    migration!(3, "0003_claim_unordered", breaking: false),
-    migration!(4, "0004_settle", breaking: false),
-    migration!(5, "0005_sweep", breaking: false),
-    migration!(6, "0006_operate", breaking: false),
-    migration!(7, "0007_enqueue", breaking: false),
-    migration!(8, "0008_wake_up", breaking: false),
-    migration!(9, "0009_guard", breaking: false),
+    migration!(1, "0001_outbox", breaking: true, marker: "outbox_past_is_ready"),
+    migration!(2, "0002_claim", breaking: false, marker: "outbox_claim_v1"),
+    migration!(3, "0003_claim_unordered", breaking: false, marker: "outbox_claim_unordered_v1"),
+    migration!(4, "0004_settle", breaking: false, marker: "outbox_settle_v1"),
+    migration!(5, "0005_sweep", breaking: false, marker: "outbox_purge_v1"),
+    migration!(6, "0006_operate", breaking: false, marker: "outbox_strange_queues_v1"),
+    migration!(7, "0007_enqueue", breaking: false, marker: "outbox_enqueue"),
+    migration!(8, "0008_wake_up", breaking: false, marker: "outbox_wake_up"),
+    migration!(9, "0009_guard", breaking: false, marker: "outbox_guard"),
     Migration { version: 10, name: "0010_functions", breaking: false, change: Change::Functions },
     Migration { version: 11, name: "0011_functions", breaking: false, change: Change::Functions },
     Migration { version: 12, name: "0012_functions", breaking: false, change: Change::Functions },
-    migration!(13, "0013_operate", breaking: false),
+    migration!(13, "0013_operate", breaking: false, marker: "table outbox_relays"),
     Migration { version: 14, name: "0014_functions", breaking: false, change: Change::Functions },
-    migration!(15, "0015_triggers", breaking: false),
+    migration!(15, "0015_triggers", breaking: false, marker: "trigger outbox_on_insert"),
     Migration { version: 16, name: "0016_functions", breaking: false, change: Change::Functions },
-    migration!(17, "0017_bookkeeping", breaking: false, locks: &["outbox_tries", "outbox_actions"]),
-    migration!(18, "0018_manual_changes", breaking: false),
+    migration!(17, "0017_bookkeeping", breaking: false, marker: "column outbox_actions.session_role",
+        locks: &["outbox_tries", "outbox_actions"]),
+    migration!(18, "0018_manual_changes", breaking: false, marker: "table outbox_changed_keys"),
     Migration { version: 19, name: "0019_functions", breaking: false, change: Change::Functions },
     Migration { version: 20, name: "0020_functions", breaking: false, change: Change::Functions },
-    migration!(21, "0021_jobs", breaking: false, locks: &["outbox_queues", "outbox_claims"]),
+    migration!(21, "0021_jobs", breaking: false, marker: "table outbox_acked",
+        locks: &["outbox_queues", "outbox_claims"]),
     Migration { version: 22, name: "0022_functions", breaking: false, change: Change::Functions },
     Migration { version: 23, name: "0023_functions", breaking: false, change: Change::Functions },
-    migration!(24, "0024_durable_actions", breaking: false),
+    migration!(24, "0024_durable_actions", breaking: false, marker: "table outbox_action_selection"),
     Migration { version: 25, name: "0025_functions", breaking: false, change: Change::Functions },
     Migration { version: 26, name: "0026_functions", breaking: false, change: Change::Functions },
-    migration!(27, "0027_limits_and_schedules", breaking: false, locks: &["outbox_queues"]),
+    migration!(27, "0027_limits_and_schedules", breaking: false, marker: "table outbox_schedules",
+        locks: &["outbox_queues"]),
     Migration { version: 28, name: "0028_functions", breaking: false, change: Change::Functions },
-    migration!(29, "0029_running_keys", breaking: false, locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
-    migration!(30, "0030_reused_ids", breaking: false, locks: &["outbox_action_events", "outbox_action_selection"]),
+    migration!(29, "0029_running_keys", breaking: false, marker: "index outbox_claims_key",
+        locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
+    migration!(30, "0030_reused_ids", breaking: false, marker: "column outbox_action_selection.max_seq",
+        locks: &["outbox_action_events", "outbox_action_selection"]),
     Migration { version: 31, name: "0031_functions", breaking: false, change: Change::Functions },
     Migration { version: 32, name: "0032_functions", breaking: false, change: Change::Functions },
-    migration!(33, "0033_rate_burst", breaking: false, locks: &["outbox_limits"]),
-    migration!(34, "0034_schedule_state", breaking: false),
+    migration!(33, "0033_rate_burst", breaking: false, marker: "column outbox_limits.rate_burst",
+        locks: &["outbox_limits"]),
+    migration!(34, "0034_schedule_state", breaking: false, marker: "table outbox_schedule_runs"),
     Migration { version: 35, name: "0035_functions", breaking: false, change: Change::Functions },
-    migration!(36, "0036_snoozes", breaking: false, locks: &["outbox_tries"]),
+    migration!(36, "0036_snoozes", breaking: false, marker: "table outbox_snoozes", locks: &["outbox_tries"]),
     Migration { version: 37, name: "0037_functions", breaking: false, change: Change::Functions },
-    migration!(38, "0038_routing", breaking: false, locks: &[]),
-    migration!(39, "0039_deferred_blocks", breaking: false, locks: &["outbox_queues"]),
+    migration!(38, "0038_routing", breaking: false, marker: "outbox_create_endpoints", locks: &[]),
+    migration!(39, "0039_deferred_blocks", breaking: false, marker: "column outbox_queues.deferred_blocks",
+        locks: &["outbox_queues"]),
     Migration { version: 40, name: "0040_functions", breaking: false, change: Change::Functions },
-    migration!(41, "0041_bounded_claims", breaking: false, locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
+    migration!(41, "0041_bounded_claims", breaking: false, marker: "column outbox_claims.slot_key_id",
+        locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
     Migration { version: 42, name: "0042_functions", breaking: false, change: Change::Functions },
-    migration!(43, "0043_no_deferred_blocks", breaking: false, locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
+    migration!(43, "0043_no_deferred_blocks", breaking: false, marker: "outbox_take_jobs_v1",
+        locks: &["outbox_queues", "outbox_claims", "outbox_blocked_keys"]),
     Migration { version: 44, name: "0044_functions", breaking: false, change: Change::Functions },
     Migration { version: 45, name: "0045_functions", breaking: false, change: Change::Functions },
     Migration { version: 46, name: "0046_functions", breaking: false, change: Change::Functions },
-    migration!(47, "0047_endpoint_lines", breaking: false, locks: &["outbox_tasks", "outbox_deliveries", "outbox_endpoints"]),
+    migration!(47, "0047_endpoint_lines", breaking: false, marker: "outbox_wake_lines_v1",
+        locks: &["outbox_tasks", "outbox_deliveries", "outbox_endpoints"]),
     Migration { version: 48, name: "0048_functions", breaking: false, change: Change::Functions },
-    migration!(49, "0049_attempt_workers", breaking: false, locks: &["outbox_tries"]),
+    migration!(49, "0049_attempt_workers", breaking: false, marker: "column outbox_tries.worker",
+        locks: &["outbox_tries"]),
     Migration { version: 50, name: "0050_functions", breaking: false, change: Change::Functions },
 ];
 

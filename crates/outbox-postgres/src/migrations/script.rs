@@ -145,7 +145,7 @@ impl Index {
         self.fill(include_str!("../sql/migrations/index_drop.sql"))
     }
 
-    fn in_transaction_sql(&self) -> String {
+    pub(super) fn in_transaction_sql(&self) -> String {
         let create = self.sql.replace("index concurrently", "index");
         self.fill(include_str!("../sql/migrations/index_in_transaction.sql")).replace("{create}", &create)
     }

@@ -1,5 +1,7 @@
 //! Tests the migration list, table locking and concurrent index builds against real servers.
 
+mod reference;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,15 +23,21 @@ fn versions_are_consecutive() {
     assert!(MIGRATIONS.iter().all(|m| m.name.starts_with(&format!("{:04}_", m.version))));
 }
 
-#[test]
-fn every_sql_migration_has_a_marker() {
+#[tokio::test]
+async fn every_sql_migration_has_a_marker() {
     let versions = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
-    assert!(versions.eq(infer_applied::MARKERS.iter().map(|(version, _)| *version)));
+    let mut database = Database::with(shared(), MIGRATIONS).await;
+    let found = infer_applied::versions(&mut database.connection, &Schema::new("public").unwrap()).await;
+    assert_eq!(found.unwrap(), Vec::from_iter(versions));
 }
 
 const WITH_INDEX: &[Migration] = &[
     Migration {
-        change: Change::Sql { sql: include_str!("../../migrations/0001_outbox.sql"), locks: TABLES },
+        change: Change::Sql {
+            sql: include_str!("../../../migrations/0001_outbox.sql"),
+            marker: "table outbox_tasks",
+            locks: TABLES,
+        },
         ..MIGRATIONS[0]
     },
     Migration {
@@ -115,7 +123,7 @@ async fn migrations_declare_their_locks_and_avoid_blocking_index_builds() {
     let mut database = Database::with(shared(), &MIGRATIONS[..1]).await;
     for Migration { name, change, .. } in &MIGRATIONS[1..] {
         match change {
-            Change::Sql { sql, locks } => {
+            Change::Sql { sql, locks, .. } => {
                 assert_eq!(database.violations(sql, locks).await, [""; 0], "{name}");
             }
             Change::ConcurrentIndex(index) => {
@@ -144,7 +152,11 @@ async fn only_the_tables_that_a_migration_needs_are_locked() {
             version: 901,
             name: "narrow",
             breaking: false,
-            change: Change::Sql { sql: "alter table outbox_tries add note text;", locks: &["outbox_tries"] },
+            change: Change::Sql {
+                sql: "alter table outbox_tries add note text;",
+                marker: "column outbox_tries.note",
+                locks: &["outbox_tries"],
+            },
         },
         Migration { version: 902, name: "functions", breaking: false, change: Change::Functions },
     ];
