@@ -1,5 +1,7 @@
 //! `outbox migrate`: applies, inspects or prints the schema migrations.
 
+use std::io::{self, IsTerminal};
+
 use anyhow::anyhow;
 use outbox_admin::command_line::CommandLine;
 use outbox_store::{SchemaState, Store, StoreError};
@@ -49,10 +51,14 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
     store.close().await;
     let applied =
         outcome.ok_or_else(|| anyhow!("the migration was interrupted: run `outbox migrate up` again"))??;
-    if applied.is_empty() {
-        return out::line("nothing to do");
+    match applied.as_slice() {
+        [] => out::line("nothing to do"),
+        [first, .., last] if io::stdout().is_terminal() => {
+            out::line(format_args!("applied {} migrations ({first} to {last})", applied.len()))
+        }
+        [version] if io::stdout().is_terminal() => out::line(format_args!("applied migration {version}")),
+        versions => versions.iter().try_for_each(|version| out::line(format_args!("applied {version}"))),
     }
-    applied.iter().try_for_each(|version| out::line(format_args!("applied {version}")))
 }
 
 /// Migrations leave out `outbox_endpoints` if it would need grants, which only the owner can choose.

@@ -64,6 +64,36 @@ fn migrations_are_applied_once_and_shown() {
 }
 
 #[test]
+fn migrate_up_prints_one_line_on_a_terminal_and_every_version_to_a_pipe() {
+    let sandbox = Sandbox::new();
+    let up = || sandbox.run_on_terminal(80, &["migrate", "up"]).success();
+    let summary = up();
+    let latest = sandbox.json(&["migrate", "status"])["applied"].as_i64().unwrap();
+    assert_eq!(summary, format!("applied {latest} migrations (1 to {latest})\n"));
+    assert_eq!(up(), "nothing to do\n");
+    sandbox.sql("DROP TRIGGER outbox_policy_replaced");
+    sandbox.sql("ALTER TABLE outbox_limits DROP COLUMN rate_burst");
+    sandbox.sql("DELETE FROM _outbox_migrations WHERE name = 'rate_burst'");
+    assert_eq!(up(), "applied migration 10\n");
+
+    let piped = crate::terminal::run(&mut Sandbox::new().command(&["migrate", "up"]), None, Some(80));
+    assert_eq!(piped.success(), String::from_iter((1..=latest).map(|n| format!("applied {n}\n"))));
+}
+
+/// The migrations share a transaction, so a failure leaves no applied migration that the output could omit.
+#[test]
+fn a_failing_migration_is_reported_on_a_terminal_and_undoes_the_earlier_ones() {
+    let sandbox = Sandbox::new();
+    let database = rusqlite::Connection::open(sandbox.path("outbox.db")).unwrap();
+    database.execute_batch("CREATE TABLE outbox_limits (note TEXT)").unwrap();
+    drop(database);
+    let outcome = sandbox.run_on_terminal(200, &["migrate", "up"]);
+    assert_eq!((outcome.code, outcome.stdout.as_str()), (1, ""));
+    assert!(outcome.stderr.contains("outbox_limits already exists"), "{}", outcome.stderr);
+    assert_eq!(sandbox.json(&["migrate", "status"])["state"], "missing");
+}
+
+#[test]
 fn migrations_for_postgres_are_printed_without_a_server() {
     let sandbox = Sandbox::new();
     let url = "store.url=postgres://nobody@127.0.0.1:1/none";
