@@ -157,6 +157,15 @@ impl Fixture {
         self.execute("UPDATE outbox_claims SET lease_until = claimed_at").await
     }
 
+    /// Moves a column of all rows into the past, as if `elapsed` had passed.
+    pub async fn backdate(&mut self, table: &str, column: &str, elapsed: Duration) -> Result<()> {
+        let amount = match self.engine() {
+            Engine::Postgres => format!("interval '{} ms'", elapsed.as_millis()),
+            Engine::Sqlite => elapsed.as_millis().to_string(),
+        };
+        self.execute(&format!("UPDATE {table} SET {column} = {column} - {amount}")).await
+    }
+
     /// Reopens the test's connection after a database outage.
     pub async fn reconnect(&mut self) -> Result<()> {
         self.database = Database::connect(self.engine(), &self.url).await?;

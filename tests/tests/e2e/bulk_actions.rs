@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_store::admin::ACTION_LEASE;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::Relay;
@@ -177,6 +178,7 @@ async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, engin
     insert(&mut fixture, "default", selected).await?;
     kill_in_second_batch(&mut fixture, "cancel --queue default").await?;
     fixture.outbox(&words("resume default"))?;
+    fixture.backdate("outbox_queues", "held_until", ACTION_LEASE).await?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     fixture.until(unsettled, 0, HANG_TIMEOUT).await.with_context(|| relay.log())?;
     let result = document(&fixture.outbox_fails(&words("cancel --queue default --format json"))?)?;

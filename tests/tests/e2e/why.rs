@@ -11,9 +11,10 @@ use outbox_tests::fixture::{Database, Engine, Fixture, on_both_engines};
 use outbox_tests::http::{free_address, get};
 use outbox_tests::process::{Relay, wait_until};
 use serde_json::{Value, json};
-use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
+use sqlx::{Connection, PgConnection, Row};
 
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
+const LONG_AGO: Duration = Duration::from_mins(10);
 
 /// Waits until `outbox why` reports `code` as its most severe reason, and `outbox check` reports the same
 /// problem. Returns that reason.
@@ -46,12 +47,6 @@ async fn wait_until_clear(fixture: &mut Fixture) -> Result<()> {
         why(fixture, &[]).is_ok_and(|found| found == json!([]))
     })
     .with_context(|| format!("{:?}", why(fixture, &[])))
-}
-
-/// Returns a statement that moves a column of all rows ten minutes into the past.
-fn backdate(engine: Engine, table: &str, column: &str) -> String {
-    let ten_minutes = if engine == Engine::Postgres { "interval '10 minutes'" } else { "600000" };
-    format!("UPDATE {table} SET {column} = {column} - {ten_minutes}")
 }
 
 /// Returns a statement that inserts `count` events into a queue, spread over `keys` keys.
@@ -146,7 +141,7 @@ async fn faults(engine: Engine) -> Result<()> {
 
     // A crashed relay is reported even while its queue is empty, and before any event is old.
     relay.kill();
-    fixture.execute(&backdate(engine, "outbox_relays", "seen_at")).await?;
+    fixture.backdate("outbox_relays", "seen_at", LONG_AGO).await?;
     wait_for_reason(&fixture, "no-relay").await?;
     fixture.insert("f", 1).await?;
     let gone = why(&fixture, &[])?[0].take();
@@ -215,14 +210,6 @@ async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     wait_until_clear(fixture).await?;
 
     let mut other_session = PgConnection::connect(&fixture.url).await?;
-    for table in ["outbox_relays", "outbox_migrations"] {
-        let lock = format!("BEGIN; LOCK TABLE outbox_tasks, {table}");
-        sqlx::raw_sql(AssertSqlSafe(lock)).execute(&mut other_session).await?;
-        ensure!(why(fixture, &[])?[0]["code"] == "table-lock", "{table}");
-        ensure!(fixture.outbox_fails(&["relays"])?.contains("LOCK TABLE"), "{table}");
-        ensure!(fixture.outbox_fails(&["check"])?.contains("LOCK TABLE"), "{table}");
-        sqlx::raw_sql("ROLLBACK").execute(&mut other_session).await?;
-    }
     let mut transaction = other_session.begin().await?;
     sqlx::query("LOCK TABLE outbox_tasks IN ACCESS EXCLUSIVE MODE").execute(&mut *transaction).await?;
     wait_for_reason(fixture, "table-lock").await?;
@@ -239,6 +226,33 @@ async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     }
     transaction.rollback().await?;
     wait_until_clear(fixture).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_on_the_heartbeats_is_diagnosed() -> Result<()> {
+    second_table_lock("outbox_relays").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_on_the_migration_history_is_diagnosed() -> Result<()> {
+    second_table_lock("outbox_migrations").await
+}
+
+/// Each command waits for its query timeout, so each table has a test of its own.
+async fn second_table_lock(table: &str) -> Result<()> {
+    let sink = Controller::bind(|_| Reply::Ack).await?;
+    let mut fixture = with_two_queues(Engine::Postgres, &sink).await?;
+    let _relay = fixture.relay("relay")?;
+    fixture.insert("before", 1).await?;
+    wait_until_clear(&mut fixture).await?;
+    fixture.execute("BEGIN").await?;
+    fixture.execute(&format!("LOCK TABLE outbox_tasks, {table}")).await?;
+    assert_eq!(why(&fixture, &[])?[0]["code"], "table-lock");
+    for command in ["relays", "check"] {
+        ensure!(fixture.outbox_fails(&[command])?.contains("LOCK TABLE"), "{command}");
+    }
+    fixture.execute("ROLLBACK").await?;
+    wait_until_clear(&mut fixture).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -310,7 +324,7 @@ async fn retries(engine: Engine) -> Result<()> {
     for (queue, failing, waiting) in [("default", 4, 8), ("loose", 8, 8)] {
         receiver.set_script(reject_some);
         fixture.execute(&bulk_insert(queue, 10, 5)).await?;
-        fixture.execute(&backdate(engine, "outbox_tasks", "created_at")).await?;
+        fixture.backdate("outbox_tasks", "created_at", LONG_AGO).await?;
         let _relay = fixture.relay("relay")?;
         fixture.until(retried, failing, HANG_TIMEOUT).await?;
         fixture.until(UNSETTLED, waiting, HANG_TIMEOUT).await?;
@@ -360,7 +374,7 @@ async fn crashed_relay(engine: Engine) -> Result<()> {
     crashed.kill();
     sink.set_script(|_| Reply::Ack);
     for (table, column) in [("outbox_relays", "seen_at"), ("outbox_claims", "claimed_at")] {
-        fixture.execute(&backdate(engine, table, column)).await?;
+        fixture.backdate(table, column, LONG_AGO).await?;
     }
     let mut other = fixture.relay("other")?;
     let reason = wait_for_reason(&fixture, "unresponsive-relay").await?;
@@ -368,7 +382,7 @@ async fn crashed_relay(engine: Engine) -> Result<()> {
     other.terminate();
     other.wait(HANG_TIMEOUT)?;
 
-    fixture.execute(&backdate(engine, "outbox_claims", "lease_until")).await?;
+    fixture.backdate("outbox_claims", "lease_until", LONG_AGO).await?;
     apply_fix(&fixture, &wait_for_reason(&fixture, "expired-claims").await?)?;
     fixture.outbox(&["run", "--once"])?;
     wait_until_clear(&mut fixture).await?;
@@ -378,7 +392,7 @@ async fn crashed_relay(engine: Engine) -> Result<()> {
     fixture.outbox(&["run", "--once"])?;
     sink.set_script(|_| Reply::Ack);
     fixture.execute("DELETE FROM outbox_tasks WHERE status = 'FAILED'").await?;
-    fixture.execute(&backdate(engine, "outbox_blocked_keys", "since")).await?;
+    fixture.backdate("outbox_blocked_keys", "since", LONG_AGO).await?;
     apply_fix(&fixture, &wait_for_reason(&fixture, "headless-key").await?)?;
     fixture.outbox(&["run", "--once"])?;
     wait_until_clear(&mut fixture).await

@@ -159,7 +159,8 @@ async fn shutdown_does_not_wait_for_a_sweep() {
     let sweeper = Sweeper::new(h.store().await, vec![policy], SweeperSettings::default());
     let stop = CancellationToken::new();
     let sweeping = tokio::spawn(sweeper.run(stop.clone(), || {}));
-    let waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'outbox_claims'::regclass";
+    let waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'outbox_claims'::regclass \
+                   AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
     while sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut *other_session).await.expect("locks") == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -78,6 +78,8 @@ async fn an_interrupted_replay_resumes_and_a_discard_can_be_undone() -> Result<(
             let directory = TempDir::new()?;
             let mut fixture = upgraded(release.name, engine, &directory, LEASES_EXPIRED).await?;
             fixture.outbox(&["actions", "undo", release.discard])?;
+            // The saved rate limit would make the replay take seconds.
+            fixture.execute("UPDATE outbox_actions SET interval_us = interval_us / 100").await?;
             fixture.outbox(&["actions", "resume", release.replay])?;
             deliver(&mut fixture, &directory, 1)
                 .await

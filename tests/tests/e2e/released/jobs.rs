@@ -87,6 +87,7 @@ async fn running_jobs_keep_their_tokens_keys_and_slots() -> Result<()> {
 async fn continue_running_jobs(release: JobRelease, engine: Engine) -> Result<()> {
     let directory = TempDir::new()?;
     let mut fixture = upgraded(release.name, engine, &directory, LEASES_HELD).await?;
+    fixture.environment.push(("OUTBOX_SWEEPER__INTERVAL", "500ms".to_owned()));
     let relay = Listeners::start(&mut fixture)?;
     ensure!(relay.wait_for_types("mail")? == ["job-waiting"]);
     ensure!(relay.claim("limited", 0)?.is_empty(), "the only slot is taken");
