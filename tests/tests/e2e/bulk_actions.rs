@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outbox_store::admin::ACTION_LEASE;
+use outbox_store::ACTION_LEASE;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::Relay;
