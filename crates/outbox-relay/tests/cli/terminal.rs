@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 use crate::sandbox::{Outcome, Sandbox};
 
 impl Sandbox {
-    /// Runs a command with each output stream on its own terminal of this width.
+    /// Runs a command with each output stream on its own terminal of this width, without colours.
     pub(crate) fn run_on_terminal(&self, columns: u16, arguments: &[&str]) -> Outcome {
-        run(self.command(arguments).env_remove("COLUMNS"), Some(columns), Some(columns))
+        run(self.command(arguments).env_remove("COLUMNS").env("NO_COLOR", "1"), Some(columns), Some(columns))
     }
 }
 
