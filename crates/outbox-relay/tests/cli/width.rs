@@ -78,7 +78,11 @@ fn tables_and_prose_fit_without_losing_ids_errors_or_commands() {
             assert!(is_command || !line.contains(' '), "{command}: {line}");
         }
     }
-    for command in [&["endpoints"][..], &["retry", "--endpoint", "acme"]] {
+    // The retry warns about the disabled endpoint only if that has a dead letter.
+    database
+        .execute("UPDATE outbox_tasks SET aggregate_type = 'endpoint:acme' WHERE id = ?", [&failed])
+        .unwrap();
+    for command in [&["endpoints"][..], &["retry", "--endpoint", "acme", "--dry-run"]] {
         let notes = sandbox.run_on_terminal(40, command).stderr;
         assert!(
             notes.contains("UPDATE outbox_endpoints SET disabled_at = NULL WHERE id = 'acme';"),
