@@ -153,7 +153,8 @@ impl Deployment {
     }
 
     pub(crate) async fn expire_leases_of(&mut self, name: &str) -> Result<()> {
-        let expire = format!("UPDATE outbox_claims SET lease_until = claimed_at WHERE relay = '{name}'");
+        // A worker appends its host and process ID to the name.
+        let expire = format!("UPDATE outbox_claims SET lease_until = claimed_at WHERE relay LIKE '{name}%'");
         self.fixture.execute(&expire).await
     }
 
