@@ -25,8 +25,6 @@ const SCHEMA_ERRORS: [&str; 3] = ["does not exist", "no such ", "has no column"]
 
 /// Small batches leave keys for the other relay. A job's second retry waits until the test makes it due.
 const CONFIG: &str = r#"
-[store.sqlite]
-busy_timeout = "1h"
 [sweeper]
 interval = "200ms"
 [workers]
@@ -93,7 +91,8 @@ impl Deployment {
         let mut migrate = Relay::start_program(binary, &arguments, &path("create.log"))?;
         ensure!(migrate.wait(HANG_TIMEOUT)?.success(), "cannot create the schema: {}", migrate.log());
         File::create(path(RECEIVER_FILE))?;
-        let config = format!("{CONFIG}path = {:?}\n", path(RECEIVER_FILE));
+        let store = if engine == Engine::Sqlite { "[store.sqlite]\nbusy_timeout = \"1h\"" } else { "" };
+        let config = format!("{store}{CONFIG}path = {:?}\n", path(RECEIVER_FILE));
         let fixture = Fixture::open(engine, directory, url, config).await?;
         Ok(Self { processes: Vec::new(), fixture, enqueued: Vec::new(), is_under_load: true })
     }
