@@ -114,6 +114,19 @@ pub enum Claimed {
     Paused,
 }
 
+/// What a claim has left in its queue. Events that are due later or wait for a blocking event do not count.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Remainder {
+    /// Another claim may find events at once.
+    Claimable,
+    /// The remaining events wait for events in flight.
+    Held,
+    /// The claim took everything. A settle changes that only if it requeues events or unblocks a key.
+    Nothing,
+}
+
 /// The outcome to record for one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]

@@ -15,8 +15,8 @@ use crate::routing::RoutingStore;
 use crate::schedules::ScheduleStore;
 use crate::{
     AdminStore, Change, Claim, ClaimLimits, Claimed, FailedEvent, OrphansFrom, PurgeBatch, PurgeCursor,
-    QueueAlarm, QueuePolicy, QueueStats, SchemaState, Selection, Settled, StoreError, Swept, Verdict,
-    WalCheckpoint,
+    QueueAlarm, QueuePolicy, QueueStats, Remainder, SchemaState, Selection, Settled, StoreError, Swept,
+    Verdict, WalCheckpoint,
 };
 
 /// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
@@ -344,5 +344,28 @@ pub trait Claimer: Send {
     #[doc(hidden)]
     fn limit_wait(&self) -> Option<Duration> {
         None
+    }
+
+    /// Tells what the last claim left in the queue, if it returned [`Claimed::Rows`] or [`Claimed::Held`].
+    ///
+    /// Unless that is [`Remainder::Claimable`], the relay waits without a further claim. [`Claimer::wait`] must
+    /// then end for every event that the claim did not see, and when the next delayed event or retry is due.
+    #[doc(hidden)]
+    fn remainder(&self) -> Remainder {
+        Remainder::Claimable
+    }
+
+    /// Lets new events accumulate until `interval` has passed since the start of the last claim that returned
+    /// events. Returns earlier if more than a batch is waiting. The relay calls [`Claimer::wait`] next, and may
+    /// cancel either call.
+    #[doc(hidden)]
+    async fn linger(&mut self, interval: Duration) {
+        let _ = interval;
+    }
+
+    /// Tells whether the last claim returned [`Claimed::Busy`] because another relay is claiming from the queue.
+    #[doc(hidden)]
+    fn is_contended(&self) -> bool {
+        false
     }
 }
