@@ -68,7 +68,7 @@ pub use admin::seq_advance::SeqAdvance;
 pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;
 #[doc(hidden)]
-pub use claim::ClaimLimits;
+pub use claim::{ClaimLimits, Remainder};
 pub use claim::{Claim, Claimed, Settled, Verdict};
 pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
