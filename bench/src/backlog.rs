@@ -1,11 +1,16 @@
 //! Fills the outbox table with jobs, pending events or already delivered events.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use sqlx::{Connection, PgConnection};
 
 use crate::engine::{Database, Engine, Server, open_sqlite};
 use crate::in_process;
+use crate::producers::Writer;
 use crate::workload::Workload;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const INSERT_PENDING_POSTGRES: &str = "
 INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload)
@@ -148,6 +153,26 @@ async fn load(
 /// Counts the events that are pending or in flight.
 pub(crate) async fn unsettled(engine: Engine, url: &str) -> Result<i64> {
     count(engine, url, "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL").await
+}
+
+/// Waits until no event is ready or in flight. Calls `check` between polls, and stops if it fails.
+pub(crate) async fn wait_until_drained(
+    engine: Engine,
+    url: &str,
+    mut check: impl FnMut() -> Result<()>,
+) -> Result<()> {
+    // The newest event is delivered last, so this reads one index entry and does not slow the drain.
+    let sql = "SELECT seq FROM outbox_tasks WHERE settled_at IS NULL AND available_at IS NULL \
+               ORDER BY queue DESC, seq DESC LIMIT 1";
+    let mut db = Writer::connect(engine, url).await?;
+    while match &mut db {
+        Writer::Postgres(db) => sqlx::query(sql).fetch_optional(db).await?.is_some(),
+        Writer::Sqlite(db) => sqlx::query(sql).fetch_optional(db).await?.is_some(),
+    } {
+        check()?;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Counts the retained jobs that succeeded without a failed attempt or an expired lease.

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
+use outbox_tests::process::Relay;
 use rustix::process::Pid;
 use serde_json::{Value, json};
-use sqlx::{Connection, PgConnection};
 
-use crate::backlog::{add_unsampled_trace, fill, unsettled, with_retained_rows};
+use crate::backlog::{add_unsampled_trace, fill, unsettled, wait_until_drained, with_retained_rows};
 use crate::cost::{Cost, Meter, children, database_cpu, describe, rates, table_stats};
-use crate::engine::{Database, Engine, Server, open_sqlite};
+use crate::engine::{Database, Engine, Server};
 use crate::http_receiver::HttpReceiver;
 use crate::peers::Peer;
+use crate::producers::Writer;
 use crate::report::Report;
 use crate::sinks::{self, Broker};
 use crate::workload::Workload;
@@ -53,10 +54,16 @@ pub(crate) struct Options {
     /// Number of concurrent relays. Pass a comma-separated list to compare several counts.
     #[arg(long, value_delimiter = ',', default_value = "1")]
     relays: Vec<u32>,
+    /// Start the relays without --once, and stop the clock when the last event is settled.
+    #[arg(long)]
+    keep_running: bool,
+    /// Measure only relays.
+    #[arg(long, conflicts_with_all = ["sink", "peers"])]
+    no_baselines: bool,
     /// Also measure a drain on a table that retains this many delivered events.
     #[arg(long, default_value_t = 0)]
     kept: u32,
-    /// Deliver to this broker instead of the null sink, and measure its client library as a baseline.
+    /// Deliver to this broker instead of the null sink, and measure its client library as the only baseline.
     #[arg(long, value_enum)]
     sink: Option<sinks::Kind>,
     /// Deliver to an HTTP receiver that responds after this many milliseconds, and skip the baselines.
@@ -130,7 +137,8 @@ impl Variant {
         if options.tracing {
             all.push(Self::WithTracing);
         }
-        if options.http_delay.is_some() || options.tracing {
+        // The following baselines publish nothing, so they are comparable only with the null sink.
+        if options.sink.is_some() || options.http_delay.is_some() || options.tracing || options.no_baselines {
             return all;
         }
         all.push(Self::Statements);
@@ -160,6 +168,7 @@ struct Fixture {
     server: Server,
     work: Workload,
     published: Published,
+    keep_running: bool,
     /// The database with retained events, if `--kept` is set.
     kept: Option<Database>,
     broker: Option<Broker>,
@@ -193,10 +202,20 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
         None => json!({ "type": "null" }),
     };
     let destination = Destination { sink, name: "nowhere".to_owned() };
-    let published = options.published;
+    let Options { published, keep_running, .. } = options;
     let collector = if options.tracing { Some(HttpReceiver::start(|_| Duration::ZERO).await?) } else { None };
-    let mut fixture =
-        Fixture { binary, server, work, published, kept, broker, broker_processes, destination, collector };
+    let mut fixture = Fixture {
+        binary,
+        server,
+        work,
+        published,
+        keep_running,
+        kept,
+        broker,
+        broker_processes,
+        destination,
+        collector,
+    };
     let variants = Variant::all(engine, &work, &options, peers);
     let mut costs = vec![Vec::new(); variants.len()];
     let (mut clients, mut hot, mut dead) = (Vec::new(), Vec::new(), Vec::new());
@@ -235,6 +254,10 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
     for (variant, costs) in variants.iter().zip(costs).skip(1) {
         let (other, rates) = (variant.name(), rates(costs));
         match variant {
+            Variant::Relays(_) => {
+                report.ratio(format!("{other} / {name}"), &rates, &relay);
+                report.ratio(format!("{other} / {name}: database CPU"), &database_cpu(costs), &relay_cpu);
+            }
             Variant::WithRetainedRows | Variant::WithTracing => {
                 report.ratio(format!("{other} / {name}"), &rates, &relay);
             }
@@ -244,17 +267,15 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
             report.ratio(format!("{name} / {other}: database CPU"), &relay_cpu, &database_cpu(costs));
         }
         if variant.is_roofline() {
-            roofline = if roofline.is_empty() { rates } else { zip_with(&roofline, &rates, f64::max) };
+            roofline = if roofline.is_empty() {
+                rates
+            } else {
+                roofline.into_iter().zip(rates).map(|(best, rate)| rate.max(best)).collect()
+            };
         }
     }
     report.ratio(format!("{name} / roofline"), &relay, &roofline);
     report.ratio(format!("{name} / client library"), &relay, clients);
-    let bound = zip_with(&roofline, clients, f64::min);
-    report.ratio(format!("{name} / min(roofline, client library)"), &relay, &bound);
-}
-
-fn zip_with(one: &[f64], other: &[f64], combine: fn(f64, f64) -> f64) -> Vec<f64> {
-    one.iter().zip(other).map(|(one, other)| combine(*one, *other)).collect()
 }
 
 fn title(engine: Engine, work: &Workload, options: &Options) -> String {
@@ -311,7 +332,7 @@ impl Fixture {
         Ok((cost, (relays == 1).then_some(database)))
     }
 
-    /// Drains a backlog with `outbox run --once`. The measurement includes process startup and shutdown.
+    /// Drains a backlog with `outbox run`. The measurement includes the startup of the processes.
     async fn drain(
         &self,
         binary: &Path,
@@ -331,11 +352,10 @@ impl Fixture {
             add_unsampled_trace(self.server.engine(), &database.url).await?;
         }
         let meter = Meter::start(&self.server).await?.with_broker(&self.broker_processes)?;
-        let running =
-            (0..relays).map(|_| command_for(binary, &config, &["run", "--once"]).spawn().map_err(Into::into));
-        for relay in running.collect::<Result<Vec<_>>>()?.iter_mut() {
-            let status = relay.wait()?;
-            ensure!(status.success(), "a relay exited with {status}");
+        if self.keep_running {
+            run_until_drained(binary, &config, relays, self.server.engine(), &database.url).await?;
+        } else {
+            run_once(binary, &config, relays)?;
         }
         let cost = meter.stop(&self.server, self.work.rows.into()).await?;
         let left = unsettled(self.server.engine(), &database.url).await?;
@@ -355,20 +375,45 @@ impl Fixture {
     }
 }
 
+fn run_once(binary: &Path, config: &Path, relays: u32) -> Result<()> {
+    let running =
+        (0..relays).map(|_| command_for(binary, config, &["run", "--once"]).spawn().map_err(Into::into));
+    for relay in running.collect::<Result<Vec<_>>>()?.iter_mut() {
+        let status = relay.wait()?;
+        ensure!(status.success(), "a relay exited with {status}");
+    }
+    Ok(())
+}
+
+/// Starts relays as in production, and kills them when the backlog is delivered.
+async fn run_until_drained(
+    binary: &Path,
+    config: &Path,
+    relays: u32,
+    engine: Engine,
+    url: &str,
+) -> Result<()> {
+    let (arguments, log) = (["--config", &config.to_string_lossy(), "run"], config.with_extension("log"));
+    let mut running =
+        (0..relays).map(|_| Relay::start_program(binary, &arguments, &log)).collect::<Result<Vec<_>>>()?;
+    wait_until_drained(engine, url, || {
+        for relay in &mut running {
+            ensure!(relay.try_status()?.is_none(), "a relay exited: {}", relay.log());
+        }
+        Ok(())
+    })
+    .await
+}
+
 async fn textbook_round(server: &Server, work: &Workload) -> Result<Cost> {
     let database = server.fresh_database().await?;
-    let (meter, drained) = match server.engine() {
-        Engine::Postgres => {
-            let mut db = PgConnection::connect(&database.url).await?;
-            textbook::load_postgres(&mut db, work).await?;
-            (Meter::start(server).await?, textbook::drain_postgres(&mut db, work.batch).await?)
-        }
-        Engine::Sqlite => {
-            let mut db = open_sqlite(&database.url).await?;
-            textbook::load_sqlite(&mut db, work).await?;
-            (Meter::start(server).await?, textbook::drain_sqlite(&mut db, work.batch).await?)
-        }
-    };
+    let mut db = Writer::connect(server.engine(), &database.url).await?;
+    match &mut db {
+        Writer::Postgres(db) => textbook::load_postgres(db, work).await?,
+        Writer::Sqlite(db) => textbook::load_sqlite(db, work).await?,
+    }
+    let meter = Meter::start(server).await?;
+    let drained = textbook::drain(&mut db, work.batch).await?;
     let cost = meter.stop(server, drained).await?;
     ensure!(drained == u64::from(work.rows), "the textbook loop drained {drained} of {} rows", work.rows);
     Ok(cost)

@@ -11,7 +11,6 @@ mod engine;
 mod enqueue;
 mod failures;
 mod http_receiver;
-mod idle;
 mod in_process;
 mod limits;
 mod operate;
@@ -22,6 +21,7 @@ mod report;
 mod roofline;
 mod sinks;
 mod sqlite_contention;
+mod steady;
 mod sustained;
 mod textbook;
 mod timed_relay;
@@ -33,7 +33,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum};
 use serde::Serialize;
 
 use crate::engine::Engine;
@@ -52,6 +52,13 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Measure the cost and the delay of single events at a steady rate, compared with a textbook poller.
+    Steady {
+        /// The database engine.
+        engine: Engine,
+        #[command(flatten)]
+        options: steady::Options,
+    },
     #[command(flatten)]
     Benchmark(Benchmark),
     /// Measure how long events wait with slow receivers and uneven keys, compared with an ideal scheduler.
@@ -64,6 +71,9 @@ enum Command {
     /// The child process of `work --variant memory`.
     #[command(hide = true)]
     MemoryWorker(work::memory::Child),
+    /// The child process of `steady`.
+    #[command(hide = true)]
+    TextbookLoop { engine: Engine, url: String },
 }
 
 #[derive(Subcommand)]
@@ -132,17 +142,6 @@ enum Benchmark {
         #[command(flatten)]
         load: pinned::Load,
     },
-    /// Measure the latency of single events and the resource usage of an idle relay.
-    Idle {
-        /// The database engine.
-        engine: Engine,
-        /// Number of events per run.
-        #[arg(long, default_value_t = 1000)]
-        events: u32,
-        /// Number of runs.
-        #[arg(long, default_value_t = 3)]
-        runs: u32,
-    },
     /// Measure how much writing events adds to an application's transaction.
     Enqueue {
         /// The database engine.
@@ -192,9 +191,11 @@ async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let json = arguments.json.as_deref();
     match arguments.command {
+        Command::Steady { engine, options } => print(&steady::run(engine, options).await?, json),
         Command::Benchmark(benchmark) => print(&measure(benchmark).await?, json),
         Command::Traffic { engine, options } => print(&traffic::run(engine, options).await?, json),
         Command::MemoryWorker(child) => child.run().await,
+        Command::TextbookLoop { engine, url } => textbook::poll(engine, &url).await,
     }
 }
 
@@ -217,7 +218,6 @@ async fn measure(benchmark: Benchmark) -> Result<Report> {
         Benchmark::Burst { engine, rows, runs } => burst::run(engine, rows, runs).await,
         Benchmark::Sustained { engine, load } => sustained::run(engine, load).await,
         Benchmark::Pinned { load } => pinned::run(load).await,
-        Benchmark::Idle { engine, events, runs } => idle::run(engine, events, runs).await,
         Benchmark::Enqueue { engine, load } => enqueue::run(engine, load).await,
         Benchmark::Operate { engine, rows, runs } => operate::run(engine, rows, runs).await,
         Benchmark::Sink { broker, work } => sinks::run(broker, work).await,
@@ -225,4 +225,9 @@ async fn measure(benchmark: Benchmark) -> Result<Report> {
         Benchmark::Bulkhead { engine, work } => bulkhead::run(engine, work).await,
         Benchmark::Beside { work } => sqlite_contention::run(work).await,
     }
+}
+
+/// Returns a value as it is written on the command line.
+fn value_name(value: &impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }

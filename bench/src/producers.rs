@@ -46,16 +46,6 @@ impl Writer {
         }
         Ok(())
     }
-
-    /// Returns the number of transactions committed in this database, including this session's. Returns
-    /// `None` on SQLite.
-    pub(crate) async fn transactions(&mut self) -> Result<Option<i64>> {
-        let sql = "SELECT xact_commit FROM pg_stat_database WHERE datname = current_database()";
-        match self {
-            Self::Postgres(db) => Ok(Some(sqlx::query_scalar(sql).fetch_one(db).await?)),
-            Self::Sqlite(_) => Ok(None),
-        }
-    }
 }
 
 /// A group of producers. Each has its own connection and commits one event per transaction.

@@ -47,7 +47,7 @@ impl Report {
 
 /// Formats a value, using fewer decimal places for larger values. Only about three significant digits are
 /// repeatable between runs.
-fn format_value(value: f64) -> String {
+pub(crate) fn format_value(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),

@@ -3,10 +3,25 @@
 //! It indexes `(status, created_at)`, stores payloads as `jsonb`, and uses one UPDATE to claim a batch and
 //! another to settle it. It has no per-key ordering, leases or protection against stale pollers.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use sqlx::{Connection, PgConnection, Row, SqliteConnection};
 
+use crate::engine::Engine;
+use crate::producers::Writer;
 use crate::workload::Workload;
+
+/// The line that [`poll`] prints once its table exists.
+pub(crate) const STARTED_MESSAGE: &str = "textbook loop started";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_BATCH_SIZE: u32 = 500;
+
+/// Gives a table that starts empty the plans of a large one, and plans each statement only once.
+const POSTGRES_PLANNER_SETTINGS: &str = "
+SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;
+SET enable_material = off; SET plan_cache_mode = force_generic_plan";
 
 const POSTGRES_TABLE: &str = "
 DROP TABLE IF EXISTS textbook;
@@ -49,7 +64,7 @@ UPDATE textbook SET status = 'PROCESSING', updated_at = unixepoch() WHERE id IN 
 RETURNING id, aggregate_type, aggregate_id, payload";
 
 const SQLITE_SETTLE: &str = "
-UPDATE textbook SET status = 'PUBLISHED', updated_at = unixepoch()
+UPDATE textbook SET status = 'PUBLISHED', updated_at = unixepoch('subsec') * 1000
 WHERE id IN (SELECT value FROM json_each(?1))";
 
 /// Inserts one event. The parameters are the aggregate id and the payload.
@@ -84,24 +99,20 @@ pub(crate) async fn load_postgres(db: &mut PgConnection, work: &Workload) -> Res
     Ok(())
 }
 
-/// Drains the PostgreSQL table and returns the number of rows processed.
-pub(crate) async fn drain_postgres(db: &mut PgConnection, batch: u32) -> Result<u64> {
-    let mut drained = 0;
-    loop {
-        let rows = sqlx::query(POSTGRES_CLAIM).bind(i64::from(batch)).fetch_all(&mut *db).await?;
-        if rows.is_empty() {
-            return Ok(drained);
-        }
-        let ids = rows
-            .iter()
-            .map(|row| {
-                std::hint::black_box(row.try_get::<&str, _>(3)?);
-                row.try_get::<sqlx::types::Uuid, _>(0)
-            })
-            .collect::<Result<Vec<_>, _>>()?;
-        drained += ids.len() as u64;
-        sqlx::query(POSTGRES_SETTLE).bind(ids).execute(&mut *db).await?;
+async fn deliver_postgres_batch(db: &mut PgConnection, batch: u32) -> Result<u64> {
+    let rows = sqlx::query(POSTGRES_CLAIM).bind(i64::from(batch)).fetch_all(&mut *db).await?;
+    if rows.is_empty() {
+        return Ok(0);
     }
+    let ids = rows
+        .iter()
+        .map(|row| {
+            std::hint::black_box(row.try_get::<&str, _>(3)?);
+            row.try_get::<sqlx::types::Uuid, _>(0)
+        })
+        .collect::<Result<Vec<_>, _>>()?;
+    sqlx::query(POSTGRES_SETTLE).bind(ids).execute(&mut *db).await?;
+    Ok(rows.len() as u64)
 }
 
 /// Creates the SQLite table and inserts the workload's events.
@@ -116,27 +127,58 @@ pub(crate) async fn load_sqlite(db: &mut SqliteConnection, work: &Workload) -> R
     Ok(())
 }
 
-/// Drains the SQLite table and returns the number of rows processed.
-pub(crate) async fn drain_sqlite(db: &mut SqliteConnection, batch: u32) -> Result<u64> {
+async fn deliver_sqlite_batch(db: &mut SqliteConnection, batch: u32) -> Result<u64> {
+    let mut tx = db.begin_with("BEGIN IMMEDIATE").await?;
+    let rows = sqlx::query(SQLITE_CLAIM).bind(i64::from(batch)).fetch_all(&mut *tx).await?;
+    tx.commit().await?;
+    if rows.is_empty() {
+        return Ok(0);
+    }
+    let ids = rows
+        .iter()
+        .map(|row| {
+            std::hint::black_box(row.try_get::<&str, _>(3)?);
+            row.try_get::<String, _>(0)
+        })
+        .collect::<Result<Vec<_>, _>>()?;
+    let ids = serde_json::to_string(&ids)?;
+    let mut tx = db.begin_with("BEGIN IMMEDIATE").await?;
+    sqlx::query(SQLITE_SETTLE).bind(ids).execute(&mut *tx).await?;
+    tx.commit().await?;
+    Ok(rows.len() as u64)
+}
+
+/// Claims and settles one batch, and returns its size.
+async fn deliver_batch(db: &mut Writer, batch: u32) -> Result<u64> {
+    match db {
+        Writer::Postgres(db) => deliver_postgres_batch(db, batch).await,
+        Writer::Sqlite(db) => deliver_sqlite_batch(db, batch).await,
+    }
+}
+
+/// Drains the table and returns the number of rows processed.
+pub(crate) async fn drain(db: &mut Writer, batch: u32) -> Result<u64> {
     let mut drained = 0;
-    loop {
-        let mut tx = db.begin_with("BEGIN IMMEDIATE").await?;
-        let rows = sqlx::query(SQLITE_CLAIM).bind(i64::from(batch)).fetch_all(&mut *tx).await?;
-        tx.commit().await?;
-        if rows.is_empty() {
-            return Ok(drained);
+    while let rows @ 1.. = deliver_batch(db, batch).await? {
+        drained += rows;
+    }
+    Ok(drained)
+}
+
+/// Creates the table, and polls it until the process is killed.
+pub(crate) async fn poll(engine: Engine, url: &str) -> Result<()> {
+    let mut db = Writer::connect(engine, url).await?;
+    match &mut db {
+        Writer::Postgres(db) => {
+            create_postgres_table(db).await?;
+            sqlx::raw_sql(POSTGRES_PLANNER_SETTINGS).execute(db).await?;
         }
-        let ids = rows
-            .iter()
-            .map(|row| {
-                std::hint::black_box(row.try_get::<&str, _>(3)?);
-                row.try_get::<String, _>(0)
-            })
-            .collect::<Result<Vec<_>, _>>()?;
-        drained += ids.len() as u64;
-        let ids = serde_json::to_string(&ids)?;
-        let mut tx = db.begin_with("BEGIN IMMEDIATE").await?;
-        sqlx::query(SQLITE_SETTLE).bind(ids).execute(&mut *tx).await?;
-        tx.commit().await?;
+        Writer::Sqlite(db) => create_sqlite_table(db).await?,
+    }
+    println!("{STARTED_MESSAGE}");
+    loop {
+        if deliver_batch(&mut db, POLL_BATCH_SIZE).await? < POLL_BATCH_SIZE.into() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }

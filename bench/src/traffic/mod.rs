@@ -22,8 +22,8 @@ use clap::{Args, ValueEnum};
 use self::receiver::SinkKind;
 use self::table::Table;
 use self::workloads::Scenario;
-use crate::drain;
 use crate::engine::{Engine, Server};
+use crate::{drain, value_name};
 
 /// The queue's `ordering` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -98,9 +98,4 @@ pub(crate) async fn run(engine: Engine, options: Options) -> Result<Table> {
         table.push(name, outcome);
     }
     Ok(table)
-}
-
-/// Returns a value as it is written on the command line.
-fn value_name(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }

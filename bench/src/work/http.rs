@@ -90,31 +90,34 @@ pub(super) async fn round(
 
 async fn run_clients(api: &Api, jobs: u32, concurrency: u32) -> Result<()> {
     let (progress, max) = (Progress::new(jobs), concurrency.min(JOBS_PER_REQUEST));
-    let mut clients: JoinSet<_> =
-        (0..concurrency / max).map(|_| api.clone().work(max, Arc::clone(&progress))).collect();
+    let mut clients = JoinSet::new();
+    for _ in 0..concurrency / max {
+        let progress = Arc::clone(&progress);
+        clients.spawn(api.clone().work(Payload::QUEUE.to_owned(), max, move |jobs| progress.add(jobs)));
+    }
     tokio::select! {
         result = progress.wait() => result,
         Some(failed) = clients.join_next() => failed?,
     }
 }
 
+/// A client of the worker API on a port of 127.0.0.1.
 #[derive(Clone)]
-struct Api {
+pub(crate) struct Api {
     client: Client,
     port: u16,
 }
 
 impl Api {
-    fn new(port: u16) -> Result<Self> {
+    pub(crate) fn new(port: u16) -> Result<Self> {
         // reqwest needs a TLS provider even for plain HTTP. This fails only if one is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         Ok(Self { client: Client::builder().http1_only().no_proxy().build()?, port })
     }
 
     /// Claims and acks batches. Returns only if a request fails.
-    async fn work(self, max: u32, progress: Arc<Progress>) -> Result<()> {
-        let (route, claim) =
-            (format!("queues/{}/claim", Payload::QUEUE), json!({ "max": max, "wait_seconds": 30 }));
+    pub(crate) async fn work(self, queue: String, max: u32, on_acked: impl Fn(u32)) -> Result<()> {
+        let (route, claim) = (format!("queues/{queue}/claim"), json!({ "max": max, "wait_seconds": 30 }));
         loop {
             let batch: Batch = self.post(&route, &claim).await?;
             loop {
@@ -125,7 +128,7 @@ impl Api {
                 ensure!(status == "busy", "an ack returned the status {status:?}");
                 sleep(RETRY_INTERVAL).await;
             }
-            progress.add(u32::try_from(batch.jobs.len())?);
+            on_acked(u32::try_from(batch.jobs.len())?);
         }
     }
 

@@ -1,17 +1,20 @@
 //! Measures the time from the return of a commit until an idle worker calls the job's handler.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use outbox_schema::{NewEvent, enqueue};
 use sqlx::Connection;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::library::{Payload, STALL_TIMEOUT, run_worker};
+use crate::backlog;
 use crate::engine::Server;
 use crate::producers::Writer;
-use crate::{backlog, idle};
+
+/// The minimum pause between jobs, in which the worker becomes idle. Each pause is up to twice as long.
+const MIN_JOB_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the sorted latencies of `samples` jobs, in milliseconds.
 pub(super) async fn round(server: &Server, samples: u32, concurrency: u32) -> Result<Vec<f64>> {
@@ -24,7 +27,7 @@ pub(super) async fn round(server: &Server, samples: u32, concurrency: u32) -> Re
     let mut latencies = Vec::new();
     let produce = async {
         for sample in 0..=samples {
-            idle::pause_between_events().await;
+            sleep(MIN_JOB_INTERVAL.mul_f64(rand::random_range(1.0..2.0))).await;
             commit_job(&mut writer).await?;
             let committed = Instant::now();
             let started = timeout(STALL_TIMEOUT, starts.recv()).await.ok().flatten();

@@ -1,7 +1,7 @@
 //! The `work` benchmark: measures the throughput, latency and memory usage of job workers. Runs of the
 //! workers and of a third-party job queue alternate.
 
-mod http;
+pub(crate) mod http;
 mod latency;
 mod library;
 pub(crate) mod memory;

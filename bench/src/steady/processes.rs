@@ -1,0 +1,109 @@
+//! Creates the tables of a run, and starts the processes that deliver its events.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::brokers::free_port;
+use outbox_tests::process::Relay;
+use tempfile::TempDir;
+use tokio::task::JoinSet;
+
+use super::scenario::Scenario;
+use crate::engine::Engine;
+use crate::work::http::Api;
+use crate::{drain, textbook, value_name};
+
+const JOBS_PER_REQUEST: u32 = 10;
+
+/// The program that delivers the events.
+#[derive(Clone, Copy)]
+pub(super) enum Program<'a> {
+    Outbox(&'a Path),
+    Textbook,
+}
+
+/// The relays or the textbook loop of one run. Dropping this value kills them.
+pub(super) struct Processes {
+    running: Vec<Relay>,
+    /// One client of the worker API for each relay and job queue.
+    workers: JoinSet<Result<()>>,
+    directory: TempDir,
+}
+
+impl Processes {
+    pub(super) async fn start(
+        program: Program<'_>,
+        engine: Engine,
+        url: &str,
+        scenario: &Scenario,
+    ) -> Result<Self> {
+        let mut processes = Self { running: Vec::new(), workers: JoinSet::new(), directory: TempDir::new()? };
+        match program {
+            Program::Outbox(binary) => processes.start_outbox(binary, url, scenario).await?,
+            Program::Textbook => {
+                let arguments = ["textbook-loop", &value_name(&engine), url];
+                processes.spawn(&std::env::current_exe()?, &arguments, textbook::STARTED_MESSAGE).await?;
+            }
+        }
+        Ok(processes)
+    }
+
+    async fn start_outbox(&mut self, binary: &Path, url: &str, scenario: &Scenario) -> Result<()> {
+        let config = self.directory.path().join("outbox.toml");
+        std::fs::write(&config, config_text(url, scenario))?;
+        drain::migrate(binary, &config)?;
+        let config = config.to_string_lossy();
+        for _ in 0..scenario.relays {
+            let port = scenario.has_jobs.then(free_port).transpose()?;
+            let listen = port.map(|port| format!("--set=workers.listen=127.0.0.1:{port}"));
+            let arguments: Vec<_> =
+                ["--config", &config, "run"].into_iter().chain(listen.as_deref()).collect();
+            self.spawn(binary, &arguments, "relay started").await?;
+            if let Some(port) = port {
+                for queue in scenario.queues() {
+                    self.workers.spawn(Api::new(port)?.work(queue, JOBS_PER_REQUEST, |_| {}));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn spawn(&mut self, program: &Path, arguments: &[&str], started_message: &str) -> Result<()> {
+        let log = self.directory.path().join(format!("{}.log", self.running.len()));
+        // An inherited `RUST_LOG` could hide the startup message or slow the process down.
+        let process =
+            Relay::start_program_with_env(program, arguments, &log, &[("RUST_LOG", "info".to_owned())])?;
+        process.wait_for_log(started_message, HANG_TIMEOUT).await?;
+        self.running.push(process);
+        Ok(())
+    }
+
+    pub(super) fn ids(&self) -> Vec<u32> {
+        self.running.iter().map(Relay::pid).collect()
+    }
+
+    pub(super) fn logs(&self) -> String {
+        self.running.iter().map(Relay::log).collect()
+    }
+
+    /// Kills the processes, and fails if one of them or a worker has already exited.
+    pub(super) fn stop(&mut self) -> Result<()> {
+        if let Some(failed) = self.workers.try_join_next() {
+            failed??;
+        }
+        for mut process in self.running.drain(..) {
+            ensure!(process.try_status()?.is_none(), "a process exited during the run: {}", process.log());
+        }
+        Ok(())
+    }
+}
+
+fn config_text(url: &str, scenario: &Scenario) -> String {
+    let mut text = format!("store.url = \"{url}\"\nhttp.listen = \"off\"\nsinks.bench.type = \"null\"\n");
+    let consumer = if scenario.has_jobs { "workers = true" } else { "sink = \"bench\"" };
+    for queue in scenario.queues() {
+        text += &format!("[queues.{queue}]\n{consumer}\n{}", scenario.settings);
+    }
+    text
+}
