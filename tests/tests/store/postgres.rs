@@ -525,3 +525,21 @@ async fn terminated_sessions_cause_only_one_error() {
     let (one, other) = tokio::join!(store.ping(), store.ping());
     one.and(other).expect("the pool should reconnect after one error");
 }
+
+#[tokio::test]
+async fn the_search_for_unregistered_queues_is_not_planned_for_each_registered_one() {
+    let h = PostgresHarness::new(shared()).await;
+    h.edit("insert into outbox_queues (queue) select 'q' || n from generate_series(10, 59) n").await;
+    h.edit(
+        "insert into outbox_tasks (queue, aggregate_type, aggregate_id, available_at)
+         values ('q20a', 'A', '1', null), ('q30a', 'A', '1', now() + interval '1 day'), ('q40a', 'A', '1', null)",
+    )
+    .await;
+    h.edit("update outbox_tasks set status = 'FAILED', settled_at = now(), failed_at = now() where queue = 'q40a'").await;
+    let search =
+        "set debug_print_plan = on; set client_min_messages = log; select outbox_strange_queues_v1()";
+    let output = std::process::Command::new("psql").args(["-XqAtc", search, h.url()]).output().expect("psql");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "q20a\nq30a\nq40a\n");
+    let plans = String::from_utf8_lossy(&output.stderr).matches("{PLANNEDSTMT").count();
+    assert!((1..25).contains(&plans), "{plans} plans");
+}

@@ -13,7 +13,20 @@ declare v_after_queue text; v_before_queue text; v_found_queue text;
 begin
   for v_after_queue, v_before_queue in
     select null, min(queue) from {schema}.outbox_queues
-    union all select queue, lead(queue) over (order by queue) from {schema}.outbox_queues
+    union all
+    select after_queue, before_queue
+    from (select queue, lead(queue) over (order by queue) from {schema}.outbox_queues) gap (after_queue, before_queue)
+    -- Leave out the empty gaps here, because the search below is planned again for each gap.
+    where before_queue is null or coalesce(
+      (select queue from {schema}.outbox_tasks
+        where settled_at is null and available_at is null and queue > after_queue and queue < before_queue
+        order by queue limit 1),
+      (select queue from {schema}.outbox_tasks
+        where settled_at is null and available_at is not null and queue > after_queue and queue < before_queue
+        order by queue limit 1),
+      (select queue from {schema}.outbox_tasks
+        where failed_at is not null and queue > after_queue and queue < before_queue
+        order by queue limit 1)) is not null
   loop
     loop
       select min(queue) into v_found_queue from (
