@@ -1,12 +1,12 @@
 """Places an order with Django, on PostgreSQL or SQLite: python with_django.py URL ORDER [--rollback]"""
 
 import sys
-import uuid
 from urllib.parse import urlsplit
 
 import django
 from django.conf import settings
 from django.db import models, transaction
+from uuid6 import uuid7
 
 
 def database(url):
@@ -47,7 +47,7 @@ class Order(models.Model):
 class OutboxTask(models.Model):
     """Only what is written."""
 
-    id = EventId(primary_key=True, default=uuid.uuid4, editable=False)
+    id = EventId(primary_key=True, default=uuid7, editable=False)
     aggregate_type = models.TextField()
     aggregate_id = models.TextField()
     event_type = models.TextField(null=True)

@@ -2,10 +2,10 @@
 
 import json
 import sys
-import uuid
 
 from peewee import BigIntegerField, Model, TextField
 from playhouse.db_url import connect
+from uuid6 import uuid7
 
 db = connect(sys.argv[1])
 
@@ -30,7 +30,7 @@ class OutboxTask(Model):
     """Only what is written."""
 
     # Text, not UUIDField: on SQLite that one leaves out the hyphens, which the table refuses.
-    id = TextField(primary_key=True, default=lambda: str(uuid.uuid4()))
+    id = TextField(primary_key=True, default=lambda: str(uuid7()))
     aggregate_type = TextField()
     aggregate_id = TextField()
     event_type = TextField(null=True)

@@ -1,10 +1,10 @@
 """Places an order with SQLAlchemy 2, on PostgreSQL or SQLite: python with_sqlalchemy.py URL ORDER [--rollback]"""
 
 import sys
-import uuid
 
 from sqlalchemy import JSON, BigInteger, Text, Uuid, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from uuid6 import uuid7
 
 
 class Base(DeclarativeBase):
@@ -25,7 +25,7 @@ class OutboxTask(Base):
 
     # Text on SQLite: there Uuid leaves out the hyphens, which the table refuses.
     id: Mapped[str] = mapped_column(
-        Uuid(as_uuid=False).with_variant(Text, "sqlite"), primary_key=True, default=lambda: str(uuid.uuid4())
+        Uuid(as_uuid=False).with_variant(Text, "sqlite"), primary_key=True, default=lambda: str(uuid7())
     )
     aggregate_type: Mapped[str] = mapped_column(Text)
     aggregate_id: Mapped[str] = mapped_column(Text)

@@ -5,6 +5,7 @@ import sys
 from tortoise import Tortoise, fields, run_async
 from tortoise.models import Model
 from tortoise.transactions import in_transaction
+from uuid6 import uuid7
 
 
 class Order(Model):
@@ -18,7 +19,7 @@ class Order(Model):
 class OutboxTask(Model):
     """Only what is written."""
 
-    id = fields.UUIDField(primary_key=True)
+    id = fields.UUIDField(primary_key=True, default=uuid7)
     aggregate_type = fields.TextField()
     aggregate_id = fields.TextField()
     event_type = fields.TextField(null=True)

@@ -1,8 +1,6 @@
 import jakarta.persistence.Column;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
-import jakarta.persistence.GeneratedValue;
-import jakarta.persistence.GenerationType;
 import jakarta.persistence.Id;
 import jakarta.persistence.PersistenceConfiguration;
 import jakarta.persistence.Table;
@@ -10,6 +8,7 @@ import java.util.Map;
 import java.util.UUID;
 import org.hibernate.annotations.Immutable;
 import org.hibernate.annotations.JdbcTypeCode;
+import org.hibernate.annotations.UuidGenerator;
 import org.hibernate.type.SqlTypes;
 
 /** Places an order with Hibernate 7, on PostgreSQL or SQLite; arguments: JDBC-URL ORDER [--rollback]. */
@@ -33,7 +32,7 @@ public final class HibernateWriter {
     @Immutable
     @Table(name = "outbox_tasks")
     static class OutboxTask {
-        @Id @GeneratedValue(strategy = GenerationType.UUID) UUID id;
+        @Id @UuidGenerator(style = UuidGenerator.Style.VERSION_7) UUID id;
         @Column(name = "aggregate_type") String aggregateType;
         @Column(name = "aggregate_id") String aggregateId;
         @Column(name = "event_type") String eventType;
