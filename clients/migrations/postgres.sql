@@ -60,6 +60,8 @@ declare
     , (48, '0048_functions', false, '', null)
     , (49, '0049_attempt_workers', false, 'outbox_tries', $outbox_sql${include migrations/postgres/0049_attempt_workers.sql}$outbox_sql$)
     , (50, '0050_functions', false, '', null)
+    , (51, '0051_time_ordered_ids', false, 'outbox_tasks', $outbox_sql${include migrations/postgres/0051_time_ordered_ids.sql}$outbox_sql$)
+    , (52, '0052_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
 

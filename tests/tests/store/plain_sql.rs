@@ -99,3 +99,26 @@ async fn sqlite_generates_time_ordered_ids() {
         assert_eq!((event.id.get_version_num(), id_ms), (7, created_ms), "{}", event.id);
     }
 }
+
+#[tokio::test]
+async fn postgres_generates_time_ordered_ids_for_a_role_that_may_only_insert() {
+    let h = PostgresHarness::new(shared()).await;
+    for sql in [
+        "CREATE ROLE default_id_writer",
+        "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC",
+        "GRANT INSERT ON outbox_tasks TO default_id_writer",
+        "DO $$ BEGIN SET LOCAL ROLE default_id_writer;
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '1'), ('Order', '2'); END $$",
+    ] {
+        h.edit(sql).await;
+    }
+    let claim = Relay::new(&h, 10).await.rows().await;
+    assert_eq!(claim.events.len(), 2);
+    for event in &claim.events {
+        let [created_ms, claimed_ms] =
+            [event.created_at, claim.claimed_at].map(|time| time.unix_timestamp_nanos() / 1_000_000);
+        let id_ms = i128::try_from(event.id.as_u128() >> 80).expect("the timestamp has 48 bits");
+        assert_eq!((event.id.get_version_num(), event.id.get_variant()), (7, uuid::Variant::RFC4122));
+        assert!((created_ms..=claimed_ms + 1).contains(&id_ms), "{}", event.id);
+    }
+}

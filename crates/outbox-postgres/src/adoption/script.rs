@@ -138,10 +138,7 @@ impl<'a> Script<'a> {
             include_str!("../sql/adoption/adoption_insert_with_ids.sql"),
             &[
                 ("columns", &insert.columns()),
-                (
-                    "aliases",
-                    &insert.aliases("case when id_is_taken then gen_random_uuid() else outbox_id end"),
-                ),
+                ("aliases", &insert.aliases(include_str!("../sql/adoption/adoption_id.sql").trim_end())),
                 ("values", &insert.values()),
                 ("order", order),
                 ("rows", rows),

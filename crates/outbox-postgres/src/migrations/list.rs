@@ -17,7 +17,8 @@ pub(super) enum Change {
     /// SQL must not scan or rewrite `outbox_tasks`.
     ///
     /// `marker` is an object that the script creates, whose existence shows that the script has run. It is
-    /// a function's name, `table NAME`, `index NAME`, `trigger NAME` or `column TABLE.NAME`.
+    /// a function's name, `table NAME`, `index NAME`, `trigger NAME` or `column TABLE.NAME`. The marker
+    /// `default TABLE.NAME` is a column default that reads the clock.
     Sql { sql: &'static str, marker: &'static str, locks: &'static [&'static str] },
     /// Installs the current definition of every function. It runs after all pending SQL migrations.
     Functions,
@@ -153,6 +154,9 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(49, "0049_attempt_workers", breaking: false, marker: "column outbox_tries.worker",
         locks: &["outbox_tries"]),
     Migration { version: 50, name: "0050_functions", breaking: false, change: Change::Functions },
+    migration!(51, "0051_time_ordered_ids", breaking: false, marker: "default outbox_tasks.id",
+        locks: &["outbox_tasks"]),
+    Migration { version: 52, name: "0052_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -156,6 +156,8 @@ async fn rows_with_one_id_are_all_delivered(engine: Engine) -> Result<()> {
     assert_eq!(app.deliver()?, [1, 2, 2, 3, 4, 4]);
     let kept_ids = "SELECT destination FROM outbox_tasks WHERE CAST(id AS text) LIKE '00000000-0000-%'";
     assert_eq!(app.fixture.texts(kept_ids).await?, ["to1"; 4]);
+    let new_ids = "SELECT destination FROM outbox_tasks WHERE substr(CAST(id AS text), 15, 1) = '7'";
+    assert_eq!(app.fixture.texts(new_ids).await?, ["to2"; 2]);
     Ok(())
 }
 

@@ -31,6 +31,24 @@ async fn every_sql_migration_has_a_marker() {
     assert_eq!(found.unwrap(), Vec::from_iter(versions));
 }
 
+#[tokio::test]
+async fn an_upgrade_replaces_only_the_original_default_id() {
+    const CUSTOM: &str =
+        "alter table outbox_tasks alter id set default '00000000-0000-8000-8000-000000000001'";
+    const SCHEMA_ONLY: &str = "delete from outbox_migrations";
+    for (changes, version) in
+        [(["", ""], "7"), (["", SCHEMA_ONLY], "7"), ([CUSTOM, ""], "8"), ([CUSTOM, SCHEMA_ONLY], "8")]
+    {
+        let mut database = Database::with(shared(), &MIGRATIONS[..50]).await;
+        database.run(&changes.join(";")).await.unwrap();
+        database.migrator(60).migrate().await.unwrap();
+        database.run(INSERT).await.unwrap();
+        let select = sqlx::query_scalar("select substr(id::text, 15, 1) from outbox_tasks");
+        let found: String = select.fetch_one(&mut database.connection).await.unwrap();
+        assert_eq!(found, version, "{changes:?}");
+    }
+}
+
 const WITH_INDEX: &[Migration] = &[
     Migration {
         change: Change::Sql {

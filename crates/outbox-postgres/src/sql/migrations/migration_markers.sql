@@ -1,4 +1,5 @@
--- Returns the functions, triggers, tables, indexes and columns listed in $2 that exist in the schema $1.
+-- Returns the functions, triggers, tables, indexes, columns and time-based defaults listed in $2 that exist
+-- in the schema $1.
 select p.proname::text from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
 where n.nspname = $1 and p.proname = any($2)
 union
@@ -15,3 +16,10 @@ union
 select format('column %s.%s', c.relname, a.attname) from pg_catalog.pg_attribute a join pg_catalog.pg_class c on c.oid = a.attrelid
   join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 where n.nspname = $1 and format('column %s.%s', c.relname, a.attname) = any($2)
+union
+select format('default %s.%s', c.relname, a.attname) from pg_catalog.pg_attrdef d
+  join pg_catalog.pg_attribute a on a.attrelid = d.adrelid and a.attnum = d.adnum
+  join pg_catalog.pg_class c on c.oid = d.adrelid join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+-- CASE keeps pg_get_expr from locking the application's tables.
+where case when n.nspname = $1 and format('default %s.%s', c.relname, a.attname) = any($2)
+  then pg_catalog.pg_get_expr(d.adbin, d.adrelid) like '%clock_timestamp()%' end
