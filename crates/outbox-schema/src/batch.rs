@@ -9,7 +9,7 @@ use crate::{EnqueueError, Enqueued, NewEvent};
 
 /// Maximum number of events per statement. On SQLite, a statement can have 32,766 parameters, and each event
 /// uses 12.
-const MAX_CHUNK_EVENTS: usize = 1000;
+pub(crate) const MAX_CHUNK_EVENTS: usize = 1000;
 /// A batch is split into chunks, one per INSERT. A chunk is full once its payloads total this many bytes.
 const CHUNK_BYTES_THRESHOLD: usize = 32 << 20;
 

@@ -109,18 +109,9 @@ pub fn enqueue_all(
 
 /// Inserts the events and returns the number of new rows.
 fn insert(connection: &Connection, table: &Table, events: &[NewEvent]) -> Result<u64, EnqueueError> {
-    let sql = values::insert(table, events.len());
-    // The SQL differs for each batch size, so only the common single-event statement is cached.
-    let inserted = if events.len() == 1 {
-        let mut statement = connection.prepare_cached(&sql)?;
-        bind(&mut statement, events)?;
-        statement.raw_execute()?
-    } else {
-        let mut statement = connection.prepare(&sql)?;
-        bind(&mut statement, events)?;
-        statement.raw_execute()?
-    };
-    Ok(inserted as u64)
+    let mut statement = connection.prepare_cached(&values::insert(table, events.len()))?;
+    bind(&mut statement, events)?;
+    Ok(statement.raw_execute()? as u64)
 }
 
 /// Inserts the events and returns the ids of the new rows.
@@ -129,7 +120,7 @@ fn insert_returning(
     table: &Table,
     events: &[NewEvent],
 ) -> Result<HashSet<Uuid>, EnqueueError> {
-    let mut statement = connection.prepare(&values::insert_returning(table, events.len()))?;
+    let mut statement = connection.prepare_cached(&values::insert_returning(table, events.len()))?;
     bind(&mut statement, events)?;
     let mut rows = statement.raw_query();
     let mut ids = HashSet::new();

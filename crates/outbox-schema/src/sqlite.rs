@@ -17,8 +17,7 @@ pub(crate) async fn insert(
     events: &[NewEvent],
 ) -> Result<u64, EnqueueError> {
     let sql = AssertSqlSafe(values::insert(table, events.len()));
-    // The SQL differs for each batch size, so only the common single-event statement is cached.
-    let query = sqlx::query_with(sql, arguments(events)?).persistent(events.len() == 1);
+    let query = sqlx::query_with(sql, arguments(events)?);
     Ok(query.execute(connection).await?.rows_affected())
 }
 
@@ -29,7 +28,7 @@ pub(crate) async fn insert_returning(
     events: &[NewEvent],
 ) -> Result<HashSet<Uuid>, EnqueueError> {
     let sql = AssertSqlSafe(values::insert_returning(table, events.len()));
-    let query = sqlx::query_scalar_with::<_, String, _>(sql, arguments(events)?).persistent(false);
+    let query = sqlx::query_scalar_with::<_, String, _>(sql, arguments(events)?);
     let ids = query.fetch_all(connection).await?;
     ids.iter()
         .map(|id| {

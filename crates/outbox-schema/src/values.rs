@@ -1,13 +1,23 @@
-//! SQLite insert statements and their parameters, with one `VALUES` row per event.
+//! SQLite insert statements and their parameters.
+//!
+//! Compiling a statement takes longer than running it, so a batch is padded to one of a few sizes, whose
+//! statements the drivers cache. Splitting the batch instead would need a savepoint to keep it atomic, which a
+//! cancelled future would leave open.
 
 use std::borrow::Cow;
 
 use crate::NewEvent;
-use crate::batch::Table;
+use crate::batch::{MAX_CHUNK_EVENTS, Table};
 
 const INSERT: &str = include_str!("sql/sqlite_insert.sql");
 const INSERT_RETURNING: &str = include_str!("sql/sqlite_insert_returning.sql");
 const ROW: &str = include_str!("sql/sqlite_row.sql");
+const BATCH: &str = include_str!("sql/sqlite_batch.sql");
+
+const PARAMETERS_PER_ROW: usize = 12;
+
+/// The sizes below [`MAX_CHUNK_EVENTS`]. 83 rows fit into the 999 parameters of SQLite before 3.32.
+const PADDED_SIZES: [usize; 4] = [1, 16, 83, 250];
 
 /// A SQLite parameter value that both sqlx and rusqlite can bind.
 pub(crate) enum Value<'a> {
@@ -31,15 +41,27 @@ pub(crate) fn insert_returning(table: &Table, rows: usize) -> String {
 }
 
 fn statement(table: &Table, sql: &str, rows: usize) -> String {
-    table.render(sql).replace("{rows}", &vec![ROW.trim_end(); rows].join(",\n"))
+    if rows == 1 {
+        return table.render(&sql.replace("{rows}", ROW));
+    }
+    let row = format!("({})", ["?"; PARAMETERS_PER_ROW].join(","));
+    let batch = BATCH.replace("{values}", &vec![row.as_str(); padded_size(rows)].join(","));
+    table.render(&sql.replace("{rows}", &batch))
+}
+
+fn padded_size(rows: usize) -> usize {
+    PADDED_SIZES.into_iter().find(|size| *size >= rows).unwrap_or(MAX_CHUNK_EVENTS)
 }
 
 /// Returns the parameters for [`insert`] or [`insert_returning`], in bind order.
 pub(crate) fn values(events: &[NewEvent]) -> impl Iterator<Item = Value<'_>> {
-    events.iter().flat_map(row)
+    let rows = events.len();
+    let padding = (0..(padded_size(rows) - rows) * PARAMETERS_PER_ROW).map(|_| Value::Integer(None));
+    let limit = (rows != 1).then(|| Value::Integer(i64::try_from(rows).ok()));
+    events.iter().flat_map(row).chain(padding).chain(limit)
 }
 
-fn row(event: &NewEvent) -> [Value<'_>; 12] {
+fn row(event: &NewEvent) -> [Value<'_>; PARAMETERS_PER_ROW] {
     [
         Value::Text(Some(event.row_id().to_string().into())),
         Value::text(Some(&event.queue)),

@@ -226,3 +226,17 @@ async fn a_statement_stores_the_same_row_as_enqueue() {
         assert_eq!(row().fetch_one(&mut other).await.unwrap(), row().fetch_one(&mut built_in).await.unwrap());
     }
 }
+
+#[tokio::test]
+async fn batches_of_any_size_share_a_few_cached_statements() {
+    let mut connection = database().await;
+    let mut ids = Vec::new();
+    for size in [1, 16, 2, 83, 17, 250, 84, 1000, 251] {
+        let events = (0..size).map(|_| NewEvent::new("Order", "1"));
+        let enqueued = enqueue_all(&mut connection, events).await.unwrap();
+        ids.extend(enqueued.iter().map(|one| one.id().to_string()));
+    }
+    assert_eq!(connection.cached_statements_size(), 5);
+    let stored = sqlx::query_scalar::<_, String>("SELECT id FROM outbox_tasks ORDER BY seq");
+    assert_eq!(stored.fetch_all(&mut connection).await.unwrap(), ids);
+}

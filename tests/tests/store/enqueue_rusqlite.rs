@@ -144,3 +144,17 @@ fn the_outbox_may_be_in_an_attached_database() {
     assert!(error.to_string().contains("no such table"), "{error}");
     assert!(Outbox::in_schema(&"x".repeat(64)).is_err());
 }
+
+#[test]
+fn a_batch_of_one_statement_is_atomic_outside_a_transaction() {
+    let connection = database();
+    connection.execute_batch("CREATE UNIQUE INDEX one_per_key ON outbox_tasks (aggregate_id)").unwrap();
+    let events = |count: u32| (0..count).map(|n| NewEvent::new("Order", (n % 999).to_string()));
+    enqueue_all(&connection, events(1000)).unwrap_err();
+    assert_eq!(column(&connection, "SELECT id FROM outbox_tasks"), [""; 0]);
+
+    // The cached statement must not insert any row of the earlier batch.
+    enqueue_all(&connection, events(300)).unwrap();
+    assert_eq!(column(&connection, "SELECT id FROM outbox_tasks").len(), 300);
+    assert!(connection.is_autocommit());
+}

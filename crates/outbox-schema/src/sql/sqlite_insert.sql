@@ -1,5 +1,5 @@
--- The VALUES list contains one copy of sqlite_row.sql per event.
+-- The rows come from sqlite_row.sql, sqlite_text_row.sql or sqlite_batch.sql.
 INSERT INTO {table} (id, queue, aggregate_type, aggregate_id, event_type, payload, content_type, headers,
     destination, max_retries, priority, available_at)
-VALUES {rows}
+{rows}
 ON CONFLICT (id) DO NOTHING
