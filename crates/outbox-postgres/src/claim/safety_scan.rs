@@ -16,12 +16,18 @@ pub(crate) struct SafetyScanTimer {
     configured_interval: Duration,
     interval: Duration,
     due_at: Instant,
+    has_scanned: bool,
 }
 
 impl SafetyScanTimer {
     /// Returns a timer that is due immediately.
     pub(crate) fn new(configured_interval: Duration) -> Self {
-        Self { configured_interval, interval: configured_interval, due_at: Instant::now() }
+        Self {
+            configured_interval,
+            interval: configured_interval,
+            due_at: Instant::now(),
+            has_scanned: false,
+        }
     }
 
     pub(crate) fn is_due(&self) -> bool {
@@ -31,7 +37,13 @@ impl SafetyScanTimer {
     pub(crate) fn restart_after_scan(&mut self, scan_duration: Duration) {
         let max_interval = self.interval.max(MIN_GROWTH_BASE).saturating_mul(MAX_GROWTH_FACTOR);
         self.interval = (scan_duration * INTERVAL_FACTOR).min(max_interval).max(self.configured_interval);
-        self.due_at = Instant::now() + self.interval;
+        // All queues scan at startup. If they stayed in step, each round would open more connections.
+        let wait = if self.has_scanned {
+            self.interval
+        } else {
+            rand::random_range(self.interval / 2..=self.interval)
+        };
+        (self.due_at, self.has_scanned) = (Instant::now() + wait, true);
     }
 
     pub(crate) fn restart_after_failure(&mut self) {
@@ -55,6 +67,19 @@ mod tests {
     #[test]
     fn a_scan_that_waited_an_hour_for_a_lock_only_doubles_the_interval() {
         assert_eq!(intervals(60, [0, 3600, 0]), [60, 120, 60]);
+    }
+
+    #[test]
+    fn queues_that_start_together_scan_at_different_times() {
+        let interval = Duration::from_hours(100);
+        let mut due_times = [(); 50].map(|()| {
+            let mut timer = SafetyScanTimer::new(interval);
+            timer.restart_after_scan(Duration::ZERO);
+            timer.due_at
+        });
+        due_times.sort_unstable();
+        assert!(due_times[49] > due_times[0] + interval / 10);
+        assert!(due_times[49] <= Instant::now() + interval);
     }
 
     #[test]

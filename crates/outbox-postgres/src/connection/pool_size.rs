@@ -54,8 +54,10 @@ pub(crate) struct PoolSize {
 
 struct State {
     size: u32,
-    /// How long callers have waited in total since `period_start`.
+    /// For how long at least one caller has waited since `period_start`. Overlapping waits count once, or a
+    /// brief burst with one statement per queue would open every connection.
     waited: Duration,
+    counted_until: Instant,
     period_start: Instant,
     may_grow_at: Instant,
 }
@@ -63,7 +65,13 @@ struct State {
 impl PoolSize {
     pub(crate) fn new(max: u32, patience: Duration) -> Self {
         let now = Instant::now();
-        let state = State { size: 1, waited: Duration::ZERO, period_start: now, may_grow_at: now };
+        let state = State {
+            size: 1,
+            waited: Duration::ZERO,
+            counted_until: now,
+            period_start: now,
+            may_grow_at: now,
+        };
         Self { permits: Arc::new(Semaphore::new(1)), max, patience, state: Mutex::new(state) }
     }
 
@@ -88,8 +96,9 @@ impl PoolSize {
         if started_at > state.period_start + self.patience * PATIENCE_PERIOD_FACTOR {
             (state.waited, state.period_start) = (Duration::ZERO, started_at);
         }
-        state.waited += started_at.elapsed();
         let now = Instant::now();
+        let uncounted = now - started_at.max(state.counted_until);
+        (state.waited, state.counted_until) = (state.waited + uncounted, now);
         if state.waited >= self.patience && state.size < self.max && now >= state.may_grow_at {
             *state = State { size: state.size + 1, waited: Duration::ZERO, period_start: now, ..*state };
             self.permits.add_permits(1);
@@ -168,6 +177,12 @@ mod tests {
             assert_eq!(use_together(&size, 3, Duration::from_millis(5)).await, 1);
             sleep(Duration::from_secs(1)).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_brief_burst_shares_one_connection() {
+        let size = Arc::new(PoolSize::new(8, PATIENCE));
+        assert_eq!(use_together(&size, 40, Duration::from_millis(1)).await, 1);
     }
 
     #[tokio::test(start_paused = true)]
