@@ -265,7 +265,8 @@ async fn later_activity_does_not_reset_the_age_of_waiting_work() {
         let hour = if harness.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
         let queue =
             Queue::new(&*harness, &[row("a", "1"), row("a", "2"), row("a", "3"), row("a", "4")]).await;
-        let backlog_size = async || queue.admin().backlog_size("default", HOUR / 2).await.unwrap();
+        let backlog_size =
+            async || queue.admin().backlog_size("default", HOUR / 2, HOUR).await.unwrap().unwrap();
         let first = queue.claim("one").await;
         // This claim parks the waiting jobs.
         insert(&*harness, &[row("b", "other"), row("c", "later").when(When::In(HOUR))]).await;

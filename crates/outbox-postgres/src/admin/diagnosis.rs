@@ -7,12 +7,16 @@ use outbox_store::{
     BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock, Session,
     StoreError,
 };
-use sqlx::Row;
 use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Row, raw_sql};
+use tokio::time::timeout;
 
 use super::seconds;
 use crate::shared::Shared;
 use crate::wire::{big_count, count, millis, read};
+
+/// The SQLSTATE of a statement timeout.
+const QUERY_CANCELED: &str = "57014";
 
 /// The number of rows of each kind, per queue, that are inspected for row locks.
 const ROW_LOCK_WINDOW: i64 = 1000;
@@ -28,12 +32,33 @@ pub(super) async fn outstanding(shared: &Shared, queue: &str) -> Result<Outstand
     Ok(OutstandingWork::from_rows(read(&rows, |row| Ok((row.try_get("kind")?, outstanding_row(row)?)))?))
 }
 
-pub(super) async fn backlog_size(shared: &Shared, queue: &str, min_age: Duration) -> Result<u64, StoreError> {
+pub(super) async fn backlog_size(
+    shared: &Shared,
+    queue: &str,
+    min_age: Duration,
+    time_limit: Duration,
+) -> Result<Option<u64>, StoreError> {
     let query =
         shared.query(&shared.statements.backlog_size).bind(queue).bind(OutstandingWork::MAX_BACKLOG_SIZE);
-    let rows =
-        shared.rows(&shared.slow, query.bind(shared.scan_starts.of(queue)).bind(millis(min_age))).await?;
-    Ok(read(&rows, |row| big_count(row, "count"))?.into_iter().sum())
+    let begin = include_str!("../sql/status/backlog_begin.sql")
+        .replace("{milliseconds}", &millis(time_limit).to_string());
+    let mut pooled = shared.slow.acquire().await?;
+    let query = shared.for_encoding(query.bind(shared.scan_starts.of(queue)).bind(millis(min_age)))?;
+    let (deadline, connection) = (pooled.deadline(), pooled.connection());
+    let transaction = async {
+        let counted = match raw_sql(AssertSqlSafe(begin)).execute(&mut *connection).await {
+            Ok(_) => query.fetch_one(&mut *connection).await,
+            Err(error) => Err(error),
+        };
+        // An error here may leave the transaction open, so the pool must not reuse the connection.
+        raw_sql("rollback").execute(connection).await.map_err(std::io::Error::other)?;
+        match counted {
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(QUERY_CANCELED) => Ok(None),
+            counted => big_count(&counted?, "count").map(Some),
+        }
+    };
+    let response = timeout(deadline, transaction).await;
+    pooled.finish(response)
 }
 
 pub(super) fn outstanding_row(row: &sqlx::postgres::PgRow) -> sqlx::Result<OutstandingRow> {

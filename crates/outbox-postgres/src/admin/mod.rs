@@ -261,8 +261,13 @@ impl AdminStore for PostgresStore {
         diagnosis::outstanding(&self.shared, queue).await
     }
 
-    async fn backlog_size(&self, queue: &str, min_age: Duration) -> Result<u64, StoreError> {
-        diagnosis::backlog_size(&self.shared, queue, min_age).await
+    async fn backlog_size(
+        &self,
+        queue: &str,
+        min_age: Duration,
+        time_limit: Duration,
+    ) -> Result<Option<u64>, StoreError> {
+        diagnosis::backlog_size(&self.shared, queue, min_age, time_limit).await
     }
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {

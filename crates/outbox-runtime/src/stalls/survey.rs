@@ -122,8 +122,10 @@ impl Survey {
             }
             if may_count && progress.needs_count(now) && time_counting < COUNT_TIMEOUT / 2 {
                 let started = Instant::now();
-                let size = timeout(COUNT_TIMEOUT, admin.backlog_size(queue, MIN_BACKLOG_AGE)).await;
-                progress.record_count(size.ok().transpose()?, started.elapsed(), now);
+                // The outer timeout also covers the wait for a connection.
+                let count = admin.backlog_size(queue, MIN_BACKLOG_AGE, COUNT_TIMEOUT);
+                let size = timeout(COUNT_TIMEOUT, count).await.unwrap_or(Ok(None))?;
+                progress.record_count(size, started.elapsed(), now);
                 time_counting += started.elapsed();
             }
             if let Some(ready) = &progress.work.ready

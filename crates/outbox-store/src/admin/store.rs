@@ -135,9 +135,16 @@ pub trait AdminStore: Send + Sync {
 
     /// Counts the ready, due, parked and snoozed rows of a queue that have been waiting for at least `min_age`. Deliveries that
     /// wait for their endpoints are left out. The default implementation finds none.
+    ///
+    /// After `time_limit`, the database stops counting, and the result is `None`.
     #[doc(hidden)]
-    async fn backlog_size(&self, _queue: &str, _min_age: Duration) -> Result<u64, StoreError> {
-        Ok(0)
+    async fn backlog_size(
+        &self,
+        _queue: &str,
+        _min_age: Duration,
+        _time_limit: Duration,
+    ) -> Result<Option<u64>, StoreError> {
+        Ok(Some(0))
     }
 
     /// Returns the open claims, grouped by queue and relay. A claim is overdue if it expired more than
