@@ -38,6 +38,7 @@ impl Schema {
     }
 
     fn statement(&self, sql: &str) -> SqlStr {
+        let sql = sql.replace("{claim}", include_str!("sql/claim/claim.sql"));
         let sql = sql.replace("{job_blocks_key}", include_str!("sql/jobs/job_blocks_key.sql"));
         let sql = sql.replace("{event_columns}", include_str!("sql/claim/event_columns.sql"));
         // Safe: only the quoted schema name was inserted.
@@ -73,8 +74,8 @@ statements! {
         seq_advance_counters, seq_counter, seq_highest, seq_lock, seq_missing_privileges, seq_set,
         set_paused],
     adoption: [adoption_blockers, adoption_tables, adoptions, adoptions_exist],
-    claim: [claim, claim_jobs, claim_read, claim_read_jobs, claim_release, idle_queues, look_back, register_queues,
-        take_jobs, wake_up_lock, wake_up_unlock],
+    claim: [claim, claim_jobs, claim_periodic, claim_read, claim_read_jobs, claim_release, has_backlog,
+        idle_queues, look_back, register_queues, take_jobs, wake_up_lock, wake_up_unlock],
     compat: [alarms, purge, split],
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],
     limits: [limits, limits_return_tokens, limits_set],

@@ -5,6 +5,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use outbox_store::QueuePolicy;
 use parking_lot::{Mutex, MutexGuard};
 use sqlx::postgres::PgArguments;
 use sqlx::query::Query;
@@ -97,6 +98,18 @@ impl IdlePoller {
             tokio::spawn(run(Arc::downgrade(self)));
         }
         queue
+    }
+
+    /// Returns whether more than a batch of ready rows is waiting. After an error, it returns `true`, so that a
+    /// claim reports the error.
+    pub(super) async fn has_backlog(&self, policy: &QueuePolicy, cursor: &ScanCursor) -> bool {
+        let shared = Arc::clone(&self.shared);
+        let from = cursor.watch_from.iter().fold(cursor.from, i64::min);
+        let query = shared.query(&shared.statements.has_backlog);
+        let query = query.bind(&policy.name).bind(from).bind(i64::from(policy.batch));
+        // Cancelling the query would close its connection.
+        let rows = tokio::spawn(async move { shared.rows(&shared.quick, query).await }).await;
+        !matches!(rows, Ok(Ok(rows)) if rows.is_empty())
     }
 
     /// Polls once, and wakes the claimers of the queues that may have rows.

@@ -1,4 +1,4 @@
-//! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
+//! Claims batches of events, and schedules safety scans.
 //!
 //! The database function `outbox_claim_v3` selects the rows. `migrations/postgres/functions/claim/README.md`
 //! explains its stages.
@@ -7,6 +7,7 @@ pub(crate) mod idle_poller;
 pub(crate) mod read_claim;
 mod safety_scan;
 mod scan_cursor;
+mod waiter;
 pub(crate) mod wake_up;
 
 use std::cmp::Reverse;
@@ -14,40 +15,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Ordering, QueuePolicy, StoreError};
+use outbox_store::{
+    Claim, ClaimLimits, Claimed, Claimer, Event, Ordering, QueuePolicy, Remainder, StoreError,
+};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use self::idle_poller::{IdlePoller, IdleQueue};
+use self::idle_poller::IdlePoller;
 use self::safety_scan::SafetyScanTimer;
 use self::scan_cursor::ScanCursor;
-use self::wake_up::{Role, Sleeper};
+use self::waiter::Waiter;
 use crate::connection::pool::PooledConnection;
 use crate::encoding::reject_escaped;
 use crate::error::{decode_error, store_error};
 use crate::event::read_event;
 use crate::shared::{PgQuery, Shared};
 use crate::wire::{self, Timestamp, millis};
-
-/// The initial delay before polling again after a claim finds no rows. The delay doubles each time, up to
-/// [`MAX_POLL_INTERVAL`].
-const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
-
-/// The longest wait between claims while a claimer is polling.
-const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Once the poll interval reaches this value, the claimer tries to stop polling and sleep until it is woken.
-const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
-
-/// The range of the random delay between attempts to take a wake-up lock that another relay holds. The
-/// attempt is repeated because the other relay may have stopped without a handover.
-const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
-
-/// After this many claims return rows with no empty claim in between, the queue counts as busy and
-/// notifications are turned off.
-const CLAIMS_BEFORE_DISARM: u32 = 3;
 
 /// The kinds of row that take turns to go first.
 const TURNS: [&str; 6] = ["due", "follower", READY_TURN, "retry", "follower", READY_TURN];
@@ -56,7 +41,7 @@ const READY_TURN: &str = "ready";
 /// Claims batches from one queue and keeps the queue's scan cursor between claims.
 pub(crate) struct PostgresClaimer {
     pub(crate) shared: Arc<Shared>,
-    idle_poller: Arc<IdlePoller>,
+    pub(crate) waiter: Waiter,
     pub(crate) policy: Arc<QueuePolicy>,
     cursor: ScanCursor,
     /// The next claim's index in [`TURNS`].
@@ -70,22 +55,12 @@ pub(crate) struct PostgresClaimer {
     look_back_task: Option<JoinHandle<Result<LookBackResult, StoreError>>>,
     /// Whether a safety scan failure has been logged since the last successful scan.
     scan_failure_logged: bool,
-    /// The duration of the next wait while polling.
-    poll_interval: Duration,
-    /// The number of claims that returned rows since the last empty claim.
-    nonempty_claims: u32,
-    /// `None` if notifications are disabled.
-    sleeper: Option<Sleeper>,
-    /// When to try for the wake-up lock again, after finding that another relay holds it.
-    retry_arm_at: Instant,
-    /// The queue's registration with the idle poller. The registration ends when a claim next queries the
-    /// database.
-    idle: Option<Arc<IdleQueue>>,
-    /// Whether the idle poller considered the queue empty when the last wait ended. If so, the next claim can
-    /// skip the database.
-    known_empty: bool,
-    /// Whether the last claim found the queue empty. If rows were in flight, they may be requeued at any time.
-    was_empty: bool,
+    /// The transaction id of the last claim of events.
+    transaction_id: Option<String>,
+    /// See [`Claimer::remainder`].
+    remainder: Remainder,
+    /// See [`Claimer::is_contended`].
+    is_contended: bool,
     /// See [`Claimer::limit_wait`].
     limit_wait: Option<Duration>,
 }
@@ -96,31 +71,26 @@ pub(crate) struct ClaimResponse {
     pub(crate) nothing: Option<Claimed>,
     pub(crate) token: i64,
     pub(crate) outcome: PgRow,
-    /// The claimed events or jobs, if they were small enough to be returned with the outcome.
+    /// The other rows of the result, which have claimed events or jobs.
     pub(crate) events: Vec<PgRow>,
     sent_at: Instant,
 }
 
 impl PostgresClaimer {
     pub(crate) fn new(shared: Arc<Shared>, idle_poller: Arc<IdlePoller>, policy: Arc<QueuePolicy>) -> Self {
-        let sleeper = idle_poller.waker.as_ref().map(|waker| Sleeper::new(Arc::clone(waker), &policy.name));
         Self {
             safety_scan: SafetyScanTimer::new(shared.safety_scan),
             shared,
-            idle_poller,
+            waiter: Waiter::new(idle_poller, Arc::clone(&policy)),
             policy,
             cursor: ScanCursor::empty(),
             turn: 0,
             disconnects: 0,
             look_back_task: None,
             scan_failure_logged: false,
-            poll_interval: MIN_POLL_INTERVAL,
-            nonempty_claims: 0,
-            sleeper,
-            retry_arm_at: Instant::now(),
-            idle: None,
-            known_empty: false,
-            was_empty: false,
+            transaction_id: None,
+            remainder: Remainder::Claimable,
+            is_contended: false,
             limit_wait: None,
         }
     }
@@ -131,7 +101,7 @@ impl PostgresClaimer {
     }
 
     /// Runs a claim statement and advances the cursor. `batch` is the size of a full batch, and `bind` adds the
-    /// parameters that follow those of `claim.sql`. Returns `None` if the statement returned no outcome.
+    /// parameters that follow the cursor. Returns `None` if the statement returned no outcome.
     pub(crate) async fn run(
         &mut self,
         sql: SqlStr,
@@ -139,10 +109,7 @@ impl PostgresClaimer {
         limits: ClaimLimits,
         bind: impl FnOnce(PgQuery) -> PgQuery,
     ) -> Result<Option<ClaimResponse>, StoreError> {
-        self.idle = None;
-        if let Some(sleeper) = &self.sleeper {
-            sleeper.start_claim();
-        }
+        self.waiter.start_claim();
         // The token is random, because a counter could repeat after a failover.
         let token = rand::random_range(1..1_i64 << 62);
         let full = self.is_safety_scan().await;
@@ -240,21 +207,26 @@ impl PostgresClaimer {
                 .increment(rows);
         }
         let outcome_name = outcome.try_get("outcome")?;
-        self.was_empty = outcome_name == "Empty";
+        self.remainder = match (outcome_name, outcome.try_get("more")?) {
+            ("Empty", _) | ("Rows" | "Held", Some(false)) => Remainder::Nothing,
+            ("Rows" | "Held", None) => Remainder::Held,
+            _ => Remainder::Claimable,
+        };
+        let next_due = number("next_due_us")?.map(Duration::from_micros);
+        self.waiter.record_remainder(self.remainder == Remainder::Nothing, next_due);
         self.limit_wait = number("limit_wait_us")?.map(Duration::from_micros);
         match outcome_name {
             "Rows" => {
                 self.turn = (self.turn + 1) % TURNS.len();
-                self.stay_awake(outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(true));
                 Ok(None)
             }
             "Empty" => {
-                self.sleep_if_armed();
-                Ok(Some(Claimed::Empty { next_due: number("next_due_us")?.map(Duration::from_micros) }))
+                self.waiter.record_nothing();
+                Ok(Some(Claimed::Empty { next_due }))
             }
             "Busy" | "Declined" | "Unknown" => Ok(Some(Claimed::Busy)),
             "Held" | "Limited" => {
-                self.sleep_if_armed();
+                self.waiter.record_nothing();
                 Ok(Some(Claimed::Held))
             }
             "Paused" => Ok(Some(Claimed::Paused)),
@@ -312,24 +284,27 @@ impl PostgresClaimer {
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
     }
 
-    /// Updates the polling state after a claim has found nothing. Polling is pointless if notifications are on.
-    fn sleep_if_armed(&mut self) {
-        self.nonempty_claims = 0;
-        if self.sleeper.as_ref().is_some_and(|sleeper| sleeper.role() == Role::Armed) {
-            self.poll_interval = self.poll_interval.max(SLEEP_THRESHOLD);
+    /// Completes a claim that has returned rows, and reads its events unless the response has them all.
+    async fn read_claim(&mut self, response: ClaimResponse) -> Result<Claimed, StoreError> {
+        let ClaimResponse { token, outcome, events: mut rows, sent_at, .. } = response;
+        let count = outcome.try_get::<i32, _>("row_count").map_err(store_error)? as usize;
+        let more = self.remainder == Remainder::Claimable;
+        self.waiter.record_events(count, more, sent_at.into());
+        let claimed_at = wire::time_at(&outcome, "made_at").map_err(store_error)?;
+        let block_from = outcome.try_get("next_block_from").map_err(store_error)?;
+        let first_seq: Option<i64> = outcome.try_get("event_seq").map_err(store_error)?;
+        if first_seq.is_some() && rows.len() + 1 == count {
+            rows.push(outcome);
+        } else {
+            let read = read_claim::events(&self.shared, &self.policy, token, count, &outcome);
+            let Some(all_rows) = read.await? else { return Ok(Claimed::Busy) };
+            rows = all_rows;
         }
-    }
-
-    /// Updates the polling state after a claim has returned rows. Turns notifications off if the queue stays
-    /// busy, because notifying a busy relay would only slow producers down.
-    fn stay_awake(&mut self, may_have_more: bool) {
-        self.poll_interval = MIN_POLL_INTERVAL;
-        self.nonempty_claims = self.nonempty_claims.saturating_add(1);
-        match &self.sleeper {
-            Some(sleeper) if self.nonempty_claims >= CLAIMS_BEFORE_DISARM => sleeper.disarm(),
-            Some(sleeper) => sleeper.record_rows(may_have_more),
-            None => {}
+        let mut events = decode_events(rows, self.policy.ordering).map_err(store_error)?;
+        if !self.shared.quick.is_utf8() {
+            events.iter_mut().for_each(reject_escaped);
         }
+        Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more, block_from }))
     }
 }
 
@@ -340,42 +315,47 @@ impl Claimer for PostgresClaimer {
     }
 
     async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
-        if std::mem::take(&mut self.known_empty)
+        if self.waiter.take_known_empty()
             && self.disconnects == self.shared.disconnects()
             && !self.safety_scan.is_due()
         {
             return Ok(Claimed::Empty { next_due: None });
         }
-        let sql = self.shared.statements.claim.clone();
-        let response = self.run(sql, self.policy.batch, limits, |query| query).await?;
-        let mut response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
-        if let Some(reason) = response.nothing {
-            return Ok(reason);
+        let (statements, batch) = (&self.shared.statements, self.policy.batch);
+        let response = match self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim()) {
+            Some(id) => {
+                self.run(statements.claim_periodic.clone(), batch, limits, |query| query.bind(id)).await?
+            }
+            None => self.run(statements.claim.clone(), batch, limits, |query| query).await?,
+        };
+        let Some(response) = response else {
+            self.waiter.restart_interval();
+            self.is_contended = self.waiter.try_yield();
+            return Ok(Claimed::Busy);
+        };
+        self.transaction_id = response.outcome.try_get("transaction_id").map_err(store_error)?;
+        let is_contended: bool = response.outcome.try_get("is_contended").map_err(store_error)?;
+        self.is_contended = is_contended && self.waiter.try_yield();
+        match response.nothing {
+            Some(reason) => Ok(reason),
+            None => self.read_claim(response).await,
         }
-        if response.events.is_empty() {
-            let read = read_claim::events(&self.shared, &self.policy, response.token, &response.outcome);
-            let Some(events) = read.await? else { return Ok(Claimed::Busy) };
-            response.events = events;
-        }
-        let mut claim = decode_claim(response, self.policy.ordering).map_err(store_error)?;
-        if !self.shared.quick.is_utf8() {
-            claim.events.iter_mut().for_each(reject_escaped);
-        }
-        Ok(Claimed::Rows(claim))
     }
 
     async fn wait(&mut self, at_most: Duration) {
-        self.known_empty = false;
-        if self.poll_interval >= SLEEP_THRESHOLD {
-            match self.prepare_to_sleep(at_most).await {
-                // Claim once more, to find rows that were committed before notifications began.
-                SleepDecision::ClaimFirst => return,
-                SleepDecision::Sleep => return self.wait_while_idle(at_most).await,
-                SleepDecision::KeepPolling => {}
-            }
-        }
-        tokio::time::sleep(self.poll_interval.min(at_most)).await;
-        self.poll_interval = (self.poll_interval * 2).min(MAX_POLL_INTERVAL);
+        self.waiter.wait(at_most, &self.cursor).await;
+    }
+
+    async fn linger(&mut self, interval: Duration) {
+        self.waiter.linger(interval, &self.cursor).await;
+    }
+
+    fn remainder(&self) -> Remainder {
+        self.remainder
+    }
+
+    fn is_contended(&self) -> bool {
+        self.is_contended
     }
 
     fn limit_wait(&self) -> Option<Duration> {
@@ -386,52 +366,6 @@ impl Claimer for PostgresClaimer {
 /// Converts a row limit to an argument that the claim functions can multiply without overflow.
 fn row_count(rows: u32) -> i32 {
     i32::try_from(rows.max(1)).unwrap_or(i32::MAX).min(i32::MAX / 64)
-}
-
-/// Whether an idle claimer can stop polling and sleep until it is woken.
-enum SleepDecision {
-    Sleep,
-    /// Notifications have only just been enabled, so one more claim is needed before sleeping.
-    ClaimFirst,
-    /// The claimer must keep polling. Either an open producer transaction will commit without sending a
-    /// notification, or the listener is not connected.
-    KeepPolling,
-}
-
-impl PostgresClaimer {
-    async fn prepare_to_sleep(&mut self, at_most: Duration) -> SleepDecision {
-        let Some(sleeper) = &self.sleeper else { return SleepDecision::Sleep };
-        match sleeper.role() {
-            Role::Armed => return SleepDecision::Sleep,
-            Role::Standby if Instant::now() < self.retry_arm_at => return SleepDecision::Sleep,
-            Role::Standby | Role::Polling => {}
-        }
-        self.retry_arm_at = Instant::now() + rand::random_range(ARM_RETRY_INTERVAL);
-        match timeout(at_most, sleeper.arm()).await {
-            Ok(Role::Armed) => SleepDecision::ClaimFirst,
-            Ok(Role::Standby) => SleepDecision::Sleep,
-            Ok(Role::Polling) | Err(_) => SleepDecision::KeepPolling,
-        }
-    }
-
-    /// Waits until a notification or the idle poller reports that the queue may have rows, or until `at_most`
-    /// has elapsed.
-    async fn wait_while_idle(&mut self, at_most: Duration) {
-        let idle = self.idle.get_or_insert_with(|| {
-            self.idle_poller.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
-        });
-        let woken = async {
-            match &self.sleeper {
-                Some(sleeper) => sleeper.woken().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            () = woken => {}
-            () = idle.may_have_rows() => {}
-            () = tokio::time::sleep(at_most) => self.known_empty = self.was_empty && idle.is_empty(),
-        }
-    }
 }
 
 /// The result of checking whether the scan cursor has skipped any claimable rows.
@@ -456,20 +390,12 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-fn decode_claim(response: ClaimResponse, ordering: Ordering) -> Result<Claim, sqlx::Error> {
-    let ClaimResponse { token, outcome, events, sent_at, .. } = response;
+fn decode_events(rows: Vec<PgRow>, ordering: Ordering) -> Result<Vec<Event>, sqlx::Error> {
     // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
-    let mut events = events.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
+    let mut events = rows.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
     // Sort on the client, because sorting on the server would copy every payload again.
     let has_priorities = ordering == Ordering::None;
     events
         .sort_unstable_by_key(|(priority, event)| (Reverse(has_priorities.then_some(*priority)), event.seq));
-    Ok(Claim {
-        token,
-        events: events.into_iter().map(|(_, event)| event).collect(),
-        claimed_at: wire::time_at(&outcome, "made_at")?,
-        sent_at,
-        more: outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(false),
-        block_from: outcome.try_get("next_block_from")?,
-    })
+    Ok(events.into_iter().map(|(_, event)| event).collect())
 }

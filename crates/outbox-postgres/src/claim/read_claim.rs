@@ -18,9 +18,9 @@ pub(crate) async fn events(
     shared: &Arc<Shared>,
     policy: &QueuePolicy,
     token: i64,
+    count: usize,
     outcome: &PgRow,
 ) -> Result<Option<Vec<PgRow>>, StoreError> {
-    let count = outcome.try_get::<i32, _>("row_count").map_err(store_error)? as usize;
     let locations: Option<Tids> = outcome.try_get_unchecked("locations").map_err(store_error)?;
     let blocks_keys: bool = outcome.try_get("blocks_keys").map_err(store_error)?;
     let block_from: Option<i64> = outcome.try_get("next_block_from").map_err(store_error)?;

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use outbox_store::jobs::{
     JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, SNOOZED, poison,
 };
-use outbox_store::{ClaimLimits, Claimed, Claimer, Event, Published, StoreError};
+use outbox_store::{ClaimLimits, Claimed, Claimer, Event, Published, Remainder, StoreError};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 use tracing::debug;
@@ -159,9 +159,11 @@ impl PostgresJobClaimer {
             bind(query.bind(&self.policy_json).bind(keep).bind(workers).bind(leases))
         });
         let response = response.await?;
-        self.expects_jobs = response.as_ref().is_some_and(|response| {
-            response.nothing.is_none() && !matches!(response.outcome.try_get("more"), Ok(Some(false)))
-        });
+        let has_jobs = response.as_ref().is_some_and(|response| response.nothing.is_none());
+        self.expects_jobs = has_jobs && self.claimer.remainder() != Remainder::Nothing;
+        if has_jobs {
+            self.claimer.waiter.record_jobs(self.expects_jobs);
+        }
         Ok(response)
     }
 

@@ -31,9 +31,11 @@ create or replace function {schema}.outbox_claim_v3(
     out locations tid[],      -- Rows: the ctids that the rows have now, in any order.
     out blocks_keys boolean,  -- Rows: whether any of them was a blocking event before this claim.
     out made_at timestamptz,  -- Rows: the time of the claim.
-    out more boolean,         -- Rows: whether further rows may be claimable, or NULL if that is not known.
+    -- Rows and Held: true if further rows may be claimable, and false if none is left. NULL means that the remaining events wait
+    -- for rows in flight, or that nothing is known about the remaining jobs.
+    out more boolean,
     out missed bigint,        -- Rows: how many rows a safety scan found before the cursor.
-    out next_due_us bigint,   -- Empty: the time until the next row is due, or NULL if outbox_next_due_us_v1 finds none.
+    out next_due_us bigint,   -- If no claimable row is left: the result of outbox_next_due_us_v1. Jobs get it only with Empty.
     out limit_wait_us bigint, -- Limited: the time until the rate limit admits rows, or 0 at max_in_flight.
     -- The new cursor. After Paused, Unknown and most cases of Busy, all of these are NULL, and the caller keeps its own.
     out next_epoch text, out next_from bigint, out next_due_from timestamptz, out next_block_from bigint,
@@ -102,15 +104,17 @@ begin
     next_unclaimable_rows := v_selection.unclaimable_rows;
   end if;
 
-  -- Stage 6: stop if there is no batch.
-  outcome := v_selection.outcome;
-  if outcome = 'Empty' then next_due_us := {schema}.outbox_next_due_us_v1(p_queue, p_is_jobs); end if;
+  -- Stage 6: report the outcome, and stop if there is no batch.
+  outcome := v_selection.outcome; more := v_selection.more;
+  if outcome = 'Empty' or not p_is_jobs and outcome in ('Rows', 'Held') and more is not true then
+    next_due_us := {schema}.outbox_next_due_us_v1(p_queue, p_is_jobs);
+  end if;
   if outcome = 'Limited' then limit_wait_us := v_wait_us; end if;
   if outcome <> 'Rows' then return; end if;
 
   -- Stage 7: record the claim. For jobs, outbox_lease_jobs_v2 does that.
   locations := v_selection.batch; blocks_keys := v_selection.blocks_keys; made_at := clock_timestamp();
-  more := v_selection.more; missed := v_selection.missed;
+  missed := v_selection.missed;
   if v_queue.is_limited then perform {schema}.outbox_spend_tokens_v1(p_queue, cardinality(locations)); end if;
   if p_is_jobs then return; end if;
   -- No index covers claim_token, so a sweep finds ready rows by this range of seq values, and the others by their available_at.

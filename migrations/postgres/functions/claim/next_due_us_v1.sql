@@ -1,5 +1,5 @@
 -- Internal. Returns the number of microseconds until the queue's next delayed, retried or snoozed row is due, or NULL if there is no
--- such row. A claim calls this when it finds nothing to claim, so that the relay knows how long it can sleep.
+-- such row. A claim calls this when it leaves nothing to claim, so that the relay knows how long it can sleep.
 --
 -- For jobs, it looks only two seconds ahead, because workers sleep for at most one. Each finished job leaves a dead index entry at
 -- the end of its lease, and while an old snapshot is open, a longer search would read them all.

@@ -12,8 +12,7 @@ create or replace function {schema}.outbox_read_claim_v1(p_token bigint, p_rows 
     event_lost_count int, event_priority smallint, event_is_hold boolean)
   language plpgsql
   set search_path = pg_catalog, pg_temp
-  set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
-  set enable_mergejoin = off set enable_hashjoin = off set jit = off
+  set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
 begin
   if p_rows is null then

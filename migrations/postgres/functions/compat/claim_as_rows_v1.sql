@@ -26,10 +26,12 @@ declare
     {schema}.outbox_cursor_epoch_v1(), p_from, p_due_from, p_block_from, null, p_watch, p_watch_from, p_watch_due_from,
     greatest(p_window - p_limit, 0));
 begin
-  outcome := replace(v_claim.outcome, 'Limited', 'Held'); next_due_us := coalesce(v_claim.next_due_us, v_claim.limit_wait_us);
+  outcome := replace(v_claim.outcome, 'Limited', 'Held');
+  next_due_us := case when outcome = 'Empty' then v_claim.next_due_us else v_claim.limit_wait_us end;
   next_from := v_claim.next_from; next_due_from := v_claim.next_due_from; next_block_from := v_claim.next_block_from;
   next_watch := v_claim.next_watch; next_watch_from := v_claim.next_watch_from; next_watch_due_from := v_claim.next_watch_due_from;
-  made_at := v_claim.made_at; missed := v_claim.missed; held_rows := v_claim.next_unclaimable_rows; more := v_claim.more;
+  made_at := v_claim.made_at; missed := v_claim.missed; held_rows := v_claim.next_unclaimable_rows;
+  if outcome = 'Rows' then more := v_claim.more is true; end if;
   return next;
   if outcome <> 'Rows' then return; end if;
 

@@ -34,9 +34,9 @@ as $outbox$
 declare
   v_claimed_count int; v_row_count int; v_settled_count int := 0;
   v_attempt_seqs bigint[]; v_attempt_errors text[];
-begin
   -- Commit asynchronously. A SET clause on the function would have no effect, because it is reverted before the commit.
-  perform set_config('synchronous_commit', 'off', true);
+  v_ignored text := set_config('synchronous_commit', 'off', true);
+begin
   -- Deleting the claim is the fencing check: only one settle or sweep can delete it. This also gives this transaction its id
   -- before any available_at is set from the clock, which lets the relays' scan cursors track the transaction.
   delete from {schema}.outbox_claims where token = p_token returning task_count into v_claimed_count;

@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 
 use sqlx::SqlStr;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use self::session::{Command, Session};
 pub(crate) use self::signal::Role;
@@ -92,6 +93,11 @@ impl Sleeper {
             Role::Standby => self.disarm(),
             Role::Armed | Role::Polling => {}
         }
+    }
+
+    /// Postpones any handover until `end`, or until the next claim.
+    pub(crate) fn keep_lock_until(&self, end: Instant) {
+        self.signal.linger_until(end);
     }
 
     /// Waits until a producer sends a notification or the claimer's role changes.

@@ -45,7 +45,7 @@ struct Entry {
 
 impl Entry {
     fn handover_at(&self) -> Option<Instant> {
-        self.signal.unclaimed_since().map(|since| since + HANDOVER_DELAY)
+        self.signal.overdue_since().map(|since| since + HANDOVER_DELAY)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The state that a claimer shares with the listener session.
 
+use std::pin::pin;
+
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -23,6 +25,8 @@ pub(super) struct WakeSignal {
     role: Mutex<Role>,
     /// Since when the queue may have rows for which the claimer has not started a claim.
     unclaimed_since: Mutex<Option<Instant>>,
+    /// Until when the claimer leaves rows unclaimed on purpose.
+    lingers_until: Mutex<Option<Instant>>,
 }
 
 impl WakeSignal {
@@ -32,6 +36,7 @@ impl WakeSignal {
             notify: Notify::new(),
             role: Mutex::new(Role::Polling),
             unclaimed_since: Mutex::new(None),
+            lingers_until: Mutex::new(None),
         }
     }
 
@@ -44,16 +49,25 @@ impl WakeSignal {
         std::mem::replace(&mut self.role.lock(), role)
     }
 
-    pub(super) fn unclaimed_since(&self) -> Option<Instant> {
-        *self.unclaimed_since.lock()
+    /// Returns since when the claimer should have started a claim.
+    pub(super) fn overdue_since(&self) -> Option<Instant> {
+        let unclaimed_since = (*self.unclaimed_since.lock())?;
+        Some(self.lingers_until.lock().map_or(unclaimed_since, |end| end.max(unclaimed_since)))
+    }
+
+    pub(super) fn linger_until(&self, end: Instant) {
+        *self.lingers_until.lock() = Some(end);
     }
 
     pub(super) fn mark_unclaimed(&self) {
         self.unclaimed_since.lock().get_or_insert_with(Instant::now);
     }
 
+    /// Discards earlier wake-ups, because a claim follows.
     pub(super) fn clear_unclaimed(&self) {
+        pin!(self.notify.notified()).enable();
         *self.unclaimed_since.lock() = None;
+        *self.lingers_until.lock() = None;
     }
 
     /// Tells the claimer to claim.

@@ -66,6 +66,7 @@ begin
     case when batch_count = p_plan.max_rows then pending_count else batch_count end as claimable_count,
     ready_count >= p_plan.fast_window_rows as has_more,
     false as should_retry,
+    pending_count > batch_count as leaves_rows,
     ready_count > pending_count as has_waiting_keys
   into v_scan
   from due, scanned, selected

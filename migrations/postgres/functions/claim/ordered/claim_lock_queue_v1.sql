@@ -19,6 +19,8 @@ begin
     refusal := case when exists (select from {schema}.outbox_queues where queue = p_queue) then 'Busy' else 'Unknown' end;
     return;
   end if;
+  -- This excludes nobody. It lets a relay that finds the queue locked tell a claim from a settle or a repair.
+  v_ignored := pg_try_advisory_xact_lock_shared(hashtext(p_queue), hashtext({schema_literal} || ' claim'));
   -- Turn ordering on if the queue is new or was unordered. That can take several claims, during which block_after_seq is set.
   if v_is_ordered is not true then v_is_ordered := {schema}.outbox_change_ordering_v1(p_queue, true); end if;
   refusal := case when v_is_paused then 'Paused' when not v_is_ordered then 'Busy' end;

@@ -14,6 +14,7 @@
 --   claimable_count                  The number of claimable rows, including those that did not fit the batch.
 --   has_more                         Whether there may be rows that the scan did not read.
 --   should_retry                     Whether another claim may find rows at once, even if the batch is empty.
+--   leaves_rows                      Whether an unblocked key remains, or a row that is neither claimed nor parked.
 --   has_waiting_keys                 Whether a key has rows in flight or followers.
 --   is_stale                         Whether a concurrent update has invalidated the scan.
 --   claimable_jobs                   All claimable jobs, including those that did not fit the batch.
@@ -159,6 +160,7 @@ begin
         and not is_blocked and seq <= (select max_safe_seq from scanned)) as backlog,
       array_agg(row_location) filter (where v_is_jobs and is_claimable) as claimable_jobs,
       count(*) filter (where is_claimable) as claimable_count,
+      count(*) filter (where not will_claim and not will_park) as left_count,
       count(*) filter (where is_claimable and has_turn) > 0 as turn_has_rows,
       count(*) filter (where is_due and seq > (select max_safe_seq from scanned)) as distant_due_count,
       min(seq) filter (where is_ready and not will_park) as first_unparked_seq,
@@ -174,6 +176,7 @@ begin
     greatest(ready_in_flight_count, due_in_flight_count, cardinality(batch)) as unclaimable_rows,
     window_is_full or p_walk.more as has_more,
     p_walk.cleared as should_retry, -- Keys whose blocks have just ended may have taken the place of keys with followers.
+    left_count > 0 or cardinality(p_walk.key_types) > 0 as leaves_rows,
     has_rows_in_flight or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
     -- If a follower was updated after the walk, the scan has missed it. The followers behind it must not overtake it.
     follower_count < cardinality(p_walk.followers) as is_stale,

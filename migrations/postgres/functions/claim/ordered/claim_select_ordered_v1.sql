@@ -70,6 +70,7 @@ begin
     when v_scan.has_waiting_keys then 'Held'
     else 'Empty' end;
   has_new_cursor := outcome <> 'Busy';
+  if p_is_jobs and outcome = 'Rows' or not (v_scan.leaves_rows or v_scan.should_retry or v_scan.has_more) then more := false; end if;
   if outcome <> 'Rows' then return; end if;
 
   -- 5. Skip rows that another transaction has locked. The check adds a tenth to the cost of a claim, so it runs only if the scan
@@ -88,7 +89,7 @@ begin
       next_from := v_scan.scan_from; next_due_from := v_scan.scan_due_from;
     end if;
   end if;
-  more := v_scan.has_more or v_scan.claimable_count > cardinality(batch) or v_keys_changed;
+  if v_scan.has_more or v_scan.claimable_count > cardinality(batch) or v_keys_changed then more := true; end if;
 
   -- 6. Park the backlog behind the selected jobs. The conditions are separate because the fast path returns no job_backlog.
   if p_is_jobs then

@@ -43,31 +43,33 @@ begin
   elsif p_state.has_blocks then
     outcome := case when p_is_admitted then 'Held' else 'Limited' end;
   elsif not p_is_jobs and exists (select from {schema}.outbox_claims where queue = p_queue and job_id is null) then
-    outcome := 'Held';
+    outcome := 'Held'; more := false;
   else
     outcome := 'Empty';
   end if;
   if outcome <> 'Rows' then return; end if;
 
-  -- 3. Find out whether rows are left, where that is cheap. Otherwise `more` stays NULL.
-  if p_state.has_blocks then
+  -- 3. Find out whether rows are left. Looking past a full batch would slow a drain down, so only small claims do that. A relay
+  -- makes those to probe a failing sink.
+  if p_state.has_blocks or not p_is_jobs and cardinality(batch) = p_max_rows and p_max_rows > 16 then
     more := true;
   elsif p_is_jobs then
     -- No job is left if nothing was due, and the batch reaches from the first ready row to the newest one.
     if p_state.max_per_key is null and v_scan.first_due_at is null and p_cursor.last_seq - next_from < cardinality(batch) then
       more := false;
     end if;
-  elsif p_max_rows <= 16 and cardinality(batch) = p_max_rows then
-    -- A relay makes small claims to probe a failing sink, and only those need to know. Looking past a full batch would slow a
-    -- drain down.
-    select count(*) > p_max_rows into more from (
-      (select from {schema}.outbox_tasks
+  else
+    -- Unless the batch is full, the scan has left only locked rows. Any others are newer than the scan, and wake the relay.
+    select count(*) > p_max_rows or count(*) filter (where may_be_locked) > cardinality(batch) into more from (
+      (select xmax <> 0 as may_be_locked from {schema}.outbox_tasks
         where queue = p_queue and seq >= next_from and settled_at is null and available_at is null and status = 'PENDING'
         order by seq limit p_max_rows + 1)
       union all
-      (select from {schema}.outbox_tasks
+      (select xmax <> 0 from {schema}.outbox_tasks
         where queue = p_queue and settled_at is null and available_at < 'infinity'
           and available_at >= v_scan.first_due_at and available_at <= now() and status = 'PENDING'
         order by available_at, seq limit p_max_rows + 1)) claimable;
+    -- Leave this transaction's id in the queue's xmax, as an ordered claim does. Other relays then skip their periodic claims.
+    if not more then perform from {schema}.outbox_queues where queue = p_queue for update skip locked; end if;
   end if;
 end $outbox$;
