@@ -1,8 +1,6 @@
-//! Computes the delay before the next claim when the last one returned few or no events.
+//! Computes the delay before the next claim when the last one returned no events.
 
 use std::time::Duration;
-
-use tokio::time::Instant;
 
 /// The minimum delay after a claim that returned no events.
 pub const MIN_DELAY: Duration = Duration::from_millis(1);
@@ -16,41 +14,48 @@ pub const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_IN_FLIGHT_DELAY: Duration = Duration::from_millis(25);
 const MAX_IN_FLIGHT_DELAY: Duration = Duration::from_millis(250);
 
-/// The maximum backoff while another relay holds the queue lock.
+/// The maximum backoff while another transaction holds the queue lock.
 const MAX_BUSY_DELAY: Duration = Duration::from_millis(20);
 
 /// The poll interval of a paused queue.
 pub const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long to wait for a larger batch when events keep arriving a few at a time. Many tiny claims would take
-/// database CPU time away from producers.
-const BATCHING_DELAY: Duration = Duration::from_millis(5);
+/// The longest time for which a relay leaves a queue to another one. With jitter, it is still below a second.
+const MAX_CONTENTION_DELAY: Duration = Duration::from_millis(500);
+
+/// Contention multiplies the delay by this factor, and a claim from a backlog halves it. The delay therefore
+/// grows only if more than a third of the claims meet another relay's, in which case the database is the
+/// bottleneck. It stays short if the relays mostly wait for a slow sink.
+const CONTENTION_GROWTH_FACTOR: u32 = 4;
 
 /// The backoff state of one queue's claim loop.
 #[derive(Debug)]
 pub struct ClaimPacing {
     busy: Duration,
     in_flight: Duration,
-    /// The start time of the last claim that returned events.
-    rows_at: Option<Instant>,
+    contention: Duration,
 }
 
 impl Default for ClaimPacing {
     fn default() -> Self {
-        Self { busy: MIN_DELAY, in_flight: MIN_IN_FLIGHT_DELAY, rows_at: None }
+        Self { busy: MIN_DELAY, in_flight: MIN_IN_FLIGHT_DELAY, contention: MIN_DELAY }
     }
 }
 
 impl ClaimPacing {
-    /// Records a non-empty claim, and returns how long after `began` the next claim should start.
-    ///
-    /// `is_small` means that the claim took all available events but filled less than half a batch. The delay
-    /// is zero unless the claim was small and came soon after the previous claim.
-    pub fn after_rows(&mut self, began: Instant, is_small: bool) -> Duration {
+    /// Records a claim that has returned rows, and whether it has left others.
+    pub fn record_rows(&mut self, has_backlog: bool) {
         (self.busy, self.in_flight) = (MIN_DELAY, MIN_IN_FLIGHT_DELAY);
-        let before = self.rows_at.replace(began);
-        let trickle = before.is_some_and(|before| began.duration_since(before) < BATCHING_DELAY * 2);
-        if is_small && trickle { BATCHING_DELAY } else { Duration::ZERO }
+        if has_backlog {
+            self.contention = (self.contention / 2).max(MIN_DELAY);
+        }
+    }
+
+    /// Returns the delay after finding that another relay is claiming from the queue.
+    pub fn after_contention(&mut self) -> Duration {
+        let pause = self.contention;
+        self.contention = (self.contention * CONTENTION_GROWTH_FACTOR).min(MAX_CONTENTION_DELAY);
+        pause.mul_f64(rand::random_range(0.5..1.5))
     }
 
     /// Returns the delay after an empty claim. The delay is shortened if an event becomes due sooner.
@@ -95,14 +100,17 @@ mod tests {
     }
 
     #[test]
-    fn frequent_small_claims_are_delayed_to_form_larger_batches() {
-        let (mut pacing, begun) = (ClaimPacing::default(), Instant::now());
-        let at = |millis| begun + Duration::from_millis(millis);
-        assert_eq!(pacing.after_rows(at(0), true), Duration::ZERO, "the first claim causes no delay");
-        assert_eq!(pacing.after_rows(at(3), true), BATCHING_DELAY);
-        assert_eq!(pacing.after_rows(at(8), false), Duration::ZERO, "a large claim causes no delay");
-        assert_eq!(pacing.after_rows(at(13), true), BATCHING_DELAY);
-        assert_eq!(pacing.after_rows(at(40), true), Duration::ZERO, "no delay after an idle period");
+    fn a_relay_leaves_a_backlog_to_another_only_if_their_claims_often_meet() {
+        let delay_with = |claims_per_contention| {
+            let mut pacing = ClaimPacing::default();
+            for _ in 0..20 {
+                (0..claims_per_contention).for_each(|_| pacing.record_rows(true));
+                assert!(pacing.after_contention() < Duration::from_secs(1));
+            }
+            pacing.after_contention()
+        };
+        assert!(delay_with(1) >= MAX_CONTENTION_DELAY / 2);
+        assert!(delay_with(2) < MAX_BUSY_DELAY);
     }
 
     #[test]
@@ -113,7 +121,7 @@ mod tests {
             pacing.after_in_flight();
         }
         assert!(pacing.after_in_flight() >= MAX_IN_FLIGHT_DELAY / 2);
-        pacing.after_rows(Instant::now(), false);
+        pacing.record_rows(false);
         assert!(pacing.after_in_flight() < MIN_IN_FLIGHT_DELAY * 2, "a non-empty claim resets the backoff");
     }
 

@@ -1,24 +1,24 @@
 //! The claim loop of one queue. It claims batches and spawns a delivery task for each one. The loop waits
 //! when the sink is unavailable or has no free capacity.
 
-use std::pin::pin;
+mod wait;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use outbox_runtime::process::claim_pacing::{
-    ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL,
-};
+use outbox_runtime::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, PAUSED_POLL_INTERVAL};
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::LineWaker;
-use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Remainder, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{trace, warn};
 
+use self::wait::unless_woken;
 use super::batch::Delivery;
 use super::capacity::Capacity;
 use super::deliver::{deliver, skip};
@@ -31,12 +31,6 @@ use crate::pipeline::store_backoff;
 
 /// How often a queue without free capacity checks again. A destination can turn out to be slow without any event.
 const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(25);
-
-/// After a claim that found only keys in flight, new events wait [`HELD_PAUSE_FACTOR`] times as long as that claim
-/// took, within these bounds. They often belong to the same keys, and each fruitless claim costs the database CPU time.
-const MIN_HELD_PAUSE: Duration = Duration::from_millis(3);
-const MAX_HELD_PAUSE: Duration = Duration::from_millis(35);
-const HELD_PAUSE_FACTOR: u32 = 6;
 
 /// The delay before returned tokens are used again. Without it, postponing a backlog one event at a time would keep the
 /// database busy.
@@ -84,6 +78,8 @@ pub(crate) struct QueueLoop {
     capacity: Arc<Capacity>,
     /// Reports that this relay has settled events since the last claim began.
     settled: watch::Receiver<()>,
+    /// Reports only the settles that give an emptied queue new work.
+    requeued: watch::Receiver<()>,
     pacing: ClaimPacing,
     probe_search: ProbeSearch,
     mode: Mode,
@@ -100,7 +96,6 @@ impl QueueLoop {
         let line_waker =
             queue.sink.sink.line_waker(&queue.settings.policy, queue.settings.retry.max, mode == Mode::Once);
         let capacity = Capacity::new(Arc::clone(&queue), line_waker.is_some());
-        let (in_flight, settled) = (JoinSet::new(), capacity.subscribe());
         Self {
             shared,
             queue,
@@ -108,9 +103,10 @@ impl QueueLoop {
             misconfiguration,
             claimer,
             line_waker,
-            in_flight,
+            in_flight: JoinSet::new(),
+            settled: capacity.watch_settled(),
+            requeued: capacity.watch_requeued(),
             capacity,
-            settled,
             pacing: ClaimPacing::default(),
             probe_search: ProbeSearch::default(),
             mode,
@@ -168,6 +164,7 @@ impl QueueLoop {
             }
             let Some(permit) = self.permit().await else { continue };
             self.settled.mark_unchanged();
+            self.requeued.mark_unchanged();
             let abort = self.shared.abort.clone();
             let Some((claimed, took)) = abort.run_until_cancelled(self.claim(limits, &permit)).await else {
                 warn!(
@@ -220,14 +217,17 @@ impl QueueLoop {
         // If no events were claimed, drop the circuit breaker permit before sleeping. Holding it would
         // prevent other queues from probing the sink.
         let permit = matches!(claimed, Ok(Claimed::Rows(_))).then_some(permit);
+        // Only an empty claim can end a drain.
+        let remainder = if self.mode == Mode::Once { Remainder::Claimable } else { self.claimer.remainder() };
         match (claimed, permit) {
             (Ok(Claimed::Rows(claim)), Some(permit)) => {
-                let began = Instant::now() - took;
-                let is_small =
-                    !claim.more && claim.events.len() * 2 < self.queue.settings.policy.batch as usize;
                 self.start(claim, took, permit);
-                let next_claim_at = began + self.pacing.after_rows(began, is_small);
-                self.pause_until(next_claim_at).await;
+                self.pacing.record_rows(remainder != Remainder::Nothing);
+                match remainder {
+                    Remainder::Nothing => self.wait_for_rows(IDLE_POLL_INTERVAL).await,
+                    Remainder::Held => self.wait_for_other_keys(took).await,
+                    _ => {}
+                }
             }
             (Ok(Claimed::Rows(_)), None) => {
                 unreachable!("the permit is dropped only if no events were claimed")
@@ -239,10 +239,14 @@ impl QueueLoop {
                 let pause = self.pacing.after_empty(next_due);
                 self.wait_for_rows(pause).await;
             }
+            (Ok(Claimed::Busy), _) if self.claimer.is_contended() => self.yield_to_other_relay().await,
             (Ok(Claimed::Busy), _) => {
                 trace!(queue = self.queue.name(), "another claimer has the queue's lock");
                 let pause = self.pacing.after_busy();
                 self.pause(pause).await;
+            }
+            (Ok(Claimed::Held), _) if remainder == Remainder::Nothing && !self.in_flight.is_empty() => {
+                self.wait_for_rows(IDLE_POLL_INTERVAL).await;
             }
             (Ok(Claimed::Held), _) => match self.claimer.limit_wait() {
                 Some(wait) if !wait.is_zero() => {
@@ -337,35 +341,6 @@ impl QueueLoop {
         }
     }
 
-    async fn wait_for_rows(&mut self, at_most: Duration) {
-        let began = Instant::now();
-        tokio::select! {
-            () = self.stop.cancelled() => return,
-            _ = unless_woken(&mut self.line_waker, self.claimer.wait(at_most)) => {}
-        }
-        // Avoid a busy loop if `claimer.wait` keeps returning immediately.
-        self.pause_until(began + MIN_DELAY).await;
-    }
-
-    /// Waits until a key in flight is settled, by this relay or another, or until events with other keys are written.
-    async fn wait_for_other_keys(&mut self, claim_took: Duration) {
-        let claimer = &mut self.claimer;
-        let at_most =
-            if claimer.hears_settles() { IDLE_POLL_INTERVAL } else { self.pacing.after_in_flight() };
-        let pause = (claim_took * HELD_PAUSE_FACTOR).clamp(MIN_HELD_PAUSE, MAX_HELD_PAUSE).max(claim_took);
-        let more = async {
-            tokio::join!(claimer.wait(at_most), sleep(pause));
-        };
-        let settled = &mut self.settled;
-        let settled_or_more = async {
-            tokio::select! {
-                _ = settled.changed() => {}
-                () = more => {}
-            }
-        };
-        self.stop.run_until_cancelled(unless_woken(&mut self.line_waker, settled_or_more)).await;
-    }
-
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
         let retry = store_backoff::failed(&self.shared.health, CLAIMING, self.queue.name(), &error);
         if self.mode == Mode::Once && store_backoff::should_abort_drain(&retry) {
@@ -373,22 +348,6 @@ impl QueueLoop {
         }
         self.pause(retry.pause).await;
         Ok(())
-    }
-
-    async fn pause(&mut self, pause: Duration) {
-        tokio::select! {
-            () = self.stop.cancelled() => {}
-            () = sleep(pause) => {}
-        }
-    }
-
-    /// Sleeps until `end`. Skips the sleep if `end` has passed, because even a zero-length sleep waits for
-    /// the next timer tick.
-    async fn pause_until(&mut self, end: Instant) {
-        let remaining = end.saturating_duration_since(Instant::now());
-        if !remaining.is_zero() {
-            self.pause(remaining).await;
-        }
     }
 
     async fn join_one_or_stop(&mut self) -> anyhow::Result<()> {
@@ -423,32 +382,13 @@ impl QueueLoop {
 
     fn record_progress(&self) {
         // The liveness timeout must cover the slowest loop iteration: a wait for the circuit breaker, a
-        // connectivity check (shorter than a lease) and a claim. This timeout is also long enough to wait for
-        // a batch, which takes at most one lease plus one database call.
-        let allowance =
-            PERMIT_POLL_INTERVAL + self.queue.settings.policy.lease + self.shared.store.longest_call();
+        // connectivity check (shorter than a lease), a claim and its interval. This timeout is also long enough
+        // to wait for a batch, which takes at most one lease plus one database call.
+        let allowance = PERMIT_POLL_INTERVAL
+            + self.queue.settings.policy.lease
+            + self.shared.store.longest_call()
+            + self.queue.claim_interval;
         self.shared.health.record_progress(&loop_name(self.queue.name()), allowance);
-    }
-}
-
-/// Keeps the queue's lines moving during `wait`. Returns `None` as soon as a delivery was woken, so that it can be claimed.
-async fn unless_woken<T>(waker: &mut Option<Box<dyn LineWaker>>, wait: impl Future<Output = T>) -> Option<T> {
-    let Some(waker) = waker else { return Some(wait.await) };
-    let mut wait = pin!(wait);
-    loop {
-        tokio::select! {
-            output = &mut wait => return Some(output),
-            () = waker.changed() => {}
-        }
-        // Cancelling the wake's query would close its connection.
-        let mut wake = waker.wake();
-        tokio::select! {
-            has_woken = &mut wake => if has_woken { return None },
-            output = &mut wait => {
-                wake.await;
-                return Some(output);
-            }
-        }
     }
 }
 

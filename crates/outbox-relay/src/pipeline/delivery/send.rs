@@ -158,6 +158,7 @@ mod tests {
             store_name: None,
             sink: "sink".to_owned(),
             destination: None,
+            claim_interval: Duration::ZERO,
             publish_timeout: Duration::from_secs(20),
             retry: Backoff::default(),
             limits: None,

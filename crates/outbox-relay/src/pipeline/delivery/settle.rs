@@ -100,6 +100,10 @@ impl Delivery {
                 Stored::Rejected
             }
         };
+        let is_delivered = verdicts.iter().all(|verdict| matches!(verdict, Verdict::Published { .. }));
+        if !is_delivered || !matches!(stored, Stored::Yes) || claim.events.iter().any(|event| event.is_hold) {
+            self.reservation.announce_requeued();
+        }
         self.record_outcomes(claim, outcomes, now);
         stored
     }

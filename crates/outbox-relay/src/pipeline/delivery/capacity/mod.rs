@@ -35,6 +35,8 @@ pub(super) struct Capacity {
     state: Mutex<State>,
     /// Signals that events were settled, which frees both capacity and keys.
     freed: watch::Sender<()>,
+    /// Signals a settle that has requeued events or unblocked a key.
+    requeued: watch::Sender<()>,
 }
 
 struct State {
@@ -71,10 +73,15 @@ impl Capacity {
             targets: SlowTargets::default(),
             claimed_at: Instant::now(),
         };
-        Arc::new(Self { queue, mode, has_lines, state: Mutex::new(state), freed: watch::Sender::new(()) })
+        let (freed, requeued) = (watch::Sender::new(()), watch::Sender::new(()));
+        Arc::new(Self { queue, mode, has_lines, state: Mutex::new(state), freed, requeued })
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
+    pub(super) fn watch_requeued(&self) -> watch::Receiver<()> {
+        self.requeued.subscribe()
+    }
+
+    pub(super) fn watch_settled(&self) -> watch::Receiver<()> {
         self.freed.subscribe()
     }
 
@@ -184,6 +191,11 @@ impl Reservation {
     /// Wakes the claim loop after some of the batch's events were settled.
     pub(super) fn announce_settled(&self) {
         self.capacity.freed.send_replace(());
+    }
+
+    /// Wakes the claim loop even if its last claim has emptied the queue.
+    pub(super) fn announce_requeued(&self) {
+        self.capacity.requeued.send_replace(());
     }
 
     /// Records the response times of accepted messages.
