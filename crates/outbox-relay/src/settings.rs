@@ -13,6 +13,12 @@ use crate::route::DestinationTemplate;
 /// The default for `relay.shutdown_grace`.
 pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
+/// The default for a queue's `claim_interval`.
+pub(crate) const DEFAULT_CLAIM_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Keeps the wait for a claim below every default time after which work counts as stalled.
+const MAX_CLAIM_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Exponential backoff for retries. The delay is `initial * factor^retry_count`, capped at `max`, with
 /// jitter.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
@@ -91,6 +97,15 @@ pub(crate) fn settle_margin(lease: Duration) -> Duration {
     (lease / 10).min(Duration::from_secs(5))
 }
 
+/// Checks that a queue's `claim_interval` is in range.
+pub(crate) fn check_claim_interval(queue: &str, interval: Duration) -> Result<(), String> {
+    if interval <= MAX_CLAIM_INTERVAL {
+        return Ok(());
+    }
+    let [interval, max] = [interval, MAX_CLAIM_INTERVAL].map(humantime::format_duration);
+    Err(format!("queues.{queue}.claim_interval = \"{interval}\": it must be 0s to {max}"))
+}
+
 /// The queue settings that the pipeline reads. This is a private copy of [`QueueSettings`], so adding a field
 /// does not break the public API.
 #[derive(Clone, Debug)]
@@ -100,6 +115,7 @@ pub(crate) struct ResolvedQueue {
     pub(crate) store_name: Option<String>,
     pub(crate) sink: String,
     pub(crate) destination: Option<String>,
+    pub(crate) claim_interval: Duration,
     pub(crate) publish_timeout: Duration,
     pub(crate) retry: Backoff,
     /// The limits to store at startup. With `None`, the relay obeys any stored limits and leaves them unchanged.
@@ -122,6 +138,7 @@ impl From<QueueSettings> for ResolvedQueue {
             store_name: None,
             sink,
             destination,
+            claim_interval: DEFAULT_CLAIM_INTERVAL,
             publish_timeout,
             retry,
             limits: None,

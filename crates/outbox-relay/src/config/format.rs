@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;
 use super::workers::WorkersConfig;
-use crate::settings::{Backoff, DEFAULT_SHUTDOWN_GRACE};
+use crate::settings::{Backoff, DEFAULT_CLAIM_INTERVAL, DEFAULT_SHUTDOWN_GRACE};
 use crate::stores::StoreOptions;
 
 /// The parsed configuration, with defaults for omitted settings.
@@ -43,8 +43,8 @@ pub(crate) struct FileConfig {
 }
 
 /// The keys of [`QueueOptions`] that do not apply to a job queue.
-pub(super) const SINK_ONLY_KEYS: [&str; 6] =
-    ["sink", "destination", "batch", "publish_timeout", "fan_out", "on_unmatched"];
+pub(super) const SINK_ONLY_KEYS: [&str; 7] =
+    ["sink", "destination", "batch", "claim_interval", "publish_timeout", "fan_out", "on_unmatched"];
 
 /// A `[queues.NAME]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -71,6 +71,9 @@ pub(crate) struct QueueOptions {
     /// The maximum total payload size of one claim.
     #[serde(serialize_with = "size_text")]
     pub(crate) batch_bytes: ByteSize,
+    /// The minimum time between two claims that each take all waiting events.
+    #[serde(with = "outbox_store::duration")]
+    pub(crate) claim_interval: Duration,
     /// How long a claim lasts before the sweeper may requeue its events.
     #[serde(with = "outbox_store::duration")]
     pub(crate) lease: Duration,
@@ -134,6 +137,7 @@ impl Default for QueueOptions {
             ordering: policy.ordering,
             batch: policy.batch,
             batch_bytes: ByteSize::b(policy.batch_bytes),
+            claim_interval: DEFAULT_CLAIM_INTERVAL,
             lease: policy.lease,
             publish_timeout: Duration::from_secs(20),
             published: policy.published,

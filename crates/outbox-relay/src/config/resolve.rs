@@ -35,7 +35,7 @@ use super::sink_kind::{ResolvedSink, SinkKind};
 use super::workers::WorkersConfig;
 use super::{fan_out, listen, spelling};
 use crate::route::DestinationTemplate;
-use crate::settings::{Backoff, ResolvedQueue, settle_margin};
+use crate::settings::{Backoff, ResolvedQueue, check_claim_interval, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
 use crate::text;
 
@@ -474,12 +474,18 @@ fn push_queue(
         store_name: loaded.config.store.name.clone(),
         sink: sink?,
         destination: queue.destination.clone(),
+        claim_interval: queue.claim_interval,
         publish_timeout: queue.publish_timeout,
         retry: queue.retry.clone(),
         limits: Some(QueueLimits::new(queue.max_in_flight, queue.rate_limit).with_burst(queue.burst())),
         alert_after_waiting: queue.alert_after_waiting.map(|time| time.0),
     };
     check_lease(name, &settings, problems);
+    // The default must not invalidate a configuration that was written for an earlier release.
+    if loaded.is_set(&["queues", name, "claim_interval"].map(str::to_owned)) {
+        problems.extend(check_claim_interval(name, settings.claim_interval).err());
+        check_alert_time(name, &settings, problems);
+    }
     (problems.len() == before).then_some(settings)
 }
 
@@ -556,6 +562,17 @@ fn check_limits(name: &str, queue: &QueueOptions, problems: &mut Vec<String>) {
 fn check_backoff(name: &str, retry: &Backoff, problems: &mut Vec<String>) {
     problems
         .extend(backoff_problems(&retry.policy()).iter().map(|problem| format!("queues.{name}.{problem}")));
+}
+
+/// Checks that an event does not count as stalled while it waits for the next claim.
+fn check_alert_time(name: &str, queue: &ResolvedQueue, problems: &mut Vec<String>) {
+    if let Some(alert_time) = queue.alert_after_waiting.filter(|time| *time <= queue.claim_interval) {
+        let [interval, alert_time] = [queue.claim_interval, alert_time].map(humantime::format_duration);
+        problems.push(format!(
+            "queues.{name}.claim_interval = \"{interval}\" is too long: events that wait for it would be \
+             reported as stalled; lower it, or raise alert_after_waiting (\"{alert_time}\")"
+        ));
+    }
 }
 
 /// Checks that the lease outlasts publishing and settling. Otherwise another relay could claim events that

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use outbox_runtime::jobs::dispatch::Dispatcher;
 use outbox_runtime::process::Polled;
@@ -38,6 +39,8 @@ pub(crate) struct Shared {
 /// The settings and runtime state of one queue.
 pub(crate) struct Queue {
     pub(crate) settings: ResolvedQueue,
+    /// The minimum time between two claims that each take all waiting events.
+    pub(crate) claim_interval: Duration,
     pub(crate) template: Option<DestinationTemplate>,
     pub(crate) sink: Arc<BoundSink>,
     pub(crate) counts: DeliveryCounts,
@@ -62,6 +65,7 @@ impl Queue {
         })?;
         let template = settings.template().map_err(|error| format!("queues.{name}.destination: {error}"))?;
         Ok(Arc::new(Self {
+            claim_interval: settings.claim_interval,
             settings,
             template,
             sink,
@@ -117,7 +121,7 @@ mod tests {
     async fn snoozed_events_are_logged_once_a_minute() {
         let mut snooze_log = SnoozeLog::default();
         assert_eq!([snooze_log.add(2), snooze_log.add(3), snooze_log.add(4)], [Some(2), None, None]);
-        tokio::time::advance(std::time::Duration::from_mins(1)).await;
+        tokio::time::advance(Duration::from_mins(1)).await;
         assert_eq!(snooze_log.add(1), Some(8));
     }
 }

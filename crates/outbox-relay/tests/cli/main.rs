@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod cancel_running;
+mod claim_interval;
 mod console;
 mod console_actions;
 mod console_jobs;

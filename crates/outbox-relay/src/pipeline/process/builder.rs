@@ -17,7 +17,9 @@ use super::relay::Relay;
 use crate::health::Health;
 use crate::pipeline::availability::bound_sink::BoundSink;
 use crate::pipeline::state::{Queue, Shared};
-use crate::settings::{DEFAULT_SHUTDOWN_GRACE, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue};
+use crate::settings::{
+    DEFAULT_SHUTDOWN_GRACE, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue, check_claim_interval,
+};
 
 /// Configures a [`Relay`]. Create one with [`Relay::builder`].
 #[must_use]
@@ -25,6 +27,7 @@ pub struct RelayBuilder {
     name: String,
     store: Arc<dyn Store>,
     queues: Vec<ResolvedQueue>,
+    claim_intervals: BTreeMap<String, Duration>,
     job_queues: BTreeMap<String, Option<JobPolicy>>,
     schedules: Vec<ValidSchedule>,
     schedule_source: Option<Source>,
@@ -60,6 +63,13 @@ impl RelayBuilder {
         self
     }
 
+    /// Sets the minimum time between two claims that each take all waiting events of `queue`, from 0 to 10
+    /// seconds. The default is 25 milliseconds. A longer interval adds delay, and costs the database less.
+    pub fn claim_interval(mut self, queue: impl Into<String>, interval: Duration) -> Self {
+        self.claim_intervals.insert(queue.into(), interval);
+        self
+    }
+
     /// Sets the job queues, each with the policy that the relay stores when it starts, if any.
     pub(crate) fn job_queues(self, job_queues: BTreeMap<String, Option<JobPolicy>>) -> Self {
         Self { job_queues, ..self }
@@ -87,12 +97,14 @@ impl RelayBuilder {
     /// Creates the relay without connecting to anything.
     ///
     /// # Errors
-    /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
+    /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template,
+    /// or if a claim interval is too long or names an undefined queue.
     pub fn build(self) -> Result<Relay, String> {
         let Self {
             name,
             store,
-            queues,
+            mut queues,
+            claim_intervals,
             job_queues,
             schedules,
             schedule_source,
@@ -101,6 +113,13 @@ impl RelayBuilder {
             shutdown_grace,
             tracer,
         } = self;
+        for (name, interval) in claim_intervals {
+            check_claim_interval(&name, interval)?;
+            let queue = queues.iter_mut().find(|queue| queue.policy.name == name).ok_or_else(|| {
+                format!("queues.{name}.claim_interval: the queue is not defined; add it with `queue`")
+            })?;
+            queue.claim_interval = interval;
+        }
         let queues: Vec<_> =
             queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
         let mut destinations = BTreeMap::new();
@@ -145,6 +164,7 @@ impl Relay {
             name: name.into(),
             store,
             queues: Vec::new(),
+            claim_intervals: BTreeMap::new(),
             job_queues: BTreeMap::new(),
             schedules: Vec::new(),
             schedule_source: None,
