@@ -2,8 +2,10 @@
 //! libraries.
 
 mod actions;
+mod backlog_size;
 mod blocked;
 mod busy_keys;
+mod claim_loop;
 mod claim_table;
 mod clock_steps;
 mod cloned_events;
@@ -43,6 +45,7 @@ mod routing;
 mod scan_cursor;
 mod schedules;
 mod search;
+mod sqlite_watcher;
 mod stalled_clients;
 mod testing_crate;
 mod vectors;

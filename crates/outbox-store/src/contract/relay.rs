@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::harness::Harness;
 use crate::{
-    Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Settled, Store, StoreError, Swept, Verdict,
+    Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Remainder, Settled, Store, StoreError, Swept,
+    Verdict,
 };
 
 /// How long to retry a busy or conflicting operation before failing the test.
@@ -92,6 +93,12 @@ impl Relay {
             Some(limits) => claimer.claim_within(limits).await,
             None => claimer.claim().await,
         }
+    }
+
+    /// Returns what the last claim left in the queue.
+    #[doc(hidden)]
+    pub fn remainder(&mut self) -> Remainder {
+        self.claimer.get_mut().expect("the mutex is never locked, so it cannot be poisoned").remainder()
     }
 
     /// Claims events, retrying while the store is busy or reports a conflict.

@@ -25,6 +25,8 @@ const HOUR: i32 = 3600;
 /// The time allowed for a claim and its settle.
 const CLAIM_TIME: Duration = Duration::from_millis(50);
 
+const CLAIM_INTERVALS: [Option<Duration>; 3] = [Some(Duration::ZERO), None, Some(Duration::from_millis(200))];
+
 /// The longest time between two probes of a sink.
 const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -40,6 +42,8 @@ pub(super) struct Scenario {
     pub(super) settings: Settings,
     pub(super) sink: Sink,
     pub(super) batch: u32,
+    /// `None` leaves the default.
+    pub(super) claim_interval: Option<Duration>,
     /// Whether the queue copies its events to the sink's queue, to a job queue and to endpoints.
     pub(super) has_fan_out: bool,
     pub(super) store_name: Option<&'static str>,
@@ -60,6 +64,7 @@ impl Scenario {
             settings,
             sink,
             batch: 100,
+            claim_interval: None,
             has_fan_out: false,
             store_name: None,
             relays: 1,
@@ -83,6 +88,7 @@ impl Scenario {
             relay_faults: relay_faults(engine),
             server_faults: server_faults(engine),
             duration: soak_duration_or(25),
+            claim_interval: pick(&mut StdRng::seed_from_u64(seed), &CLAIM_INTERVALS),
             ..Self::quiet(engine, settings, Sink::Redis)
         }
     }
@@ -109,6 +115,7 @@ impl Scenario {
             batch,
             has_fan_out: false,
             store_name: pick(rng, &[None, Some("shard-1")]),
+            claim_interval: pick(rng, &CLAIM_INTERVALS),
             relays,
             relay_faults,
             server_faults,
@@ -157,7 +164,8 @@ impl Scenario {
             ),
         };
         let to_broker = format!("sink = \"broker\"\ndestination = \"{DESTINATION}\"\n");
-        let batch = format!("batch = {}\npublish_timeout = \"1500ms\"\n", self.batch);
+        let mut batch = format!("batch = {}\npublish_timeout = \"1500ms\"\n", self.batch);
+        batch.extend(self.claim_interval.map(|interval| format!("claim_interval = \"{interval:?}\"\n")));
         let delivery = match self.has_fan_out {
             true => fan_out::config(&self.settings, &to_broker, &batch),
             false => to_broker + batch.as_str(),

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use outbox_store::contract::{Relay, published};
 use outbox_store::lines::{LineId, Wake, Woken, join_line};
-use outbox_store::{Claim, Claimed, Ordering, Settled, Verdict};
+use outbox_store::{Claim, Claimed, Ordering, Remainder, Settled, Verdict};
 use rand::Rng;
 
 use super::case::{Case, HOUR};
@@ -124,6 +124,7 @@ impl PushCase<'_> {
                 self.case.record_admission(queue, Some(claim.token), claim.events.len());
                 self.case.model.claimed(queue, &claim);
                 self.batches.push(Batch { relay, claim });
+                self.check_remainder(relay, queue).await;
                 return true;
             }
             Claimed::Paused => {
@@ -142,9 +143,31 @@ impl PushCase<'_> {
                     "{other:?}, but {free:?} can be claimed: {}",
                     self.case.dump().await
                 );
+                if matches!(other, Claimed::Held) {
+                    self.check_remainder(relay, queue).await;
+                }
             }
         }
         false
+    }
+
+    /// A relay stops claiming after [`Remainder::Nothing`], so every row that is left must be due later or
+    /// wait for a blocking event.
+    async fn check_remainder(&mut self, relay: usize, queue: &str) {
+        if self.case.relays[relay].remainder() != Remainder::Nothing {
+            return;
+        }
+        let Case { h, model, .. } = &self.case;
+        let (blocks, free) = (h.blocks().await, model.claimable_keys(queue));
+        for (seq, entry) in &model.rows {
+            let is_blocked = !free.contains(&entry.key.as_str())
+                && blocks.iter().any(|block| block.key == entry.key && !block.released);
+            assert!(
+                entry.queue != queue || entry.state != State::Pending || is_blocked,
+                "the remainder is Nothing, but row {seq} is left: {}",
+                self.case.dump().await
+            );
+        }
     }
 
     /// Generates random verdicts. As in the real pipeline, once an event is not acknowledged, later events
