@@ -7,7 +7,8 @@
 //!
 //! `claim`, `settle`, `sweep` and `jobs` implement the delivery protocol. In `claim`, `select` reads the candidates,
 //! and `plan` or `per_key` chooses among them. `admin`, `stats` and `diagnostics` serve operator commands and
-//! monitoring. All of the store's write transactions go through `writer`.
+//! monitoring. All of the store's write transactions go through `writer`, and `watch` finds the queues that
+//! need one.
 //!
 //! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
 //! limit is bound.

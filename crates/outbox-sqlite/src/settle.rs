@@ -12,12 +12,6 @@ use crate::claim::blocks;
 use crate::error::Error;
 use crate::rows;
 
-/// The result of settling a claim, and whether any rows may have become claimable.
-pub(crate) struct SettleOutcome {
-    pub(crate) settled: Settled,
-    pub(crate) claimable: bool,
-}
-
 /// A claimed row and the verdict to apply to it.
 pub(crate) struct RowVerdict {
     pub(crate) seq: i64,
@@ -34,17 +28,17 @@ pub(crate) fn settle(
     token: i64,
     verdicts: &[RowVerdict],
     remaining: usize,
-) -> Result<SettleOutcome, Error> {
+) -> Result<Settled, Error> {
     let claimed: Option<usize> = conn
         .prepare_cached("SELECT task_count FROM outbox_claims WHERE token = ?1")?
         .query_row([token], |row| row.get(0))
         .optional()?;
     let Some(claimed) = claimed else {
-        return Ok(SettleOutcome { settled: Settled::LeaseLost, claimable: false });
+        return Ok(Settled::LeaseLost);
     };
     // An earlier call has already settled this part.
     if remaining > 0 && claimed == remaining {
-        return Ok(SettleOutcome { settled: Settled::Done, claimable: false });
+        return Ok(Settled::Done);
     }
     if claimed != verdicts.len() + remaining {
         return Err(Error::failed(format!(
@@ -58,17 +52,14 @@ pub(crate) fn settle(
     } else {
         conn.prepare_cached(include_str!("sql/settle/claim_delete.sql"))?.query_row([token], |_| Ok(()))?;
     }
-    let released = match policy.ordering {
-        Ordering::Key => settle_blocks(conn, policy, token, verdicts)?,
-        Ordering::None => false,
-    };
+    if policy.ordering == Ordering::Key {
+        settle_blocks(conn, policy, token, verdicts)?;
+    }
     settle_rows(conn, policy, token, verdicts)?;
-    let all_published = verdicts.iter().all(|row| matches!(row.verdict, Verdict::Published { .. }));
-    Ok(SettleOutcome { settled: Settled::Done, claimable: released || !all_published })
+    Ok(Settled::Done)
 }
 
 /// Unblocks the keys whose blocking event is resolved, and blocks keys that must wait for an undelivered row.
-/// Returns whether any key was unblocked.
 ///
 /// `outbox_blocked_keys` is read again here, because more keys may have been blocked since the claim.
 fn settle_blocks(
@@ -76,14 +67,13 @@ fn settle_blocks(
     policy: &QueuePolicy,
     token: i64,
     verdicts: &[RowVerdict],
-) -> Result<bool, Error> {
+) -> Result<(), Error> {
     let all_blocks = blocks::read_all(conn, &policy.name)?;
     let may_be_blocking = |seq| {
         all_blocks.as_ref().is_none_or(|blocks| blocks.iter().any(|(_, block)| block.hold_after == seq))
     };
-    let mut released = false;
     for row in verdicts.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_blocking(row.seq)) {
-        released |= release_key(conn, row.seq)?;
+        release_key(conn, row.seq)?;
     }
     // This loop must run after the keys are unblocked above. One batch can deliver a key's blocking event and
     // fail on a later row of that key. In that case `block_key` leaves the key unblocked, so that the rows
@@ -93,7 +83,7 @@ fn settle_blocks(
             block_key(conn, row.seq, token, reason)?;
         }
     }
-    Ok(released)
+    Ok(())
 }
 
 /// Returns the error that explains why the row's key becomes blocked, or `None` if the verdict does not block
@@ -106,10 +96,10 @@ fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v st
     }
 }
 
-/// If row `seq` is blocking its key, unblocks the key and returns true. Must be called before the row is
-/// deleted.
-pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<bool, Error> {
-    Ok(conn.prepare_cached(include_str!("sql/blocks/block_release.sql"))?.execute([seq])? > 0)
+/// If row `seq` is blocking its key, unblocks the key. Must be called before the row is deleted.
+pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<(), Error> {
+    conn.prepare_cached(include_str!("sql/blocks/block_release.sql"))?.execute([seq])?;
+    Ok(())
 }
 
 /// Blocks the key of row `seq`, so that the key's later rows wait for that row. Does nothing if a manual

@@ -94,11 +94,11 @@ impl Writer {
         self.run(move |writer| writer.transaction(writer.synchronous, work)).await
     }
 
-    /// Returns SQLite's `data_version`, which changes only when another connection commits. Returns `None`
-    /// while this connection is in use. The call takes about a microsecond.
-    pub(crate) fn data_version(&self) -> Option<Result<i64, Error>> {
-        let writer = self.inner.try_lock().ok()?;
-        Some(writer.conn().and_then(data_version))
+    /// Returns whether any connection has committed since `seen`, or the database has become unusable. This takes
+    /// a few microseconds once the connection is free.
+    pub(crate) async fn has_changed_since(&self, seen: Revision) -> bool {
+        let writer = self.inner.lock().await;
+        writer.identity.check().and(writer.conn()).and_then(revision).ok() != Some(seen)
     }
 
     pub(crate) async fn close(&self) {
@@ -149,6 +149,18 @@ impl WriteConnection {
     }
 }
 
+/// Identifies a state of the database. Only revisions from the same connection can be compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Revision {
+    data_version: i64,
+    own_changes: u64,
+}
+
+pub(crate) fn revision(conn: &Connection) -> Result<Revision, Error> {
+    Ok(Revision { data_version: data_version(conn)?, own_changes: conn.total_changes() })
+}
+
+/// Returns a number that changes when another connection commits.
 pub(crate) fn data_version(conn: &Connection) -> Result<i64, Error> {
     Ok(conn.prepare_cached("PRAGMA data_version")?.query_row([], |row| row.get(0))?)
 }

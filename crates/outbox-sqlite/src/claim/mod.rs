@@ -9,152 +9,109 @@ mod ordering;
 mod per_key;
 pub(crate) mod plan;
 mod retries;
+pub(crate) mod runner;
 pub(crate) mod select;
+mod standby;
 mod turns;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, StoreError};
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Remainder, StoreError};
 use rand::Rng;
 use rusqlite::{Connection, params};
 use serde_json::Value;
+use tokio::time::{sleep, timeout};
 
 use self::plan::BatchLimits;
 use self::retries::RetrySearch;
-use self::select::{Selection, next_due, select};
-use self::turns::Turn;
+use self::runner::{Awaited, ClaimRunner};
+use self::select::{Selection, select};
+use self::standby::{Standby, has_lost_race};
 use crate::error::Error;
-use crate::options::Synchronous;
 use crate::rows;
 use crate::shared::Shared;
-use crate::watch::WalWatcher;
-use crate::writer::{WriteConnection, data_version};
+use crate::watch::outlook::{Activity, waiting_seqs};
 
-/// How often an idle claimer polls for commits by other connections.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How often a lingering claimer checks whether more than a batch is waiting.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The poll interval when the operating system also notifies us of WAL writes.
-const WATCHED_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// How long to poll at [`FAST_POLL_INTERVAL`] after a WAL write notification. A commit becomes visible
-/// slightly after its frames are written, so the first poll may miss it.
-const FAST_POLL_DURATION: Duration = Duration::from_millis(10);
-const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
-
-/// How far SQLite's current time can lag behind the system clock. The lag comes from truncating a
-/// floating-point Julian day to milliseconds.
-const MAX_CLOCK_LAG: Duration = Duration::from_millis(1);
-
-/// Claims rows of one queue.
+/// Claims the events of one queue.
 pub(crate) struct SqliteClaimer {
-    shared: Arc<Shared>,
+    runner: ClaimRunner,
     policy: Arc<QueuePolicy>,
-    /// The state observed by the last claim. `None` before the first claim and after an error.
-    seen: Option<LastSeen>,
-    /// Created on the first call to `wait`.
-    watch: Option<WalWatcher>,
-    /// See [`Claimer::limit_wait`].
-    limit_wait: Option<Duration>,
-    pub(crate) turn: Turn,
-    pub(crate) retries: Arc<RetrySearch>,
+    standby: Standby,
+    /// A row that was seen waiting since the last claim. If it is gone at the next one, another relay is active.
+    seen_seq: Option<i64>,
+    /// The start of the last claim that returned events.
+    rows_at: Option<tokio::time::Instant>,
+    last_end: ClaimEnd,
 }
 
-/// The state observed by a claim, used to detect when it is worth claiming again.
-struct LastSeen {
-    /// SQLite's `data_version`, which changes when another connection commits.
-    data_version: i64,
-    /// The number of this store's commits that may have made rows claimable.
-    claimable: u64,
-    /// The number of claims that this store has settled. An increase wakes the claimer only if the claimer is
-    /// waiting for rows in flight (`held`).
-    settles: u64,
-    /// Whether the claim returned no rows because it has to wait for rows in flight.
-    held: bool,
-    /// When the next delayed or retried row becomes due. Only set if the claimer is waiting for rows in
-    /// flight.
-    due: Option<Instant>,
+/// Why a claim took no more rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ClaimEnd {
+    /// It reached the size of a batch or of a scan.
+    Full,
+    /// It found no other claimable row.
+    Exhausted,
+    /// It took rows, and the next claim may find others, for example those of unblocked keys.
+    Unfinished,
+    /// See [`Claimer::limit_wait`].
+    Limited(Duration),
+    /// It left the queue to another relay.
+    Contended,
 }
 
 impl SqliteClaimer {
     pub(crate) fn new(shared: Arc<Shared>, policy: Arc<QueuePolicy>) -> Self {
         Self {
-            shared,
+            runner: ClaimRunner::new(shared, Arc::clone(&policy), None),
             policy,
-            seen: None,
-            watch: None,
-            limit_wait: None,
-            turn: Turn::default(),
-            retries: Arc::default(),
+            standby: Standby::default(),
+            seen_seq: None,
+            rows_at: None,
+            last_end: ClaimEnd::Exhausted,
         }
     }
 
-    /// Runs `claim` in a write transaction, and records the database's state for the next wait.
-    ///
-    /// `finish` runs after the write lock is released. It returns whether the claim found nothing because of
-    /// rows in flight.
-    pub(crate) async fn run<T: Send + 'static>(
-        &mut self,
-        claim: impl FnOnce(&Connection, &QueuePolicy, &str) -> Result<T, Error> + Send + 'static,
-        finish: fn(&mut T) -> bool,
-    ) -> Result<T, StoreError> {
-        self.seen = None;
-        let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
-        let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
-        let work = move |writer: &mut WriteConnection| {
-            // Always flush a claim to disk, regardless of the `synchronous` setting. This also flushes the
-            // application's earlier commits, so a power failure cannot roll back an event that we published.
-            let (mut claimed, data_version) = writer.transaction(Synchronous::Full, |conn| {
-                Ok((claim(conn, &policy, &relay)?, data_version(conn)?))
-            })?;
-            let (held, conn) = (finish(&mut claimed), writer.conn()?);
-            let due = if held { next_due(conn, &policy, rows::now(conn)?)? } else { None };
-            let due = due.map(|due| Instant::now() + due + MAX_CLOCK_LAG);
-            Ok((claimed, LastSeen { data_version, claimable, settles, held, due }))
-        };
-        let (claimed, seen) = self.shared.writer.run(work).await?;
-        self.seen = Some(seen);
-        Ok(claimed)
-    }
-}
-
-impl LastSeen {
-    fn may_find_more(&self, shared: &Shared) -> bool {
-        if shared.signals.claimable() != self.claimable {
-            return true;
-        }
-        if self.held && shared.signals.settles() != self.settles {
-            return true;
-        }
-        if self.due.is_some_and(|due| due <= Instant::now()) {
-            return true;
-        }
-        match shared.writer.data_version() {
-            // The write connection is in use. Check again on the next poll.
-            None => false,
-            // If reading `data_version` failed, stop waiting. The next claim will report the error.
-            Some(version) => version.map_or(true, |version| version != self.data_version),
-        }
-    }
-
-    /// Waits until there may be more rows to claim, or until `at_most` has elapsed.
-    async fn wait(&self, shared: &Shared, watch: &mut WalWatcher, at_most: Duration) {
-        let end = Instant::now() + at_most;
-        let mut fast_poll_until = None;
-        while !self.may_find_more(shared) {
-            let now = Instant::now();
-            if now >= end {
-                return;
+    /// Returns the result of a claim if it needs no write lock.
+    async fn skip_claim(&mut self) -> Option<Claimed> {
+        let outlook = self.runner.look().await;
+        if let Some(claimed) = outlook.claim_result() {
+            if self.seen_seq.is_some() && outlook.activity != Activity::Paused && self.standby.may_begin() {
+                self.standby.begin();
             }
-            let pause = match fast_poll_until {
-                Some(until) if now < until => FAST_POLL_INTERVAL,
-                _ if watch.is_active() => WATCHED_POLL_INTERVAL,
-                _ => POLL_INTERVAL,
-            };
-            tokio::select! {
-                () = watch.written() => fast_poll_until = Some(Instant::now() + FAST_POLL_DURATION),
-                () = tokio::time::sleep(pause.min(end - now)) => {}
+            return Some(claimed);
+        }
+        if !self.yields(outlook.waiting_seq?).await {
+            return None;
+        }
+        self.last_end = ClaimEnd::Contended;
+        Some(Claimed::Busy)
+    }
+
+    /// Records a waiting row, and returns whether to leave it to another relay.
+    async fn yields(&mut self, seq: i64) -> bool {
+        self.seen_seq.get_or_insert(seq);
+        // After an error, the claim runs and reports it.
+        self.standby.yields(&self.runner.shared.watcher, &self.policy).await.unwrap_or(false)
+    }
+
+    /// Waits until more than a batch is waiting, or until a read fails.
+    async fn wait_for_backlog(&mut self) {
+        let watcher = &self.runner.shared.watcher;
+        let mut readings = watcher.follow(&self.runner.subscription).await;
+        let first = readings.wait_for(|new| new.outlook.may_have_work()).await.map(|new| new.outlook);
+        self.seen_seq = self.seen_seq.or(first.unwrap_or_default().waiting_seq);
+        drop(readings);
+        loop {
+            sleep(BACKLOG_POLL_INTERVAL).await;
+            let (policy, batch) = (Arc::clone(&self.policy), self.policy.batch as usize);
+            let seqs = watcher.read(move |conn| waiting_seqs(conn, &policy.name, batch + 1)).await;
+            if !seqs.is_ok_and(|seqs| seqs.len() <= batch) {
+                return;
             }
         }
     }
@@ -167,29 +124,49 @@ impl Claimer for SqliteClaimer {
     }
 
     async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
-        let sent_at = Instant::now();
-        let limits = BatchLimits::for_events(&self.policy, limits, self.turn);
+        let has_backlog = std::mem::replace(&mut self.last_end, ClaimEnd::Exhausted) == ClaimEnd::Full;
+        let skipped = if has_backlog { None } else { self.skip_claim().await };
+        let seen_seq = self.seen_seq.take();
+        if let Some(claimed) = skipped {
+            return Ok(claimed);
+        }
+        let (sent_at, began) = (Instant::now(), tokio::time::Instant::now());
+        let limits = BatchLimits::for_events(&self.policy, limits, self.runner.turn);
+        let (retries, may_yield) = (Arc::clone(&self.runner.retries), self.standby.may_begin());
+        let work = move |conn: &Connection, policy: &QueuePolicy, relay: &str| {
+            if may_yield && has_lost_race(conn, &policy.name, relay, seen_seq, sent_at.elapsed())? {
+                return Ok((Claimed::Busy, ClaimEnd::Contended));
+            }
+            claim(conn, policy, limits, &retries, relay, sent_at)
+        };
         let finish = |(claimed, _): &mut (Claimed, _)| {
             if let Claimed::Rows(claim) = claimed {
                 claim.events.iter_mut().for_each(rows::classify);
             }
-            matches!(claimed, Claimed::Held)
         };
-        let retries = Arc::clone(&self.retries);
         let claimed;
-        (claimed, self.limit_wait) = self
-            .run(move |conn, policy, relay| claim(conn, policy, limits, &retries, relay, sent_at), finish)
-            .await?;
+        (claimed, self.last_end) =
+            self.runner.run(work, |(claimed, _)| Awaited::after(claimed), finish).await?;
         if matches!(claimed, Claimed::Rows(_)) {
-            self.turn = self.turn.next();
+            (self.runner.turn, self.rows_at) = (self.runner.turn.next(), Some(began));
+            if self.last_end == ClaimEnd::Full {
+                self.standby.claim_time = began.elapsed();
+            } else if self.runner.activity() == Activity::Unknown {
+                self.last_end = ClaimEnd::Unfinished;
+            }
+        } else if self.is_contended() {
+            self.standby.begin();
         }
         Ok(claimed)
     }
 
     async fn wait(&mut self, at_most: Duration) {
-        let Some(seen) = &self.seen else { return };
-        let watch = self.watch.get_or_insert_with(|| WalWatcher::new(self.shared.identity.wal()));
-        seen.wait(&self.shared, watch, at_most).await;
+        let work = async {
+            while let Some(seq) = self.runner.changed().await.waiting_seq
+                && self.yields(seq).await
+            {}
+        };
+        let _ = timeout(at_most, work).await;
     }
 
     fn hears_settles(&self) -> bool {
@@ -197,11 +174,30 @@ impl Claimer for SqliteClaimer {
     }
 
     fn limit_wait(&self) -> Option<Duration> {
-        self.limit_wait
+        if let ClaimEnd::Limited(wait) = self.last_end { Some(wait) } else { None }
+    }
+
+    fn remainder(&self) -> Remainder {
+        match (self.runner.activity(), self.last_end) {
+            (Activity::Paused | Activity::Empty | Activity::InFlight, _) => Remainder::Nothing,
+            (_, ClaimEnd::Exhausted | ClaimEnd::Limited(_)) => Remainder::Held,
+            (_, ClaimEnd::Full | ClaimEnd::Unfinished | ClaimEnd::Contended) => Remainder::Claimable,
+        }
+    }
+
+    async fn linger(&mut self, interval: Duration) {
+        self.standby.claim_interval = self.standby.claim_interval.max(interval);
+        let time_left = self.rows_at.map_or(Duration::ZERO, |at| interval.saturating_sub(at.elapsed()));
+        if !time_left.is_zero() {
+            let _ = timeout(time_left, self.wait_for_backlog()).await;
+        }
+    }
+
+    fn is_contended(&self) -> bool {
+        self.last_end == ClaimEnd::Contended
     }
 }
 
-/// Returns the result and the value for [`Claimer::limit_wait`].
 fn claim(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -209,11 +205,11 @@ fn claim(
     retries: &RetrySearch,
     relay: &str,
     sent_at: Instant,
-) -> Result<(Claimed, Option<Duration>), Error> {
+) -> Result<(Claimed, ClaimEnd), Error> {
     let found = match select(conn, policy, limits, retries, None)? {
         Selection::Rows(found) => found,
-        Selection::Nothing(reason) => return Ok((reason, None)),
-        Selection::Limited(wait) => return Ok((Claimed::Held, Some(wait))),
+        Selection::Nothing(reason) => return Ok((reason, ClaimEnd::Exhausted)),
+        Selection::Limited(wait) => return Ok((Claimed::Held, ClaimEnd::Limited(wait))),
     };
     let now = rows::now(conn)?;
     let token = rand::rng().random_range(1..=i64::MAX);
@@ -229,7 +225,12 @@ fn claim(
         found.ready_range.map(|(_, to)| to),
     ])?;
     let events = claim_rows(conn, token, now, &found.picked)?;
-    Ok((Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }), None))
+    let end = match (found.more, found.claim_again) {
+        (true, _) => ClaimEnd::Full,
+        (false, true) => ClaimEnd::Unfinished,
+        (false, false) => ClaimEnd::Exhausted,
+    };
+    Ok((Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }), end))
 }
 
 fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {

@@ -22,6 +22,7 @@ use super::{blocks, merge, ordering, per_key};
 use crate::error::Error;
 use crate::limits::{self, Admission};
 use crate::rows;
+use crate::watch::outlook::next_due_at;
 
 /// The most delayed rows that one scan skips in its search for parked rows. The unblocked keys get equal shares.
 const MAX_SKIPPED_DELAYED_ROWS: usize = 4096;
@@ -35,6 +36,8 @@ pub(crate) enum Selection {
 }
 
 /// Selects the rows that can be claimed now. The caller must claim them in the same transaction.
+///
+/// A new kind of work must also be added to [`crate::watch::outlook`], or no claim will run for it.
 ///
 /// `max_per_key` is a job queue's `max_in_flight_per_key`.
 pub(crate) fn select(
@@ -119,8 +122,8 @@ pub(crate) struct SelectedRows {
     pub(crate) picked: Vec<(i64, bool)>,
     /// The lowest and highest seq of the selected ready rows.
     pub(crate) ready_range: Option<(i64, i64)>,
-    /// Whether another claim might find rows right away. Only used if `picked` is empty.
-    claim_again: bool,
+    /// Whether another claim might find rows right away.
+    pub(super) claim_again: bool,
     /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
     held: bool,
     /// Whether more rows may be claimable than were selected.
@@ -139,15 +142,8 @@ fn empty_result(
     if found.held {
         return Ok(Claimed::Held);
     }
-    Ok(Claimed::Empty { next_due: next_due(conn, policy, now)? })
-}
-
-pub(crate) fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<Duration>, Error> {
-    let due: Option<i64> = conn
-        .prepare_cached(include_str!("../sql/claim/next_due.sql"))?
-        .query_row(params![policy.name, now], |row| row.get(0))
-        .optional()?;
-    Ok(due.map(|due| Duration::from_millis(due.saturating_sub(now).max(0).cast_unsigned())))
+    let due_at = next_due_at(conn, &policy.name, now)?;
+    Ok(Claimed::Empty { next_due: due_at.map(|at| Duration::from_millis(at.abs_diff(now))) })
 }
 
 /// `is_admitted` is false if the selected rows will not be claimed.

@@ -8,19 +8,19 @@ use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::jobs::{
     JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
 };
-use outbox_store::{Claimed, Claimer, Ordering, Published, QueuePolicy, StoreError};
+use outbox_store::{Ordering, Published, QueuePolicy, StoreError};
 use rusqlite::{Connection, params};
 
 use super::{policy, report};
-use crate::claim::SqliteClaimer;
 use crate::claim::merge::merge_duplicates;
 use crate::claim::plan::BatchLimits;
+use crate::claim::runner::{Awaited, ClaimRunner};
 use crate::claim::select::{Selection, select};
 use crate::error::Error;
 use crate::rows;
 
 pub(crate) struct SqliteJobClaimer {
-    pub(crate) claimer: SqliteClaimer,
+    pub(crate) runner: ClaimRunner,
     pub(crate) policy_json: Arc<str>,
     pub(crate) max_in_flight_per_key: Option<u32>,
     /// Whether the last claim may have left jobs. Otherwise a claim would only make an ack wait for a flush.
@@ -34,6 +34,11 @@ impl JobClaimer for SqliteJobClaimer {
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
+        if !self.expects_jobs
+            && let Some(reason) = self.runner.look().await.claim_result()
+        {
+            return Ok(JobsClaimed::Nothing(reason));
+        }
         Ok(self.run(&[], requests, defer_suspects).await?.1)
     }
 
@@ -51,7 +56,7 @@ impl JobClaimer for SqliteJobClaimer {
     }
 
     async fn wait(&mut self, at_most: Duration) {
-        self.claimer.wait(at_most).await;
+        let _ = tokio::time::timeout(at_most, self.runner.changed()).await;
     }
 }
 
@@ -64,8 +69,8 @@ impl SqliteJobClaimer {
         defer_suspects: bool,
     ) -> Result<(Vec<Reply>, JobsClaimed), StoreError> {
         let (acks, requests, policy_json) = (acks.to_vec(), requests.to_vec(), Arc::clone(&self.policy_json));
-        let (turn, max_per_key) = (self.claimer.turn, self.max_in_flight_per_key);
-        let retries = Arc::clone(&self.claimer.retries);
+        let (turn, max_per_key) = (self.runner.turn, self.max_in_flight_per_key);
+        let retries = Arc::clone(&self.runner.retries);
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
             let replies = report::record(conn, &acks)?;
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
@@ -93,12 +98,16 @@ impl SqliteJobClaimer {
             if let JobsClaimed::Jobs(jobs) = claimed {
                 jobs.iter_mut().for_each(|job| rows::classify(&mut job.event));
             }
-            matches!(claimed, JobsClaimed::Nothing(Claimed::Held))
+        };
+        let awaited = |(_, claimed, _): &(_, JobsClaimed, _)| match claimed {
+            JobsClaimed::Nothing(reason) => Awaited::after(reason),
+            JobsClaimed::Limited(_) => Awaited::Work,
+            _ => Awaited::Nothing,
         };
         let (replies, claimed);
-        (replies, claimed, self.expects_jobs) = self.claimer.run(claim, finish).await?;
+        (replies, claimed, self.expects_jobs) = self.runner.run(claim, awaited, finish).await?;
         if matches!(claimed, JobsClaimed::Jobs(_)) {
-            self.claimer.turn = turn.next();
+            self.runner.turn = turn.next();
         }
         Ok((replies, claimed))
     }

@@ -18,7 +18,6 @@ impl SqliteStore {
             };
             // If another process was faster, look for the next claim.
             if let Some(swept) = self.write(move |conn| sweep::sweep(conn, &policy, &lost)).await? {
-                self.wake_claimers();
                 return Ok(Some(swept));
             }
         }
@@ -30,7 +29,6 @@ impl SqliteStore {
         for blocks in blocks.chunks(ROWS_PER_TRANSACTION as usize) {
             let (policy, blocks) = (policy.clone(), blocks.to_vec());
             self.write(move |conn| sweep::release_headless(conn, &policy, &blocks)).await?;
-            self.wake_claimers();
         }
         Ok(())
     }
@@ -63,9 +61,6 @@ impl SqliteStore {
         for seqs in page.seqs.chunks(ROWS_PER_TRANSACTION as usize) {
             let (policy, scan, seqs) = (policy.clone(), from.clone(), seqs.to_vec());
             deleted += self.write(move |conn| retention::delete(conn, &policy, &scan, &seqs)).await?;
-        }
-        if deleted > 0 && from.dead_letters {
-            self.wake_claimers();
         }
         Ok(PurgeBatch::new(deleted, page.rows_read, page.next))
     }

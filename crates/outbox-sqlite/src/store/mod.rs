@@ -1,6 +1,7 @@
 //! Implements the store traits for [`SqliteStore`] by running each operation on the read or write connection.
 
 mod adoption_store;
+mod interrupt;
 mod maintenance;
 mod routing_store;
 mod schedule_store;
@@ -35,12 +36,14 @@ use uuid::Uuid;
 use crate::admin::change::change_events;
 use crate::admin::{actions, audit_log, diagnosis, events, heartbeats, job_stats, queues, seq_counter};
 use crate::claim::SqliteClaimer;
+use crate::claim::runner::ClaimRunner;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
 use crate::jobs::claim::SqliteJobClaimer;
 use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
-use crate::shared::{Shared, Signals};
+use crate::shared::Shared;
+use crate::watch::Watcher;
 use crate::writer::{Writer, retry_while_busy, spawn};
 use crate::{
     checkpoint, compat, connection, diagnostics, jobs, limits, migrations, retention, settle, stats, sweep,
@@ -59,7 +62,7 @@ const WRITE_LOCK_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An outbox store in a SQLite file.
 ///
-/// The store has one write connection and one read connection, and calls SQLite on blocking threads. Write
+/// The store has one write connection and two read connections, and calls SQLite on blocking threads. Write
 /// transactions are short. While other connections are also writing, the store pauses between transactions so
 /// that those connections can get the write lock.
 pub struct SqliteStore {
@@ -84,10 +87,11 @@ impl SqliteStore {
             if migrations::is_wal(&reader)? {
                 identity.record_wal();
             }
+            let watcher = Watcher::new(connection::open_reader(&options)?, Arc::clone(&identity))?;
             let writer =
                 Writer::new(writer, options.busy_timeout, options.synchronous, Arc::clone(&identity));
             Ok(Self {
-                shared: Arc::new(Shared { options, writer, signals: Signals::default(), identity }),
+                shared: Arc::new(Shared { options, writer, watcher, identity }),
                 reader: Arc::new(Mutex::new(Some(reader))),
             })
         })
@@ -100,6 +104,7 @@ impl SqliteStore {
         F: FnOnce(&Connection) -> Result<T, Error> + Send + 'static,
     {
         let reader = Arc::clone(&self.reader).lock_owned().await;
+        let (_guard, work) = interrupt::on_drop(work);
         spawn(move || {
             let conn = reader.as_ref().ok_or_else(|| Error::unavailable("the store is closed"))?;
             // Use a transaction so that all reads see the same snapshot.
@@ -115,11 +120,6 @@ impl SqliteStore {
         F: FnOnce(&Transaction<'_>) -> Result<T, Error> + Send + 'static,
     {
         self.shared.writer.transaction(work).await
-    }
-
-    /// Wakes this store's idle claimers.
-    fn wake_claimers(&self) {
-        self.shared.signals.raise_claimable();
     }
 }
 
@@ -187,13 +187,7 @@ impl Store for SqliteStore {
                 line: LineId::joined_by(event, verdict),
             })
             .collect();
-        let outcome =
-            self.write(move |conn| settle::settle(conn, &policy, token, &decided, remaining)).await?;
-        if outcome.claimable {
-            self.shared.signals.raise_claimable();
-        }
-        self.shared.signals.raise_settles();
-        Ok(outcome.settled)
+        self.write(move |conn| settle::settle(conn, &policy, token, &decided, remaining)).await
     }
 
     async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
@@ -244,7 +238,6 @@ impl Store for SqliteStore {
         for orphans in orphans.chunks(ROWS_PER_TRANSACTION as usize) {
             let (policy, orphans) = (policy.clone(), orphans.to_vec());
             recovered += self.write(move |conn| sweep::recover_orphans(conn, &policy, &orphans)).await?;
-            self.shared.signals.raise_claimable();
         }
         Ok((recovered, Some(next)))
     }
@@ -285,9 +278,7 @@ impl Store for SqliteStore {
                 .execute(rusqlite::params![queue, paused])?;
             Ok(())
         })
-        .await?;
-        self.shared.signals.raise_claimable();
-        Ok(())
+        .await
     }
 
     async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
@@ -361,6 +352,7 @@ impl Store for SqliteStore {
 
     async fn close(&self) {
         self.shared.writer.close().await;
+        self.shared.watcher.close().await;
         if let Some(reader) = self.reader.lock().await.take() {
             connection::close(reader, &self.shared.identity);
         }
@@ -386,9 +378,11 @@ impl JobStore for SqliteStore {
 
     fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>, StoreError> {
         let policy = queue.policy()?;
+        let policy_json: Arc<str> = queue.policy_json.as_str().into();
+        let queue_policy = Arc::new(policy.for_queue(&queue.name));
         Ok(Box::new(SqliteJobClaimer {
-            claimer: SqliteClaimer::new(Arc::clone(&self.shared), Arc::new(policy.for_queue(&queue.name))),
-            policy_json: queue.policy_json.as_str().into(),
+            runner: ClaimRunner::new(Arc::clone(&self.shared), queue_policy, Some(Arc::clone(&policy_json))),
+            policy_json,
             max_in_flight_per_key: policy.max_in_flight_per_key,
             expects_jobs: false,
         }))
@@ -454,9 +448,7 @@ impl AdminStore for SqliteStore {
 
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError> {
         let (kind, ids) = (change.clone(), ids.to_vec());
-        let changed = self.write(move |conn| change_events(conn, &kind, &ids, action)).await?;
-        self.wake_claimers();
-        Ok(changed)
+        self.write(move |conn| change_events(conn, &kind, &ids, action)).await
     }
 
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError> {
@@ -507,9 +499,15 @@ impl AdminStore for SqliteStore {
         self.read(move |conn| diagnosis::outstanding(conn, &queue)).await
     }
 
-    async fn backlog_size(&self, queue: &str, min_age: Duration) -> Result<u64, StoreError> {
+    async fn backlog_size(
+        &self,
+        queue: &str,
+        min_age: Duration,
+        time_limit: Duration,
+    ) -> Result<Option<u64>, StoreError> {
         let queue = queue.to_owned();
-        self.read(move |conn| diagnosis::backlog_size(conn, &queue, min_age)).await
+        let count = self.read(move |conn| diagnosis::backlog_size(conn, &queue, min_age));
+        timeout(time_limit, count).await.ok().transpose()
     }
 
     async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
@@ -576,9 +574,7 @@ impl ActionStore for SqliteStore {
     }
 
     async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError> {
-        let counts = self.write(move |conn| actions::apply_next(conn, lease, limit)).await?;
-        self.wake_claimers();
-        Ok(counts)
+        self.write(move |conn| actions::apply_next(conn, lease, limit)).await
     }
 
     async fn add_progress(

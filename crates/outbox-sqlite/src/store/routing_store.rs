@@ -47,9 +47,7 @@ impl RoutingStore for SqliteStore {
             Ok(())
         };
         // Consumers see a copy's seq, which must not be assigned again after a power failure.
-        self.shared.writer.run(move |writer| writer.transaction(Synchronous::Full, insert)).await?;
-        self.wake_claimers();
-        Ok(())
+        self.shared.writer.run(move |writer| writer.transaction(Synchronous::Full, insert)).await
     }
 
     fn max_copies(&self) -> usize {

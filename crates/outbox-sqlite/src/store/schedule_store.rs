@@ -31,10 +31,7 @@ impl ScheduleStore for SqliteStore {
         run: Option<&NewRun>,
     ) -> Result<bool, StoreError> {
         let (row, definition, run) = (row.clone(), definition.map(str::to_owned), run.cloned());
-        let saved =
-            self.write(move |conn| schedules::save(conn, &row, definition.as_deref(), run.as_ref())).await?;
-        self.wake_claimers();
-        Ok(saved)
+        self.write(move |conn| schedules::save(conn, &row, definition.as_deref(), run.as_ref())).await
     }
 
     async fn confirm_schedules(
@@ -61,8 +58,6 @@ impl ScheduleStore for SqliteStore {
 
     async fn retry_early(&self, retry: &WaitingRetry, counts: bool) -> Result<(), StoreError> {
         let retry = retry.clone();
-        self.write(move |conn| schedules::retry_early(conn, &retry, counts)).await?;
-        self.wake_claimers();
-        Ok(())
+        self.write(move |conn| schedules::retry_early(conn, &retry, counts)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Notifies idle claimers of writes to the WAL, using inotify on Linux.
+//! Reports writes to the WAL, using inotify on Linux.
 //!
 //! Notifications are only a hint, so callers must also poll. Frames are written before their commit is
 //! visible, some file systems send no notifications, and a replaced file is no longer watched.
