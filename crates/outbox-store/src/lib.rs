@@ -67,9 +67,9 @@ pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEve
 pub use admin::seq_advance::SeqAdvance;
 pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;
+pub use claim::{Claim, Claimed, Settled, Verdict};
 #[doc(hidden)]
 pub use claim::{ClaimLimits, Remainder};
-pub use claim::{Claim, Claimed, Settled, Verdict};
 pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
 pub use error::{Refused, StoreError};

@@ -290,3 +290,19 @@ async fn claimers_poll_when_notifications_are_disabled() {
         assert_eq!(count_notifications(&h, &mut listener).await, 0);
     }
 }
+
+/// A drain would end if the claimer took the idle poll's word that the queue is empty.
+#[tokio::test]
+async fn a_queue_with_rows_in_flight_stays_held_while_its_claimer_sleeps() {
+    let h = PostgresHarness::new(shared()).await;
+    let store = store(&h).await;
+    store.register_queues(&["default"]).await.expect("register");
+    insert(&h, &[row("A", "A1")]).await;
+    expect_rows(&mut claimer(&store), 1).await;
+    let mut waiting = claimer(&store);
+    for _ in 0..12 {
+        let claimed = waiting.claim().await.expect("claim");
+        assert!(matches!(claimed, Claimed::Held), "{claimed:?}");
+        waiting.wait(Duration::from_millis(200)).await;
+    }
+}

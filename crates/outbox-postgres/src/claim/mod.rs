@@ -213,7 +213,9 @@ impl PostgresClaimer {
             _ => Remainder::Claimable,
         };
         let next_due = number("next_due_us")?.map(Duration::from_micros);
-        self.waiter.record_remainder(self.remainder == Remainder::Nothing, next_due);
+        // A drain waits for the rows that other relays have in flight, and the idle poller does not see those.
+        self.waiter
+            .record_remainder(self.remainder == Remainder::Nothing && outcome_name != "Held", next_due);
         self.limit_wait = number("limit_wait_us")?.map(Duration::from_micros);
         match outcome_name {
             "Rows" => {
@@ -311,7 +313,12 @@ impl PostgresClaimer {
 #[async_trait]
 impl Claimer for PostgresClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        self.claim_within(ClaimLimits::of(&self.policy)).await
+        let claimed = self.claim_within(ClaimLimits::of(&self.policy)).await?;
+        if matches!(claimed, Claimed::Rows(_)) {
+            // Unlike the relay, this caller may rely on `wait` to find what its settle requeues.
+            self.waiter.keep_polling();
+        }
+        Ok(claimed)
     }
 
     async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {

@@ -60,7 +60,7 @@ struct Streak {
 struct Pause {
     /// When the next delayed row or retry is due.
     due_at: Option<Instant>,
-    /// Whether the last claim left no row waiting.
+    /// Whether the last claim found the queue empty, or took all its waiting rows.
     was_emptied: bool,
     /// Whether an interval has ended, and the queue has not been quiet since.
     has_lingered: bool,
@@ -125,7 +125,8 @@ impl Waiter {
     /// Records a claim that has found nothing. Polling is pointless if notifications are on.
     pub(super) fn record_nothing(&mut self) {
         if self.streak.events >= BUSY_EVENTS && !self.streak.has_gap && !self.is_armed() {
-            (self.streak.has_gap, self.poll_interval) = (true, MIN_POLL_INTERVAL);
+            self.streak.has_gap = true;
+            self.keep_polling();
         } else {
             self.streak = Streak::default();
         }
@@ -150,7 +151,7 @@ impl Waiter {
 
     /// Turns notifications off if the queue is busy, because they would only slow producers down.
     fn record_rows(&mut self, may_have_more: bool, may_be_busy: bool) {
-        self.poll_interval = MIN_POLL_INTERVAL;
+        self.keep_polling();
         self.streak.claims = self.streak.claims.saturating_add(1);
         match &self.sleeper {
             Some(sleeper) if may_be_busy && self.streak.claims >= BUSY_CLAIMS => sleeper.disarm(),
@@ -170,8 +171,7 @@ impl Waiter {
         while Instant::now() + MAX_POLL_INTERVAL < end {
             sleep(MAX_POLL_INTERVAL).await;
             if self.idle_poller.has_backlog(&self.policy, cursor).await {
-                self.poll_interval = MIN_POLL_INTERVAL;
-                return;
+                return self.keep_polling();
             }
         }
         // Even a sleep that has already ended can wait for the next timer tick.
@@ -203,6 +203,11 @@ impl Waiter {
 
     fn is_armed(&self) -> bool {
         self.sleeper.as_ref().is_some_and(|sleeper| sleeper.role() == Role::Armed)
+    }
+
+    /// Makes the next wait a short one.
+    pub(super) fn keep_polling(&mut self) {
+        self.poll_interval = MIN_POLL_INTERVAL;
     }
 
     /// Makes the next wait try to sleep.

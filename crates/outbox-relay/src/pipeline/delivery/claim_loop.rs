@@ -78,7 +78,8 @@ pub(crate) struct QueueLoop {
     capacity: Arc<Capacity>,
     /// Reports that this relay has settled events since the last claim began.
     settled: watch::Receiver<()>,
-    /// Reports only the settles that give an emptied queue new work.
+    /// Reports only the settles that give an emptied queue new work. A claim does not reset this, because
+    /// the store may answer it from a poll that preceded the settle.
     requeued: watch::Receiver<()>,
     pacing: ClaimPacing,
     probe_search: ProbeSearch,
@@ -164,7 +165,6 @@ impl QueueLoop {
             }
             let Some(permit) = self.permit().await else { continue };
             self.settled.mark_unchanged();
-            self.requeued.mark_unchanged();
             let abort = self.shared.abort.clone();
             let Some((claimed, took)) = abort.run_until_cancelled(self.claim(limits, &permit)).await else {
                 warn!(
