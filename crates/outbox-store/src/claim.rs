@@ -74,13 +74,24 @@ pub struct ClaimLimits {
     pub rows_per_key: u32,
     /// Whether new events go first, whichever kind of row has its turn.
     pub prefers_new: bool,
+    /// How many events the sink of one relay sends at once.
+    pub concurrency: u32,
+    /// Whether this relay already has that many keys in flight, so that further events have to wait for the sink.
+    pub is_saturated: bool,
 }
 
 impl ClaimLimits {
     /// Returns the limits of a full batch.
     #[must_use]
     pub fn of(policy: &QueuePolicy) -> Self {
-        Self { rows: policy.batch.max(1), rows_per_key: policy.batch.max(1), prefers_new: false }
+        let rows = policy.batch.max(1);
+        Self { rows, rows_per_key: rows, prefers_new: false, concurrency: rows, is_saturated: false }
+    }
+
+    /// Returns the number of events in flight up to which a relay may leave steady traffic to another one.
+    #[must_use]
+    pub fn light_load(self) -> u32 {
+        self.concurrency / 2
     }
 
     /// Lowers the limits to the given values, but not below 1.

@@ -16,10 +16,12 @@ async fn two_claimers(h: &PostgresHarness, ordering: Ordering) -> [Box<dyn Claim
 }
 
 /// Inserts an event and claims after an interval. Returns whether the claimer has yielded instead.
-async fn yields(h: &PostgresHarness, claimer: &mut dyn Claimer, key: &str) -> bool {
+async fn yields(h: &PostgresHarness, claimer: &mut dyn Claimer, key: &str, concurrency: u32) -> bool {
+    let mut limits = ClaimLimits::of(&QueuePolicy::named("default"));
+    limits.concurrency = concurrency;
     insert(h, &[row(key, key)]).await;
     claimer.linger(Duration::from_millis(1)).await;
-    let claimed = claimer.claim_within(ClaimLimits::of(&QueuePolicy::named("default"))).await.expect("claim");
+    let claimed = claimer.claim_within(limits).await.expect("claim");
     assert_eq!(matches!(claimed, Claimed::Rows(_)), !claimer.is_contended(), "{claimed:?}");
     claimer.is_contended()
 }
@@ -33,8 +35,22 @@ async fn only_the_relay_that_claimed_last_keeps_claiming_periodically() {
         let mut claimers = two_claimers(&h, ordering).await;
         let steps = [(0, false), (0, false), (1, false), (0, true), (1, false), (0, false), (1, true)];
         for (step, (relay, expected)) in steps.into_iter().enumerate() {
-            let has_yielded = yields(&h, &mut *claimers[relay], &step.to_string()).await;
+            let has_yielded = yields(&h, &mut *claimers[relay], &step.to_string(), 500).await;
             assert_eq!(has_yielded, expected, "{ordering:?}, step {step}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn both_relays_keep_claiming_while_the_sink_is_loaded() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        let h = PostgresHarness::new(shared()).await;
+        let mut claimers = two_claimers(&h, ordering).await;
+        for step in 0..6 {
+            assert!(
+                !yields(&h, &mut *claimers[step % 2], &step.to_string(), 2).await,
+                "{ordering:?}, step {step}"
+            );
         }
     }
 }

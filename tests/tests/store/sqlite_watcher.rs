@@ -238,3 +238,20 @@ async fn a_relay_that_loses_a_race_stands_by_until_the_other_falls_behind() {
     }
     second.rows().await;
 }
+
+#[tokio::test]
+async fn a_relay_stops_standing_by_when_the_other_has_more_events_than_its_sink_sends_at_once() {
+    let h = SqliteHarness::new().await;
+    let (mut first, mut second) = (Relay::new(&h).await, Relay::new(&h).await);
+    let mut limits = outbox_store::ClaimLimits::of(&second.policy);
+    limits.concurrency = 2;
+    second.claim().await;
+    second.claimer.linger(HOUR).await;
+    assert_ended_by(second.claimer.wait(HOUR), insert(&h, "default", "A", "NULL")).await;
+    for (key, helps) in [("B", false), ("C", false), ("D", true)] {
+        first.rows().await;
+        insert(&h, "default", key, "NULL").await;
+        let claimed = second.claimer.claim_within(limits).await.expect("claim");
+        assert_eq!(matches!(claimed, Claimed::Rows(_)), helps, "{key}: {claimed:?}");
+    }
+}

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::contract::{Harness, When, insert, row};
-use outbox_store::{Claimed, Claimer, QueuePolicy, Store};
+use outbox_store::{ClaimLimits, Claimed, Claimer, QueuePolicy, Store};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
@@ -305,4 +305,21 @@ async fn a_queue_with_rows_in_flight_stays_held_while_its_claimer_sleeps() {
         assert!(matches!(claimed, Claimed::Held), "{claimed:?}");
         waiting.wait(Duration::from_millis(200)).await;
     }
+}
+
+#[tokio::test]
+async fn a_claimer_with_a_saturated_sink_releases_the_lock() {
+    let h = PostgresHarness::new(shared()).await;
+    let store = store(&h).await;
+    store.register_queues(&["default"]).await.expect("register");
+    let mut claimer = claimer(&store);
+    fall_asleep(&h, &mut claimer).await;
+    // An unanswered notification would release the lock too.
+    h.edit("ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_on_insert").await;
+    insert(&h, &[row("A", "A1")]).await;
+    let mut limits = ClaimLimits::of(&QueuePolicy::named("default"));
+    limits.is_saturated = true;
+    assert!(matches!(claimer.claim_within(limits).await, Ok(Claimed::Rows(_))));
+    let mut db = PgConnection::connect(h.url()).await.expect("connect");
+    until_true(&mut db, &format!("({COUNT_SLEEPERS}) = 0")).await.expect("the lock was not released");
 }

@@ -100,7 +100,7 @@ impl IdlePoller {
         queue
     }
 
-    /// Returns whether more than a batch of ready rows is waiting. After an error, it returns `true`, so that a
+    /// Returns whether a row waits behind a batch of ready rows. After an error, it returns `true`, so that a
     /// claim reports the error.
     pub(super) async fn has_backlog(&self, policy: &QueuePolicy, cursor: &ScanCursor) -> bool {
         let shared = Arc::clone(&self.shared);

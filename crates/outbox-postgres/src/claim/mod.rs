@@ -287,11 +287,19 @@ impl PostgresClaimer {
     }
 
     /// Completes a claim that has returned rows, and reads its events unless the response has them all.
-    async fn read_claim(&mut self, response: ClaimResponse) -> Result<Claimed, StoreError> {
+    async fn read_claim(
+        &mut self,
+        response: ClaimResponse,
+        limits: ClaimLimits,
+    ) -> Result<Claimed, StoreError> {
         let ClaimResponse { token, outcome, events: mut rows, sent_at, .. } = response;
         let count = outcome.try_get::<i32, _>("row_count").map_err(store_error)? as usize;
         let more = self.remainder == Remainder::Claimable;
         self.waiter.record_events(count, more, sent_at.into());
+        if limits.is_saturated {
+            // Another relay may be able to send new events at once.
+            self.waiter.disarm();
+        }
         let claimed_at = wire::time_at(&outcome, "made_at").map_err(store_error)?;
         let block_from = outcome.try_get("next_block_from").map_err(store_error)?;
         let first_seq: Option<i64> = outcome.try_get("event_seq").map_err(store_error)?;
@@ -331,7 +339,10 @@ impl Claimer for PostgresClaimer {
         let (statements, batch) = (&self.shared.statements, self.policy.batch);
         let response = match self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim()) {
             Some(id) => {
-                self.run(statements.claim_periodic.clone(), batch, limits, |query| query.bind(id)).await?
+                self.run(statements.claim_periodic.clone(), batch, limits, |query| {
+                    query.bind(id).bind(i64::from(limits.light_load()))
+                })
+                .await?
             }
             None => self.run(statements.claim.clone(), batch, limits, |query| query).await?,
         };
@@ -345,7 +356,7 @@ impl Claimer for PostgresClaimer {
         self.is_contended = is_contended && self.waiter.try_yield();
         match response.nothing {
             Some(reason) => Ok(reason),
-            None => self.read_claim(response).await,
+            None => self.read_claim(response, limits).await,
         }
     }
 

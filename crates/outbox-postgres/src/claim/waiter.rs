@@ -98,10 +98,17 @@ impl Waiter {
     /// Leaves the queue to another relay. Returns `false` if this claimer is the one that producers notify.
     pub(super) fn try_yield(&self) -> bool {
         let can_yield = !self.is_armed();
-        if can_yield && let Some(sleeper) = &self.sleeper {
-            sleeper.disarm();
+        if can_yield {
+            self.disarm();
         }
         can_yield
+    }
+
+    /// Releases the wake-up lock, or stops waiting for it.
+    pub(super) fn disarm(&self) {
+        if let Some(sleeper) = &self.sleeper {
+            sleeper.disarm();
+        }
     }
 
     /// Starts the interval again, because another relay has claimed during it.

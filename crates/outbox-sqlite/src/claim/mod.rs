@@ -32,7 +32,7 @@ use self::standby::{Standby, has_lost_race};
 use crate::error::Error;
 use crate::rows;
 use crate::shared::Shared;
-use crate::watch::outlook::{Activity, waiting_seqs};
+use crate::watch::outlook::{Activity, Outlook, waiting_seqs};
 
 /// How often a lingering claimer checks whether more than a batch is waiting.
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -77,26 +77,29 @@ impl SqliteClaimer {
     }
 
     /// Returns the result of a claim if it needs no write lock.
-    async fn skip_claim(&mut self) -> Option<Claimed> {
-        let outlook = self.runner.look().await;
+    async fn skip_claim(&mut self, outlook: Outlook, may_yield: bool) -> Option<Claimed> {
         if let Some(claimed) = outlook.claim_result() {
-            if self.seen_seq.is_some() && outlook.activity != Activity::Paused && self.standby.may_begin() {
+            if self.seen_seq.is_some() && outlook.activity != Activity::Paused && may_yield {
                 self.standby.begin();
             }
             return Some(claimed);
         }
-        if !self.yields(outlook.waiting_seq?).await {
+        if !self.yields(outlook).await {
             return None;
         }
         self.last_end = ClaimEnd::Contended;
         Some(Claimed::Busy)
     }
 
-    /// Records a waiting row, and returns whether to leave it to another relay.
-    async fn yields(&mut self, seq: i64) -> bool {
+    /// Records any waiting row, and returns whether to leave it to another relay.
+    async fn yields(&mut self, outlook: Outlook) -> bool {
+        let Some(seq) = outlook.waiting_seq else { return false };
         self.seen_seq.get_or_insert(seq);
         // After an error, the claim runs and reports it.
-        self.standby.yields(&self.runner.shared.watcher, &self.policy).await.unwrap_or(false)
+        self.standby
+            .yields(&self.runner.shared.watcher, &self.policy, outlook.events_in_flight)
+            .await
+            .unwrap_or(false)
     }
 
     /// Waits until more than a batch is waiting, or until a read fails.
@@ -125,14 +128,18 @@ impl Claimer for SqliteClaimer {
 
     async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
         let has_backlog = std::mem::replace(&mut self.last_end, ClaimEnd::Exhausted) == ClaimEnd::Full;
-        let skipped = if has_backlog { None } else { self.skip_claim().await };
+        self.standby.concurrency = limits.concurrency;
+        let outlook = if has_backlog { Outlook::default() } else { self.runner.look().await };
+        let is_light_load = outlook.events_in_flight <= u64::from(limits.light_load());
+        let skipped = self.skip_claim(outlook, is_light_load && self.standby.may_begin()).await;
         let seen_seq = self.seen_seq.take();
         if let Some(claimed) = skipped {
             return Ok(claimed);
         }
         let (sent_at, began) = (Instant::now(), tokio::time::Instant::now());
         let limits = BatchLimits::for_events(&self.policy, limits, self.runner.turn);
-        let (retries, may_yield) = (Arc::clone(&self.runner.retries), self.standby.may_begin());
+        let (retries, may_yield) =
+            (Arc::clone(&self.runner.retries), is_light_load && self.standby.may_begin());
         let work = move |conn: &Connection, policy: &QueuePolicy, relay: &str| {
             if may_yield && has_lost_race(conn, &policy.name, relay, seen_seq, sent_at.elapsed())? {
                 return Ok((Claimed::Busy, ClaimEnd::Contended));
@@ -162,9 +169,12 @@ impl Claimer for SqliteClaimer {
 
     async fn wait(&mut self, at_most: Duration) {
         let work = async {
-            while let Some(seq) = self.runner.changed().await.waiting_seq
-                && self.yields(seq).await
-            {}
+            loop {
+                let outlook = self.runner.changed().await;
+                if !self.yields(outlook).await {
+                    break;
+                }
+            }
         };
         let _ = timeout(at_most, work).await;
     }

@@ -40,6 +40,8 @@ pub(super) struct Standby {
     pub(super) claim_interval: Duration,
     /// The duration of this claimer's last claim from a backlog, including its wait for the write lock.
     pub(super) claim_time: Duration,
+    /// How many events the sink of one relay sends at once.
+    pub(super) concurrency: u32,
     /// When another relay was last seen to claim. `None` while this claimer is active.
     rival_seen_at: Option<Instant>,
     /// The seq of the row that the other relay has to claim, and when it was chosen.
@@ -56,11 +58,16 @@ impl Standby {
         (self.rival_seen_at, self.sample) = (Some(Instant::now()), None);
     }
 
+    fn take_over(&mut self) {
+        (self.rival_seen_at, self.took_over_at) = (None, Some(Instant::now()));
+    }
+
     /// Returns whether to leave the waiting rows to another relay. Call this only after seeing a waiting row.
     pub(super) async fn yields(
         &mut self,
         watcher: &Watcher,
         policy: &Arc<QueuePolicy>,
+        events_in_flight: u64,
     ) -> Result<bool, StoreError> {
         let timeout = STANDBY_TIMEOUT.saturating_add(self.claim_interval);
         if self.rival_seen_at.is_none_or(|at| at.elapsed() >= timeout) {
@@ -74,6 +81,10 @@ impl Standby {
         let allowance = if seqs.len() > batch {
             let claims = SAMPLE_ROWS.div_ceil(batch.max(1)) as u32;
             (self.claim_time * claims * CLAIM_TIME_FACTOR).clamp(TAKEOVER_TIMEOUT, MAX_OBSERVATION_WAIT)
+        } else if events_in_flight > u64::from(self.concurrency) {
+            // The other relay claims events that its sink cannot send yet.
+            self.take_over();
+            return Ok(false);
         } else {
             TAKEOVER_TIMEOUT.saturating_add(self.claim_interval)
         };
@@ -82,7 +93,7 @@ impl Standby {
         if watcher.read(move |conn| is_taken(conn, seq)).await? {
             self.begin();
         } else if time_left <= MAX_OBSERVATION_WAIT {
-            (self.rival_seen_at, self.took_over_at) = (None, Some(Instant::now()));
+            self.take_over();
         }
         Ok(self.rival_seen_at.is_some())
     }

@@ -41,8 +41,8 @@ pub(crate) struct Outlook {
     pub(crate) waiting_seq: Option<i64>,
     /// The database time at which the outlook can change without a commit.
     pub(crate) expires_at: Option<i64>,
-    /// Makes the outlook differ after a settle.
-    events_in_flight: u64,
+    /// The events that all relays have claimed. This also makes the outlook differ after a settle.
+    pub(crate) events_in_flight: u64,
 }
 
 impl Outlook {

@@ -88,8 +88,12 @@ impl Capacity {
     /// Returns the limits of the next claim, or `None` if enough events are in flight.
     pub(super) fn claim_limits(&self) -> Option<ClaimLimits> {
         let state = self.state.lock();
-        let (rows, rows_per_key) = state.budget.next_claim(&self.in_flight(&state))?;
-        Some(ClaimLimits::of(&self.queue.settings.policy).at_most(rows, rows_per_key))
+        let in_flight = self.in_flight(&state);
+        let (rows, rows_per_key) = state.budget.next_claim(&in_flight)?;
+        let mut limits = ClaimLimits::of(&self.queue.settings.policy).at_most(rows, rows_per_key);
+        limits.concurrency = u32::try_from(state.budget.concurrency()).unwrap_or(u32::MAX);
+        limits.is_saturated = in_flight.keys >= state.budget.concurrency();
+        Some(limits)
     }
 
     pub(super) fn reserve(self: &Arc<Self>, token: i64, events: &[Event]) -> Reservation {
