@@ -76,7 +76,7 @@ pub struct ClaimLimits {
     pub prefers_new: bool,
     /// How many events the sink of one relay sends at once.
     pub concurrency: u32,
-    /// Whether this relay already has that many keys in flight, so that further events have to wait for the sink.
+    /// Whether this relay already has that many sends to make, so that further events may have to wait.
     pub is_saturated: bool,
 }
 
