@@ -92,7 +92,8 @@ impl Capacity {
         let (rows, rows_per_key) = state.budget.next_claim(&in_flight)?;
         let mut limits = ClaimLimits::of(&self.queue.settings.policy).at_most(rows, rows_per_key);
         limits.concurrency = u32::try_from(state.budget.concurrency()).unwrap_or(u32::MAX);
-        limits.is_saturated = in_flight.keys + in_flight.slow_events >= state.budget.concurrency();
+        limits.is_saturated = in_flight.is_only_postponing
+            || in_flight.keys + in_flight.slow_events >= state.budget.concurrency();
         Some(limits)
     }
 
