@@ -71,7 +71,10 @@ async fn a_message_that_overtook_a_rejected_one_is_not_reported_as_accepted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejecting_every_record_is_a_destination_error() {
-    let mock = Mock::new(1);
+    let mut mock = Mock::new(1);
+    // The mock fails a number of requests, so the producer must not split a batch into two.
+    let brokers = mock.cluster.bootstrap_servers();
+    mock.sink = sink_with(&format!(r#"{{"type":"kafka","brokers":"{brokers}","linger":"1s"}}"#));
     mock.warm_up().await;
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 4]);
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
