@@ -180,10 +180,10 @@ async fn producers_do_not_notify_while_claimers_are_awake() {
     h.edit("DELETE FROM outbox_claims").await;
     h.edit("DELETE FROM outbox_tasks").await;
     fall_asleep(&h, &mut claimer).await;
-    // After several non-empty claims, the claimer stops requesting notifications.
+    // After several claims with many events, the claimer stops requesting notifications.
     for key in ["B", "C", "D"] {
-        insert(&h, &[row(key, key)]).await;
-        expect_rows(&mut claimer, 1).await;
+        insert(&h, &[(); 25].map(|()| row(key, key))).await;
+        expect_rows(&mut claimer, 25).await;
     }
     let deadline = Instant::now() + TEST_TIMEOUT;
     while count_sleepers(&h).await > 0 {
