@@ -43,8 +43,9 @@ begin
     select seq from (
       select seq, row_number() over (partition by key_type collate "C", key_id collate "C" order by seq) as position_in_key
       from ready
-      where p_plan.spreads and (key_type, key_id) in (
-        select key_type, key_id from ready group by key_type, key_id having count(*) > p_plan.max_key_rows)) busy_keys
+      -- Without IS TRUE, this can become a nested loop that reads all keys again for each row.
+      where p_plan.spreads and ((key_type, key_id) in (
+        select key_type, key_id from ready group by key_type, key_id having count(*) > p_plan.max_key_rows)) is true) busy_keys
     where position_in_key > p_plan.max_key_rows),
   scanned as (
     select count(*) as ready_count, count(*) filter (where is_pending) as pending_count, min(seq) as first_scanned_seq
