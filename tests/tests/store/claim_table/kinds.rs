@@ -5,7 +5,7 @@ use outbox_store::{JobPolicy, Ordering, RateLimit};
 
 use self::Consumer::{AckingWorker, Relay, Worker};
 use self::Policy::{MaxInFlight, Ordered, PerKey, RateLimited, Unordered};
-use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneKey, OneUniqueKey, Priorities, Unique};
+use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneKey, OneUniqueKey, Priorities, Unique, Urgent};
 
 pub(super) const KINDS: &[Kind] = &[
     kind(Relay, Ordered, ManyKeys),
@@ -103,6 +103,8 @@ pub(super) enum Rows {
     Delayed,
     /// Like `ManyKeys`. Every second row has a priority.
     Priorities,
+    /// Like `ManyKeys`, with this priority.
+    Urgent(i16),
     /// Each job has a unique key of its own.
     Unique,
     OneUniqueKey,
@@ -110,15 +112,19 @@ pub(super) enum Rows {
 
 impl Rows {
     /// Returns SQL expressions for the aggregate type, the aggregate id and the priority of the row with the number `n`.
-    pub(super) fn columns(self) -> &'static str {
+    pub(super) fn columns(self) -> String {
+        let key = match self {
+            Keyless => "'outbox-job', CAST(n AS text)",
+            ManyKeys | Delayed | Priorities | Urgent(_) => "'Order', CAST(n AS text)",
+            FewKeys => "'Tenant', CAST(n % 3 AS text)",
+            OneKey => "'Order', 'all'",
+            Unique => "'outbox-unique', CAST(n AS text)",
+            OneUniqueKey => "'outbox-unique', 'all'",
+        };
         match self {
-            Keyless => "'outbox-job', CAST(n AS text), 0",
-            ManyKeys | Delayed => "'Order', CAST(n AS text), 0",
-            FewKeys => "'Order', CAST(n % 3 AS text), 0",
-            OneKey => "'Order', 'all', 0",
-            Priorities => "'Order', CAST(n AS text), n % 2",
-            Unique => "'outbox-unique', CAST(n AS text), 0",
-            OneUniqueKey => "'outbox-unique', 'all', 0",
+            Priorities => format!("{key}, n % 2"),
+            Urgent(priority) => format!("{key}, {priority}"),
+            _ => format!("{key}, 0"),
         }
     }
 

@@ -6,6 +6,7 @@
 mod database;
 mod kinds;
 mod queue;
+mod turns;
 
 use sqlx::{Connection, PgConnection};
 
@@ -242,76 +243,4 @@ async fn a_policy_change_takes_bounded_page_reads_per_claim() {
 #[tokio::test]
 async fn a_policy_change_takes_bounded_sqlite_steps_per_claim() {
     no_claim_after_a_policy_change_grows_with_the_backlog(Sqlite).await;
-}
-
-/// Returns the number of claims until `count` rows with the event type `label` have started, or `None` after `max_claims`.
-/// Rows with the event type `failing` never succeed.
-async fn claims_until_started(
-    queue: &mut Queue<'_>,
-    label: &str,
-    mut count: usize,
-    max_claims: usize,
-) -> Option<usize> {
-    for claims in 1..=max_claims {
-        let fails = |event_type: &Option<String>| event_type.as_deref() == Some("failing");
-        let events =
-            queue.run(|event| if fails(&event.event_type) { Outcome::Again } else { Outcome::Done }).await;
-        count -= events.iter().filter(|event| event.event_type.as_deref() == Some(label)).count();
-        if count == 0 {
-            return Some(claims);
-        }
-    }
-    None
-}
-
-async fn every_row_gets_a_turn(engine: Engine) {
-    const FAILING_ROWS: usize = 45;
-    const HEALTHY_ROWS: usize = 3;
-    const BACKLOG: usize = 40;
-    let (db, mut table) = (Database::new(engine).await, Table::new(engine));
-    for kind in kinds_with_backlog() {
-        // In an ordered queue, a failing row holds up its key by design.
-        let shares_keys =
-            kind.policy.ordering() == outbox_store::Ordering::None || kind.rows != Rows::FewKeys;
-        let failing_rows = if shares_keys { kind.rows } else { Rows::Keyless };
-
-        // New rows get at least one claim in three.
-        let mut queue = Queue::new(&db, kind).await;
-        queue.insert(failing_rows, FAILING_ROWS, State::New, "failing").await;
-        queue.insert(kind.rows, HEALTHY_ROWS, State::New, "healthy").await;
-        let claims =
-            claims_until_started(&mut queue, "healthy", HEALTHY_ROWS, 3 * (FAILING_ROWS + HEALTHY_ROWS))
-                .await;
-        table.check(
-            claims.is_some(),
-            format!("{kind:?}: the rows behind failing ones start in {claims:?} claims"),
-        );
-
-        // A retry waits for one cycle of turns. Under a limit per key, it waits for the round of its key or of all keys.
-        let mut queue = Queue::new(&db, kind).await;
-        queue.insert(failing_rows, 1, State::New, "failing").await;
-        queue.insert(kind.rows, BACKLOG, State::New, "backlog").await;
-        queue.insert(kind.rows, BACKLOG, State::Due, "backlog").await;
-        let max_claims =
-            if kind.policy == Policy::PerKey { 2 * BACKLOG + CLAIMS_PER_CYCLE } else { CLAIMS_PER_CYCLE };
-        assert!(claims_until_started(&mut queue, "failing", 1, 2 * BACKLOG).await.is_some());
-        let claims = claims_until_started(&mut queue, "failing", 1, max_claims).await;
-        table.check(
-            claims.is_some(),
-            format!("{kind:?}: a retry behind a backlog starts in {claims:?} claims"),
-        );
-        db.h.assert_invariants().await;
-        db.clear().await;
-    }
-    table.finish();
-}
-
-#[tokio::test]
-async fn every_row_gets_a_turn_on_postgres() {
-    every_row_gets_a_turn(Postgres).await;
-}
-
-#[tokio::test]
-async fn every_row_gets_a_turn_on_sqlite() {
-    every_row_gets_a_turn(Sqlite).await;
 }

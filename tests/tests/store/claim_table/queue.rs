@@ -87,7 +87,7 @@ impl<'a> Queue<'a> {
     /// Inserts `count` rows whose event type is `label`.
     pub(super) async fn insert(&mut self, rows: Rows, count: usize, state: State, label: &str) {
         self.insert_with(
-            rows.columns(),
+            &rows.columns(),
             count,
             if state == State::New && rows.start_due() { State::Due } else { state },
             label,
@@ -121,6 +121,31 @@ impl<'a> Queue<'a> {
             );
             h.sql(&update).await;
         }
+    }
+
+    /// Adds the blocks that the inserted retried and parked rows need. Each must have a key of its own.
+    pub(super) async fn add_blocks(&self) {
+        let (name, infinity) = (&self.name, self.db.tomorrow_and_infinity().1);
+        let is_ordered = self.kind.policy.ordering() == outbox_store::Ordering::Key;
+        let insert = format!(
+            "INSERT INTO outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, released, follow_from)
+             SELECT queue, aggregate_type, aggregate_id, seq - CAST(last_error IS NULL AS integer), last_error IS NULL, seq
+             FROM outbox_tasks
+             WHERE queue = '{name}' AND (available_at = {infinity} OR {is_ordered} AND last_error IS NOT NULL) ORDER BY seq"
+        );
+        self.db.h.sql(&insert).await;
+    }
+
+    /// Ends the delay or backoff of the rows whose event type is `label`. Rows of a later call are due later.
+    pub(super) async fn make_due(&self, label: &str) {
+        let (h, name) = (&self.db.h, &self.name);
+        let select = format!(
+            "SELECT CAST(seq AS text) FROM outbox_tasks WHERE queue = '{name}' AND event_type = '{label}'"
+        );
+        let seqs: Vec<_> = h.texts(&select).await.iter().map(|seq| seq.parse().expect("seq")).collect();
+        h.make_due(&seqs).await;
+        // SQLite's clock counts milliseconds.
+        tokio::time::sleep(Duration::from_millis(2)).await;
     }
 
     /// Parks `count` rows behind a row that waits for a retry. The queue must have nothing else to claim.
