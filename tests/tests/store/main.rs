@@ -47,6 +47,7 @@ mod routing;
 mod scan_cursor;
 mod schedules;
 mod search;
+mod settle_plans;
 mod sqlite_watcher;
 mod stalled_clients;
 mod testing_crate;

@@ -21,10 +21,10 @@ begin
   end if;
   if v_claim.task_count = p_remaining then return 0; end if;
   -- outbox_settle_v2 may find delivered rows by location alone. That is safe only for a whole claim, because VACUUM FULL may have
-  -- swapped a delivered row with one that is still in flight.
+  -- swapped a delivered row with one that is still in flight. That function also explains `is true`.
   if cardinality(p_ok) <> (
       select count(*) from unnest(p_ok, p_ok_ids) delivered(row_location, id)
-        join {schema}.outbox_tasks t on t.ctid = delivered.row_location and t.id = delivered.id) then
+        join {schema}.outbox_tasks t on t.ctid = delivered.row_location and (t.id = delivered.id) is true) then
     raise exception 'rows changed since they were claimed' using errcode = '40001';
   end if;
   -- outbox_settle_v2 settles and deletes a whole claim. Shrink the claim to this part, and insert it again for the remaining

@@ -6,6 +6,9 @@
 -- rows up by id and tries again. Rows are identified by both location (ctid) and id, because two rows of a claim can swap
 -- locations if another transaction updates them, or CLUSTER or VACUUM FULL moves them.
 --
+-- The ids are compared with `is true`, which keeps the planner from using the primary key. A plan that is
+-- cached while the table is nearly empty would otherwise read that whole index.
+--
 --   p_queue, p_token    The queue and the claim.
 --   p_ordered           True if the queue is ordered.
 --   p_keep              True to keep delivered rows as PUBLISHED, and false to delete them.
@@ -62,7 +65,7 @@ begin
     -- Block each key at its earliest event that will be tried again, counting dead letters too if p_failed_blocks is true.
     perform {schema}.outbox_hold_key_v1(p_queue, p_block_from, aggregate_type, aggregate_id, min(seq), min(errored.error))
     from unnest(p_bad, p_bad_ids, p_kind, p_error) errored(row_location, id, kind, error)
-      join {schema}.outbox_tasks t on t.ctid = errored.row_location and t.id = errored.id
+      join {schema}.outbox_tasks t on t.ctid = errored.row_location and (t.id = errored.id) is true
     where t.claim_token = p_token and (kind <> 'F' or p_failed_blocks) group by aggregate_type, aggregate_id;
   end if;
 
@@ -81,7 +84,7 @@ begin
         settled_at = case when kind = 'F' then now() end,
         failed_at = case when kind = 'F' then now() end
       from unnest(p_bad, p_bad_ids, p_kind, p_delay_ms, p_error) errored(row_location, id, kind, delay_ms, error)
-      where t.ctid = errored.row_location and t.id = errored.id and claim_token = p_token
+      where t.ctid = errored.row_location and (t.id = errored.id) is true and claim_token = p_token
       returning seq, kind, error),
     attempts as (select array_agg(seq) as seqs, array_agg(error) as errors from updated where kind in ('R', 'F'))
     select updated_count, seqs, errors into v_row_count, v_attempt_seqs, v_attempt_errors
@@ -102,7 +105,7 @@ begin
       available_at = case when isfinite(available_at) or not p_ordered and available_at is not null
         then clock_timestamp() else available_at end
     from unnest(p_back, p_back_ids) requeued(row_location, id)
-    where t.ctid = requeued.row_location and t.id = requeued.id and claim_token = p_token;
+    where t.ctid = requeued.row_location and (t.id = requeued.id) is true and claim_token = p_token;
     get diagnostics v_row_count = row_count; v_settled_count := v_settled_count + v_row_count;
   end if;
   if p_ok <> '{}' then
@@ -123,7 +126,7 @@ begin
         -- Remove the placeholder error that outbox_split_v1 sets.
         last_error = nullif(last_error, 'no answer yet')
       from unnest(p_ok, p_ok_ids, p_receipts) delivered(row_location, id, receipt)
-      where t.ctid = delivered.row_location and t.id = delivered.id and claim_token = p_token;
+      where t.ctid = delivered.row_location and (t.id = delivered.id) is true and claim_token = p_token;
     else
       delete from {schema}.outbox_tasks where ctid = any(p_ok) and claim_token = p_token and status = 'PROCESSING';
     end if;
