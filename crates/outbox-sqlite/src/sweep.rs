@@ -206,7 +206,8 @@ fn dead_letter(
     Ok(())
 }
 
-/// A row in an inconsistent state: PROCESSING without a claim, or PUBLISHED or FAILED without `settled_at`.
+/// A row in an inconsistent state: PROCESSING without a claim, PUBLISHED or FAILED without `settled_at`, or
+/// parked without a block.
 #[derive(Clone)]
 pub(crate) struct Orphan {
     seq: i64,
@@ -267,6 +268,7 @@ pub(crate) fn recover_orphans(
     for Orphan { seq, token } in orphans {
         conn.prepare_cached(include_str!("sql/sweep/orphan_settle.sql"))?.execute([seq])?;
         recovered += statement.execute(params![seq, token, now, untouched_since])? as u64;
+        conn.prepare_cached(include_str!("sql/sweep/orphan_block.sql"))?.execute([seq])?;
     }
     Ok(recovered)
 }

@@ -2,13 +2,16 @@
 //! no claim.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use outbox_store::contract::Harness;
-use outbox_store::{OrphansFrom, QueuePolicy};
+use outbox_store::contract::{Harness, Relay, When, insert, row};
+use outbox_store::{Ordering, OrphansFrom, QueuePolicy};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, Row};
+
+use super::engines::on_each_engine;
 
 /// Fills two queues with the same rows. Of every ten rows, two are orphans (one of them a retry), one is
 /// delayed and one is parked. Every key in the default queue is marked as blocked, but only key 3 really has
@@ -65,6 +68,35 @@ async fn bounded_batches_recover_every_orphan() {
     let blocked = "SELECT aggregate_id FROM outbox_blocked_keys WHERE NOT released";
     let blocked: Vec<String> = sqlx::query_scalar(blocked).fetch_all(&mut db).await.expect("keys");
     assert_eq!(blocked, ["3"], "only the key with a blocking event should stay blocked");
+}
+
+#[tokio::test]
+async fn parked_rows_without_a_block_are_delivered_after_a_sweep() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    on_each_engine(async |h| {
+        for (ordering, before_retry, after_retry) in
+            [(Ordering::Key, vec!["B1"], vec!["A1", "A2"]), (Ordering::None, vec!["A2", "B1"], vec!["A1"])]
+        {
+            let mut relay = Relay::with(h, |policy| policy.ordering = ordering).await;
+            relay.expect_nothing().await;
+            let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
+            h.park(seqs[0], When::In(HOUR), Some("down")).await;
+            for seq in &seqs[1..] {
+                h.park(*seq, When::Parked, None).await;
+            }
+            relay.expect_nothing().await;
+            relay.store.recover_orphans(&relay.policy).await.expect("recover");
+            h.assert_invariants().await;
+            let mut delivered = relay.drain().await;
+            delivered.sort();
+            assert_eq!(delivered, before_retry);
+            h.park(seqs[0], When::Ago(HOUR), Some("down")).await;
+            // Forget the scan cursor, which has passed that time.
+            relay.crash();
+            assert_eq!(relay.drain().await, after_retry);
+        }
+    })
+    .await;
 }
 
 /// The sweep must find an orphan at the end of a queue, even if scanning the queue takes several rounds of

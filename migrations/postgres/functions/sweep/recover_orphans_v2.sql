@@ -1,10 +1,11 @@
 -- Runs one batch of the search for rows that no relay would ever deliver. The sweep calls this repeatedly, at startup and then
--- periodically. The search makes three repairs:
+-- periodically. The search makes four repairs:
 --
 -- - An orphan is a PROCESSING row whose claim does not exist, for example after a restore or a plain SQL change. It returns to
 --   PENDING once it has not been updated for p_lease_ms. Neither an attempt nor a lost claim is counted, because no relay is known
 --   to have crashed with the row. `recovered` is the number of these rows.
 -- - A row that became PUBLISHED or FAILED without the trigger has no settled_at, and is settled.
+-- - A key that has parked rows but no block gets one, because claims find parked rows only through blocks.
 -- - A key is unblocked if its blocking event no longer exists, or is a dead letter while p_failed_blocks is false. p_failed_blocks
 --   is true under on_failed = "block".
 --
@@ -22,22 +23,39 @@ create or replace function {schema}.outbox_recover_orphans_v2(
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
   set enable_mergejoin = off set enable_hashjoin = off set enable_sort = off set jit = off
 as $outbox$
-declare v_stale_before timestamptz := now() - p_lease_ms * interval '1 ms'; v_rows tid[]; v_last_block_no bigint;
+declare
+  v_stale_before timestamptz := now() - p_lease_ms * interval '1 ms'; v_rows tid[]; v_last_block_no bigint;
+  v_stranded_keys {schema}.outbox_changed_keys[];
 begin
   -- Parked rows come first, and each step goes in seq order, so that no row is requeued before an earlier row of its key.
   if p_step = 0 then
     with page as materialized (
       select ctid as row_location, aggregate_type as event_key_type, aggregate_id as event_key_id, seq, claim_token, status,
-        status = 'PROCESSING' and updated_at < v_stale_before as is_stale
+        status = 'PROCESSING' and updated_at < v_stale_before as is_stale, available_at = 'infinity' as is_parked
       from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at is not null
         and (aggregate_type, aggregate_id, seq) > (p_type, p_id, p_seq)
       order by aggregate_type, aggregate_id, seq limit p_limit)
     select event_key_type, event_key_id, seq, array(
       select row_location from page where status in ('PUBLISHED', 'FAILED')
-        or is_stale and not exists (select from {schema}.outbox_claims where token = claim_token))
-    into next_type, next_id, next_seq, v_rows
+        or is_stale and not exists (select from {schema}.outbox_claims where token = claim_token)), array(
+      -- With seq 0, the new block also covers an earlier retry or dead letter of the key.
+      select (p_queue, event_key_type, event_key_id, 0, null)::{schema}.outbox_changed_keys
+      from (select distinct event_key_type, event_key_id from page where is_parked and (status = 'PENDING' or is_stale)) parked
+      where (select no from {schema}.outbox_blocked_keys
+        where queue = p_queue and aggregate_type = event_key_type and aggregate_id = event_key_id order by no desc limit 1) is null)
+    into next_type, next_id, next_seq, v_rows, v_stranded_keys
     from (select) one_row left join (select * from page offset p_limit - 1) last_row on true;
+    -- The rows of a manual change have no blocks until a claim or outbox_tidy_v1 processes that change.
+    if v_stranded_keys <> '{}' and not {schema}.outbox_has_changed_keys_v1(p_queue, '-infinity') then
+      perform from {schema}.outbox_queues where queue = p_queue for update;
+      -- Check the keys again, because the previous holder of the lock may have created their blocks.
+      perform {schema}.outbox_rebuild_blocks_v1(array(
+        select stranded from unnest(v_stranded_keys) stranded
+        where found and (select no from {schema}.outbox_blocked_keys
+          where queue = p_queue and aggregate_type = stranded.aggregate_type and aggregate_id = stranded.aggregate_id
+          order by no desc limit 1) is null));
+    end if;
   elsif p_step = 1 then
     with page as materialized (
       select ctid as row_location, seq, claim_token, status,
