@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use outbox_store::lines::{Line, LineId, PROBE_CANDIDATES, Wake, Woken};
+use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
     EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
@@ -116,6 +116,29 @@ impl RoutingStore for Shared {
                 first_seq: row.try_get("seq")?,
                 created_at: time_at(row, "created_at")?,
                 joined_at: time_at(row, "updated_at")?,
+            })
+        })
+    }
+
+    async fn read_line(
+        &self,
+        queue: &str,
+        line: LineId,
+        page: LinePage,
+    ) -> Result<Vec<LineEntry>, StoreError> {
+        let query = self
+            .query(&self.statements.line_read)
+            .bind(queue)
+            .bind(line.time())
+            .bind(page.first_seq)
+            .bind(page.last_seq)
+            .bind(i32::try_from(page.limit).unwrap_or(i32::MAX))
+            .bind(page.is_newest_first);
+        read(&self.rows(&self.quick, query).await?, |row| {
+            Ok(LineEntry {
+                seq: row.try_get("seq")?,
+                event_type: row.try_get("event_type")?,
+                retry_count: count(row, "retry_count")?.into(),
             })
         })
     }

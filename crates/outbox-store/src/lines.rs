@@ -1,7 +1,7 @@
 //! The lines in which deliveries wait for their endpoints. This module is internal, and can change in any release.
 //!
 //! A delivery that its endpoint cannot take now is snoozed without an end. These deliveries are the endpoint's *line*, and relays
-//! wake them, oldest first, when the endpoint has room.
+//! wake them when the endpoint has room.
 #![allow(clippy::exhaustive_structs, reason = "this module is internal")]
 
 use std::time::Duration;
@@ -87,6 +87,30 @@ pub struct Line {
     pub created_at: OffsetDateTime,
     /// When the first delivery joined the line.
     pub joined_at: OffsetDateTime,
+}
+
+/// A part of a line to read.
+#[derive(Clone, Copy, Debug)]
+pub struct LinePage {
+    /// The lowest `seq` to read.
+    pub first_seq: i64,
+    /// The highest `seq` to read.
+    pub last_seq: i64,
+    /// The largest number of deliveries to read.
+    pub limit: u32,
+    /// Whether to read backwards from `last_seq`.
+    pub is_newest_first: bool,
+}
+
+/// A delivery in a line.
+#[derive(Clone, Debug)]
+pub struct LineEntry {
+    /// The delivery's `seq`.
+    pub seq: i64,
+    /// The type of its event.
+    pub event_type: Option<String>,
+    /// The number of its failed attempts.
+    pub retry_count: i64,
 }
 
 /// A request to make the first deliveries of a line due.

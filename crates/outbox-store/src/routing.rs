@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::lines::{Line, LineId, Wake, Woken};
+use crate::lines::{Line, LineEntry, LineId, LinePage, Wake, Woken};
 use crate::{Event, StoreError};
 
 /// The header of a copy that has the id of its source event.
@@ -250,6 +250,14 @@ pub trait RoutingStore: Send + Sync {
 
     /// Returns up to `limit` lines of a queue in the order of their ids, starting at `from`.
     async fn lines(&self, queue: &str, from: LineId, limit: u32) -> Result<Vec<Line>, StoreError>;
+
+    /// Returns the deliveries in a part of a line.
+    async fn read_line(
+        &self,
+        queue: &str,
+        line: LineId,
+        page: LinePage,
+    ) -> Result<Vec<LineEntry>, StoreError>;
 
     /// Returns whether the queue is paused or has `max_due` unclaimed due rows, so that woken deliveries would only pile up.
     async fn is_backed_up(&self, queue: &str, max_due: u32) -> Result<bool, StoreError>;

@@ -1,4 +1,4 @@
-//! Delivers to the endpoints of tenants that burst, hang, fail, throttle and recover at random, while relays are killed.
+//! Delivers to the endpoints of tenants that burst, hang, fail, reject, throttle and recover at random, while relays are killed.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,11 +22,13 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-const TENANTS: usize = 7;
+const TENANTS: usize = 8;
 /// The endpoint of this tenant always works.
 const HEALTHY: usize = 0;
 /// The endpoint of this tenant has been failing for a day, and requests an hour's pause. It gets a new URL in the end.
 const REPAIRED: usize = 1;
+/// The endpoint of this tenant has been failing for a day too, because it rejects most event types.
+const PICKY: usize = 2;
 const ROUNDS: u32 = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,14 +90,20 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
     let day = if engine == Engine::Postgres { "interval '1 day'" } else { "86400000" };
     fixture
         .execute(&format!(
-            "UPDATE outbox_endpoints SET failing_since = created_at - {day} WHERE id = 'ep{REPAIRED}'"
+            "UPDATE outbox_endpoints SET failing_since = created_at - {day} WHERE id IN ('ep{REPAIRED}', 'ep{PICKY}')"
         ))
         .await?;
 
     let mut relays = [fixture.relay("relay-0")?, fixture.relay("relay-1")?];
     let mut attempts: [Vec<Attempt>; TENANTS] = Default::default();
-    for _ in 0..ROUNDS {
-        server(rng.random_range(REPAIRED + 1..TENANTS)).behaviour =
+    for round in 0..ROUNDS {
+        let rejected = (0..if round % 20 == 0 { 500 } else { 10 }).map(|n| {
+            NewEvent::new("Page", format!("{round}-{n}"))
+                .event_type(format!("Rejected{}", n % 5))
+                .header("tenant", PICKY.to_string())
+        });
+        fixture.enqueue(rejected.collect()).await?;
+        server(rng.random_range(PICKY + 1..TENANTS)).behaviour =
             *[Accept, AcceptSlowly, Hang, Fail, Throttle].choose(&mut rng).expect("not empty");
         for (tenant, attempts) in attempts.iter_mut().enumerate() {
             let count = if rng.random_bool(0.02) { 300 } else { rng.random_range(1..4) };
@@ -157,6 +165,14 @@ fn config(rng: &mut StdRng, is_ordered: bool) -> String {
 }
 
 async fn respond(State(servers): State<Servers>, Path(tenant): Path<usize>, headers: HeaderMap) -> Response {
+    if let Some(name) =
+        headers.get("outbox-event-type").filter(|name| name.as_bytes().starts_with(b"Rejected"))
+    {
+        sleep(Duration::from_millis(100)).await;
+        let status =
+            if name == "Rejected0" { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::BAD_REQUEST };
+        return status.into_response();
+    }
     let behaviour = {
         let mut server = servers[tenant].lock().expect("lock poisoned");
         if matches!(server.behaviour, Behaviour::Accept | Behaviour::AcceptSlowly) {

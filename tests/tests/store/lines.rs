@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outbox_store::contract::{Relay, insert, retry, row};
-use outbox_store::lines::{LineId, Wake, Woken, join_line};
+use outbox_store::lines::{LineId, LinePage, Wake, Woken, join_line};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, EndpointFilter, EndpointHealth, EndpointResult,
 };
@@ -92,6 +92,22 @@ async fn a_probe_is_the_newest_of_the_least_attempted_deliveries() {
         let probe = Wake { line: LineId::of("a"), from_seq: 0, limit: 1, is_probe: true };
         let woken = relay.store.routing().unwrap().wake_lines("q", vec![probe; 4]).await.unwrap();
         assert_eq!(Vec::from_iter(woken.iter().map(|woken| woken.last_seq)), [seqs[1], seqs[0], seqs[2], 0]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_line_is_read_in_both_directions_and_woken_from_any_seq() {
+    on_each_engine(async |h| {
+        let (relay, seqs) = settled(h, &["a", "a", "b", "a", "a", "a"].map(|id| (id, join_line()))).await;
+        let (routing, line) = (relay.store.routing().unwrap(), LineId::of("a"));
+        for (is_newest_first, expected) in [(false, [seqs[1], seqs[3]]), (true, [seqs[4], seqs[3]])] {
+            let page = LinePage { first_seq: seqs[1], last_seq: seqs[4], limit: 2, is_newest_first };
+            let entries = routing.read_line("q", line, page).await.unwrap();
+            assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.seq)), expected);
+        }
+        let wake = Wake { line, from_seq: seqs[3], limit: 1, is_probe: false };
+        assert_eq!(routing.wake_lines("q", vec![wake]).await.unwrap()[0].last_seq, seqs[3]);
     })
     .await;
 }

@@ -144,7 +144,7 @@ fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<
         }
         None => {
             let text = format!(
-                "{details} The relay keeps retrying, and other endpoints are not affected. Its waiting deliveries are sent after the next successful request. To try again at once, run `{}`.",
+                "{details} The relay keeps retrying, and other endpoints are not affected. Event types that have not failed go first, and the other waiting deliveries are sent after the next successful request. To try again at once, run `{}`.",
                 CommandLine::for_change(ChangeKind::RetryNow).option("endpoint", "ID")
             );
             let title = format!("Queue {name:?}: {count}{names}");
@@ -200,7 +200,7 @@ pub(super) fn why_in_line(event: &StoredEvent, name: &str) -> Explanation {
     let endpoint = event.endpoint().unwrap_or_default();
     Explanation {
         title: format!("{name} is waiting for its turn at endpoint {endpoint}"),
-        text: "The endpoint was busy or paused. Relays send its deliveries, oldest first, as soon as it can take them. Waiting uses no attempts.".to_owned(),
+        text: "The endpoint was busy or paused. Relays send its deliveries, oldest first, as soon as it can take them. Event types whose latest request failed go last. Waiting uses no attempts.".to_owned(),
         command: Some(CommandLine::new("endpoints").option("id", endpoint).to_string()),
     }
 }

@@ -1,7 +1,7 @@
 //! Implements [`RoutingStore`] for SQLite.
 
 use async_trait::async_trait;
-use outbox_store::lines::{Line, LineId, PROBE_CANDIDATES, Wake, Woken};
+use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
     DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
     EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
@@ -184,6 +184,29 @@ impl RoutingStore for SqliteStore {
         .await
     }
 
+    async fn read_line(
+        &self,
+        queue: &str,
+        line: LineId,
+        page: LinePage,
+    ) -> Result<Vec<LineEntry>, StoreError> {
+        let sql = match page.is_newest_first {
+            true => include_str!("../sql/routing/line_read_newest.sql"),
+            false => include_str!("../sql/routing/line_read_oldest.sql"),
+        };
+        let queue = queue.to_owned();
+        self.read(move |conn| {
+            query_all(conn, sql, params![queue, line.0, page.first_seq, page.last_seq, page.limit], |row| {
+                Ok(LineEntry {
+                    seq: row.get(0)?,
+                    event_type: optional_text(row, 1)?,
+                    retry_count: row.get(2)?,
+                })
+            })
+        })
+        .await
+    }
+
     async fn is_backed_up(&self, queue: &str, max_due: u32) -> Result<bool, StoreError> {
         let (sql, queue) = (include_str!("../sql/routing/is_backed_up.sql"), queue.to_owned());
         self.read(move |conn| {
@@ -194,17 +217,21 @@ impl RoutingStore for SqliteStore {
         .await
     }
 
-    /// Ignores `from_seq`, because SQLite keeps no dead index entries.
     async fn wake_lines(&self, queue: &str, wakes: Vec<Wake>) -> Result<Vec<Woken>, StoreError> {
         let queue = queue.to_owned();
         self.write(move |conn| {
             let now = rows::now(conn)?;
             let wake = |wake: &Wake| {
-                let (sql, limit) = match wake.is_probe {
-                    true => (include_str!("../sql/routing/line_wake_probe.sql"), PROBE_CANDIDATES),
-                    false => (include_str!("../sql/routing/line_wake.sql"), wake.limit),
+                let (sql, values) = match wake.is_probe {
+                    true => (
+                        include_str!("../sql/routing/line_wake_probe.sql"),
+                        params![queue, wake.line.0, PROBE_CANDIDATES, now],
+                    ),
+                    false => (
+                        include_str!("../sql/routing/line_wake.sql"),
+                        params![queue, wake.line.0, wake.limit, now, wake.from_seq],
+                    ),
                 };
-                let values = params![queue, wake.line.0, limit, now];
                 let seqs = query_all(conn, sql, values, |row| Ok(row.get(0)?))?;
                 Ok(Woken { count: seqs.len() as u32, last_seq: seqs.into_iter().max().unwrap_or(0) })
             };

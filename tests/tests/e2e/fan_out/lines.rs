@@ -123,17 +123,21 @@ async fn a_drain_gives_a_failing_endpoint_only_one_probe_from_its_line() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_events_do_not_keep_an_endpoint_from_getting_the_others() -> Result<()> {
     on_both_engines(async |engine| {
-        let (mut fixture, receiver) = start(engine, &["picky"]).await?;
+        let (mut fixture, _receiver) = start(engine, &["picky"]).await?;
         fixture
             .execute(&format!("UPDATE outbox_endpoints SET failing_since = {}", ago(engine, 86_400)))
             .await?;
-        fixture.enqueue((0..40).map(|key| event(&format!("rejected-{key}"), "Rejected")).collect()).await?;
-        enqueue(&mut fixture, 20).await?;
+        let name = |key| if (10..13).contains(&key) { "Paid" } else { "Rejected" };
+        fixture.enqueue((0..120).map(|key| event(&key.to_string(), name(key))).collect()).await?;
+        // A pause puts all deliveries into the line, where only a search can find their types.
+        let day = if engine == Engine::Postgres { "interval '1 day'" } else { "86400000" };
+        fixture.execute(&format!("UPDATE outbox_endpoints SET paused_until = created_at + {day}")).await?;
         drain(&fixture, &SLOW_RETRIES)?;
-        assert_eq!(receiver.take_types(), ["picky Rejected"]);
+        assert_eq!(fixture.number(IN_LINE).await?, 120);
         fixture.execute(&format!("UPDATE outbox_endpoints SET paused_until = {}", ago(engine, 1))).await?;
-        drain(&fixture, &SLOW_RETRIES)?;
-        assert!(fixture.number(DELIVERED).await? > 0);
+        let relay = fixture.start(&["--set", "sinks.customers.disable_after=1h", "run"])?;
+        fixture.until(DELIVERED, 3, HANG_TIMEOUT).await.with_context(|| relay.log())?;
+        assert_eq!(fixture.number("SELECT count(disabled_at) FROM outbox_endpoints").await?, 0);
         Ok(())
     })
     .await

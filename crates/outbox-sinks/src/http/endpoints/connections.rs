@@ -9,6 +9,7 @@ use std::time::Duration;
 use outbox_store::routing::{Endpoint, EndpointHealth};
 use tokio::time::Instant;
 
+use super::event_types::{EventType, EventTypes};
 use super::health::{Health, Version};
 use crate::sink::SLOW_RESPONSE_TIME;
 
@@ -54,6 +55,7 @@ pub(super) struct Traffic {
     pub(super) tenant: String,
     pub(super) version: Version,
     pub(super) health: Health,
+    pub(super) types: EventTypes,
     /// The number of deliveries that wait for a connection.
     pub(super) waiting: usize,
     /// The first of those deliveries holds this lock, and the others wait for it in turn.
@@ -74,6 +76,7 @@ pub(super) struct Traffic {
 #[derive(Clone, Copy)]
 pub(super) struct Request {
     started: Instant,
+    event_type: EventType,
     is_failing: bool,
     pub(super) is_probe: bool,
 }
@@ -135,6 +138,7 @@ impl Traffic {
             tenant: endpoint.tenant.clone(),
             version: Version::default(),
             health: Health::new(now),
+            types: EventTypes::default(),
             waiting: 0,
             first_waiter: Arc::default(),
             response_time: None,
@@ -154,9 +158,9 @@ impl Traffic {
         self.health.paused_until().is_some() || self.health.needs_probe() && !self.in_flight.is_empty()
     }
 
-    /// Returns whether this relay has sent a request, and the endpoint still gets only probes.
+    /// Returns whether this relay has tried every waiting type, and the endpoint still gets only probes.
     pub(super) fn has_failed_probe(&self) -> bool {
-        self.latest.is_some() && self.health.needs_probe()
+        self.latest.is_some() && self.health.needs_probe() && !self.types.may_have_acceptable()
     }
 
     /// Returns how many more requests the endpoint's own state allows.
@@ -203,6 +207,10 @@ impl Connections {
         self.endpoints.get(endpoint)
     }
 
+    pub(super) fn find_mut(&mut self, endpoint: &str) -> Option<&mut Traffic> {
+        self.endpoints.get_mut(endpoint)
+    }
+
     pub(super) fn get(&mut self, endpoint: &EndpointHealth) -> &mut Traffic {
         if !self.endpoints.contains_key(&endpoint.id) {
             self.endpoints.insert(endpoint.id.clone(), Traffic::new(endpoint, Instant::now()));
@@ -227,6 +235,7 @@ impl Connections {
                     traffic.window = MAX_REQUESTS_PER_ENDPOINT.min(traffic.in_flight.len() + 1);
                 }
                 (traffic.version, traffic.health) = (Version::of(row), Health::new(read_began));
+                traffic.types = EventTypes::default();
                 self.unrecorded.remove(&row.health.id);
             }
             traffic.health.update(row, read_began);
@@ -248,18 +257,19 @@ impl Connections {
     }
 
     /// Takes a connection, if the endpoint and its tenant have room.
-    pub(super) fn start(&mut self, endpoint: &EndpointHealth) -> Option<Request> {
+    pub(super) fn start(&mut self, endpoint: &EndpointHealth, event_type: EventType) -> Option<Request> {
         let traffic = self.endpoints.get_mut(&endpoint.id)?;
         let (is_failing, started) = (traffic.health.is_failing(), Instant::now());
         (self.load.take(&endpoint.tenant, is_failing, traffic.room().min(1)) > 0).then(|| {
             traffic.in_flight.push(started);
-            Request { started, is_failing, is_probe: traffic.health.needs_probe() }
+            Request { started, event_type, is_failing, is_probe: traffic.health.needs_probe() }
         })
     }
 
     pub(super) fn succeed(&mut self, endpoint: &EndpointHealth, request: Request) {
         let traffic = self.get(endpoint);
         traffic.record_response_time(request);
+        traffic.types.succeed(request.event_type);
         traffic.health.succeed();
         if !traffic.health.is_failing() {
             traffic.window = MAX_REQUESTS_PER_ENDPOINT.min(traffic.window + 1);
@@ -279,7 +289,8 @@ impl Connections {
         let max_pause = self.max_pauses.get(&endpoint.queue).copied().unwrap_or_default();
         let traffic = self.get(endpoint);
         traffic.record_response_time(request);
-        traffic.health.fail(error, retry_after, max_pause);
+        traffic.types.fail(request.event_type);
+        traffic.health.fail(error, retry_after, max_pause, traffic.types.may_have_acceptable());
         traffic.window = 1;
         self.unrecorded.insert(endpoint.id.clone());
     }

@@ -30,6 +30,8 @@ pub(super) struct Health {
     paused_until: Option<Instant>,
     /// Whether the row has a `last_error`, which outlasts a change of the URL.
     has_error: bool,
+    /// Whether the latest failure may disable the endpoint.
+    may_disable: bool,
     /// A read of the row that began before this time is out of date.
     known_at: Instant,
     /// The unrecorded success, and the unrecorded failure after it.
@@ -39,7 +41,15 @@ pub(super) struct Health {
 
 impl Health {
     pub(super) fn new(known_at: Instant) -> Self {
-        Self { failing: None, paused_until: None, has_error: false, known_at, success: None, failure: None }
+        Self {
+            failing: None,
+            paused_until: None,
+            has_error: false,
+            may_disable: true,
+            known_at,
+            success: None,
+            failure: None,
+        }
     }
 
     /// Adopts the endpoint's row, unless this relay knows more. `read_began` is the time just before the row was read.
@@ -79,14 +89,27 @@ impl Health {
         }
     }
 
-    /// Applies a failure. `max_pause` also limits `retry_after`.
-    pub(super) fn fail(&mut self, error: &str, retry_after: Option<Duration>, max_pause: Duration) {
+    /// Applies a failure. `max_pause` also limits `retry_after`. With `may_accept_others`, the endpoint is
+    /// neither paused nor disabled, unless it has requested a pause.
+    pub(super) fn fail(
+        &mut self,
+        error: &str,
+        retry_after: Option<Duration>,
+        max_pause: Duration,
+        may_accept_others: bool,
+    ) {
         let now = Instant::now();
-        let own_pause = self.needs_probe().then(|| MAX_PAUSE.min(self.failing_for() / PAUSE_DIVISOR));
+        self.may_disable = !may_accept_others || retry_after.is_some();
+        let own_pause = (self.needs_probe() && !may_accept_others)
+            .then(|| MAX_PAUSE.min(self.failing_for() / PAUSE_DIVISOR));
         let pause = own_pause.max(retry_after).unwrap_or_default().min(max_pause);
         self.paused_until = self.paused_until.max(Some(now + pause));
         self.failing.get_or_insert((now, Duration::ZERO));
         (self.has_error, self.failure) = (true, Some((now, error.to_owned())));
+    }
+
+    pub(super) fn may_disable(&self) -> bool {
+        self.may_disable
     }
 
     pub(super) fn is_unrecorded(&self) -> bool {

@@ -12,6 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::connections::{Connections, MAX_REQUESTS_PER_ENDPOINT, Request, Traffic};
+use super::event_types::EventType;
 use super::health::Version;
 use super::lines::Lines;
 use crate::SendResult;
@@ -39,8 +40,16 @@ pub(super) struct State {
 pub(super) struct Slot<'l> {
     limiter: &'l Limiter,
     endpoint: &'l EndpointHealth,
-    seq: i64,
+    delivery: Delivery,
     request: Request,
+}
+
+/// A delivery that needs a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Delivery {
+    pub(super) seq: i64,
+    pub(super) event_type: EventType,
+    pub(super) turn: Turn,
 }
 
 enum Admission {
@@ -98,37 +107,50 @@ impl Limiter {
         self.changed.subscribe()
     }
 
-    /// Waits briefly for a connection for the delivery `seq`. Returns `None` if the delivery must join the line.
+    /// Waits briefly for a connection. Returns `None` if the delivery must join the line.
     pub(super) async fn slot<'l>(
         &'l self,
         endpoint: &'l EndpointHealth,
-        seq: i64,
-        turn: Turn,
+        delivery: Delivery,
     ) -> Option<Slot<'l>> {
         let began = Instant::now();
-        let request = match self.admit(endpoint, began, Some((seq, turn))) {
+        let request = match self.admit(endpoint, delivery, began, true) {
             Admission::Send(request) => Some(request),
-            Admission::Wait { until } => self.wait(endpoint, began, until).await,
+            Admission::Wait { until } => self.wait(endpoint, delivery, began, until).await,
             Admission::JoinLine => None,
         };
         if request.is_none() {
-            self.join_line(endpoint, seq);
+            self.join_line(endpoint, delivery);
         }
-        request.map(|request| Slot { limiter: self, endpoint, seq, request })
+        request.map(|request| Slot { limiter: self, endpoint, delivery, request })
     }
 
-    /// Decides about a delivery that has been waiting since `began`. `arrival` has the `seq` and turn of one that has just arrived.
-    fn admit(&self, endpoint: &EndpointHealth, began: Instant, arrival: Option<(i64, Turn)>) -> Admission {
+    /// Decides about a delivery that has been waiting since `began`, or has just arrived.
+    fn admit(
+        &self,
+        endpoint: &EndpointHealth,
+        delivery: Delivery,
+        began: Instant,
+        is_arrival: bool,
+    ) -> Admission {
         let State { connections, lines } = &mut *self.state();
         let traffic = connections.get(endpoint);
-        let is_behind =
-            |(seq, turn): (i64, Turn)| lines.starts_before(&endpoint.id, seq) && !turn.may_pass_line(traffic);
-        if traffic.is_closed() || arrival.is_some_and(is_behind) {
+        let (Delivery { seq, event_type, turn }, Traffic { types, health, .. }) = (delivery, &*traffic);
+        let is_behind = is_arrival && lines.starts_before(&endpoint.id, seq) && !turn.may_pass_line(traffic);
+        let must_yield = if types.is_failing(event_type) {
+            // The retries of a frequent type would otherwise take every probe.
+            let is_out_of_turn =
+                health.needs_probe() && turn != Turn::Woken && lines.starts_before(&endpoint.id, i64::MAX);
+            is_behind || is_out_of_turn || types.holds_back_failing(health)
+        } else {
+            is_behind && !types.has_only_failing_in_line()
+        };
+        if traffic.is_closed() || must_yield {
             return Admission::JoinLine;
         }
         let is_prompt = traffic.healthy_response_time().is_some_and(|time| time < MAX_WAIT);
         let until = began + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
-        match connections.start(endpoint) {
+        match connections.start(endpoint, event_type) {
             Some(request) => Admission::Send(request),
             None if Instant::now() < until => Admission::Wait { until },
             None => Admission::JoinLine,
@@ -139,6 +161,7 @@ impl Limiter {
     async fn wait(
         &self,
         endpoint: &EndpointHealth,
+        delivery: Delivery,
         began: Instant,
         mut deadline: Instant,
     ) -> Option<Request> {
@@ -149,7 +172,7 @@ impl Limiter {
                 first = timeout_at(deadline, &mut become_first).await.ok();
             }
             let freed = self.freed.notified();
-            match self.admit(endpoint, began, None) {
+            match self.admit(endpoint, delivery, began, false) {
                 Admission::Send(request) => return Some(request),
                 Admission::Wait { until } => deadline = until,
                 Admission::JoinLine => return None,
@@ -160,8 +183,10 @@ impl Limiter {
         }
     }
 
-    fn join_line(&self, endpoint: &EndpointHealth, seq: i64) {
-        if self.state().lines.join(&endpoint.id, seq) {
+    fn join_line(&self, endpoint: &EndpointHealth, delivery: Delivery) {
+        let State { connections, lines } = &mut *self.state();
+        connections.get(endpoint).types.join(delivery.event_type, delivery.seq);
+        if lines.join(&endpoint.id, delivery.seq) {
             self.announce_change();
         }
     }
@@ -224,7 +249,7 @@ impl Slot<'_> {
             }
         };
         if consequence == Consequence::JoinsLine {
-            self.limiter.join_line(self.endpoint, self.seq);
+            self.limiter.join_line(self.endpoint, self.delivery);
         }
         consequence
     }

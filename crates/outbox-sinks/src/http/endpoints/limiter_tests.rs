@@ -49,8 +49,12 @@ fn read(limiter: &Limiter, id: &str, tenant: &str, failing_for: Option<Duration>
     rows[0].health.clone()
 }
 
+fn delivery(seq: i64, turn: Turn) -> Delivery {
+    Delivery { seq, event_type: EventType::of(None), turn }
+}
+
 fn take<'l>(limiter: &'l Limiter, endpoint: &'l EndpointHealth) -> Option<Slot<'l>> {
-    limiter.slot(endpoint, 1, Turn::Woken).now_or_never().flatten()
+    limiter.slot(endpoint, delivery(1, Turn::Woken)).now_or_never().flatten()
 }
 
 fn take_all<'l>(limiter: &'l Limiter, endpoint: &'l EndpointHealth) -> Vec<Slot<'l>> {
@@ -119,10 +123,10 @@ async fn a_delivery_joins_the_line_after_a_short_wait_and_later_ones_join_at_onc
     let limiter = new_limiter(16);
     let endpoint = read(&limiter, "a", "acme", None);
     let (first, began) = (take(&limiter, &endpoint), Instant::now());
-    assert!(limiter.slot(&endpoint, 10, Turn::New).await.is_none());
+    assert!(limiter.slot(&endpoint, delivery(10, Turn::New)).await.is_none());
     assert_eq!(began.elapsed(), MAX_WAIT);
     drop(first);
-    let is_sent = |seq, turn| limiter.slot(&endpoint, seq, turn).now_or_never().unwrap().is_some();
+    let is_sent = |seq, turn| limiter.slot(&endpoint, delivery(seq, turn)).now_or_never().unwrap().is_some();
     assert!(!is_sent(11, Turn::New));
     assert!(is_sent(9, Turn::New) && is_sent(11, Turn::Woken) && is_sent(11, Turn::InRun));
 }
@@ -134,7 +138,7 @@ async fn deliveries_for_a_prompt_endpoint_wait_longer_and_may_pass_its_line() {
     warm_up(&limiter, &endpoint, Duration::from_millis(40)).await;
     let (_in_flight, began) = (take_all(&limiter, &endpoint), Instant::now());
     limiter.state().lines.found("a", 1);
-    let wait = async |seq| limiter.slot(&endpoint, seq, Turn::New).map(|_| began.elapsed()).await;
+    let wait = async |seq| limiter.slot(&endpoint, delivery(seq, Turn::New)).map(|_| began.elapsed()).await;
     let waits = futures_util::future::join_all((2..22).map(wait)).await;
     assert_eq!(waits, [&[MAX_PROMPT_WAIT; 16][..], &[Duration::ZERO; 4]].concat());
 }
@@ -173,11 +177,23 @@ async fn a_failed_probe_pauses_for_a_tenth_of_the_outage_but_at_most_a_minute() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failing_type_leaves_the_next_probe_to_a_type_that_has_not_failed() {
+    let limiter = new_limiter(16);
+    let endpoint = read(&limiter, "a", "acme", Some(DAY));
+    let paid = Delivery { event_type: EventType::of(Some("Paid")), ..delivery(2, Turn::Woken) };
+    let is_sent = |delivery| limiter.slot(&endpoint, delivery).now_or_never().unwrap().is_some();
+    let probe = take(&limiter, &endpoint).unwrap();
+    assert!(!is_sent(paid));
+    probe.finish(&failure(None), version("old"));
+    assert!(!is_sent(delivery(1, Turn::Woken)) && is_sent(paid));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_probe_that_hangs_at_the_old_url_neither_delays_nor_pauses_a_repaired_endpoint() {
     let limiter = new_limiter(16);
     let endpoint = read(&limiter, "a", "acme", Some(DAY));
     let probe = take(&limiter, &endpoint).unwrap();
-    assert!(limiter.slot(&endpoint, 2, Turn::New).now_or_never().unwrap().is_none());
+    assert!(limiter.slot(&endpoint, delivery(2, Turn::New)).now_or_never().unwrap().is_none());
     limiter.state().connections.update(&[row("a", "acme", "new", None)], Instant::now());
     assert_eq!(wake(&limiter), [("a".to_owned(), 1)]);
     assert_eq!(probe.finish(&failure(Some(DAY)), version("old")), Consequence::JoinsLine);

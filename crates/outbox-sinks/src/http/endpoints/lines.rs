@@ -34,11 +34,21 @@ struct Line {
     not_before: Option<Instant>,
 }
 
+impl Line {
+    fn expect(&mut self, count: u32) {
+        let now = Instant::now();
+        self.woken.extend(std::iter::repeat_n(now, count as usize));
+        if count > 0 {
+            self.woken_at = Some(now);
+        }
+    }
+}
+
 /// A queue whose lines this relay wakes.
 pub(super) struct ServedQueue {
     pub(super) name: String,
     pub(super) batch: u32,
-    /// Whether the relay exits once nothing is due. A failing endpoint then gets only one probe.
+    /// Whether the relay exits once nothing is due. A failing endpoint then gets only one probe per event type.
     pub(super) is_drain: bool,
 }
 
@@ -174,13 +184,17 @@ impl Lines {
         wakes
     }
 
+    /// Applies the result of a wake by event type, which says nothing about where the line starts or ends.
+    pub(super) fn woke_by_type(&mut self, endpoint: &str, count: u32) {
+        let Some(line) = self.0.get_mut(endpoint) else { return };
+        line.expect(count);
+        line.not_before = (count == 0).then(|| Instant::now() + SETTLE_POLL_INTERVAL);
+    }
+
     /// Applies the result of a wake.
     pub(super) fn woke(&mut self, endpoint: &str, wake: Wake, woken: Woken) {
         let (Some(line), now) = (self.0.get_mut(endpoint), Instant::now()) else { return };
-        line.woken.extend(std::iter::repeat_n(now, woken.count as usize));
-        if woken.count > 0 {
-            line.woken_at = Some(now);
-        }
+        line.expect(woken.count);
         if woken.count == wake.limit {
             // A probe comes from the end of the line, and a delivery with a lower `seq` may have joined in the meantime.
             if !wake.is_probe && line.start.is_none_or(|start| start >= wake.from_seq) {

@@ -5,9 +5,11 @@
 //!
 //! A delivery that its endpoint cannot take now joins the endpoint's [line](outbox_store::lines). [`limiter`] decides that from the
 //! requests in flight ([`connections`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
+//! While an endpoint rejects deliveries, [`event_types`] decides which ones go next.
 
 mod clients;
 mod connections;
+mod event_types;
 mod health;
 mod limiter;
 mod lines;

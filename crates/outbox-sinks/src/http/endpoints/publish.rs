@@ -12,7 +12,8 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::limiter::{Consequence, Turn};
+use super::event_types::EventType;
+use super::limiter::{Consequence, Delivery, Turn};
 use super::target::{Address, Target, blocked, read_endpoints};
 use super::{Clients, Endpoints};
 use crate::batch::deliver_all_keys;
@@ -125,10 +126,12 @@ impl Endpoints {
             false if batch.keys_with_runs.contains(&message.event.key()) => Turn::InRun,
             false => Turn::New,
         };
+        let event_type = EventType::of(message.event.event_type.as_deref());
+        let delivery = Delivery { seq: message.event.seq, event_type, turn };
         let slot = tokio::select! {
             biased;
             () = batch.progress.stopped() => return Report::new(SendResult::Unsent, Instant::now()),
-            slot = self.limiter.slot(&target.health, message.event.seq, turn) => slot,
+            slot = self.limiter.slot(&target.health, delivery) => slot,
         };
         let sent = Instant::now();
         // A relay that was suspended gets here before anything has stopped its batch.

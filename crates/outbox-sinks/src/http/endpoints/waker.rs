@@ -12,6 +12,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
+use super::connections::Traffic;
+use super::event_types::Step;
 use super::limiter::{Limiter, State};
 use super::lines::ServedQueue;
 use super::target::read_endpoints;
@@ -23,6 +25,12 @@ const MAX_LISTED_LINES: u32 = 1000;
 
 /// The shortest time between two writes of results, and between two listings that make deliveries due.
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
+
+const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
+
+/// Claims wait for a wake, so after this time each line gets only [`MIN_SEARCH_PAGES`]. The next wake continues.
+const MAX_SEARCH_TIME: Duration = Duration::from_millis(50);
+const MIN_SEARCH_PAGES: u32 = 2;
 
 pub(super) struct Waker {
     limiter: Arc<Limiter>,
@@ -104,20 +112,20 @@ impl Waker {
         );
         // This drops the results of endpoints that have changed.
         read_endpoints(&*self.store, &self.limiter, ids.iter().map(String::as_str)).await?;
-        let (results, until): (Vec<_>, _) = {
+        let (results, until): (Vec<(EndpointResult, bool)>, _) = {
             let connections = &self.limiter.state().connections;
-            let results = connections
-                .with_unrecorded(&self.queue.name)
-                .flat_map(|(id, traffic)| traffic.health.unrecorded(id));
+            let results = connections.with_unrecorded(&self.queue.name).flat_map(|(id, traffic)| {
+                traffic.health.unrecorded(id).map(|result| (result, traffic.health.may_disable()))
+            });
             (results.collect(), Instant::now())
         };
         if results.is_empty() {
             return Ok(false);
         }
-        let mut recorded: HashSet<String> = results.iter().map(|result| result.id.clone()).collect();
+        let mut recorded: HashSet<String> = results.iter().map(|(result, _)| result.id.clone()).collect();
         // A result can overwrite the mark of a repair, so resume the endpoints before each kind is written.
         let (successes, failures): (Vec<_>, _) =
-            results.into_iter().partition(|result| result.error.is_none());
+            results.into_iter().partition(|(result, _)| result.error.is_none());
         let mut has_resumed = !successes.is_empty() && self.resume().await;
         let mut locked = self.write(successes).await?;
         has_resumed |= self.resume().await;
@@ -128,17 +136,25 @@ impl Waker {
         Ok(has_resumed)
     }
 
-    /// Writes results, and returns the endpoints that were skipped because they are locked.
-    async fn write(&self, results: Vec<EndpointResult>) -> Result<Vec<String>, StoreError> {
-        if results.is_empty() {
-            return Ok(Vec::new());
+    /// Writes results, each with whether it may disable its endpoint. Returns the endpoints that were skipped
+    /// because they are locked.
+    async fn write(&self, results: Vec<(EndpointResult, bool)>) -> Result<Vec<String>, StoreError> {
+        // The rule also restarts the failures of an endpoint that had no requests, so it cannot be left out.
+        let never = self.disable.map(|rule| DisableRule { after: CENTURY, ..rule });
+        let (strict, lenient): (Vec<_>, _) = results.into_iter().partition(|(_, may_disable)| *may_disable);
+        let mut locked = Vec::new();
+        for (results, rule) in [(strict, self.disable), (lenient, never)] {
+            if results.is_empty() {
+                continue;
+            }
+            let results = results.into_iter().map(|(result, _)| result).collect();
+            let recorded = self.store.routing()?.record_endpoint_results(results, rule).await?;
+            for endpoint in &recorded.disabled {
+                warn!(endpoint, "disabled an endpoint that keeps failing");
+            }
+            locked.extend(recorded.locked);
         }
-        let recorded = self.store.routing()?.record_endpoint_results(results, self.disable).await?;
-        recorded
-            .disabled
-            .iter()
-            .for_each(|endpoint| warn!(endpoint, "disabled an endpoint that keeps failing"));
-        Ok(recorded.locked)
+        Ok(locked)
     }
 
     /// Looks up the next lines and their endpoints. Returns whether it has woken deliveries whose endpoint is gone, so that they
@@ -159,7 +175,12 @@ impl Waker {
             .partition(|line| served.contains(&*line.endpoint) && line.id == LineId::of(&line.endpoint));
         {
             let State { connections, lines } = &mut *self.limiter.state();
-            found.iter().for_each(|line| lines.found(&line.endpoint, line.first_seq));
+            for line in found {
+                lines.found(&line.endpoint, line.first_seq);
+                if let Some(traffic) = connections.find_mut(&line.endpoint) {
+                    traffic.types.found_line(line.first_seq);
+                }
+            }
             lines.forget_paused(connections, Instant::now() + LIST_INTERVAL);
         }
         if gone.is_empty() || self.is_backed_up {
@@ -180,16 +201,63 @@ impl Waker {
             }
             if lines.is_empty() { Vec::new() } else { lines.choose(connections, &self.queue) }
         };
-        if chosen.is_empty() {
-            return Ok(false);
+        let (mut wakes, mut plans, deadline) = (Vec::new(), Vec::new(), Instant::now() + MAX_SEARCH_TIME);
+        for (endpoint, wake) in chosen {
+            let (first, seqs) = (wakes.len(), self.search(&endpoint, wake, deadline).await?);
+            let single = |seq: &i64| Wake { line: wake.line, from_seq: *seq, limit: 1, is_probe: false };
+            match &seqs {
+                Some(seqs) => wakes.extend(seqs.iter().map(single)),
+                None => wakes.push(wake),
+            }
+            plans.push((endpoint, seqs.is_none().then_some(wake), first..wakes.len()));
         }
-        let wakes = chosen.iter().map(|(_, wake)| *wake).collect();
-        let results = self.store.routing()?.wake_lines(&self.queue.name, wakes).await?;
-        let lines = &mut self.limiter.state().lines;
-        for ((endpoint, wake), woken) in chosen.iter().zip(&results) {
-            lines.woke(endpoint, *wake, *woken);
+        let results = match wakes.is_empty() {
+            true => Vec::new(),
+            false => self.store.routing()?.wake_lines(&self.queue.name, wakes).await?,
+        };
+        let State { connections, lines } = &mut *self.limiter.state();
+        for (endpoint, whole_line, positions) in plans {
+            match whole_line {
+                Some(wake) => lines.woke(&endpoint, wake, results[positions.start]),
+                None => {
+                    lines.woke_by_type(&endpoint, results[positions].iter().map(|woken| woken.count).sum());
+                }
+            }
+            if let Some(traffic) = connections.find_mut(&endpoint).filter(|_| !lines.contains(&endpoint)) {
+                traffic.types.forget_line();
+            }
         }
         Ok(results.iter().any(|woken| woken.count > 0))
+    }
+
+    /// Searches a line for the event type whose turn it is. Returns the `seq` of each delivery to wake, or `None`
+    /// if the types make no difference.
+    async fn search(
+        &self,
+        endpoint: &str,
+        wake: Wake,
+        deadline: Instant,
+    ) -> Result<Option<Vec<i64>>, StoreError> {
+        let (mut seqs, mut pages) = (Vec::new(), 0);
+        while seqs.is_empty() {
+            let step =
+                self.with_traffic(endpoint, |traffic| traffic.types.next_step(&traffic.health, wake.limit));
+            let search = match step {
+                None | Some(Step::WakeLine) => return Ok(None),
+                Some(Step::Read(search)) if pages < MIN_SEARCH_PAGES || Instant::now() < deadline => search,
+                Some(Step::Read(_) | Step::Wait) => break,
+            };
+            let entries = self.store.routing()?.read_line(&self.queue.name, wake.line, search.page).await?;
+            seqs = self
+                .with_traffic(endpoint, |traffic| traffic.types.apply(search, &entries))
+                .unwrap_or_default();
+            pages += 1;
+        }
+        Ok(Some(seqs))
+    }
+
+    fn with_traffic<T>(&self, endpoint: &str, action: impl FnOnce(&mut Traffic) -> T) -> Option<T> {
+        self.limiter.state().connections.find_mut(endpoint).map(action)
     }
 
     async fn try_wake(&mut self) -> Result<bool, StoreError> {

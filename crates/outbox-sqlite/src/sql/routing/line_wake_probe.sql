@@ -1,4 +1,5 @@
--- Makes one row of the line ?2 in queue ?1 due at the time ?4: the least attempted of the newest ?3. See line_wake.sql.
+-- Makes one row of the line ?2 in queue ?1 due at the time ?4: the least attempted of the newest ?3.
+-- With an equality instead of the range, SQLite would read the whole line.
 UPDATE outbox_tasks SET available_at = ?4
 WHERE seq = (
     SELECT seq FROM (
