@@ -13,6 +13,7 @@ use super::causes::{Cause, at_least, by_error};
 use super::code::ReasonCode;
 use super::job_details::is_error;
 use super::reason::{Reason, Severity};
+use super::sink::with_pause;
 use super::worker::failing_host;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted_are, counted_waiting, duration, events_are, number, one, sentence};
@@ -215,7 +216,7 @@ fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Rea
     );
     let command = CommandLine::new("list").option("queue", queue).option("status", "waiting");
     let reason = Reason::new(ReasonCode::Destination, Severity::NeedsAttention, title, text);
-    reason.holding(queue, totals.events + totals.behind).command(&command)
+    with_pause(view, queue, reason.holding(queue, totals.events + totals.behind).command(&command))
 }
 
 /// Reports the events that wait for a corrected configuration. They get one reason, although each error may name

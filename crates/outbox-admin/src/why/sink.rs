@@ -1,5 +1,7 @@
 //! Diagnoses sink outages from the relays' heartbeats.
 
+use std::time::Duration;
+
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::ErrorKind;
 use outbox_sinks::error_kind_name;
@@ -8,7 +10,7 @@ use outbox_store::{QueueStats, SINK_IS_DOWN};
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{duration, events_waiting, sentence};
+use crate::format::{duration, events_waiting, sentence, timestamp};
 use crate::status::view::View;
 use outbox_runtime::status::RelayView;
 
@@ -43,6 +45,25 @@ fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
 
 /// Reports a sink that is unavailable to some or all of the queue's relays.
 pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
+    outage(view, queue).map(|reason| with_pause(view, &queue.queue, reason))
+}
+
+/// Adds the time of the next request, and advises a retry, if the queue's receiver has requested a pause.
+pub(super) fn with_pause(view: &View, queue: &str, mut reason: Reason) -> Reason {
+    let remaining = |relay: &RelayView| {
+        let seconds = u32::try_from(relay.sink_of(queue)?.1.pause_seconds?).ok()?;
+        Duration::from_secs(seconds.into()).checked_sub(relay.heartbeat.silent_for)
+    };
+    let Some(remaining) = view.serving(queue).filter_map(remaining).min() else { return reason };
+    reason.text += &format!(
+        " A receiver has requested a pause (Retry-After), which delays the next request until at least {} (in {}). If it can accept events earlier, retry the queue to end the pause.",
+        timestamp(view.now + remaining),
+        duration(remaining)
+    );
+    reason.command(&CommandLine::new("retry").option("queue", queue))
+}
+
+fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let relays: Vec<&RelayView> = view.serving(name).collect();
     let down: Vec<_> = relays
@@ -85,7 +106,10 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
         }
         false => (
             format!("Queue {name:?}: sink {sink:?} is unavailable"),
-            "Delivery resumes automatically when the sink recovers.",
+            match down.iter().find_map(|(_, _, report)| report.pause_seconds) {
+                Some(_) => "Delivery resumes once a request succeeds.",
+                None => "Delivery resumes automatically when the sink recovers.",
+            },
         ),
     };
     let text = format!(

@@ -64,6 +64,7 @@ impl Queue {
             )
         })?;
         let template = settings.template().map_err(|error| format!("queues.{name}.destination: {error}"))?;
+        sink.queues.lock().insert(name.clone());
         Ok(Arc::new(Self {
             claim_interval: settings.claim_interval,
             settings,

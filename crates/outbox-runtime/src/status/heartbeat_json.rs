@@ -133,6 +133,10 @@ pub struct SinkReport {
     /// a later version does not make the report unreadable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_kind: Option<String>,
+    /// The seconds until the earliest end of a pause that the sink or a destination has requested. Older
+    /// relays omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause_seconds: Option<u64>,
     /// When the sink's availability last changed.
     #[serde(with = "time::serde::timestamp::option")]
     pub since: Option<OffsetDateTime>,

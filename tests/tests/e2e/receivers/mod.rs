@@ -2,6 +2,7 @@
 
 mod failing;
 mod receiver;
+mod retry_after;
 mod slow;
 
 use anyhow::Result;

@@ -1,5 +1,6 @@
 //! Combines a sink with its circuit breakers, failure history and latency statistics.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,7 +9,7 @@ use outbox_sinks::classify::Classifier;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::breaker::Breaker;
+use super::breaker::{Breaker, Pause};
 use super::destination_breaker::DestinationBreakers;
 use super::send_latency::SendLatency;
 use crate::settings::EnvelopeFormat;
@@ -23,6 +24,10 @@ pub(crate) struct BoundSink {
     pub(crate) latency: Mutex<SendLatency>,
     /// The number of the sink's queues whose claim loop has not ended.
     pub(crate) open_queues: watch::Sender<usize>,
+    /// The names of the queues that use the sink.
+    pub(crate) queues: Mutex<BTreeSet<String>>,
+    /// The numbers of the recent operator actions that can end no further pause.
+    pub(super) seen_actions: Mutex<BTreeSet<i64>>,
     has_many_destinations: AtomicBool,
 }
 
@@ -37,8 +42,15 @@ impl BoundSink {
             failures,
             latency,
             open_queues: watch::Sender::new(0),
+            queues: Mutex::default(),
+            seen_actions: Mutex::default(),
             has_many_destinations: AtomicBool::new(false),
         }
+    }
+
+    /// Returns the current pauses of the sink and of its destinations.
+    pub(crate) fn pauses(&self) -> Vec<Pause> {
+        self.breaker.pause().into_iter().chain(self.failures.lock().destinations.pauses()).collect()
     }
 
     /// Returns whether events may go to different destinations. If so, one that fails does not prove an outage.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use outbox_sinks::ErrorKind;
 use outbox_store::ExponentialBackoff;
 use parking_lot::Mutex;
+use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -26,6 +27,22 @@ const PROBE_YIELD_DELAY: Duration = Duration::from_millis(50);
 
 /// The longest delay that a sink can request, for example with `Retry-After`.
 pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
+
+/// A wait that the receiver has requested, and that an operator's retry can end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pause {
+    /// When the rejected batch was claimed. Like the times in the audit log, it is from the database clock.
+    pub(super) since: OffsetDateTime,
+    pub(crate) remaining: Duration,
+}
+
+impl Pause {
+    /// Returns `None` if no pause was requested, or if it is over.
+    pub(super) fn current(since: Option<OffsetDateTime>, until: Instant) -> Option<Self> {
+        let pause = Self { since: since?, remaining: until.saturating_duration_since(Instant::now()) };
+        (!pause.remaining.is_zero()).then_some(pause)
+    }
+}
 
 /// The availability of a sink, according to the results of one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +72,8 @@ enum State {
         failures: u32,
         /// Whether a connectivity check has succeeded since the last failure.
         reached: bool,
+        /// The start of the [`Pause`], if the sink has requested one.
+        paused_since: Option<OffsetDateTime>,
     },
     Probing {
         failures: u32,
@@ -89,6 +108,7 @@ impl Drop for Waiter<'_> {
 pub(crate) struct Permit {
     breaker: Arc<Breaker>,
     probe: bool,
+    claimed_at: Option<OffsetDateTime>,
 }
 
 impl Breaker {
@@ -109,12 +129,30 @@ impl Breaker {
         }
     }
 
+    pub(super) fn pause(&self) -> Option<Pause> {
+        match *self.state.borrow() {
+            State::Open { until, paused_since, .. } => Pause::current(paused_since, until),
+            State::Closed | State::Probing { .. } => None,
+        }
+    }
+
+    /// Makes the next probe due if the sink was already paused at `retried_at`.
+    pub(super) fn end_pause(&self, retried_at: OffsetDateTime) {
+        self.state.send_if_modified(|state| match state {
+            State::Open { until, paused_since: Some(since), .. } if *since <= retried_at => {
+                *until = Instant::now();
+                true
+            }
+            _ => false,
+        });
+    }
+
     /// Waits until `queue` may claim a batch. This method is cancel-safe.
     ///
     /// Queues take turns probing, because the sink may reject one queue's events but accept another's.
     pub(crate) async fn permit(self: &Arc<Self>, queue: &str) -> Permit {
         if self.is_closed() {
-            return Permit { breaker: Arc::clone(self), probe: false };
+            return Permit::new(self, false);
         }
         self.turns.lock().1 += 1;
         let _waiter = Waiter(self);
@@ -123,7 +161,7 @@ impl Breaker {
         loop {
             let state = *changes.borrow_and_update();
             match state {
-                State::Closed => return Permit { breaker: Arc::clone(self), probe: false },
+                State::Closed => return Permit::new(self, false),
                 State::Open { until, .. } if until <= Instant::now() => {
                     if !has_yielded && self.should_yield(queue) {
                         has_yielded = true;
@@ -132,7 +170,7 @@ impl Breaker {
                     }
                     if self.begin_probe() {
                         queue.clone_into(&mut self.turns.lock().0);
-                        return Permit { breaker: Arc::clone(self), probe: true };
+                        return Permit::new(self, true);
                     }
                 }
                 State::Open { until, .. } => {
@@ -156,7 +194,7 @@ impl Breaker {
 
     fn begin_probe(&self) -> bool {
         self.state.send_if_modified(|state| match *state {
-            State::Open { until, failures, reached } if until <= Instant::now() => {
+            State::Open { until, failures, reached, .. } if until <= Instant::now() => {
                 *state = State::Probing { failures, reached };
                 true
             }
@@ -165,7 +203,13 @@ impl Breaker {
     }
 
     /// Updates the state with a batch's result. `jitter` is a random number from 0 to 1.
-    fn report(&self, probe: bool, health: &SinkHealth, jitter: f64) -> Change {
+    fn report(
+        &self,
+        probe: bool,
+        claimed_at: Option<OffsetDateTime>,
+        health: &SinkHealth,
+        jitter: f64,
+    ) -> Change {
         let mut change = Change::None;
         self.state.send_if_modified(|state| {
             let next = match (health, *state) {
@@ -179,16 +223,21 @@ impl Breaker {
                 (SinkHealth::Down { retry_after, .. }, State::Closed) => {
                     change = Change::Opened;
                     let until = next_probe_at(&PROBE_BACKOFF, 1, *retry_after, jitter);
-                    State::Open { until, failures: 1, reached: false }
+                    State::Open {
+                        until,
+                        failures: 1,
+                        reached: false,
+                        paused_since: retry_after.and(claimed_at),
+                    }
                 }
                 (SinkHealth::Down { retry_after, .. }, State::Probing { failures, reached }) if probe => {
                     let failures = failures.saturating_add(1);
                     let backoff = if reached { &PROBE_BACKOFF } else { &CONNECTIVITY_BACKOFF };
                     let until = next_probe_at(backoff, failures, *retry_after, jitter);
-                    State::Open { until, failures, reached: false }
+                    State::Open { until, failures, reached: false, paused_since: retry_after.and(claimed_at) }
                 }
                 (SinkHealth::Unknown, State::Probing { failures, reached }) if probe => {
-                    State::Open { until: Instant::now(), failures, reached }
+                    State::Open { until: Instant::now(), failures, reached, paused_since: None }
                 }
                 // Ignore batches that started before the outage.
                 _ => return false,
@@ -201,6 +250,16 @@ impl Breaker {
 }
 
 impl Permit {
+    fn new(breaker: &Arc<Breaker>, probe: bool) -> Self {
+        Self { breaker: Arc::clone(breaker), probe, claimed_at: None }
+    }
+
+    /// Records when the batch was claimed, by the database clock.
+    pub(crate) fn with_claim(mut self, claimed_at: OffsetDateTime) -> Self {
+        self.claimed_at = Some(claimed_at);
+        self
+    }
+
     pub(crate) fn is_probe(&self) -> bool {
         self.probe
     }
@@ -223,7 +282,7 @@ impl Permit {
     /// Releases the permit and reports the batch's result to the breaker.
     pub(crate) fn report(mut self, health: &SinkHealth, jitter: f64) -> Change {
         let probe = std::mem::take(&mut self.probe);
-        self.breaker.report(probe, health, jitter)
+        self.breaker.report(probe, self.claimed_at, health, jitter)
     }
 }
 
@@ -232,7 +291,7 @@ impl Drop for Permit {
     /// empty.
     fn drop(&mut self) {
         if self.probe {
-            self.breaker.report(true, &SinkHealth::Unknown, 0.0);
+            self.breaker.report(true, None, &SinkHealth::Unknown, 0.0);
         }
     }
 }
@@ -345,16 +404,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn retry_after_delays_the_next_probe() {
+    async fn retry_after_delays_the_next_probe_until_a_later_retry() {
         let breaker = Breaker::new();
         let throttled = SinkHealth::Down {
             error: "429".into(),
             kind: Some(ErrorKind::Load),
             retry_after: Some(Duration::from_secs(30)),
         };
-        breaker.permit("a").await.report(&throttled, 0.5);
-        let began = Instant::now();
-        assert!(breaker.permit("a").await.is_probe());
-        assert_eq!(began.elapsed().as_secs(), 30);
+        let (claimed_at, second) = (OffsetDateTime::UNIX_EPOCH, Duration::from_secs(1));
+        for (retried_at, expected) in [(claimed_at + second, 0), (claimed_at - second, 30)] {
+            breaker.permit("a").await.with_claim(claimed_at).report(&throttled, 0.5);
+            let began = Instant::now();
+            let (probe, ()) = tokio::join!(breaker.permit("a"), async { breaker.end_pause(retried_at) });
+            assert!(probe.is_probe());
+            assert_eq!(began.elapsed().as_secs(), expected);
+        }
+        breaker.permit("a").await.with_claim(claimed_at).report(&down(), 0.5);
+        assert!(breaker.pause().is_none(), "other outages must not cause reads of the audit log");
     }
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use outbox_sinks::classify::Failure;
 use outbox_sinks::{ErrorKind, Scope};
+use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::breaker::MAX_RETRY_AFTER;
+use super::breaker::{MAX_RETRY_AFTER, Pause};
 use crate::settings::Backoff;
 
 /// The number of different keys that must fail in a row to open a breaker. One event can be rejected for reasons
@@ -48,6 +49,14 @@ struct OpenBreaker {
     /// Events are postponed for at least as long as the breaker has been open, up to this time. It is zero unless
     /// requests time out. Such probes take long, and the backlog would be rewritten several times during each.
     timeout_delay: Duration,
+    /// The start of the [`Pause`], if the destination has requested one.
+    paused_since: Option<OffsetDateTime>,
+}
+
+impl OpenBreaker {
+    fn pause(&self) -> Option<Pause> {
+        Pause::current(self.paused_since, self.until)
+    }
 }
 
 /// Whether messages may be sent to a destination.
@@ -89,6 +98,23 @@ impl DestinationBreakers {
         }
     }
 
+    pub(crate) fn is_paused(&self, scope: Scope, destination: &str) -> bool {
+        self.open_key(scope, destination).is_some_and(|key| self.open[&key].pause().is_some())
+    }
+
+    pub(super) fn pauses(&self) -> impl Iterator<Item = Pause> {
+        self.open.values().filter_map(OpenBreaker::pause)
+    }
+
+    /// Makes the next probe due for each destination that was already paused at `retried_at`.
+    pub(super) fn end_pauses(&mut self, retried_at: OffsetDateTime) {
+        for breaker in self.open.values_mut() {
+            if breaker.pause().is_some_and(|pause| pause.since <= retried_at) {
+                breaker.until = Instant::now();
+            }
+        }
+    }
+
     /// Finds the open breaker of a partition, or else that of its destination.
     fn open_key(&self, scope: Scope, destination: &str) -> Option<(Scope, String)> {
         let mut keys = [scope, Scope::Destination].into_iter().map(|scope| (scope, destination.to_owned()));
@@ -121,6 +147,7 @@ impl DestinationBreakers {
         key: (&str, &str),
         failure: &Failure,
         backoff: &Backoff,
+        claimed_at: OffsetDateTime,
     ) -> Option<Duration> {
         if self.open_key(scope, destination).is_none() {
             if self.failed_keys.len() >= MAX_TRACKED_DESTINATIONS {
@@ -133,7 +160,7 @@ impl DestinationBreakers {
                 return None;
             }
         }
-        Some(self.open(scope, destination, failure, backoff))
+        Some(self.open(scope, destination, failure, backoff, claimed_at))
     }
 
     /// Opens the breaker and returns the time until the next probe. That time doubles after each failed probe, and
@@ -144,6 +171,7 @@ impl DestinationBreakers {
         destination: &str,
         failure: &Failure,
         backoff: &Backoff,
+        claimed_at: OffsetDateTime,
     ) -> Duration {
         let now = Instant::now();
         // Probe at least once per `backoff.max`, because rejected events are postponed only slightly longer
@@ -167,6 +195,7 @@ impl DestinationBreakers {
             error: String::new(),
             probe: None,
             timeout_delay: Duration::ZERO,
+            paused_since: None,
         };
         let breaker = self.open.entry((scope, destination.to_owned())).or_insert(closed);
         breaker.timeout_delay = if failure.kind.is_none() { longest } else { Duration::ZERO };
@@ -174,10 +203,12 @@ impl DestinationBreakers {
         if breaker.until <= now {
             breaker.wait = (breaker.wait * 2).max(first).min(longest);
             breaker.until = now + breaker.wait;
+            breaker.paused_since = None;
             failure.error.clone_into(&mut breaker.error);
         }
         let requested = failure.retry_after.unwrap_or_default().min(backoff.max).min(MAX_RETRY_AFTER);
         breaker.until = breaker.until.max(now + requested);
+        breaker.paused_since = breaker.paused_since.max(failure.retry_after.map(|_| claimed_at));
         breaker.until - now
     }
 
@@ -203,6 +234,7 @@ mod tests {
     use super::*;
 
     const SCOPE: Scope = Scope::Destination;
+    const CLAIMED_AT: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 
     fn failure(kind: ErrorKind) -> Failure {
         let mut failure = Failure::new(FailureClass::Place, "missing");
@@ -223,9 +255,9 @@ mod tests {
             let (mut waits, before) = (Vec::new(), Instant::now());
             tokio::time::advance(seconds(1)).await;
             for _ in 0..5 {
-                let wait = breakers.open(SCOPE, "a", &failure(kind), &backoff);
+                let wait = breakers.open(SCOPE, "a", &failure(kind), &backoff, CLAIMED_AT);
                 assert_eq!(
-                    breakers.open(SCOPE, "a", &failure(kind), &backoff),
+                    breakers.open(SCOPE, "a", &failure(kind), &backoff, CLAIMED_AT),
                     wait,
                     "a second failure in the batch must not extend the backoff"
                 );
@@ -252,7 +284,14 @@ mod tests {
         let mut breakers = DestinationBreakers::default();
         let opens = |breakers: &mut DestinationBreakers, key| {
             breakers
-                .record_failure(SCOPE, "a", ("Order", key), &failure(ErrorKind::Place), &Backoff::default())
+                .record_failure(
+                    SCOPE,
+                    "a",
+                    ("Order", key),
+                    &failure(ErrorKind::Place),
+                    &Backoff::default(),
+                    CLAIMED_AT,
+                )
                 .is_some()
         };
         assert_eq!(["1", "1", "2", "2"].map(|key| opens(&mut breakers, key)), [false; 4]);
@@ -265,14 +304,23 @@ mod tests {
         let (mut breakers, mut throttled) = (DestinationBreakers::default(), failure(ErrorKind::Load));
         for (requested, expected) in [(600, 600), (5, 600), (u64::MAX, 3600)] {
             throttled.retry_after = Some(Duration::from_secs(requested));
-            assert_eq!(breakers.open(SCOPE, "a", &throttled, &Backoff::default()).as_secs(), expected);
+            assert_eq!(
+                breakers.open(SCOPE, "a", &throttled, &Backoff::default(), CLAIMED_AT).as_secs(),
+                expected
+            );
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn after_timeouts_events_are_postponed_for_as_long_as_the_outage_has_lasted() {
         let mut breakers = DestinationBreakers::default();
-        breakers.open(SCOPE, "a", &Failure::new(FailureClass::Place, "no response"), &Backoff::default());
+        breakers.open(
+            SCOPE,
+            "a",
+            &Failure::new(FailureClass::Place, "no response"),
+            &Backoff::default(),
+            CLAIMED_AT,
+        );
         let mut delays = Vec::new();
         for _ in 0..9 {
             breakers.begin_probe(SCOPE, "a", Instant::now() + Duration::from_secs(20));
@@ -287,7 +335,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_one_probe_is_in_flight() {
         let mut breakers = DestinationBreakers::default();
-        let wait = breakers.open(SCOPE, "a", &failure(ErrorKind::Place), &Backoff::default());
+        let wait = breakers.open(SCOPE, "a", &failure(ErrorKind::Place), &Backoff::default(), CLAIMED_AT);
         tokio::time::advance(wait).await;
         breakers.begin_probe(SCOPE, "a", Instant::now() + Duration::from_secs(20));
         let mut delays = Vec::new();

@@ -3,5 +3,6 @@
 pub(super) mod bound_sink;
 pub(super) mod breaker;
 pub(super) mod destination_breaker;
+pub(super) mod operator_retry;
 mod send_latency;
 mod sink_probe;

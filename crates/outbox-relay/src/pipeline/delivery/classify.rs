@@ -94,17 +94,24 @@ impl Delivery {
         facts: &BatchFacts,
     ) {
         let (destination, backoff) = (destination_of(message), &self.queue.settings.retry);
+        let claimed_at = self.claim.claimed_at;
         match failure.fault {
             FailureClass::Place => {
-                let wait =
-                    destinations.record_failure(scope, destination, message.event.key(), failure, backoff);
+                let wait = destinations.record_failure(
+                    scope,
+                    destination,
+                    message.event.key(),
+                    failure,
+                    backoff,
+                    claimed_at,
+                );
                 failure.retry_after = failure.retry_after.max(wait);
             }
             // Other destinations may still work, so a requested delay pauses only this one.
             FailureClass::Sink
                 if facts.has_many_destinations && scope != Scope::Sink && failure.retry_after.is_some() =>
             {
-                destinations.open(scope, destination, failure, backoff);
+                destinations.open(scope, destination, failure, backoff, claimed_at);
             }
             _ => {}
         }

@@ -2,6 +2,7 @@
 
 use outbox_runtime::jobs::dispatch::unset_empty;
 use outbox_store::SINK_IS_DOWN;
+use tokio::time::timeout;
 
 use super::batch::Delivery;
 use super::decide::{Outcome, sink_health};
@@ -13,8 +14,12 @@ use crate::pipeline::availability::breaker::{Permit, SinkHealth};
 /// Sends a claimed batch to the sink and records each event's result in the database.
 pub(super) async fn deliver(mut delivery: Delivery, permit: Permit) {
     delivery.claim.events.iter_mut().for_each(unset_empty);
+    let permit = permit.with_claim(delivery.claim.claimed_at);
     let is_probe = permit.is_probe();
     let mut batch = prepare(&delivery.queue, &delivery.misconfiguration, &delivery.claim);
+    if batch.has_paused_destination(&delivery.queue) {
+        apply_retries(&delivery).await;
+    }
     let is_owned = publish(&delivery, &mut batch, is_probe).await;
     let (mut outcomes, settled) = batch.into_results().into_outcomes();
     let queue = &delivery.queue;
@@ -31,6 +36,14 @@ pub(super) async fn deliver(mut delivery: Delivery, permit: Permit) {
         remove_marked(&mut delivery.claim.events, &settled);
         delivery.settle_rest(&outcomes, is_probe).await;
     }
+}
+
+/// Looks for a retry ahead of the next poll. Otherwise the events that a retry has just made due would be
+/// postponed again for the rest of their destination's pause.
+async fn apply_retries(Delivery { shared, queue, .. }: &Delivery) {
+    // Leave time to send the events of other destinations.
+    let search = timeout(queue.settings.publish_timeout / 2, queue.sink.apply_retries(&*shared.store));
+    shared.abort.run_until_cancelled(search).await;
 }
 
 /// Postpones a batch that a probe has skipped.

@@ -109,6 +109,14 @@ impl<'a> Prepared<'a> {
         self.positions.retain(|_| for_positions.next() == Some(&true));
     }
 
+    /// Returns whether the destination of any message has requested a pause.
+    pub(super) fn has_paused_destination(&self, queue: &Queue) -> bool {
+        let destinations = &queue.sink.failures.lock().destinations;
+        let is_paused =
+            |message| destinations.is_paused(queue.sink.sink.place(message), destination_of(message));
+        !destinations.is_empty() && self.messages.iter().any(is_paused)
+    }
+
     /// Postpones the events for unavailable destinations.
     ///
     /// If it is time to probe a destination, up to two of its messages are kept as the probe. No other batch

@@ -129,6 +129,7 @@ impl Heartbeats {
                 report.error = Some(error.message);
                 report.error_kind = Some(error_kind_name(error.kind).to_owned());
             }
+            report.pause_seconds = sink.pauses().iter().map(|pause| pause.remaining.as_secs()).min();
             sink.sink.kind().clone_into(&mut report.kind);
             report.missing_tenants = sink.sink.missing_tenants();
             report.within =

@@ -22,6 +22,7 @@ use super::relay::{DrainReport, Drained, Drains, Relay};
 use super::{jobs, monitor};
 use crate::config::error::ConfigError;
 use crate::metrics;
+use crate::pipeline::availability::operator_retry::watch_retries;
 use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name};
 use crate::pipeline::state::Shared;
 use crate::pipeline::store_backoff;
@@ -114,11 +115,13 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         }
         jobs::sweep_once(&relay).await
     };
+    let sinks = relay.shared.sinks.values().map(Arc::as_ref).collect();
     let result = tokio::select! {
         () = shutdown.cancelled() => Ok(()),
         result = work => result,
         lost = database_replaced(relay.shared.store.as_ref()) => Err(lost.into()),
         () = heartbeats.run() => Ok(()),
+        () = watch_retries(relay.shared.store.as_ref(), sinks) => Ok(()),
     };
     let deadline = Instant::now() + relay.shutdown_grace;
     let ended = tasks.shut_down(&relay.shared, relay.shutdown_grace, deadline).await;
