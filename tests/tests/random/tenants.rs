@@ -152,8 +152,10 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
 fn config(rng: &mut StdRng, is_ordered: bool) -> String {
     let mut pick = |values: &[&'static str]| *values.choose(rng).expect("not empty");
     let (batch, concurrency) = (pick(&["8", "64", "500"]), pick(&["16", "64", "256"]));
-    let (limit, ordering) =
-        (pick(&["", "", "rate_limit = \"1000/s\""]), if is_ordered { "key" } else { "none" });
+    let (limit, ordering) = (
+        pick(&["", "", "max_in_flight = 64", "rate_limit = \"1000/s\""]),
+        if is_ordered { "key" } else { "none" },
+    );
     let leases = "lease = \"4s\"\npublish_timeout = \"2s\"\nmax_retries = 1000";
     format!(
         "[queues.default]\nfan_out.customers = true\n{leases}\n\

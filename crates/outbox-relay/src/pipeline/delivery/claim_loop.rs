@@ -211,7 +211,8 @@ impl QueueLoop {
         took: Duration,
         permit: Permit,
     ) -> anyhow::Result<Option<QueueEnd>> {
-        if claimed.is_ok() {
+        if let Ok(claimed) = &claimed {
+            self.report_to_waker(claimed);
             store_backoff::succeeded(&self.shared.health, CLAIMING, self.queue.name());
         }
         // If no events were claimed, drop the circuit breaker permit before sleeping. Holding it would
@@ -264,6 +265,19 @@ impl QueueLoop {
             (Err(error), _) => self.wait_for_store(error).await?,
         }
         Ok(None)
+    }
+
+    /// Lets the lines share the queue's limits among tenants.
+    fn report_to_waker(&mut self, claimed: &Claimed) {
+        let Some(waker) = &mut self.line_waker else { return };
+        match claimed {
+            Claimed::Held if self.claimer.limit_wait().is_some() => {
+                waker.reach_limit(self.queue.settings.limits.unwrap_or_default());
+            }
+            Claimed::Rows(_) if self.claimer.remainder() == Remainder::Claimable => {}
+            Claimed::Empty { next_due: Some(Duration::ZERO) } | Claimed::Busy | Claimed::Paused => {}
+            Claimed::Rows(_) | Claimed::Empty { .. } | Claimed::Held => waker.reach_end(),
+        }
     }
 
     fn start(&mut self, claim: Claim, took: Duration, permit: Permit) {

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::event_types::{EventType, EventTypes};
 use super::health::{Health, Version};
+use super::shares::Shares;
 use crate::sink::SLOW_RESPONSE_TIME;
 
 pub(super) const MAX_REQUESTS_PER_ENDPOINT: usize = 16;
@@ -27,6 +28,7 @@ const RESPONSE_TIME_SAMPLES: u32 = 8;
 pub(super) struct Connections {
     endpoints: HashMap<String, Traffic>,
     load: Load,
+    pub(super) shares: Shares,
     /// The longest pause of each queue's endpoints.
     pub(super) max_pauses: HashMap<String, Duration>,
     /// The endpoints with results that are not in their rows yet.
@@ -193,6 +195,7 @@ impl Connections {
         Self {
             endpoints: HashMap::new(),
             load: Load { all: pool(concurrency), failing: pool(concurrency.div_ceil(2)) },
+            shares: Shares::default(),
             max_pauses: HashMap::new(),
             unrecorded: HashSet::new(),
             pruned_at: Instant::now(),

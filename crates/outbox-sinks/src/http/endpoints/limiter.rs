@@ -134,6 +134,9 @@ impl Limiter {
         is_arrival: bool,
     ) -> Admission {
         let State { connections, lines } = &mut *self.state();
+        if is_arrival {
+            connections.shares.count_claimed(&endpoint.queue);
+        }
         let traffic = connections.get(endpoint);
         let (Delivery { seq, event_type, turn }, Traffic { types, health, .. }) = (delivery, &*traffic);
         let is_behind = is_arrival && lines.starts_before(&endpoint.id, seq) && !turn.may_pass_line(traffic);
@@ -150,6 +153,9 @@ impl Limiter {
         }
         let is_prompt = traffic.healthy_response_time().is_some_and(|time| time < MAX_WAIT);
         let until = began + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
+        if is_arrival && !connections.shares.admit(&endpoint.queue, &endpoint.tenant, turn == Turn::Woken) {
+            return Admission::JoinLine;
+        }
         match connections.start(endpoint, event_type) {
             Some(request) => Admission::Send(request),
             None if Instant::now() < until => Admission::Wait { until },

@@ -1,4 +1,5 @@
 use futures_util::FutureExt;
+use outbox_store::limits::{QueueLimits, RateLimit};
 use outbox_store::lines::{Wake, Woken};
 use outbox_store::routing::Endpoint;
 use time::OffsetDateTime;
@@ -84,6 +85,8 @@ fn wake(limiter: &Limiter) -> Vec<(String, u32)> {
     let chosen = lines.choose(connections, &queue());
     let wake = |(endpoint, wake): (String, Wake)| {
         lines.woke(&endpoint, wake, Woken { count: wake.limit, last_seq: wake.from_seq });
+        let tenant = connections.find(&endpoint).unwrap().tenant.clone();
+        connections.shares.count_woken("q", &tenant, wake.limit as usize);
         (endpoint, wake.limit)
     };
     chosen.into_iter().map(wake).collect()
@@ -215,6 +218,39 @@ async fn a_wake_fills_the_room_of_each_endpoint_only_once() {
             lines.forget_overdue(connections, &queue());
         }
         assert_eq!(wake(&limiter).len(), 1, "another relay has claimed the woken deliveries");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_gets_only_its_share_while_the_queue_is_at_a_limit() {
+    for limits in [QueueLimits::new(Some(10), None), QueueLimits::new(None, Some(RateLimit::per_second(20)))]
+    {
+        let limiter = new_limiter(256);
+        let (large, small) = (read(&limiter, "a", "acme", None), read(&limiter, "b", "rival", None));
+        warm_up(&limiter, &large, Duration::ZERO).await;
+        let sent = |endpoint, turn, count: i64| {
+            (0..count)
+                .filter_map(|seq| limiter.slot(endpoint, delivery(seq, turn)).now_or_never().unwrap())
+                .count()
+        };
+        let one_share = || {
+            assert_eq!(wake(&limiter), [("a".to_owned(), 10)]);
+            (0..10).for_each(|_| limiter.state().lines.arrived("a"));
+            assert_eq!(wake(&limiter), []);
+        };
+        limiter.state().connections.shares.reach_limit("q", limits);
+        assert_eq!(
+            [sent(&large, Turn::New, 50), sent(&large, Turn::Woken, 50), sent(&small, Turn::New, 1)],
+            [10, 20, 1]
+        );
+        one_share();
+        assert_eq!(sent(&large, Turn::New, 320), 0);
+        one_share();
+        limiter.state().connections.shares.end_round("q");
+        one_share();
+        advance(DAY).await;
+        limiter.state().connections.shares.end_round("q");
+        assert_eq!(sent(&large, Turn::New, 50), 50);
     }
 }
 

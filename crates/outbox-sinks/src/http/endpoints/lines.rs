@@ -155,12 +155,14 @@ impl Lines {
         }
         candidates.sort_unstable_by_key(|(_, line, _)| line.woken_at);
         let (mut wakes, mut starved_tenants) = (Vec::new(), HashSet::new());
+        let mut allowance = connections.shares.wake_allowance(&queue.name);
         for (endpoint, line, traffic) in candidates {
+            let allowed = allowance.room(&traffic.tenant).min(max);
             let expected = line.woken.len() + traffic.waiting;
             let free = load.take(
                 &traffic.tenant,
                 traffic.health.is_failing(),
-                traffic.room().saturating_sub(expected).min(max),
+                traffic.room().saturating_sub(expected).min(allowed),
             );
             if traffic.in_flight() + expected + free == 0 {
                 starved_tenants.insert(&traffic.tenant);
@@ -169,9 +171,10 @@ impl Lines {
             let must_yield =
                 starved_tenants.contains(&traffic.tenant) || load.is_full() && !starved_tenants.is_empty();
             let ahead = if must_yield { 0 } else { (traffic.in_flight() + free) * traffic.windows_ahead() };
-            let limit = free.max((free + ahead).saturating_sub(expected)).min(max);
+            let limit = free.max((free + ahead).saturating_sub(expected)).min(allowed);
             if limit > 0 {
                 max -= limit;
+                allowance.take(&traffic.tenant, limit);
                 let wake = Wake {
                     line: LineId::of(endpoint),
                     from_seq: line.start.unwrap_or(0),

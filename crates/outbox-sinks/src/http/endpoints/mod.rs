@@ -5,7 +5,8 @@
 //!
 //! A delivery that its endpoint cannot take now joins the endpoint's [line](outbox_store::lines). [`limiter`] decides that from the
 //! requests in flight ([`connections`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
-//! While an endpoint rejects deliveries, [`event_types`] decides which ones go next.
+//! While an endpoint rejects deliveries, [`event_types`] decides which ones go next. While the queue is at
+//! a limit, [`shares`] divides that limit among tenants.
 
 mod clients;
 mod connections;
@@ -15,6 +16,7 @@ mod limiter;
 mod lines;
 mod options;
 mod publish;
+mod shares;
 mod target;
 mod waker;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_store::limits::QueueLimits;
 use outbox_store::lines::{Line, LineId, Wake};
 use outbox_store::routing::{DisableRule, EndpointResult, MAX_RESUMED_ENDPOINTS};
 use outbox_store::{LogLimit, Store, StoreError};
@@ -217,15 +218,18 @@ impl Waker {
         };
         let State { connections, lines } = &mut *self.limiter.state();
         for (endpoint, whole_line, positions) in plans {
+            let results = &results[positions];
+            let count: u32 = results.iter().map(|woken| woken.count).sum();
             match whole_line {
-                Some(wake) => lines.woke(&endpoint, wake, results[positions.start]),
-                None => {
-                    lines.woke_by_type(&endpoint, results[positions].iter().map(|woken| woken.count).sum());
-                }
+                Some(wake) => lines.woke(&endpoint, wake, results[0]),
+                None => lines.woke_by_type(&endpoint, count),
             }
-            if let Some(traffic) = connections.find_mut(&endpoint).filter(|_| !lines.contains(&endpoint)) {
+            let Some(traffic) = connections.find_mut(&endpoint) else { continue };
+            if !lines.contains(&endpoint) {
                 traffic.types.forget_line();
             }
+            let tenant = traffic.tenant.clone();
+            connections.shares.count_woken(&self.queue.name, &tenant, count as usize);
         }
         Ok(results.iter().any(|woken| woken.count > 0))
     }
@@ -322,6 +326,16 @@ impl LineWaker for Waker {
             self.changed().await;
         }
         Ok(has_open_line)
+    }
+
+    fn reach_limit(&mut self, limits: QueueLimits) {
+        self.limiter.state().connections.shares.reach_limit(&self.queue.name, limits);
+    }
+
+    fn reach_end(&mut self) {
+        if self.limiter.state().connections.shares.end_round(&self.queue.name) {
+            self.limiter.announce_change();
+        }
     }
 
     async fn finish(&mut self) {
