@@ -3,16 +3,17 @@
 //! A claim is one write transaction, which marks the rows from [`self::select`] as PROCESSING.
 
 pub(crate) mod blocks;
+mod due_search;
 pub(crate) mod keys;
 pub(crate) mod merge;
 mod ordering;
 mod per_key;
 pub(crate) mod plan;
-mod retries;
 pub(crate) mod runner;
 pub(crate) mod select;
 mod standby;
 mod turns;
+mod unordered;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,8 +25,8 @@ use rusqlite::{Connection, params};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
+use self::due_search::SearchPositions;
 use self::plan::BatchLimits;
-use self::retries::RetrySearch;
 use self::runner::{Awaited, ClaimRunner};
 use self::select::{Selection, select};
 use self::standby::{Standby, has_lost_race};
@@ -138,13 +139,13 @@ impl Claimer for SqliteClaimer {
         }
         let (sent_at, began) = (Instant::now(), tokio::time::Instant::now());
         let limits = BatchLimits::for_events(&self.policy, limits, self.runner.turn);
-        let (retries, may_yield) =
-            (Arc::clone(&self.runner.retries), is_light_load && self.standby.may_begin());
+        let (searches, may_yield) =
+            (Arc::clone(&self.runner.searches), is_light_load && self.standby.may_begin());
         let work = move |conn: &Connection, policy: &QueuePolicy, relay: &str| {
             if may_yield && has_lost_race(conn, &policy.name, relay, seen_seq, sent_at.elapsed())? {
                 return Ok((Claimed::Busy, ClaimEnd::Contended));
             }
-            claim(conn, policy, limits, &retries, relay, sent_at)
+            claim(conn, policy, limits, &searches, relay, sent_at)
         };
         let finish = |(claimed, _): &mut (Claimed, _)| {
             if let Claimed::Rows(claim) = claimed {
@@ -212,11 +213,11 @@ fn claim(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: BatchLimits,
-    retries: &RetrySearch,
+    searches: &SearchPositions,
     relay: &str,
     sent_at: Instant,
 ) -> Result<(Claimed, ClaimEnd), Error> {
-    let found = match select(conn, policy, limits, retries, None)? {
+    let found = match select(conn, policy, limits, searches, None)? {
         Selection::Rows(found) => found,
         Selection::Nothing(reason) => return Ok((reason, ClaimEnd::Exhausted)),
         Selection::Limited(wait) => return Ok((Claimed::Held, ClaimEnd::Limited(wait))),

@@ -7,7 +7,7 @@ use outbox_store::{Claimed, QueuePolicy, StoreError};
 use rusqlite::Connection;
 use tokio::time::{Instant, timeout};
 
-use super::retries::RetrySearch;
+use super::due_search::SearchPositions;
 use super::turns::Turn;
 use crate::error::Error;
 use crate::options::Synchronous;
@@ -31,7 +31,7 @@ pub(crate) struct ClaimRunner {
     /// `None` if there is no reason to wait: before the first claim, after an error and during a backlog.
     seen: Option<LastSeen>,
     pub(crate) turn: Turn,
-    pub(crate) retries: Arc<RetrySearch>,
+    pub(crate) searches: Arc<SearchPositions>,
 }
 
 /// What the claimer waits for after a claim.
@@ -67,7 +67,7 @@ struct LastSeen {
 impl ClaimRunner {
     pub(crate) fn new(shared: Arc<Shared>, policy: Arc<QueuePolicy>, job_policy: Option<Arc<str>>) -> Self {
         let subscription = Subscription::new(WatchedQueue { policy, job_policy });
-        Self { shared, subscription, seen: None, turn: Turn::default(), retries: Arc::default() }
+        Self { shared, subscription, seen: None, turn: Turn::default(), searches: Arc::default() }
     }
 
     /// Reads the outlook. If it has a [result](Outlook::claim_result), that counts as a claim for the next wait.

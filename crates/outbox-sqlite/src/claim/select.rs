@@ -8,24 +8,28 @@ use std::time::Duration;
 
 use outbox_schema::{KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE};
 use outbox_store::{Claimed, OnFailed, Ordering, QueuePolicy};
-use rusqlite::{Connection, OptionalExtension, Row, ToSql, params};
+use rusqlite::{Connection, OptionalExtension, Row, params};
 
+use super::due_search::{DueRow, DueSearch, SearchPositions};
 use super::keys::{Key, Keys};
 use super::ordering::StoredOrdering;
 use super::plan::{
     BatchLimits, Candidate, FollowerState, KeyState, MIN_JOB_KEYS, ParkedRow, ScanSummary, ScanWindows,
-    UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
+    SelectedRows, WalkOutcome, plan_claim, walk,
 };
-use super::retries::{Retry, RetrySearch};
 use super::turns::CandidateKind;
-use super::{blocks, merge, ordering, per_key};
+use super::{blocks, merge, ordering, per_key, unordered};
 use crate::error::Error;
 use crate::limits::{self, Admission};
 use crate::rows;
 use crate::watch::outlook::next_due_at;
+use crate::write_budget::WriteBudget;
 
 /// The most delayed rows that one scan skips in its search for parked rows. The unblocked keys get equal shares.
 const MAX_SKIPPED_DELAYED_ROWS: usize = 4096;
+
+/// The most due rows that one claim checks in order to make the distant ones ready.
+const MAX_DISTANT_ROWS: u64 = 2048;
 
 pub(crate) enum Selection {
     Rows(SelectedRows),
@@ -44,7 +48,7 @@ pub(crate) fn select(
     conn: &Connection,
     policy: &QueuePolicy,
     mut limits: BatchLimits,
-    retry_search: &RetrySearch,
+    positions: &SearchPositions,
     max_per_key: Option<u32>,
 ) -> Result<Selection, Error> {
     let now = rows::now(conn)?;
@@ -78,26 +82,23 @@ pub(crate) fn select(
         Some(Admission::Wait(_)) => 1,
     };
     let is_admitted = !matches!(admission, Some(Admission::Wait(_)));
+    let search = DueSearch { conn, queue: &policy.name, now, positions };
     let retries = match policy.ordering {
         // If no other due row can be claimed, retries also take the turn in which they do not go first.
-        Ordering::Key if limits.turn == CandidateKind::Due => {
-            retry_search.find(conn, policy, now, limits.scan_rows)?
-        }
-        Ordering::None if limits.retries_go_first => {
-            retry_search.find(conn, policy, now, limits.rows.div_ceil(2))?
-        }
+        Ordering::Key if limits.turn == CandidateKind::Due => search.retries(limits.scan_rows)?,
+        Ordering::None if limits.retries_go_first => search.retries(limits.rows.div_ceil(2))?,
         _ => Vec::new(),
     };
     let found = match (policy.ordering, max_per_key) {
         (Ordering::Key, _) => select_ordered(conn, policy, limits, &retries, now, is_admitted)?,
-        (Ordering::None, None) => select_unordered(conn, policy, limits, &retries, now)?,
+        (Ordering::None, None) => unordered::select(search, limits, &retries)?,
         (Ordering::None, Some(max_per_key)) => {
-            let found = per_key::select(conn, &policy.name, limits, &retries, max_per_key, now, is_admitted)?;
+            let found = per_key::select(search, limits, &retries, max_per_key, is_admitted)?;
             SelectedRows {
                 picked: found.seqs.into_iter().map(|seq| (seq, false)).collect(),
                 ready_range: None,
                 claim_again: found.made_progress,
-                held: blocks::exist(conn, &policy.name)?,
+                held: found.has_waiting_jobs || blocks::exist(conn, &policy.name)?,
                 more: true,
             }
         }
@@ -113,21 +114,6 @@ pub(crate) fn select(
         Some(Admission::Wait(wait)) => return Ok(Selection::Limited(wait)),
     }
     Ok(Selection::Rows(found))
-}
-
-/// The rows selected for a claim, or the reason why there are none.
-pub(crate) struct SelectedRows {
-    /// The selected rows in delivery order. Each pair holds a row's seq, and whether that row is blocking its
-    /// key.
-    pub(crate) picked: Vec<(i64, bool)>,
-    /// The lowest and highest seq of the selected ready rows.
-    pub(crate) ready_range: Option<(i64, i64)>,
-    /// Whether another claim might find rows right away.
-    pub(super) claim_again: bool,
-    /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
-    held: bool,
-    /// Whether more rows may be claimable than were selected.
-    pub(crate) more: bool,
 }
 
 fn empty_result(
@@ -151,7 +137,7 @@ fn select_ordered(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: BatchLimits,
-    retries: &[Retry],
+    retries: &[DueRow],
     now: i64,
     is_admitted: bool,
 ) -> Result<SelectedRows, Error> {
@@ -168,7 +154,14 @@ fn select_ordered(
         let scan = Scan::new(conn, policy, limits, retries, now, windows)?;
         let ready_end = scan.ready_end();
         let mut plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
-        let is_distant = |row: &&Candidate| row.kind == CandidateKind::Due && row.seq > ready_end;
+        let is_hold =
+            |row: &Candidate| scan.states[row.key].block.is_some_and(|block| block.hold_after == row.seq);
+        let is_distant = |row: &&Candidate| {
+            row.kind == CandidateKind::Due
+                && row.seq > ready_end
+                && !is_hold(row)
+                && !scan.states[row.key].has_no_order
+        };
         let seen = ScanSummary {
             ready: scan.ready,
             due: scan.due,
@@ -196,11 +189,12 @@ fn select_ordered(
         {
             scan.park_later_jobs(&plan.pick, &plan.park, ready_end)?;
         }
+        if seen.distant_due > 0 && scan.due >= windows.rows {
+            scan.make_distant_rows_ready()?;
+        }
         let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
         let ready = || rows().filter(|row| row.kind == CandidateKind::Ready).map(|row| row.seq);
         let in_flight = plan.in_flight || scan.walked_any;
-        let is_hold =
-            |row: &Candidate| scan.states[row.key].block.is_some_and(|block| block.hold_after == row.seq);
         return Ok(SelectedRows {
             picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
             ready_range: ready().min().zip(ready().max()),
@@ -242,7 +236,7 @@ impl<'c> Scan<'c> {
         conn: &'c Connection,
         policy: &'c QueuePolicy,
         limits: BatchLimits,
-        retries: &[Retry],
+        retries: &[DueRow],
         now: i64,
         windows: ScanWindows,
     ) -> Result<Self, Error> {
@@ -311,7 +305,7 @@ impl<'c> Scan<'c> {
         if self.ready < self.windows.rows { i64::MAX } else { self.last_ready }
     }
 
-    fn read_due(&mut self, retries: &[Retry]) -> Result<(), Error> {
+    fn read_due(&mut self, retries: &[DueRow]) -> Result<(), Error> {
         let first_due = self.candidates.len();
         let mut statement = self.conn.prepare_cached(include_str!("../sql/claim/ordered/due.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
@@ -466,8 +460,9 @@ impl<'c> Scan<'c> {
     fn released_keys(&mut self) -> Result<Vec<(usize, i64)>, Error> {
         let mut statement =
             self.conn.prepare_cached(include_str!("../sql/claim/ordered/released_keys.sql"))?;
+        // The previous batch may have unblocked as many keys as it had rows, all without followers.
         let mut found =
-            statement.query(params![self.policy.name, self.limits.scan_rows, self.windows.rows])?;
+            statement.query(params![self.policy.name, self.limits.scan_rows + 1, self.windows.rows])?;
         let mut keys = Vec::new();
         while let Some(row) = found.next()? {
             keys.push((self.keys.index(rows::bytes(row, 0)?, rows::bytes(row, 1)?), row.get(2)?));
@@ -571,6 +566,24 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
+    /// Distant rows wait for the ready rows before them anyway. As ready rows, they no longer hide other due rows.
+    fn make_distant_rows_ready(&self) -> Result<(), Error> {
+        let params =
+            params![self.policy.name, MAX_DISTANT_ROWS, self.now, self.ready_end(), self.limits.is_jobs];
+        let distant: Vec<(i64, u64)> =
+            rows::query_all(self.conn, include_str!("../sql/claim/ordered/distant.sql"), params, |row| {
+                Ok((row.get(0)?, row.get(1)?))
+            })?;
+        let mut statement = self
+            .conn
+            .prepare_cached("UPDATE outbox_tasks SET available_at = NULL, updated_at = ?2 WHERE seq = ?1")?;
+        let mut budget = WriteBudget::new(MAX_DISTANT_ROWS);
+        for (seq, _) in distant.into_iter().take_while(|&(_, bytes)| budget.spend(bytes)) {
+            statement.execute([seq, self.now])?;
+        }
+        Ok(())
+    }
+
     fn park(&self, park: &[usize]) -> Result<(), Error> {
         let mut statement = self.conn.prepare_cached(include_str!("../sql/claim/park.sql"))?;
         let mut updated = HashSet::new();
@@ -605,90 +618,5 @@ fn candidate(row: &Row<'_>, kind: CandidateKind, keys: &mut Keys) -> Result<Cand
         bytes: row.get(5)?,
         low_priority: false,
         position: 0,
-    })
-}
-
-fn select_unordered(
-    conn: &Connection,
-    policy: &QueuePolicy,
-    limits: BatchLimits,
-    retries: &[Retry],
-    now: i64,
-) -> Result<SelectedRows, Error> {
-    let mut deleted_blocks = 0;
-    if blocks::exist(conn, &policy.name)? {
-        conn.prepare_cached(include_str!("../sql/claim/unordered/unordered_unpark.sql"))?
-            .execute(params![policy.name, limits.rows, now])?;
-        deleted_blocks = conn
-            .prepare_cached(include_str!("../sql/claim/unordered/unordered_unblock.sql"))?
-            .execute([&policy.name])?;
-    }
-    // One row more than fits shows whether more can be claimed.
-    let read = |statement, params: &[&dyn ToSql], is_due| {
-        let mut statement = conn.prepare_cached(statement)?;
-        let rows = statement.query_map(params, |row| unordered_candidate(row, is_due))?;
-        rows.collect::<Result<Vec<_>, _>>()
-    };
-    let mut found = read(
-        include_str!("../sql/claim/unordered/unordered_urgent.sql"),
-        params![policy.name, limits.rows],
-        false,
-    )?;
-    let mut ready_seqs: HashSet<i64> = found.iter().map(|row| row.seq).collect();
-    let ready = read(
-        include_str!("../sql/claim/unordered/unordered_ready.sql"),
-        params![policy.name, limits.rows + 1],
-        false,
-    )?;
-    found.extend(ready.into_iter().filter(|row| ready_seqs.insert(row.seq)));
-    let mut due = read(
-        include_str!("../sql/claim/unordered/unordered_due.sql"),
-        params![policy.name, limits.rows + 1, now],
-        true,
-    )?;
-    let retry_seqs: HashSet<i64> = retries.iter().map(|retry| retry.seq).collect();
-    due.retain(|row| !retry_seqs.contains(&row.seq));
-    let retry_candidate = |&Retry { seq, priority, lost_count, bytes, .. }| UnorderedCandidate {
-        seq,
-        priority,
-        is_due: true,
-        lost_count,
-        bytes,
-    };
-    due.splice(..0, retries.iter().map(retry_candidate));
-    let claimable = found.len() + due.len();
-    // New and due rows each get half of the batch. The kind whose turn it is gets the larger half.
-    let new_share = (limits.rows + u64::from(limits.turn == CandidateKind::Ready)) / 2;
-    due.truncate((limits.rows - new_share.min(found.len() as u64)) as usize);
-    // Urgent rows come first, and are not limited to that half.
-    found.truncate((limits.rows as usize - due.len()).max(found.partition_point(|row| row.priority > 0)));
-    found.append(&mut due);
-    let mut picked = pick_unordered(found, limits);
-    if limits.is_jobs {
-        picked.truncate(merge::startable_count(conn, &picked)?);
-    }
-    let ready = || picked.iter().copied().filter(|seq| ready_seqs.contains(seq));
-    let held = picked.is_empty()
-        && conn
-            .prepare_cached(
-                "SELECT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1 AND job_id IS NULL)",
-            )?
-            .query_row([&policy.name], |row| row.get(0))?;
-    Ok(SelectedRows {
-        ready_range: ready().min().zip(ready().max()),
-        picked: picked.iter().map(|&seq| (seq, false)).collect(),
-        claim_again: deleted_blocks > 0,
-        held,
-        more: claimable > picked.len(),
-    })
-}
-
-fn unordered_candidate(row: &Row<'_>, is_due: bool) -> rusqlite::Result<UnorderedCandidate> {
-    Ok(UnorderedCandidate {
-        seq: row.get(0)?,
-        priority: row.get(1)?,
-        is_due,
-        lost_count: rows::count(row.get(2)?),
-        bytes: row.get(3)?,
     })
 }

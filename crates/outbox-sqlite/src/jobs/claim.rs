@@ -70,14 +70,14 @@ impl SqliteJobClaimer {
     ) -> Result<(Vec<Reply>, JobsClaimed), StoreError> {
         let (acks, requests, policy_json) = (acks.to_vec(), requests.to_vec(), Arc::clone(&self.policy_json));
         let (turn, max_per_key) = (self.runner.turn, self.max_in_flight_per_key);
-        let retries = Arc::clone(&self.runner.retries);
+        let searches = Arc::clone(&self.runner.searches);
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
             let replies = report::record(conn, &acks)?;
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
                 return Ok((replies, JobsClaimed::PolicyChanged, false));
             }
             let limits = BatchLimits::for_jobs(requests.len() as u64, queue.batch_bytes, turn);
-            let (mut jobs, has_more) = match select(conn, queue, limits, &retries, max_per_key)? {
+            let (mut jobs, has_more) = match select(conn, queue, limits, &searches, max_per_key)? {
                 Selection::Rows(found) => {
                     let mut seqs = found.picked.iter().map(|&(seq, _)| seq).collect();
                     merge_duplicates(conn, queue, &mut seqs)?;

@@ -1,6 +1,6 @@
 //! Selects the jobs of an unordered queue with `max_in_flight_per_key`.
 //!
-//! A job with a key is either selected or parked, so that later scans get past any backlog. The keys of parked jobs are listed
+//! Most jobs with a key are either selected or parked, so that scans get past any backlog. The keys of parked jobs are listed
 //! in `outbox_blocked_keys`, and take turns in the order of `since` and then of their rowids.
 //!
 //! A retry is parked at its old seq, so a key's jobs start in rounds: from its first parked job to the last row that existed when
@@ -13,11 +13,11 @@ use std::collections::HashSet;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use rusqlite::{Connection, Params, params};
 
-use self::plan::{Candidate, KeyState, Plan, plan};
+use self::plan::{Candidate, KeyState, MAX_WAITING_JOBS, Plan, plan};
 use super::blocks;
+use super::due_search::{DueRow, DueSearch};
 use super::keys::{Key, Keys};
 use super::plan::BatchLimits;
-use super::retries::Retry;
 use super::turns::CandidateKind;
 use crate::error::Error;
 use crate::rows;
@@ -33,18 +33,19 @@ pub(crate) struct SelectedJobs {
     pub(crate) seqs: Vec<i64>,
     /// Whether the claim parked jobs or removed keys, so that the next one looks further.
     pub(crate) made_progress: bool,
+    /// Whether urgent jobs wait for a slot without being parked.
+    pub(crate) has_waiting_jobs: bool,
 }
 
 /// `is_admitted` is false if the selected jobs will not be claimed, so that no key must lose its turn.
 pub(crate) fn select(
-    conn: &Connection,
-    queue: &str,
+    search: DueSearch<'_>,
     limits: BatchLimits,
-    retries: &[Retry],
+    retries: &[DueRow],
     max_per_key: u32,
-    now: i64,
     is_admitted: bool,
 ) -> Result<SelectedJobs, Error> {
+    let DueSearch { conn, queue, now, .. } = search;
     let max_per_key = u64::from(max_per_key);
     let mut scan = Scan { conn, queue, now, keys: Keys::default(), states: Vec::new() };
     scan.count_running()?;
@@ -57,14 +58,18 @@ pub(crate) fn select(
     }
 
     let mut window = limits.rows + EXTRA_ROWS;
-    let Plan { pick, park } = loop {
+    let Plan { pick, park, waiting_count } = loop {
         let mut candidates = parked.clone();
-        let is_full = scan.read_due_and_ready(window, retries, &mut candidates)?;
+        let urgent = search.urgent(window)?;
+        let is_full = scan.read_due_and_ready(window, retries.iter().chain(&urgent), &mut candidates)?;
         let plan = plan(candidates, &scan.states, max_per_key, limits);
-        if !is_full || plan.park.is_empty() || window >= MAX_WINDOW || !is_admitted {
+        // The urgent jobs that wait for a slot must leave room for others.
+        let room = if plan.waiting_count > EXTRA_ROWS / 2 { MAX_WAITING_JOBS as u64 } else { 0 };
+        let wanted_window = if plan.park.is_empty() { limits.rows + EXTRA_ROWS + room } else { MAX_WINDOW };
+        if !is_full || wanted_window <= window || !is_admitted {
             break plan;
         }
-        window = MAX_WINDOW;
+        window = wanted_window;
     };
 
     for &key in &empty_keys {
@@ -82,7 +87,11 @@ pub(crate) fn select(
     }
     scan.park(&park)?;
     let made_progress = !park.is_empty() || !empty_keys.is_empty();
-    Ok(SelectedJobs { seqs: pick.iter().map(|job| job.seq).collect(), made_progress })
+    Ok(SelectedJobs {
+        seqs: pick.iter().map(|job| job.seq).collect(),
+        made_progress,
+        has_waiting_jobs: waiting_count > 0,
+    })
 }
 
 /// A key's row in `outbox_blocked_keys`.
@@ -165,8 +174,15 @@ impl Scan<'_> {
             include_str!("../../sql/claim/unordered/per_key_parked.sql"),
             params,
             |row| {
-                let (seq, bytes) = row.try_into()?;
-                Ok(Candidate { seq, key: Some(key), kind: CandidateKind::Follower, urgency: 0, bytes })
+                let (seq, urgency, bytes) = row.try_into()?;
+                Ok(Candidate {
+                    seq,
+                    key: Some(key),
+                    kind: CandidateKind::Follower,
+                    urgency,
+                    is_retry: false,
+                    bytes,
+                })
             },
         )
     }
@@ -178,11 +194,11 @@ impl Scan<'_> {
         if jobs.is_empty() { self.parked(key.index, key.follow_from, count) } else { Ok(jobs) }
     }
 
-    /// Adds `retries`, and up to `window` urgent, due and ready rows each, to `candidates`. Returns whether there may be more.
-    fn read_due_and_ready(
+    /// Adds `searched`, and up to `window` urgent, due and ready rows each, to `candidates`. Returns whether there may be more.
+    fn read_due_and_ready<'r>(
         &mut self,
         window: u64,
-        retries: &[Retry],
+        searched: impl Iterator<Item = &'r DueRow>,
         candidates: &mut Vec<Candidate>,
     ) -> Result<bool, Error> {
         let (queue, now) = (self.queue, self.now);
@@ -203,8 +219,9 @@ impl Scan<'_> {
         )?;
         let is_full = due.len().max(ready.len()) as u64 == window;
         ready.retain(|job| job.urgency == 0);
-        due.retain(|job| retries.iter().all(|retry| retry.seq != job.seq));
-        due.splice(..0, retries.iter().map(|retry| self.retry_candidate(retry)).collect::<Vec<_>>());
+        due.splice(..0, searched.map(|row| self.due_candidate(row)));
+        let mut due_seqs = HashSet::new();
+        due.retain(|job| due_seqs.insert(job.seq));
         let mut checked = HashSet::new();
         for job in due.into_iter().chain(urgent).chain(ready) {
             if let Some(key) = job.key.filter(|&key| checked.insert(key)) {
@@ -216,17 +233,12 @@ impl Scan<'_> {
         Ok(is_full)
     }
 
-    fn retry_candidate(&mut self, retry: &Retry) -> Candidate {
-        let Key { aggregate_type, aggregate_id } = &retry.key;
+    fn due_candidate(&mut self, row: &DueRow) -> Candidate {
+        let Key { aggregate_type, aggregate_id } = &row.key;
         let has_key = aggregate_type.0 != KEYLESS_JOB_TYPE.as_bytes();
         let key = has_key.then(|| self.key_index(&aggregate_type.0, &aggregate_id.0));
-        Candidate {
-            seq: retry.seq,
-            key,
-            kind: CandidateKind::Due,
-            urgency: retry.priority.max(0),
-            bytes: retry.bytes,
-        }
+        let &DueRow { seq, priority, is_retry, bytes, .. } = row;
+        Candidate { seq, key, kind: CandidateKind::Due, urgency: priority.max(0), is_retry, bytes }
     }
 
     fn read(&mut self, sql: &str, params: impl Params, kind: CandidateKind) -> Result<Vec<Candidate>, Error> {
@@ -237,7 +249,8 @@ impl Scan<'_> {
             let has_key = rows::bytes(row, 4)? != KEYLESS_JOB_TYPE.as_bytes();
             let key = has_key.then(|| self.key(row, 4)).transpose()?;
             let urgency = row.get::<_, i64>(1)?.max(0);
-            jobs.push(Candidate { seq: row.get(0)?, key, kind, urgency, bytes: row.get(3)? });
+            let is_retry = kind == CandidateKind::Due && row.get(6)?;
+            jobs.push(Candidate { seq: row.get(0)?, key, kind, urgency, is_retry, bytes: row.get(3)? });
         }
         Ok(jobs)
     }

@@ -91,7 +91,7 @@ pub(crate) struct ScanWindows {
 pub(crate) struct ScanSummary {
     pub(crate) ready: u64,
     pub(crate) due: u64,
-    /// The number of due rows that lie beyond the last ready row that was read.
+    /// The number of distant rows: delayed rows that are due, but must wait for ready rows that were not read.
     pub(crate) distant_due: u64,
     /// Whether the scan may have reached a row limit before it read all parked rows of unblocked keys.
     pub(crate) more_followers: bool,
@@ -172,6 +172,21 @@ pub(crate) struct ClaimPlan {
     pub(crate) in_flight: bool,
 }
 
+/// The rows selected for a claim, or the reason why there are none.
+pub(crate) struct SelectedRows {
+    /// The selected rows in delivery order. Each pair holds a row's seq, and whether that row is blocking its
+    /// key.
+    pub(crate) picked: Vec<(i64, bool)>,
+    /// The lowest and highest seq of the selected ready rows.
+    pub(crate) ready_range: Option<(i64, i64)>,
+    /// Whether another claim might find rows right away.
+    pub(super) claim_again: bool,
+    /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
+    pub(super) held: bool,
+    /// Whether more rows may be claimable than were selected.
+    pub(crate) more: bool,
+}
+
 /// The upper bound on a scan's row limit, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u64 = 64;
 
@@ -233,7 +248,7 @@ impl ScanWindows {
         let may_hide_turn = !seen.turn_has_rows
             && match limits.turn {
                 CandidateKind::Ready => seen.ready >= self.rows,
-                // Distant rows do not count, because every third claim would read them all again.
+                // Distant rows do not count, because the claim makes them ready.
                 CandidateKind::Due => seen.due - seen.distant_due >= self.rows,
                 CandidateKind::Follower => false,
             };
@@ -438,12 +453,14 @@ pub(crate) struct UnorderedCandidate {
 }
 
 /// Returns the seqs to claim from an unordered queue, by descending priority and then by seq. `rows` must not contain
-/// duplicates.
+/// duplicates, and its due rows must be in the order in which to choose them.
 ///
 /// Urgent rows are chosen first, and then the kind whose turn it is. No rows are parked, so due rows take that turn too.
 pub(crate) fn pick_unordered(mut rows: Vec<UnorderedCandidate>, limits: BatchLimits) -> Vec<i64> {
     let is_due_turn = limits.turn != CandidateKind::Ready;
-    rows.sort_unstable_by_key(|row| (-row.priority.max(0), row.is_due != is_due_turn, row.seq));
+    rows.sort_by_key(|row| {
+        (-row.priority.max(0), row.is_due != is_due_turn, (!row.is_due).then_some(row.seq))
+    });
     let (mut taken, mut bytes) = (0, 0);
     let fits = |(index, row): &(usize, &UnorderedCandidate)| {
         taken += weight(row.lost_count);

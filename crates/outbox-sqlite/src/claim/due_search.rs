@@ -1,0 +1,107 @@
+//! Finds retries and urgent rows among the due rows.
+//!
+//! A claim reads due rows in the order of their times, so a backlog would hide these two kinds, which no index
+//! separates. Each claimer therefore keeps a position for each search. The position stops at the first row
+//! that its search wants, and so passes the others once.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+
+use rusqlite::{Connection, params};
+
+use super::keys::{Key, RawText};
+use crate::error::Error;
+use crate::rows;
+
+/// The most rows that one search reads.
+const MAX_SEARCHED_ROWS: u64 = 2048;
+
+/// The most searches by priority in one call.
+const MAX_SEARCHES: usize = 8;
+
+pub(crate) struct DueRow {
+    pub(crate) seq: i64,
+    pub(crate) key: Key,
+    pub(crate) priority: i64,
+    pub(crate) is_retry: bool,
+    pub(crate) lost_count: u32,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Wanted {
+    Retries,
+    PriorityAbove(i64),
+}
+
+/// An `available_at` and a seq.
+type Position = (i64, i64);
+
+/// The positions at which a claimer's searches continue.
+#[derive(Default)]
+pub(crate) struct SearchPositions(Mutex<HashMap<Wanted, Position>>);
+
+/// The searches of one claim.
+#[derive(Clone, Copy)]
+pub(crate) struct DueSearch<'c> {
+    pub(crate) conn: &'c Connection,
+    pub(crate) queue: &'c str,
+    pub(crate) now: i64,
+    pub(crate) positions: &'c SearchPositions,
+}
+
+impl DueSearch<'_> {
+    /// Returns up to `limit` retried, snoozed and requeued rows, longest due first.
+    pub(crate) fn retries(self, limit: u64) -> Result<Vec<DueRow>, Error> {
+        Ok(self.find(Wanted::Retries, Position::default(), limit)?.0)
+    }
+
+    /// Returns up to `limit` rows with a priority above 0. Further searches add rows above the highest
+    /// priority found so far.
+    pub(crate) fn urgent(self, limit: u64) -> Result<Vec<DueRow>, Error> {
+        let (mut urgent, mut priority, mut from) = (Vec::new(), 0, Position::default());
+        for _ in 0..MAX_SEARCHES {
+            let (found, next_from) = self.find(Wanted::PriorityAbove(priority), from, limit)?;
+            let Some(highest) = found.iter().map(|row| row.priority).max() else { break };
+            urgent.extend(found);
+            (priority, from) = (highest, next_from);
+        }
+        Ok(urgent)
+    }
+
+    /// Searches from the saved position, or from `from` if that is later. Also returns the new position.
+    fn find(self, wanted: Wanted, from: Position, limit: u64) -> Result<(Vec<DueRow>, Position), Error> {
+        let mut positions = self.positions.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let position = positions.entry(wanted).or_default();
+        // A position in the future comes from a clock that was ahead.
+        let from = if position.0 <= self.now { from.max(*position) } else { from };
+        let mut statement = self.conn.prepare_cached(include_str!("../sql/claim/due_search.sql"))?;
+        let mut due = statement.query(params![self.queue, from.0, from.1, self.now])?;
+        // Any row can still become due in the current millisecond.
+        let (mut found, mut next_from) = (Vec::new(), (self.now, 0));
+        for rows_read in 1..=MAX_SEARCHED_ROWS {
+            let Some(row) = due.next()? else { break };
+            let (due_at, seq, is_pending, is_retry, priority): (i64, i64, bool, bool, i64) =
+                row.try_into()?;
+            let is_wanted = is_pending
+                && match wanted {
+                    Wanted::Retries => is_retry,
+                    Wanted::PriorityAbove(lower) => priority > lower,
+                };
+            if is_wanted || rows_read == MAX_SEARCHED_ROWS {
+                next_from = next_from.min((due_at, seq));
+            }
+            if is_wanted {
+                let text = |column| Ok::<_, Error>(RawText(rows::bytes(row, column)?.to_vec()));
+                let key = Key { aggregate_type: text(5)?, aggregate_id: text(6)? };
+                let (lost_count, bytes) = (rows::count(row.get(7)?), row.get(8)?);
+                found.push(DueRow { seq, key, priority, is_retry, lost_count, bytes });
+                if found.len() as u64 == limit {
+                    break;
+                }
+            }
+        }
+        *position = next_from;
+        Ok((found, next_from))
+    }
+}
