@@ -64,6 +64,7 @@ declare
     , (52, '0052_functions', false, '', null)
     , (53, '0053_restricted_view', false, 'outbox_claims', $outbox_sql${include migrations/postgres/0053_restricted_view.sql}$outbox_sql$)
     , (54, '0054_functions', false, '', null)
+    , (55, '0055_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_select_version text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

@@ -1,6 +1,6 @@
 //! Claims batches of events, and schedules safety scans.
 //!
-//! The database function `outbox_claim_v3` selects the rows. `migrations/postgres/functions/claim/README.md`
+//! The database function `outbox_claim_v4` selects the rows. `migrations/postgres/functions/claim/README.md`
 //! explains its stages.
 
 pub(crate) mod idle_poller;

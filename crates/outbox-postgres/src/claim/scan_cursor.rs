@@ -26,8 +26,8 @@ pub(crate) struct ScanCursor {
     /// The estimated number of unclaimable rows at the start of the next scan. These rows are in flight, or
     /// belong to a key that has just been blocked.
     pub(crate) unclaimable_rows: i64,
-    /// The `available_at` at which the search for retries continues.
-    pub(crate) retry_from: Timestamp,
+    /// The positions at which the searches for retries and urgent due rows continue, as a JSON object.
+    pub(crate) search_from: String,
     /// The result of `outbox_cursor_epoch_v1`. A crash or `TRUNCATE` changes it, which invalidates the cursor.
     pub(crate) epoch: String,
 }
@@ -42,15 +42,15 @@ impl ScanCursor {
             watch_from: Seqs::empty(),
             watch_due_from: Timestamps::empty(),
             unclaimable_rows: 0,
-            retry_from: Timestamp::minus_infinity(),
+            search_from: "{}".to_owned(),
             epoch: String::new(),
         }
     }
 
-    /// Binds the cursor in the order of the parameters of `outbox_claim_v3`.
+    /// Binds the cursor in the order of the parameters of `outbox_claim_v4`.
     pub(crate) fn bind_to(&self, query: PgQuery) -> PgQuery {
         let query = query.bind(&self.epoch).bind(self.from).bind(&self.due_from).bind(self.block_from);
-        let query = query.bind(&self.retry_from).bind(&self.watch).bind(&self.watch_from);
+        let query = query.bind(&self.search_from).bind(&self.watch).bind(&self.watch_from);
         query.bind(&self.watch_due_from).bind(self.unclaimable_rows)
     }
 
@@ -67,7 +67,7 @@ impl ScanCursor {
             watch_from: outcome.try_get_unchecked("next_watch_from")?,
             watch_due_from: outcome.try_get_unchecked("next_watch_due_from")?,
             unclaimable_rows: outcome.try_get("next_unclaimable_rows")?,
-            retry_from: outcome.try_get_unchecked("next_retry_from")?,
+            search_from: outcome.try_get("next_search_from")?,
             epoch: outcome.try_get("next_epoch")?,
         }))
     }

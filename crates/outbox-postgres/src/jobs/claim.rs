@@ -1,7 +1,7 @@
 //! Claims jobs. The scan cursor, safety scans and wake-ups are those of [`PostgresClaimer`].
 //!
 //! A claim first tries `outbox_take_jobs_v1`, which is fast and can include acks. If that declines, the general
-//! claim, `outbox_claim_v3`, selects the jobs.
+//! claim, `outbox_claim_v4`, selects the jobs.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -160,6 +160,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(53, "0053_restricted_view", breaking: false, marker: "outbox_restrict_in_flight",
         locks: &["outbox_claims"]),
     Migration { version: 54, name: "0054_functions", breaking: false, change: Change::Functions },
+    Migration { version: 55, name: "0055_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

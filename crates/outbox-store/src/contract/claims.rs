@@ -234,7 +234,8 @@ pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     let mut other = h.begin().await;
     relay.settle(&claim, &[super::retry(), super::release(), super::release()]).await;
     other.lock_row(seqs[1]).await;
-    relay.expect_held_or_empty().await;
+    let claimed = relay.try_claim().await.expect("claim");
+    assert!(!matches!(claimed, Claimed::Rows(_)), "A1 is not due, got {claimed:?}");
     h.make_due(&[]).await;
     let claim = relay.expect(&["A1"]).await;
     relay.publish(&claim).await;
@@ -246,7 +247,7 @@ pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Checks that a claim returns `Busy` if every row that it scanned is waiting behind a locked row. Returning
+/// Checks that a claim reads past the rows that wait behind a locked row, or else returns `Busy`. Returning
 /// `Empty` would be wrong, because deliverable events may exist beyond the scanned rows.
 pub async fn followers_of_a_locked_row_do_not_pass_for_all_there_is(h: &dyn Harness) {
     if !h.concurrent_writers() {
@@ -262,8 +263,14 @@ pub async fn followers_of_a_locked_row_do_not_pass_for_all_there_is(h: &dyn Harn
     let mut other = h.begin().await;
     other.lock_row(seqs[1]).await;
     for _ in 0..3 {
-        let claimed = relay.try_claim().await.expect("claim");
-        assert!(matches!(claimed, Claimed::Busy), "expected Busy, got {claimed:?}");
+        match relay.try_claim().await.expect("claim") {
+            Claimed::Rows(claim) => {
+                assert_eq!(super::labels(&claim.events), ["B1"]);
+                other.rollback().await;
+                return;
+            }
+            claimed => assert!(matches!(claimed, Claimed::Busy), "expected Busy, got {claimed:?}"),
+        }
     }
     other.rollback().await;
     assert_eq!(relay.drain().await, ["B1"]);

@@ -1,4 +1,4 @@
--- Internal. Stage 1 of outbox_claim_v3: collects the cursor in one record, which the later stages receive as p_cursor, and resets the
+-- Internal. Stage 1 of outbox_claim_v4: collects the cursor in one record, which the later stages receive as p_cursor, and resets the
 -- positions that are no longer valid. A new caller passes a seq_from of 0, which lies before every row.
 create or replace function {schema}.outbox_claim_check_cursor_v1(
     inout is_full_scan boolean,
@@ -6,7 +6,7 @@ create or replace function {schema}.outbox_claim_check_cursor_v1(
     inout seq_from bigint,              -- The seq at which the scan of ready rows starts.
     inout due_from timestamptz,         -- The available_at at which the scan of due rows starts.
     inout block_from bigint,            -- The lowest `no` that a block of the queue can have.
-    inout retry_from timestamptz,       -- The available_at at which outbox_find_retries_v1 continues.
+    inout search_from jsonb,            -- The positions at which outbox_find_due_rows_v1 continues.
     inout watch xid8[],                 -- The transactions that were open during the previous claim.
     inout watch_from bigint[],          -- For each of them, the seq to rescan from when it has ended.
     inout watch_due_from timestamptz[], -- The same for due rows.

@@ -17,6 +17,5 @@ begin
     where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and no >= p_block_from
     order by no desc limit 1) is null
   order by first_seq;
-  return {schema}.outbox_claim_park_v1(p_queue, p_park => p_rows, p_early_rows => p_rows, p_may_be_locked => true,
-    p_block_from => p_block_from);
+  return {schema}.outbox_claim_park_v1(p_queue, p_park => p_rows, p_early_rows => p_rows, p_block_from => p_block_from);
 end $outbox$;

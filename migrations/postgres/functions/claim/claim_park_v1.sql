@@ -1,12 +1,10 @@
--- Internal. Parks the rows in p_park, so that later scans skip them, and returns their number. The caller is a claim, which holds
--- the queue lock. p_early_rows are those of the rows that come before their block's follow_from, or not after its hold_after.
--- p_block_from is the cursor for blocks. With p_may_be_locked, rows that another transaction has locked are skipped.
-create or replace function {schema}.outbox_claim_park_v1(
-    p_queue text, p_park tid[], p_early_rows tid[], p_block_from bigint, p_may_be_locked boolean)
+-- Internal. Parks the rows in p_park, so that later scans skip them. The caller is a claim, which holds the queue lock.
+-- p_early_rows are those of the rows that come before their block's follow_from, or not after its hold_after.
+-- p_block_from is the cursor for blocks. Returns the number of rows.
+create or replace function {schema}.outbox_claim_park_v1(p_queue text, p_park tid[], p_early_rows tid[], p_block_from bigint)
   returns int language plpgsql
 as $outbox$
 declare
-  v_wanted_count int := cardinality(p_park);
   v_parked_count int;
 begin
   -- These rows committed late, or a manual change parked a later row first. Lower their blocks' follow_from, because the walk
@@ -28,13 +26,12 @@ begin
       and (first_seq < block.follow_from or first_seq = block.follow_from and first_seq <= block.hold_after);
   end if;
 
-  if p_may_be_locked then p_park := {schema}.outbox_try_lock_rows_v1(p_queue, p_park); end if;
   update {schema}.outbox_tasks set available_at = 'infinity', updated_at = now()
   where ctid = any(p_park) and status = 'PENDING' and queue = p_queue;
   get diagnostics v_parked_count = row_count;
-  if v_parked_count < v_wanted_count and not p_may_be_locked then
+  if v_parked_count < cardinality(p_park) then
     -- A row was updated since the scan. Roll back, because later rows of its key must not be parked without it.
-    raise exception 'rows changed during the claim: could park only % of % rows', v_parked_count, v_wanted_count
+    raise exception 'rows changed during the claim: could park only % of % rows', v_parked_count, cardinality(p_park)
       using errcode = '40001';
   end if;
   return v_parked_count;

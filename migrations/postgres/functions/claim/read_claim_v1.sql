@@ -1,4 +1,4 @@
--- Returns the events of a claim, in any order, and locks no row. A relay calls this after outbox_claim_v3: in the
+-- Returns the events of a claim, in any order, and locks no row. A relay calls this after outbox_claim_v4: in the
 -- same statement for a small batch, and otherwise after the commit, so that no lock is held while the payloads are sent.
 --
 -- p_rows are the locations (ctids) that the claim returned. Rows that have moved since then are missing from the result. If

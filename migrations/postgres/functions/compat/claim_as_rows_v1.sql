@@ -1,4 +1,4 @@
--- Internal. Calls outbox_claim_v3 for the processes of releases up to 5e9f2d13, and translates their conventions:
+-- Internal. Calls outbox_claim_v4 for the processes of releases up to 5e9f2d13, and translates their conventions:
 --
 -- * A NULL p_lease_ms selects jobs, and p_window is p_limit plus the previous held_rows.
 -- * p_token % 3 is the turn. Every second turn of due rows becomes the turn `retry`.
@@ -21,9 +21,9 @@ create or replace function {schema}.outbox_claim_as_rows_v1(
   set search_path = pg_catalog, pg_temp
 as $outbox$
 declare
-  v_claim record := {schema}.outbox_claim_v3(p_queue, p_is_ordered, p_lease_ms is null, p_failed_blocks, p_token, p_relay, p_lease_ms,
+  v_claim record := {schema}.outbox_claim_v4(p_queue, p_is_ordered, p_lease_ms is null, p_failed_blocks, p_token, p_relay, p_lease_ms,
     ('{due,follower,ready,retry,follower,ready}'::text[])[1 + abs(p_token % 6)], p_limit, p_rows, p_key_rows, p_bytes, p_full,
-    {schema}.outbox_cursor_epoch_v1(), p_from, p_due_from, p_block_from, null, p_watch, p_watch_from, p_watch_due_from,
+    {schema}.outbox_cursor_epoch_v1(), p_from, p_due_from, p_block_from, '{}', p_watch, p_watch_from, p_watch_due_from,
     greatest(p_window - p_limit, 0));
 begin
   outcome := replace(v_claim.outcome, 'Limited', 'Held');

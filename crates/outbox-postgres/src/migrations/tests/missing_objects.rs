@@ -46,7 +46,7 @@ async fn a_recorded_index_is_built_if_it_is_missing() {
 #[tokio::test]
 async fn a_dropped_function_is_reinstalled_and_a_dropped_table_is_named() {
     let mut database = Database::with(shared(), MIGRATIONS).await;
-    database.run("drop function outbox_claim_v3").await.unwrap();
+    database.run("drop function outbox_claim_v4").await.unwrap();
     assert!(matches!(state_of(&mut database).await, SchemaState::Behind { .. }));
     database.migrator(60).migrate().await.unwrap();
     assert_eq!(state_of(&mut database).await, SchemaState::Current { applied: newest() });

@@ -10,12 +10,13 @@
 select {event_columns}, outcome, cardinality(locations) as row_count,
   case when cardinality(locations) <= 5000 then pg_catalog.array_send(locations) end as locations,
   blocks_keys, made_at, more, missed, next_due_us, limit_wait_us, next_epoch, next_from, next_due_from, next_block_from,
-  next_retry_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from, next_unclaimable_rows,
+  next_search_from::text, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from, next_unclaimable_rows,
   pg_catalog.pg_current_xact_id_if_assigned()::xid::text as transaction_id,
   -- Whether another claim has the queue lock. See outbox_claim_lock_queue_v1.
   case when outcome = 'Busy' then not pg_catalog.pg_try_advisory_xact_lock(hashtext($1), hashtext({schema_literal} || ' claim'))
     else false end as is_contended
-from {schema}.outbox_claim_v3($1, $2, false, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)
+from {schema}.outbox_claim_v4($1, $2, false, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16,
+    $17::jsonb, $18, $19, $20, $21)
 left join {schema}.outbox_read_claim_v1(
     $4, case when cardinality(locations) <= 16 then locations else '{}' end, case when blocks_keys then next_block_from end)
   on {schema}.outbox_payload_size_v1(event_payload, event_payload_bytes) + 36 * cardinality(next_watch)

@@ -6,10 +6,11 @@
 -- PostgreSQL plans the statement again for every claim.
 with selected as materialized (
   select *
-  from {schema}.outbox_claim_v3($1, $2, true, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)
+  from {schema}.outbox_claim_v4($1, $2, true, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16,
+    $17::jsonb, $18, $19, $20, $21)
   where (select job_policy from {schema}.outbox_queues where queue = $1) = $22)
 select outcome, job_tokens, waited_seconds, more, missed, next_due_us, limit_wait_us, next_epoch, next_from, next_due_from,
-  next_block_from, next_retry_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from,
+  next_block_from, next_search_from::text, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from,
   next_unclaimable_rows,
   -- Commit asynchronously. The statement that reads the jobs waits for the flush instead, without holding the queue lock.
   pg_catalog.set_config('synchronous_commit', 'off', true)

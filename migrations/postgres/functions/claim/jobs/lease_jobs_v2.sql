@@ -1,5 +1,5 @@
 -- Leases the rows p_rows as jobs with outbox_start_jobs_v1, which describes the parameters, and returns them. A relay or worker
--- process calls this for the rows that outbox_claim_v3 has just selected in the same transaction. Duplicates of unique jobs are
+-- process calls this for the rows that outbox_claim_v4 has just selected in the same transaction. Duplicates of unique jobs are
 -- merged first, so fewer rows may be leased. p_block_from is the claim's next_block_from.
 --
 -- The commit is durable, for workers that start these jobs at once. A caller that reads the jobs with outbox_read_jobs_v1 turns

@@ -1,7 +1,7 @@
 -- Internal. Stage 3 of outbox_take_jobs_v1 under the queue lock. Selects the first ready job of each key that has no block,
 -- unless another transaction has locked that job.
 --
--- A job whose key has a block stays ready. `batch` is NULL if the block is a second old, so that outbox_claim_v3 parks the job
+-- A job whose key has a block stays ready. `batch` is NULL if the block is a second old, so that outbox_claim_v4 parks the job
 -- and the cursor can advance. It is also NULL if half of the window is unclaimable, because a few keys could be hiding the others.
 create or replace function {schema}.outbox_take_jobs_keyed_v1(
     p_queue text, p_max_jobs int, p_max_bytes bigint, p_from bigint, p_due_from timestamptz,

@@ -1,7 +1,7 @@
 -- Internal. Locks the queue for outbox_take_jobs_v1. Returns false if lock_timeout ends the wait, or if the queue has been paused or
 -- reconfigured since outbox_take_jobs_inspect_v1 read it.
 --
--- Unlike outbox_claim_v3, it waits for the lock. Giving up would cost as much as half a claim, and then a sleep.
+-- Unlike outbox_claim_v4, it waits for the lock. Giving up would cost as much as half a claim, and then a sleep.
 create or replace function {schema}.outbox_take_jobs_lock_queue_v1(p_queue text, p_policy text, p_is_limited boolean)
   returns boolean language plpgsql
 as $outbox$

@@ -1,8 +1,8 @@
 -- Acks jobs and leases the next ones in one statement. It handles only the common case, in which ready jobs can start. For any
--- other state of the queue, it leases nothing and the caller uses outbox_claim_v3.
+-- other state of the queue, it leases nothing and the caller uses outbox_claim_v4.
 --
 -- Jobs without an order to keep are locked with SKIP LOCKED, so any number of calls can run at once. Jobs with keys are selected
--- under the queue lock. outbox_claim_v3 describes the cursor and p_turn, and outbox_start_jobs_v1 the leases.
+-- under the queue lock. outbox_claim_v4 describes the cursor and p_turn, and outbox_start_jobs_v1 the leases.
 --
 --   p_policy    The stored policy that the other parameters come from. It must not have max_in_flight_per_key.
 --   p_epoch     The result of outbox_cursor_epoch_v1 that the cursor belongs to.
@@ -29,7 +29,7 @@ create or replace function {schema}.outbox_take_jobs_v1(
     event_destination text, event_created_at timestamptz, event_retry_count int, event_max_retries int,
     event_lost_count int, event_priority smallint, event_is_hold boolean, job_token bigint, due_at timestamptz)
   language plpgsql
-  -- outbox_claim_v3 explains these settings.
+  -- outbox_claim_v4 explains these settings.
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
   set enable_mergejoin = off set enable_hashjoin = off set enable_sort = off set jit = off

@@ -1,5 +1,5 @@
 -- Internal. Scans an ordered queue in the common case for events: no row is due, no key has just been unblocked, and the window
--- has neither rows of blocked keys nor suspected poison messages.
+-- has no locked rows, rows of blocked keys or suspected poison messages.
 --
 -- It takes about half as long as outbox_claim_general_path_v1, and changes nothing. It returns NULL if the general path is
 -- needed. Otherwise its result is that of outbox_claim_scan_v1, but without is_stale and the fields for jobs.
@@ -78,5 +78,6 @@ begin
     and (ready_count < p_plan.fast_window_rows
       -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
       or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
+  if v_scan.may_be_locked and not {schema}.outbox_try_lock_rows_v1(v_scan.batch) then return null; end if;
   return v_scan;
 end $outbox$;

@@ -1,11 +1,15 @@
 -- Internal. Scans an ordered queue in any state. It repeats the walk and the scan with a growing window until it has found enough
 -- claimable rows, and then parks the rows that have to wait. p_has_blocks is whether the queue has any block, and p_retries come
--- from outbox_find_retries_v1. The result is that of the last outbox_claim_scan_v1.
+-- from outbox_find_due_rows_v1. The result is that of the last outbox_claim_scan_v1.
 create or replace function {schema}.outbox_claim_general_path_v1(
-    p_queue text, p_plan record, p_cursor record, p_has_blocks boolean, p_failed_blocks boolean, p_retries tid[])
+    p_queue text, p_plan record, p_cursor record, p_retries tid[], p_has_blocks boolean, p_failed_blocks boolean)
   returns record language plpgsql
 as $outbox$
 declare
+  c_max_locked_rows constant int := 50000;
+  c_max_distant_rows constant int := 2048;
+  v_locked_rows int := 0; -- The room that the limits have gained for rows that wait for a lock.
+  v_added_rows int;
   v_has_grown boolean := false;
   v_walk record;
   v_scan record;
@@ -15,13 +19,25 @@ begin
   loop
     v_walk := {schema}.outbox_claim_walk_v1(p_queue, p_plan, p_cursor, p_has_blocks, p_failed_blocks);
     v_scan := {schema}.outbox_claim_scan_v1(p_queue, p_plan, p_cursor, p_has_blocks, v_walk, p_retries,
-      p_followers_go_last => v_has_grown and not p_plan.spreads);
+      p_followers_go_last => v_has_grown and not p_plan.spreads, p_tries_locks => v_locked_rows > 0);
     if v_scan.is_stale then return v_scan; end if;
 
-    -- Stop if there are enough claimable rows, unless a window full of unclaimable rows may hide those whose turn it is. Due
-    -- rows beyond the window of ready rows do not count, because each turn of due rows would read them all again.
+    -- Trying the locks of all candidates is expensive, so that starts only when the claim has met a locked row.
+    -- The rows that wait for a lock then count toward no limit.
+    if v_scan.has_more and v_locked_rows < least(v_scan.locked_count, c_max_locked_rows)
+        or v_locked_rows = 0 and not {schema}.outbox_try_lock_rows_v1(v_scan.rows_to_lock) then
+      v_added_rows := least(greatest(3 * v_scan.locked_count, p_plan.batch_size), c_max_locked_rows) - v_locked_rows;
+      v_locked_rows := v_locked_rows + v_added_rows;
+      p_plan.window_rows := p_plan.window_rows + v_added_rows;
+      p_plan.max_window_rows := p_plan.max_window_rows + v_added_rows;
+      p_plan.total_followers := p_plan.total_followers + v_added_rows;
+      continue;
+    end if;
+
+    -- Stop if there are enough claimable rows, unless a window full of unclaimable rows may hide those whose turn it is.
+    -- Distant rows do not count, because they are made ready below.
     v_may_hide_turn := not v_scan.turn_has_rows and p_plan.window_rows <= case p_plan.turn
-      when 'ready' then v_scan.ready_count when 'due' then v_scan.due_count - v_scan.distant_due_count else 0 end;
+      when 'ready' then v_scan.ready_count when 'due' then v_scan.due_count - v_scan.distant_count else 0 end;
     exit when v_scan.claimable_count >= p_plan.min_claimable and not v_may_hide_turn;
     exit when p_plan.window_rows >= p_plan.max_window_rows;
     -- Stop if higher limits would find nothing new. In a claim that spreads, followers can reach their total and still be
@@ -36,27 +52,34 @@ begin
     v_has_grown := true;
     p_plan.window_rows := least(4 * p_plan.window_rows, p_plan.max_window_rows);
     p_plan.key_followers := p_plan.max_key_followers;
-    p_plan.total_followers := case when p_plan.spreads then p_plan.window_rows else p_plan.batch_size end;
+    p_plan.total_followers := case when p_plan.spreads then p_plan.window_rows else p_plan.batch_size + v_locked_rows end;
     -- A larger window has more blocked rows, and every later claim would have to read those that are not parked.
     p_plan.max_parked := greatest(p_plan.max_parked, 4 * p_plan.batch_size);
   end loop;
 
   -- Park the rows that wait for a blocking event or for followers, and the backlog of busy keys.
   if v_scan.blocked_rows is not null then
-    v_parked_count := {schema}.outbox_claim_park_v1(
-      p_queue, v_scan.blocked_rows, v_scan.early_blocked_rows, p_cursor.block_from, v_scan.may_be_locked);
+    v_parked_count := {schema}.outbox_claim_park_v1(p_queue, v_scan.blocked_rows, v_scan.early_blocked_rows, p_cursor.block_from);
     -- The next claim will find about as many blocked rows again, and would otherwise return half a batch.
     v_scan.unclaimable_rows := v_scan.unclaimable_rows + v_parked_count;
-    v_scan.should_retry := v_scan.should_retry or v_parked_count > 0 or v_scan.ready_count >= p_plan.window_rows;
-    if v_parked_count < cardinality(v_scan.blocked_rows) then
-      -- Another transaction has locked the rest, so the next claim must read them again.
-      v_scan.next_from := v_scan.scan_from;
-      v_scan.next_due_from := v_scan.scan_due_from;
-    end if;
+    v_scan.should_retry := true;
   end if;
   if p_plan.spreads and v_has_grown and v_scan.backlog is not null then
     v_parked_count := {schema}.outbox_claim_park_busy_v1(p_queue, v_scan.backlog, p_plan.max_parked, p_cursor.block_from);
     v_scan.should_retry := v_scan.should_retry or v_parked_count > 0;
+  end if;
+  -- Distant rows wait for the ready rows before them anyway. As ready rows, they no longer hide other due rows.
+  if v_scan.distant_count > 0 and v_scan.due_count >= p_plan.window_rows then
+    update {schema}.outbox_tasks set available_at = null, updated_at = now() where ctid = any(array(
+      select ctid from {schema}.outbox_tasks
+      where ctid = any(array(
+          select ctid from {schema}.outbox_tasks
+          where queue = p_queue and settled_at is null and available_at < 'infinity'
+            and available_at >= v_scan.next_due_from and available_at <= now()
+          order by available_at, seq limit c_max_distant_rows))
+        and seq > v_scan.max_safe_seq and status = 'PENDING' and last_error is null
+        and not (p_plan.is_jobs and aggregate_type in ('outbox-job', 'outbox-unique'))
+      for update skip locked));
   end if;
   return v_scan;
 end $outbox$;

@@ -1,4 +1,4 @@
--- Internal. Stage 2 of outbox_claim_v3 for an ordered queue: locks the queue, so that only one claim at a time selects its rows.
+-- Internal. Stage 2 of outbox_claim_v4 for an ordered queue: locks the queue, so that only one claim at a time selects its rows.
 -- Every later statement has a newer snapshot, and sees the work of the previous lock holder.
 create or replace function {schema}.outbox_claim_lock_queue_v1(
     p_queue text,

@@ -5,11 +5,10 @@ create or replace function {schema}.outbox_claim_park_jobs_v1(p_queue text, p_ba
   returns void language plpgsql
 as $outbox$
 begin
-  perform {schema}.outbox_claim_park_v1(p_queue, p_early_rows => null, p_may_be_locked => true, p_block_from => 0,
+  perform {schema}.outbox_claim_park_v1(p_queue, p_early_rows => null, p_block_from => 0,
     p_park => array(
       select ctid from {schema}.outbox_tasks
       where ctid = any(p_backlog)
-        and aggregate_type <> 'outbox-job' -- A job of this type has no key, and gets no block.
         -- IS TRUE makes this a hash lookup instead of a join.
         and ((aggregate_type, aggregate_id) in (
           select aggregate_type, aggregate_id from {schema}.outbox_tasks where ctid = any(p_batch))) is true));

@@ -1,13 +1,13 @@
 -- Internal. The second step of outbox_claim_general_path_v1: reads the candidates, and decides which of them to claim and
--- which to park. It changes nothing. p_walk is the result of outbox_claim_walk_v1, and p_retries of outbox_find_retries_v1.
+-- which to park. It changes nothing. p_walk is the result of outbox_claim_walk_v1, and p_retries of outbox_find_due_rows_v1.
+-- With p_tries_locks, it leaves out the rows that another transaction has locked, and the later rows of their keys.
 --
 -- outbox_claim_select_ordered_v1 reads these fields of the result. The others serve the general path.
 --   batch                            The rows to claim, or NULL.
 --   first_ready_seq, last_ready_seq  The range of the batch's ready rows, by which the sweep finds them.
 --   blocks_keys                      Whether the batch has a blocking event.
---   may_be_locked                    Whether a row to claim or park has an xmax, as it does if it is locked.
 --   scan_snapshot                    The snapshot that the scan used.
---   scan_from, scan_due_from         Where the cursor made the scan start.
+--   scan_due_from                    Where the cursor made the scan of due rows start.
 --   next_from, next_due_from         Where the next scan starts. next_from is NULL if there were no ready rows.
 --   unclaimable_rows                 An estimate of the unclaimable rows that the next scan will read first.
 --   missed_count                     The number of rows in the batch that lie before the cursor.
@@ -15,9 +15,8 @@
 --   has_more                         Whether there may be rows that the scan did not read.
 --   should_retry                     Whether another claim may find rows at once, even if the batch is empty.
 --   leaves_rows                      Whether an unblocked key remains, or a row that is neither claimed nor parked.
---   has_waiting_keys                 Whether a key has rows in flight or followers.
+--   has_waiting_keys                 Whether a key has rows in flight, locked rows or followers.
 --   is_stale                         Whether a concurrent update has invalidated the scan.
---   claimable_jobs                   All claimable jobs, including those that did not fit the batch.
 --   job_backlog                      Later jobs that have filled the first window, for outbox_claim_park_jobs_v1.
 --
 -- This must remain one statement, so that the scan's start, the scan and the list of open transactions share a snapshot.
@@ -26,10 +25,12 @@
 --
 -- The rules use IN and NOT IN, which become hash lookups. Joins would be planned for few rows, as nested loops.
 create or replace function {schema}.outbox_claim_scan_v1(
-    p_queue text, p_plan record, p_cursor record, p_has_blocks boolean, p_walk record, p_retries tid[], p_followers_go_last boolean)
+    p_queue text, p_plan record, p_cursor record, p_has_blocks boolean, p_walk record, p_retries tid[], p_followers_go_last boolean,
+    p_tries_locks boolean)
   returns record language plpgsql
 as $outbox$
 declare
+  c_max_polled_locks constant int := 256;
   -- These values are read for every row, and a variable is faster to read than a record's field.
   v_is_jobs boolean := p_plan.is_jobs;
   v_spreads boolean := p_plan.spreads;
@@ -70,6 +71,13 @@ begin
   walked_keys as materialized (
     select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_in_flight, p_walk.key_waits)
       walked(key_type, key_id, is_in_flight, has_waiting_followers)),
+  locked as materialized (
+    select * from (
+      select seq, is_ready, due_at, bool_or(status = 'PENDING' and may_be_locked and row_location is distinct from (
+          select ctid from {schema}.outbox_tasks where ctid = row_location for update skip locked))
+        over (partition by key_type collate "C", key_id collate "C" order by seq) as waits_for_lock
+      from candidates where p_tries_locks) by_key
+    where waits_for_lock),
   -- A manual change parks a row even if earlier rows of its key are still ready. The row waits until those are parked too.
   overtaking_followers as materialized (
     select seq from (
@@ -119,7 +127,7 @@ begin
       select coalesce(listed.hold_after, looked_up.hold_after) as hold_after,
         coalesce(listed.follow_from, looked_up.follow_from) as follow_from,
         coalesce(listed.released, looked_up.released) as released, looked_up.is_running) block
-    where status = 'PENDING'),
+    where status = 'PENDING' and (not p_tries_locks or seq not in (select seq from locked))),
 
   -- 4. Fill the batch. The kind of row whose turn it is gets the first half, but only with the first claimable row of each
   -- key, so that the keys stay in order. Due rows go by their due times, and the followers of jobs by their blocks' numbers.
@@ -139,6 +147,11 @@ begin
     window batch_order as (order by seq not in (select seq from first_half), goes_last, seq rows unbounded preceding)),
   decided as (
     select *, is_blocked and blocked_so_far <= p_plan.max_parked as will_park,
+      -- These rows wait only because their key has more rows than one claim takes. A job without a key gets no block.
+      (v_is_jobs and key_type <> 'outbox-job' or has_backlog) and not (is_follower or is_claimable or is_blocked)
+        and seq <= (select max_safe_seq from scanned) as is_backlog,
+      is_due and seq > (select max_safe_seq from scanned) and seq is distinct from hold_after
+        and not (v_is_jobs and key_type in ('outbox-job', 'outbox-unique')) as is_distant,
       -- The first row always fits, whatever its size.
       is_claimable and (rows_so_far = 1
         or rows_so_far <= v_max_rows and weight_so_far <= v_max_weight and bytes_so_far <= v_max_bytes) as will_claim
@@ -152,36 +165,38 @@ begin
       count(*) filter (where will_claim and seq = hold_after) > 0 as blocks_keys,
       count(*) filter (where will_claim and (is_ready and seq < (select scan_from from scan_start)
         or is_due and due_at < (select scan_due_from from scan_start))) as missed_count,
-      bool_or(may_be_locked) filter (where will_claim or will_park) as may_be_locked,
+      -- If any other row is locked after the scan, lock_timeout ends the claim.
+      array_agg(row_location) filter (where may_be_locked and (will_claim or will_park or is_backlog or is_distant)) as rows_to_lock,
       array_agg(row_location) filter (where will_park) as blocked_rows,
       array_agg(row_location) filter (where will_park and (seq < follow_from or seq <= hold_after)) as early_blocked_rows,
-      -- The rows that wait only because their key has more rows than one claim takes.
-      array_agg(row_location) filter (where (v_is_jobs or has_backlog) and not is_follower and not is_claimable
-        and not is_blocked and seq <= (select max_safe_seq from scanned)) as backlog,
-      array_agg(row_location) filter (where v_is_jobs and is_claimable) as claimable_jobs,
+      array_agg(row_location) filter (where is_backlog) as backlog,
       count(*) filter (where is_claimable) as claimable_count,
       count(*) filter (where not will_claim and not will_park) as left_count,
       count(*) filter (where is_claimable and has_turn) > 0 as turn_has_rows,
-      count(*) filter (where is_due and seq > (select max_safe_seq from scanned)) as distant_due_count,
+      count(*) filter (where is_distant) as distant_count,
       min(seq) filter (where is_ready and not will_park) as first_unparked_seq,
       min(due_at) filter (where not will_park) as first_unparked_due_at
     from decided)
   select *, pg_current_snapshot() as scan_snapshot,
     -- The cursor stays at the first row that is not parked, even if that row is in the batch. Until the row is settled,
     -- later scans must see that its key is in flight.
-    coalesce(least(first_unparked_seq, first_in_flight_seq), last_scanned_seq + 1) as next_from,
-    least(first_unparked_due_at, first_in_flight_due_at,
+    coalesce(least(first_unparked_seq, first_in_flight_seq, first_locked_seq), last_scanned_seq + 1) as next_from,
+    least(first_unparked_due_at, first_in_flight_due_at, first_locked_due_at,
       case when due_count < p_plan.window_rows then now() else last_scanned_due_at end) as next_due_from,
     -- This is not a sum, because the previous batch is usually settled before the next claim.
     greatest(ready_in_flight_count, due_in_flight_count, cardinality(batch)) as unclaimable_rows,
     window_is_full or p_walk.more as has_more,
-    p_walk.cleared as should_retry, -- Keys whose blocks have just ended may have taken the place of keys with followers.
-    left_count > 0 or cardinality(p_walk.key_types) > 0 as leaves_rows,
-    has_rows_in_flight or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
+    -- Keys whose blocks have just ended may have taken the place of keys with followers. Most locks end soon, but
+    -- many locked rows are too expensive to poll that often.
+    p_walk.cleared or locked_count between 1 and c_max_polled_locks as should_retry,
+    left_count + locked_count > 0 or cardinality(p_walk.key_types) > 0 as leaves_rows,
+    has_rows_in_flight or locked_count > 0 or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
     -- If a follower was updated after the walk, the scan has missed it. The followers behind it must not overtake it.
     follower_count < cardinality(p_walk.followers) as is_stale,
     case when v_is_jobs and greatest(ready_count, due_count) >= p_plan.batch_size
       and claimable_count < greatest(v_max_rows, p_plan.min_claimable) then backlog end as job_backlog
-  into v_scan from selected, scanned, scan_start;
+  into v_scan from selected, scanned, scan_start, (
+    select count(*) as locked_count, min(seq) filter (where is_ready) as first_locked_seq, min(due_at) as first_locked_due_at
+    from locked) locks;
   return v_scan;
 end $outbox$;

@@ -1,9 +1,9 @@
--- Internal. Stage 4 of outbox_claim_v3 for an ordered queue, whose lock the caller holds. The rows of one key must be delivered in
+-- Internal. Stage 4 of outbox_claim_v4 for an ordered queue, whose lock the caller holds. The rows of one key must be delivered in
 -- seq order, so the batch has no key that has a row in flight. p_is_admitted is false if the queue's limits admit nothing.
 create or replace function {schema}.outbox_claim_select_ordered_v1(
-    p_queue text, p_cursor record, p_is_jobs boolean, p_turn text, p_max_rows int, p_max_bytes bigint, p_is_admitted boolean,
+    p_queue text, p_is_jobs boolean, p_cursor record, p_turn text, p_max_rows int, p_max_bytes bigint, p_is_admitted boolean,
     p_batch_size int, p_max_key_rows int, p_failed_blocks boolean,
-    -- The result is a selection. outbox_claim_v3 describes the fields that have no comment here.
+    -- The result is a selection. outbox_claim_v4 describes the fields that have no comment here.
     out outcome text,
     out batch tid[],               -- The rows to claim, if the outcome is Rows.
     out first_ready_seq bigint,    -- The range of the batch's ready rows.
@@ -16,7 +16,7 @@ create or replace function {schema}.outbox_claim_select_ordered_v1(
     out next_from bigint,          -- The seq that the cursor must not pass, or NULL if the scan found no such row.
     out next_due_from timestamptz,
     out next_block_from bigint,
-    out next_retry_from timestamptz, -- NULL if there was no search for retries.
+    out next_search_from jsonb,
     out unclaimable_rows bigint)
   language plpgsql
 as $outbox$
@@ -29,7 +29,6 @@ declare
   v_scan record; -- outbox_claim_scan_v1 describes the fields.
   v_changed_since timestamptz;
   v_keys_changed boolean;
-  v_selected_count int;
 begin
   -- 1. Advance the cursor for blocks. Only the holder of the queue lock creates or ends a block. After logical replication, the
   -- sequence can be behind the numbers of existing blocks, and new blocks must still be found.
@@ -37,7 +36,7 @@ begin
     (select no from {schema}.outbox_blocked_keys where queue = p_queue and no > 0 and no >= p_cursor.block_from order by no limit 1)
   into v_last_block_no, v_first_block_no from {schema}.outbox_blocked_keys_no_seq;
   next_block_from := least(v_first_block_no, v_last_block_no + 1);
-  p_cursor.block_from := next_block_from;
+  p_cursor.block_from := next_block_from; next_search_from := p_cursor.search_from;
 
   -- 2. Scan. The general path also parks the rows that have to wait.
   if not p_is_jobs and not p_cursor.is_full_scan and p_cursor.seq_from > 0 then
@@ -45,10 +44,10 @@ begin
   end if;
   if v_scan is null then
     if v_plan.turn = 'due' then
-      select * into v_retries, next_retry_from
-      from {schema}.outbox_find_retries_v1(p_queue, p_cursor.due_from, p_cursor.retry_from, v_plan.batch_size, p_cursor.seq_from);
+      select * into next_search_from, v_retries
+      from {schema}.outbox_find_due_rows_v1(p_queue, 'retry', v_plan.batch_size, p_cursor.due_from, p_cursor.search_from);
     end if;
-    v_scan := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_cursor, v_first_block_no is not null, p_failed_blocks, v_retries);
+    v_scan := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_cursor, v_retries, v_first_block_no is not null, p_failed_blocks);
     if v_scan.is_stale then outcome := 'Busy'; has_new_cursor := false; return; end if;
     if v_last_block_no - v_first_block_no > v_plan.max_block_age then
       perform {schema}.outbox_claim_renumber_blocks_v1(p_queue, p_is_jobs, v_first_block_no);
@@ -72,26 +71,9 @@ begin
   has_new_cursor := outcome <> 'Busy';
   if p_is_jobs and outcome = 'Rows' or not (v_scan.leaves_rows or v_scan.should_retry or v_scan.has_more) then more := false; end if;
   if outcome <> 'Rows' then return; end if;
-
-  -- 5. Skip rows that another transaction has locked. The check adds a tenth to the cost of a claim, so it runs only if the scan
-  -- saw a sign of a lock. If a row is locked after the scan, lock_timeout ends this claim.
-  if v_scan.may_be_locked then
-    v_selected_count := cardinality(batch);
-    if not p_is_jobs then
-      batch := {schema}.outbox_try_lock_rows_v1(p_queue, batch);
-    else
-      batch := {schema}.outbox_try_lock_jobs_v1(batch, v_selected_count);
-      -- A worker may want just one job. If that job is locked, take the job of another key.
-      if batch is null and not v_keys_changed then batch := {schema}.outbox_try_lock_jobs_v1(v_scan.claimable_jobs, 1); end if;
-    end if;
-    if batch is null then outcome := 'Busy'; has_new_cursor := false; return; end if;
-    if cardinality(batch) < v_selected_count then -- The next claim must read the skipped rows again.
-      next_from := v_scan.scan_from; next_due_from := v_scan.scan_due_from;
-    end if;
-  end if;
   if v_scan.has_more or v_scan.claimable_count > cardinality(batch) or v_keys_changed then more := true; end if;
 
-  -- 6. Park the backlog behind the selected jobs. The conditions are separate because the fast path returns no job_backlog.
+  -- 5. Park the backlog behind the selected jobs. The conditions are separate because the fast path returns no job_backlog.
   if p_is_jobs then
     if v_scan.job_backlog is not null then perform {schema}.outbox_claim_park_jobs_v1(p_queue, v_scan.job_backlog, batch); end if;
   end if;

@@ -1,4 +1,4 @@
--- Internal. Stage 2 of outbox_claim_v3 for an unordered queue. Its claims lock rows instead of the queue, so any number of them can
+-- Internal. Stage 2 of outbox_claim_v4 for an unordered queue. Its claims lock rows instead of the queue, so any number of them can
 -- run at once. The queue is locked only if it has max_in_flight_per_key or parked rows, because its claims then count the running
 -- jobs and maintain the blocks.
 create or replace function {schema}.outbox_claim_check_queue_v1(

@@ -1,11 +1,11 @@
 -- Internal. Scans an unordered queue that has max_in_flight_per_key or parked rows. The caller holds the queue lock. The result is
 -- that of outbox_claim_unordered_scan_v1.
 --
--- Under the limit, a job with a key is either selected or parked, so that later scans get past any backlog. The keys of parked rows
+-- Under the limit, most jobs with a key are either selected or parked, so that scans get past any backlog. The keys of parked rows
 -- are listed in outbox_blocked_keys, and take turns in the order of `no`. If p_max_per_key is NULL, the claim parks nothing, and
 -- takes the rows that are left from a time when the queue had the limit or was ordered.
 create or replace function {schema}.outbox_claim_per_key_v1(
-    p_queue text, p_cursor record, p_is_jobs boolean, p_turn text, p_max_rows int, p_max_bytes bigint, p_retries tid[],
+    p_queue text, p_is_jobs boolean, p_cursor record, p_turn text, p_max_rows int, p_max_bytes bigint, p_retries tid[],
     p_max_per_key bigint)
   returns record language plpgsql
 as $outbox$
@@ -13,18 +13,19 @@ declare
   c_max_block_age constant int := 256;
   v_max_window constant int := greatest(2048, p_max_rows + 16);
   v_window int := p_max_rows + 16;
+  v_wanted_window int;
   v_scan record;
   v_plan record;
-  v_has_progress boolean;
 begin
   -- 1. Read the next due and ready rows, and choose among them and the parked rows. If they are the start of a backlog, read more.
   loop
-    v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_cursor, p_turn, v_window,
-      p_max_bytes => 9223372036854775807, p_retries => p_retries, p_max_weight => 'infinity');
+    v_scan := {schema}.outbox_claim_unordered_scan_v1(p_queue, p_cursor, p_turn, p_retries, v_window,
+      p_max_bytes => 9223372036854775807, p_max_weight => 'infinity');
     v_plan := {schema}.outbox_claim_per_key_plan_v1(p_queue, v_scan.batch, p_max_rows, p_max_bytes, p_turn, p_retries,
       p_is_jobs, p_max_per_key, p_cursor.block_from);
-    exit when v_plan.park is null or cardinality(v_scan.batch) < v_window or v_window = v_max_window;
-    v_window := v_max_window;
+    v_wanted_window := case when v_plan.park is null then p_max_rows + 16 + v_plan.room_for_waiting else v_max_window end;
+    exit when v_wanted_window <= v_window or cardinality(v_scan.batch) < v_window;
+    v_window := v_wanted_window;
   end loop;
 
   -- 2. Move the keys that have had their turn to the back, or remove them if they have no further parked row. The others in
@@ -35,7 +36,7 @@ begin
   if v_plan.served_blocks is not null or v_plan.empty_blocks is not null then
     with checked as materialized (
       select b.ctid as block_location, b.ctid = any(v_plan.served_blocks || v_plan.empty_blocks) as has_had_turn,
-        first_row.seq as first_seq, round_from as old_round_from,
+        first_row.seq as first_seq,
         case when next_row.seq <= round_to then next_row.seq else first_row.seq end as new_round_from,
         case when next_row.seq <= round_to then round_to else p_cursor.last_seq end as new_round_to
       from {schema}.outbox_blocked_keys b
@@ -46,14 +47,10 @@ begin
         where v_plan.empty_blocks is not null and queue = p_queue and released and no >= p_cursor.block_from
         order by no limit v_max_window))),
     removed as (
-      delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null))),
-    moved as (
-      update {schema}.outbox_blocked_keys b
-      set no = default, follow_from = first_seq, since = now(), round_from = new_round_from, round_to = new_round_to
-      from checked where b.ctid = block_location and has_had_turn and first_seq is not null)
-    -- A key whose next row is locked or in flight only moves to the back.
-    select bool_or(first_seq is null or has_had_turn and new_round_from is distinct from old_round_from)
-    into v_has_progress from checked;
+      delete from {schema}.outbox_blocked_keys where ctid = any(array(select block_location from checked where first_seq is null)))
+    update {schema}.outbox_blocked_keys b
+    set no = default, follow_from = first_seq, since = now(), round_from = new_round_from, round_to = new_round_to
+    from checked where b.ctid = block_location and has_had_turn and first_seq is not null;
     -- A key that stays at its limit for long would stop the cursor for blocks, so it moves to the back too.
     if v_plan.first_served_no - p_cursor.block_from > c_max_block_age then
       update {schema}.outbox_blocked_keys set no = default where ctid = (
@@ -78,6 +75,6 @@ begin
   end if;
 
   v_scan.batch := v_plan.batch;
-  v_scan.should_retry := v_plan.park is not null or v_has_progress is true;
+  v_scan.should_retry := v_plan.park is not null or v_plan.empty_blocks is not null;
   return v_scan;
 end $outbox$;

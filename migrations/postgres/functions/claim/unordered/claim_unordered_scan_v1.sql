@@ -5,14 +5,21 @@
 -- This must remain one statement, so that the scan's start, the scan and the list of open transactions share a snapshot.
 -- Otherwise the cursor could pass the rows of a producer that commits in between.
 create or replace function {schema}.outbox_claim_unordered_scan_v1(
-    p_queue text, p_cursor record, p_turn text, p_max_rows int, p_max_bytes bigint, p_retries tid[], p_max_weight float8)
+    p_queue text, p_cursor record, p_turn text, p_retries tid[], p_max_rows int, p_max_bytes bigint, p_max_weight float8)
   returns record language plpgsql
 as $outbox$
 declare
   -- This scan reads no parked rows, so due rows also take their turn.
   v_ready_goes_first boolean := p_turn = 'ready';
+  v_urgent_rows tid[];
   v_scan record;
 begin
+  -- Ready rows keep their turn, so that urgent rows that keep failing cannot take every claim.
+  if not v_ready_goes_first then
+    select * into p_cursor.search_from, v_urgent_rows
+    from {schema}.outbox_find_due_rows_v1(p_queue, 'urgent', p_max_rows, p_cursor.due_from, p_cursor.search_from);
+  end if;
+
   -- 1. Decide where to start.
   with cursor_start as materialized (
     select * from {schema}.outbox_scan_start_v1(
@@ -34,7 +41,7 @@ begin
       and available_at >= (select due_at from scan_start) and available_at <= now() and status = 'PENDING'
     order by available_at, seq limit 1),
 
-  -- 3. Lock the candidates: ready rows with a priority, retries, other due rows, and other ready rows.
+  -- 3. Lock the candidates. Other claims skip every locked row, so `ready` is read, and thereby locked, only as far as it fits.
   urgent as materialized (
     select ctid as row_location, seq, priority, lost_count,
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, true as is_ready, null::timestamptz as due_at
@@ -43,12 +50,20 @@ begin
       and priority > 0 and status = 'PENDING'
     order by priority desc, seq limit p_max_rows
     for update skip locked),
-  retries as materialized (
+  ready as materialized (
+    select ctid as row_location, seq, priority, lost_count,
+      {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, true as is_ready, null::timestamptz as due_at
+    from {schema}.outbox_tasks
+    where queue = p_queue and seq >= (select seq from scan_start) and settled_at is null and available_at is null
+      and priority <= 0 and status = 'PENDING'
+    order by seq limit p_max_rows
+    for update skip locked),
+  searched as materialized (
     select ctid as row_location, seq, priority, lost_count,
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, false as is_ready, available_at as due_at
     from {schema}.outbox_tasks
     -- The conditions fail if another claim has taken the row since the search.
-    where ctid = any(p_retries) and status = 'PENDING' and available_at <= now()
+    where ctid = any(p_retries || v_urgent_rows) and status = 'PENDING' and available_at <= now()
     for update skip locked),
   due as materialized (
     select ctid as row_location, seq, priority, lost_count,
@@ -56,35 +71,25 @@ begin
     from {schema}.outbox_tasks
     where queue = p_queue and settled_at is null and available_at < 'infinity'
       and available_at >= (select due_at from scan_start) and available_at <= now() and status = 'PENDING'
-      and (p_retries is null or ctid not in (select row_location from retries))
+      and ctid not in (select row_location from searched)
     order by available_at, seq
     -- Leave up to half of the batch to ready rows, so that thousands of retries do not hold up new events. The kind that goes
     -- first gets the larger half. If nothing is due, the ready rows need not be counted.
-    limit case when (select available_at from first_due) is not null then p_max_rows - (select count(*) from retries) - (
-      select count(*) from (
-        select from {schema}.outbox_tasks
-        where queue = p_queue and seq >= (select seq from scan_start) and settled_at is null and available_at is null
-          and status = 'PENDING'
-        order by seq limit (p_max_rows + v_ready_goes_first::int) / 2) ready_share) else 0 end
+    limit case when (select available_at from first_due) is null then 0 else p_max_rows - (select count(*) from (
+      select from searched where row_location = any(p_retries) union all
+      (select from urgent union all select from ready limit (p_max_rows + v_ready_goes_first::int) / 2)) others) end
     for update skip locked),
-  taken as materialized (select * from urgent union all select * from retries union all select * from due),
-  -- Lock only as many as still fit, because other claims skip every locked row.
-  ready as materialized (
-    select ctid as row_location, seq, priority, lost_count,
-      {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, true as is_ready, null::timestamptz as due_at
-    from {schema}.outbox_tasks
-    where queue = p_queue and seq >= (select seq from scan_start) and settled_at is null and available_at is null
-      and priority <= 0 and status = 'PENDING'
-    order by seq limit greatest(p_max_rows - (select count(*) from taken), 0)
-    for update skip locked),
-  candidates as materialized (select * from taken union all select * from ready),
+  taken as materialized (select * from urgent union all select * from searched union all select * from due),
+  candidates as materialized (
+    select * from taken union all (select * from ready limit greatest(p_max_rows - (select count(*) from taken), 0))),
 
-  -- 4. Fill the batch: by priority, then the kind of row whose turn it is, then by seq.
+  -- 4. Fill the batch: by priority, then the kind of row whose turn it is, then the oldest.
   running_totals as (
     select *, row_number() over batch_order as rows_so_far, sum(payload_size) over batch_order as bytes_so_far,
       sum({schema}.outbox_row_weight_v1(lost_count)) over batch_order as weight_so_far
     from candidates
-    window batch_order as (order by greatest(priority, 0) desc, is_ready <> v_ready_goes_first, seq rows unbounded preceding)),
+    window batch_order as (order by greatest(priority, 0) desc, is_ready <> v_ready_goes_first,
+      row_location <> all(p_retries), due_at, seq rows unbounded preceding)),
   -- The first row always fits, whatever its size.
   selected as (
     select * from running_totals
@@ -98,7 +103,7 @@ begin
     (select seq from cursor_start) as scan_from,
     (select seq from first_unsettled) as first_unsettled_seq,
     (select available_at from first_due) as first_due_at,
-    pg_current_snapshot() as scan_snapshot,
+    pg_current_snapshot() as scan_snapshot, p_cursor.search_from as next_search_from,
     false as should_retry -- outbox_claim_per_key_v1 sets this if it has made progress without finding a row.
   into v_scan from selected;
   return v_scan;

@@ -1,7 +1,7 @@
 -- The general claim: claims a batch of events, or selects jobs, from an ordered or unordered queue. README.md in this folder
 -- defines the terms. The result is always one row. The caller reads events with outbox_read_claim_v1, and passes
 -- jobs to outbox_lease_jobs_v2 in the same transaction.
-create or replace function {schema}.outbox_claim_v3(
+create or replace function {schema}.outbox_claim_v4(
     p_queue text,
     p_is_ordered boolean,     -- The ordering that the caller is configured with. If the queue had another, claims convert its blocks.
     p_is_jobs boolean,
@@ -16,7 +16,7 @@ create or replace function {schema}.outbox_claim_v3(
     p_max_bytes bigint,       -- The maximum size of all payloads together. The first row always fits.
     p_is_full_scan boolean,   -- Whether this is a safety scan, which reads everything before the cursor too.
     -- The cursor, which outbox_claim_check_cursor_v1 describes. The caller passes the next_ columns of an earlier claim.
-    p_epoch text, p_from bigint, p_due_from timestamptz, p_block_from bigint, p_retry_from timestamptz,
+    p_epoch text, p_from bigint, p_due_from timestamptz, p_block_from bigint, p_search_from jsonb,
     p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[], p_unclaimable_rows bigint,
 
     -- Rows     Events were claimed. Jobs were only selected, so the caller must lease them or roll back.
@@ -39,7 +39,7 @@ create or replace function {schema}.outbox_claim_v3(
     out limit_wait_us bigint, -- Limited: the time until the rate limit admits rows, or 0 at max_in_flight.
     -- The new cursor. After Paused, Unknown and most cases of Busy, all of these are NULL, and the caller keeps its own.
     out next_epoch text, out next_from bigint, out next_due_from timestamptz, out next_block_from bigint,
-    out next_retry_from timestamptz, out next_watch xid8[], out next_watch_from bigint[], out next_watch_due_from timestamptz[],
+    out next_search_from jsonb, out next_watch xid8[], out next_watch_from bigint[], out next_watch_due_from timestamptz[],
     out next_unclaimable_rows bigint)
   language plpgsql
   -- The helpers inherit these settings, which leave the planner only the intended indexes. Otherwise a LIMIT parameter can
@@ -61,7 +61,7 @@ declare
   v_watch record;
 begin
   -- Stage 1: check the cursor. This reads the last assigned seq, which must happen before the transaction has an id.
-  v_cursor := {schema}.outbox_claim_check_cursor_v1(p_is_full_scan, p_epoch, p_from, p_due_from, p_block_from, p_retry_from,
+  v_cursor := {schema}.outbox_claim_check_cursor_v1(p_is_full_scan, p_epoch, p_from, p_due_from, p_block_from, p_search_from,
     p_watch, p_watch_from, p_watch_due_from, p_unclaimable_rows);
 
   -- Stage 2: check the queue. Claims of an ordered queue lock it, and so run one at a time.
@@ -84,10 +84,10 @@ begin
 
   -- Stage 4: select the batch.
   if p_is_ordered then
-    v_selection := {schema}.outbox_claim_select_ordered_v1(p_queue, v_cursor, p_is_jobs, p_turn, p_max_rows, p_max_bytes,
+    v_selection := {schema}.outbox_claim_select_ordered_v1(p_queue, p_is_jobs, v_cursor, p_turn, p_max_rows, p_max_bytes,
       v_admitted_rows > 0, p_batch_size, p_max_key_rows, p_failed_blocks);
   else
-    v_selection := {schema}.outbox_claim_select_unordered_v1(p_queue, v_cursor, p_is_jobs, p_turn, p_max_rows, p_max_bytes,
+    v_selection := {schema}.outbox_claim_select_unordered_v1(p_queue, p_is_jobs, v_cursor, p_turn, p_max_rows, p_max_bytes,
       v_admitted_rows > 0, v_queue);
   end if;
 
@@ -100,7 +100,7 @@ begin
     next_from := least(v_selection.next_from, v_cursor.last_seq + 1); -- LEAST ignores NULL.
     next_due_from := v_selection.next_due_from;
     next_block_from := v_selection.next_block_from;
-    next_retry_from := coalesce(v_selection.next_retry_from, p_retry_from);
+    next_search_from := v_selection.next_search_from;
     next_unclaimable_rows := v_selection.unclaimable_rows;
   end if;
 
