@@ -106,9 +106,8 @@ async fn soak(engine: Engine, seed: u64) -> Result<()> {
     let _starved = start_worker(&system.fixture, "starved", "forever")?;
     let address = free_address()?;
     let relay = system.fixture.relay_listening("relay", &address)?;
-    let has_delivered =
-        "SELECT count(DISTINCT queue) FROM outbox_tasks WHERE queue = 'limited' AND status = 'PUBLISHED'";
-    system.fixture.until(has_delivered, 1, TIMEOUT).await.with_context(|| relay.log())?;
+    let has_delivered = "SELECT count(DISTINCT queue) FROM outbox_tasks WHERE queue IN ('events', 'limited') AND status = 'PUBLISHED'";
+    system.fixture.until(has_delivered, 2, TIMEOUT).await.with_context(|| relay.log())?;
 
     let (mut plan, mut injected) = (Plan::new(seed, Stall::ALL.to_vec()), 0);
     // The lasting backlogs would drain during a longer run.
@@ -158,7 +157,10 @@ impl System {
         self.insert("starved", "slow", None, 3000).await?;
         self.fixture.until("SELECT count(*) FROM outbox_claims WHERE queue = 'long'", 1, TIMEOUT).await?;
         let hours = if self.engine == Engine::Postgres { "interval '2 hours'" } else { "7200000" };
+        // The relay's first sweep repairs this row. Once it is delivered, a stranded row stays stranded.
+        self.insert("events", "", None, 1).await?;
         for statement in [
+            format!("UPDATE outbox_tasks SET available_at = {} WHERE queue = 'events'", self.infinity()),
             "UPDATE outbox_tasks SET priority = 1 WHERE queue = 'starved' AND aggregate_id NOT LIKE '%-1'".to_owned(),
             format!("UPDATE outbox_tasks SET available_at = created_at + {hours} WHERE queue = 'delayed'"),
             format!("UPDATE outbox_tasks SET created_at = created_at - {hours} WHERE queue <> 'failing'"),
@@ -171,6 +173,10 @@ impl System {
         self.fixture.outbox(&["adopt", "app", "--preset", "textbook"])?;
         // The trigger is intact, so only a count of the pending rows can find this one.
         self.fixture.execute("UPDATE app SET status = 'PENDING'").await
+    }
+
+    fn infinity(&self) -> &'static str {
+        if self.engine == Engine::Postgres { "'infinity'" } else { "9223372036854775807" }
     }
 
     fn repair_adopted_table(&self) -> Result<()> {
@@ -229,7 +235,6 @@ impl System {
 
     async fn inject(&mut self, stall: Stall) -> Result<()> {
         fs::write(self.fixture.path("stalled"), "")?;
-        let is_postgres = self.engine == Engine::Postgres;
         let (column, value) = match stall {
             Stall::HungKey => return self.insert("jobs", "hang", Some("one"), 2).await,
             Stall::HungWorker => return self.insert("jobs", "hang", None, 3).await,
@@ -240,9 +245,7 @@ impl System {
                 return self.insert("jobs", "", None, 1).await;
             }
             Stall::ProcessingWithoutClaim => ("status", "'PROCESSING'"),
-            Stall::ParkedBehindNothing => {
-                ("available_at", if is_postgres { "'infinity'" } else { "9223372036854775807" })
-            }
+            Stall::ParkedBehindNothing => ("available_at", self.infinity()),
         };
         self.fixture.outbox(&["pause", "events"])?;
         self.insert("events", "stranded", None, 1).await?;
@@ -274,8 +277,7 @@ impl System {
                     .await?
                     .remove(0);
                 ensure!(reason["text"].to_string().contains(&id), "{reason}");
-                self.fixture.outbox(&["cancel", "--id", &id])?;
-                self.fixture.outbox(&["failed", "restore", "--id", &id])?;
+                apply_fix(&self.fixture, reason)?;
             }
         }
         Ok(())

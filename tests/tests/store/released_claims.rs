@@ -1,4 +1,4 @@
-//! Tests the results that the claim functions of earlier releases translate from `outbox_claim_v3`.
+//! Tests the results that the claim functions of earlier releases translate from `outbox_claim_v4`.
 
 use outbox_store::contract::{Relay, insert, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};

@@ -4,6 +4,7 @@ use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobReport, JobStatus};
 use outbox_tests::harness::SqlHarness;
 
+use super::backlog::insert_bulk;
 use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};
 use crate::engines::on_each_postgres;
 
@@ -57,6 +58,23 @@ async fn a_locked_waiting_job_is_skipped_but_not_overtaken() {
         let mut transaction = h.begin().await;
         transaction.lock_row(seqs[0]).await;
         assert_eq!(worker.claim(1).await[0].event.aggregate_id, "B");
+        transaction.rollback().await;
+        worker.expect(["A1"]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_locked_job_with_a_backlog_beyond_the_largest_window_holds_up_only_its_key() {
+    on_each_postgres(async |h| {
+        let seqs = insert(h, &[row("A", "A1")]).await;
+        insert_bulk(h, 5000, "'A'").await;
+        insert(h, &[row("B", "B1")]).await;
+        let mut worker = Worker::new(h).await;
+        let mut transaction = h.begin().await;
+        transaction.lock_row(seqs[0]).await;
+        worker.expect(["B1"]).await;
+        worker.expect([]).await;
         transaction.rollback().await;
         worker.expect(["A1"]).await;
     })

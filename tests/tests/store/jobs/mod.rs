@@ -10,6 +10,7 @@ mod locks;
 mod per_key;
 mod policy;
 mod postgres;
+mod priorities;
 mod reports;
 mod take;
 mod transactions;

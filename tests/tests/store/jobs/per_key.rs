@@ -8,7 +8,7 @@ use super::backlog::{backlog, insert_bulk};
 use super::worker::{ACK, REQUEUE, Worker, nack};
 use crate::engines::on_each_engine;
 
-fn policy(max_per_key: Option<u32>) -> JobPolicy {
+pub(super) fn policy(max_per_key: Option<u32>) -> JobPolicy {
     let mut policy = JobPolicy::default();
     (policy.ordering, policy.max_in_flight_per_key) = (Ordering::None, max_per_key);
     policy

@@ -190,9 +190,8 @@ async fn a_general_claim_replaces_a_job_that_was_taken_after_its_scan() {
     on_each_postgres(async |h| {
         let mut taker = worker(h, &JobPolicy::default()).await;
         insert(h, &["1", "2"].map(keyless)).await;
-        // The general claim checks for manual changes after its scan. Only that claim has a `work_mem` of its own.
-        let check = "outbox_has_changed_keys_v1(p_queue text, p_since timestamptz) RETURNS boolean";
-        let gate = close_gate(h, check, "current_setting('work_mem') = '32MB'", "false").await;
+        // The scan of the general claim weighs the rows after it has read them.
+        let gate = close_gate(h, "outbox_row_weight_v1(p_lost_count int) RETURNS float8", "true", "1").await;
         let take = async { assert_eq!(labels(&taker.claim(1).await), ["1"]) };
         let JobsClaimed::Jobs(jobs) = during_claim(&mut Worker::new(h).await, 1, gate, take).await else {
             panic!("no jobs")

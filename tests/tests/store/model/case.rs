@@ -44,6 +44,8 @@ pub(super) struct Case<'a> {
     pub(super) has_plain_jobs: bool,
     open: Vec<OpenTransaction>,
     pub(super) paused: bool,
+    /// The keys of the waiting rows that another transaction has locked.
+    pub(super) locked_keys: Vec<String>,
     log: &'a Mutex<Vec<String>>,
 }
 
@@ -86,6 +88,7 @@ impl<'a> Case<'a> {
             has_plain_jobs,
             open: Vec::new(),
             paused: false,
+            locked_keys: Vec::new(),
             log,
         };
         case.log_step(format!("{:?}", case.policy));

@@ -13,6 +13,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::case::Case;
 use super::leases::Leases;
+use super::locks::MAX_CLAIMS_BESIDE_LOCKS;
 use super::progress::{self, Progress};
 use super::reference::{QUEUES, State};
 use crate::jobs::worker::{ACK, HOUR, MAX_BUSY_CLAIMS, REQUEUE, SNOOZE, Worker, nack};
@@ -125,14 +126,16 @@ impl JobCase<'_> {
         let (worker, max) =
             (rng.random_range(0..self.workers.len()), [1, 1, 2, 4, 20, 500][rng.random_range(0..6)]);
         let defer_suspects = rng.random_bool(0.2);
+        let transaction = self.case.lock_rows().await;
         self.claim(worker, max, defer_suspects).await;
+        self.case.unlock_rows(transaction).await;
     }
 
     /// Claims jobs and checks the result against the model. Returns whether any job was claimed.
     async fn claim(&mut self, worker: usize, max: usize, defer_suspects: bool) -> bool {
         let queue = self.workers[worker].policy.name.clone();
         self.case.log_step(format!("worker {worker} claims up to {max}, defer_suspects: {defer_suspects}"));
-        for _ in 0..MAX_BUSY_CLAIMS {
+        for claims in 0..MAX_BUSY_CLAIMS {
             let may_merge = self.case.has_unique_jobs();
             let before = if defer_suspects || may_merge { self.case.h.rows().await } else { Vec::new() };
             let admitted = self.case.admitted(&queue).min(max);
@@ -144,10 +147,13 @@ impl JobCase<'_> {
                 self.record_deferrals(&queue, &before).await;
             }
             match claimed {
-                JobsClaimed::Nothing(Claimed::Busy) => {}
+                JobsClaimed::Nothing(Claimed::Busy)
+                    if self.case.locked_keys.is_empty() || claims < MAX_CLAIMS_BESIDE_LOCKS => {}
                 JobsClaimed::Nothing(Claimed::Paused) if self.case.paused => return false,
-                JobsClaimed::Nothing(Claimed::Held | Claimed::Empty { .. }) if !self.case.paused => {
-                    let left = self.leases.claimable(&self.case.model, &queue);
+                JobsClaimed::Nothing(Claimed::Held | Claimed::Empty { .. } | Claimed::Busy)
+                    if !self.case.paused =>
+                {
+                    let left = self.claimable(&queue);
                     assert!(left.is_empty(), "{claimed:?}, but {left:?} can run: {}", self.case.dump().await);
                     return false;
                 }
@@ -163,6 +169,13 @@ impl JobCase<'_> {
             }
         }
         panic!("the queue is still busy: {}", self.case.dump().await);
+    }
+
+    /// Returns the jobs that a claim must not leave behind.
+    fn claimable(&self, queue: &str) -> Vec<i64> {
+        let mut seqs = self.leases.claimable(&self.case.model, queue);
+        seqs.retain(|seq| !self.case.locked_keys.contains(&self.case.model.rows[seq].key));
+        seqs
     }
 
     async fn record_leases(&mut self, queue: &str, jobs: &[LeasedJob]) {
@@ -207,7 +220,7 @@ impl JobCase<'_> {
         !jobs.is_empty()
     }
 
-    /// Asserts that an unordered claim has left no ready job with a higher, positive priority.
+    /// Asserts that an unordered claim has left no ready job that could run and has a higher, positive priority.
     async fn check_priorities(&mut self, queue: &str, jobs: &[LeasedJob]) {
         if self.case.policy.ordering == Ordering::None {
             let seqs = jobs.iter().map(|job| job.event.seq.to_string()).collect::<Vec<_>>().join(", ");
@@ -216,7 +229,10 @@ impl JobCase<'_> {
                  WHERE queue = '{queue}' AND status = 'PENDING' AND available_at IS NULL AND priority > 0
                    AND priority > (SELECT min(priority) FROM outbox_tasks WHERE seq IN ({seqs}))"
             );
-            assert_eq!(self.case.h.texts(&skipped).await, [""; 0], "urgent jobs were skipped");
+            let skipped = self.case.h.texts(&skipped).await;
+            let mut claimable = self.claimable(queue);
+            claimable.retain(|seq| skipped.contains(&seq.to_string()));
+            assert!(claimable.is_empty(), "the urgent jobs {claimable:?} were skipped");
         }
     }
 

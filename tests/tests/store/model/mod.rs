@@ -9,6 +9,7 @@ mod case;
 mod jobs;
 mod leases;
 mod limits;
+mod locks;
 mod manual;
 mod progress;
 mod push;

@@ -1,7 +1,7 @@
 //! Checks that a queue keeps moving once the random faults have ended, although some of its rows always fail.
 //!
 //! - A kind of row (new, due or parked) that has a claimable row gets one within [`MAX_CLAIMS_PER_TURN`] claims.
-//!   This excludes the first claim, and the due rows that "Turns" in docs/internals/claim-protocol.md allows to stay hidden.
+//!   This excludes only the first claim, which applies manual changes and makes distant rows ready.
 //! - Every row that does not fail is delivered within [`MAX_CLAIMS_PER_ROW`] claims per row in the queue, unless an
 //!   earlier row of its key still waits.
 
@@ -14,7 +14,7 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::case::{Case, HOUR};
-use super::reference::{QUEUES, State, UNIQUE_PREFIX};
+use super::reference::{QUEUES, State};
 
 /// The share of the cases that check progress. The check takes several times as long as the rest of a case.
 pub(super) const SHARE_OF_CASES: f64 = 0.08;
@@ -41,8 +41,6 @@ pub(super) struct Progress {
     /// For each claimable row, its kind and the number of consecutive claims in which that kind has had no turn. The
     /// count is per row because a claim may park a due row, after it has rebuilt the block of a manually changed key.
     waits: HashMap<i64, (Available, u32)>,
-    /// The due rows that the search for retries may have passed, unless they have had an attempt.
-    passed: HashSet<i64>,
     failed_keys: HashSet<String>,
 }
 
@@ -57,8 +55,7 @@ impl Progress {
         case.set_limits(QueueLimits::new(max_in_flight, rate_limit)).await;
         let waiting = case.model.rows.values().filter(|entry| !entry.state.is_done()).count();
         let claims_left = waiting * MAX_CLAIMS_PER_ROW;
-        let due = case.h.rows().await.into_iter().filter(|row| row.available == Available::Due);
-        Self { window, claims_left, passed: due.map(|row| row.seq).collect(), ..Self::default() }
+        Self { window, claims_left, ..Self::default() }
     }
 
     /// Makes all waiting rows due, and returns whether any row has yet to be delivered.
@@ -84,7 +81,6 @@ impl Progress {
             let earlier = self.waits.get(&row.seq).filter(|(kind, _)| *kind == row.available);
             (row.seq, (row.available, earlier.map_or(0, |(_, claims)| *claims) + 1))
         };
-        // The first claim may lose its turn to a key that was changed manually.
         self.waits = claimable.into_iter().filter(|_| !is_first_claim).map(wait).collect();
         self.claims_left -= 1;
         true
@@ -120,46 +116,31 @@ impl Progress {
     }
 
     /// Returns those of the rows that are within the reach of the next claim.
-    async fn claimable_rows(&mut self, case: &mut Case<'_>, first_rows: Vec<Row>) -> Vec<Row> {
+    async fn claimable_rows(&self, case: &mut Case<'_>, first_rows: Vec<Row>) -> Vec<Row> {
         if case.policy.ordering == Ordering::None {
-            let urgent = "SELECT queue FROM outbox_tasks WHERE status = 'PENDING' AND priority > 0";
-            let has_priorities = case.h.texts(urgent).await.iter().any(|queue| queue == QUEUES[0]);
-            return if has_priorities { Vec::new() } else { first_rows };
+            // Only the rows with the highest priority must get a turn. A parked row first waits for its key's.
+            let pending = format!("outbox_tasks WHERE queue = '{}' AND status = 'PENDING'", QUEUES[0]);
+            let less_urgent = format!(
+                "SELECT CAST(seq AS text) FROM {pending} AND priority < (SELECT max(priority) FROM {pending} AND priority > 0)"
+            );
+            let less_urgent = case.h.texts(&less_urgent).await;
+            let goes_first = |row: &Row| match row.available {
+                Available::Parked => less_urgent.is_empty(),
+                _ => !less_urgent.contains(&row.seq.to_string()),
+            };
+            return first_rows.into_iter().filter(goes_first).collect();
         }
         let blocks = case.h.blocks().await;
         let unblocked: Vec<_> =
             blocks.iter().filter(|block| block.released).map(|block| &block.key).collect();
-        let reach = self.unsettled(Available::Ready).nth(self.window - 1).map_or(i64::MAX, |row| row.seq);
+        let is_new = |row: &&Row| row.queue == QUEUES[0] && !row.settled && row.available == Available::Ready;
+        let reach = self.rows.iter().filter(is_new).nth(self.window - 1).map_or(i64::MAX, |row| row.seq);
         let is_claimable = |row: &Row| match row.available {
             // One claim looks at the parked rows of as many keys as fill half of its window.
             Available::Parked => unblocked.contains(&&row.key) && unblocked.len() <= (self.window / 2).max(1),
             _ => !unblocked.contains(&&row.key),
         };
-        let claimable = first_rows.into_iter().filter(|row| row.seq <= reach).filter(is_claimable).collect();
-        self.without_hidden_rows(claimable, reach)
-    }
-
-    /// Removes the due rows that the due rows beyond `reach` may hide: those that the search for retries has passed, and all of them
-    /// while it finds a row that cannot be claimed.
-    fn without_hidden_rows(&mut self, mut claimable: Vec<Row>, reach: i64) -> Vec<Row> {
-        let new_keys: Vec<_> =
-            self.unsettled(Available::Ready).take(self.window).map(|row| &row.key).collect();
-        let (found, passed): (Vec<_>, Vec<_>) = self.unsettled(Available::Due).partition(|row| {
-            row.last_error.is_some()
-                || row.seq <= reach && !row.key.starts_with(UNIQUE_PREFIX) && !new_keys.contains(&&row.key)
-        });
-        let may_fill_search = found.iter().any(|row| claimable.iter().all(|other| other.seq != row.seq));
-        let passed: Vec<_> = passed.iter().map(|row| row.seq).collect();
-        self.passed.extend(passed);
-        if self.unsettled(Available::Due).any(|row| row.seq > reach) {
-            let is_passed = |row: &Row| row.last_error.is_none() && self.passed.contains(&row.seq);
-            claimable.retain(|row| row.available != Available::Due || !may_fill_search && !is_passed(row));
-        }
-        claimable
-    }
-
-    fn unsettled(&self, kind: Available) -> impl Iterator<Item = &Row> {
-        self.rows.iter().filter(move |row| row.queue == QUEUES[0] && !row.settled && row.available == kind)
+        first_rows.into_iter().filter(|row| row.seq <= reach).filter(is_claimable).collect()
     }
 }
 

@@ -8,6 +8,7 @@ use outbox_store::{Claim, Claimed, Ordering, Remainder, Settled, Verdict};
 use rand::Rng;
 
 use super::case::{Case, HOUR};
+use super::locks::MAX_CLAIMS_BESIDE_LOCKS;
 use super::progress::{self, Progress};
 use super::reference::State;
 
@@ -90,7 +91,23 @@ impl PushCase<'_> {
 
     async fn claim_any(&mut self) {
         let relay = self.case.rng.random_range(0..self.case.relays.len());
+        let transaction = self.case.lock_rows().await;
         self.claim(relay).await;
+        self.case.unlock_rows(transaction).await;
+    }
+
+    async fn claim_until_not_busy(&mut self, relay: usize) -> Claimed {
+        let relay = &mut self.case.relays[relay];
+        if self.case.locked_keys.is_empty() {
+            return relay.claim().await;
+        }
+        for _ in 0..MAX_CLAIMS_BESIDE_LOCKS {
+            match relay.try_claim().await.expect("claim") {
+                Claimed::Busy => {}
+                claimed => return claimed,
+            }
+        }
+        Claimed::Busy
     }
 
     /// Claims a batch and checks the result against the model. Returns whether any rows were claimed.
@@ -101,7 +118,7 @@ impl PushCase<'_> {
             false => (batch, batch),
         };
         self.case.relays[relay].limit_claims(rows, rows_per_key);
-        let claimed = self.case.relays[relay].claim().await;
+        let claimed = self.claim_until_not_busy(relay).await;
         let queue = &self.case.relays[relay].policy.name.clone();
         let admitted = self.case.admitted(queue);
         match claimed {
@@ -133,10 +150,11 @@ impl PushCase<'_> {
             other => {
                 self.case.log_step(format!("relay {relay} claims: {other:?}"));
                 assert!(!self.case.paused, "expected Paused, got {other:?}");
-                let free = self.case.model.claimable_keys(queue);
+                let mut free = self.case.model.claimable_keys(queue);
+                free.retain(|key| self.case.locked_keys.iter().all(|locked| locked != key));
                 // `Held` tells the relay to try again once another claim is settled. That result is valid
                 // only if another claim is in flight, or the queue has reached a limit.
-                let waits = matches!(other, Claimed::Held)
+                let waits = matches!(other, Claimed::Held | Claimed::Busy)
                     && (!self.case.model.active_claims.is_empty() || admitted == 0);
                 assert!(
                     free.is_empty() || waits,

@@ -1,0 +1,130 @@
+//! Tests that a job keeps its priority while it waits. The table of claims has the cases with small backlogs.
+
+use outbox_store::Claimed;
+use outbox_store::contract::{NewRow, When, insert, row};
+use outbox_store::jobs::JobsClaimed;
+use outbox_tests::harness::SqlHarness;
+
+use super::backlog::insert_bulk;
+use super::per_key::policy;
+use super::worker::{ACK, HOUR, REQUEUE, Worker};
+use crate::engines::on_each_engine;
+
+async fn worker(h: &dyn SqlHarness, max_per_key: Option<u32>) -> Worker {
+    Worker::declare(h.store().await, "default", &policy(max_per_key)).await
+}
+
+/// Runs `count` jobs, one at a time, and returns their labels.
+async fn run(worker: &mut Worker, count: usize) -> Vec<String> {
+    let mut labels = Vec::new();
+    for _ in 0..count {
+        let job = worker.claim(1).await.remove(0);
+        worker.report(job.token, ACK).await;
+        labels.extend(job.event.event_type);
+    }
+    labels
+}
+
+fn urgent(count: usize, key: &str, priority: i16) -> Vec<NewRow> {
+    (0..count).map(|_| row(key, key).priority(priority)).collect()
+}
+
+#[tokio::test]
+async fn an_urgent_job_is_found_behind_several_pages_of_jobs_with_the_same_due_time() {
+    on_each_engine(async |h| {
+        insert_bulk(h, 5000, "'A'").await;
+        insert(h, &urgent(2, "urgent", 9)).await;
+        h.age(HOUR).await;
+        h.sql(
+            "UPDATE outbox_tasks SET available_at = (SELECT min(created_at) FROM outbox_tasks),
+                priority = CASE event_type WHEN 'bulk' THEN seq % 3 ELSE priority END",
+        )
+        .await;
+        insert(h, &urgent(10, "ready", 5)).await;
+        let labels = run(&mut worker(h, None).await, 6).await;
+        assert_eq!(labels.iter().filter(|label| *label == "urgent").count(), 2, "{labels:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn urgent_jobs_wait_for_a_slot_without_hiding_other_keys_and_then_start_first() {
+    on_each_engine(async |h| {
+        insert_bulk(h, 50, "'A'").await;
+        let mut worker = worker(h, Some(1)).await;
+        let [running] = worker.expect(["bulk"]).await;
+        insert(h, &urgent(30, "A", 9)).await;
+        insert(h, &urgent(30, "A", 9).into_iter().map(|row| row.when(When::In(HOUR))).collect::<Vec<_>>()).await;
+        insert(h, &[row("B", "plain"), row("C", "delayed").priority(1).when(When::In(HOUR))]).await;
+        h.sql("UPDATE outbox_tasks SET available_at = created_at WHERE priority > 0 AND available_at IS NOT NULL").await;
+        assert_eq!(run(&mut worker, 2).await, ["delayed", "plain"]);
+        worker.expect([]).await;
+        worker.report(running, ACK).await;
+        // The due ones get two claims in three.
+        let labels = run(&mut worker, 30 + 45).await;
+        assert_eq!(labels.iter().filter(|label| *label == "A").count(), 60, "{labels:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn urgent_jobs_that_keep_snoozing_do_not_starve_the_other_jobs_of_their_key() {
+    on_each_engine(async |h| {
+        insert(h, &urgent(3, "A", 9)).await;
+        insert_bulk(h, 3, "'A'").await;
+        let (mut worker, mut completed) = (worker(h, Some(1)).await, 0);
+        for _ in 0..3 * (3 + 3) {
+            let job = worker.claim(1).await.remove(0);
+            let is_bulk = job.event.event_type.as_deref() == Some("bulk");
+            completed += usize::from(is_bulk);
+            worker.report(job.token, if is_bulk { ACK } else { REQUEUE }).await;
+        }
+        assert_eq!(completed, 3);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn one_key_does_not_take_all_places_for_urgent_jobs() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "running"), row("B", "running")]).await;
+        let mut worker = worker(h, Some(1)).await;
+        let [_, running] = worker.expect(["running"; 2]).await;
+        insert_bulk(h, 10, "'B'").await;
+        insert(h, &urgent(150, "A", 9)).await;
+        insert(h, &urgent(1, "B", 1)).await;
+        worker.expect([]).await;
+        worker.report(running, ACK).await;
+        worker.expect(["B"]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_small_key_gets_past_a_backlog_with_the_same_priority() {
+    on_each_engine(async |h| {
+        insert(h, &urgent(300, "big", 1)).await;
+        insert(h, &urgent(3, "small", 1)).await;
+        let labels = run(&mut worker(h, Some(4)).await, 9).await;
+        assert_eq!(labels.iter().filter(|label| *label == "small").count(), 3, "{labels:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_statistics_name_the_keys_whose_urgent_jobs_wait_for_the_limit() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "running"), row("B", "running")]).await;
+        let mut worker = worker(h, Some(1)).await;
+        worker.expect(["running"; 2]).await;
+        let seqs =
+            insert(h, &[row("A", "new").priority(1), row("B", "delayed").priority(1).when(When::In(HOUR))])
+                .await;
+        h.make_due(&seqs).await;
+        let claimed = worker.try_claim(1, false).await;
+        assert!(matches!(claimed, JobsClaimed::Nothing(Claimed::Held)), "{claimed:?}");
+        let stats = worker.store.operate().expect("operate").job_stats().await.expect("statistics").remove(0);
+        assert_eq!((stats.limited_keys.len(), stats.due_for), (2, None));
+    })
+    .await;
+}
