@@ -11,6 +11,7 @@ use outbox_runtime::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, PAU
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::LineWaker;
+use outbox_store::limits::QueueLimits;
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Remainder, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -173,6 +174,9 @@ impl QueueLoop {
                 );
                 return Ok(QueueEnd::Stopped);
             };
+            if let Ok(claimed) = &claimed {
+                self.report_to_waker(claimed, limits);
+            }
             if let Some(end) = self.handle_claim(claimed, took, permit).await? {
                 return Ok(end);
             }
@@ -211,8 +215,7 @@ impl QueueLoop {
         took: Duration,
         permit: Permit,
     ) -> anyhow::Result<Option<QueueEnd>> {
-        if let Ok(claimed) = &claimed {
-            self.report_to_waker(claimed);
+        if claimed.is_ok() {
             store_backoff::succeeded(&self.shared.health, CLAIMING, self.queue.name());
         }
         // If no events were claimed, drop the circuit breaker permit before sleeping. Holding it would
@@ -268,13 +271,17 @@ impl QueueLoop {
     }
 
     /// Lets the lines share the queue's limits among tenants.
-    fn report_to_waker(&mut self, claimed: &Claimed) {
+    fn report_to_waker(&mut self, claimed: &Claimed, requested: ClaimLimits) {
         let Some(waker) = &mut self.line_waker else { return };
+        let limits = self.queue.settings.limits.unwrap_or_default();
         match claimed {
-            Claimed::Held if self.claimer.limit_wait().is_some() => {
-                waker.reach_limit(self.queue.settings.limits.unwrap_or_default());
+            Claimed::Held if self.claimer.limit_wait().is_some() => waker.reach_limit(limits),
+            // With a distant database, a token or slot is free before every claim, so limits only shorten claims.
+            Claimed::Rows(claim) if self.claimer.remainder() == Remainder::Claimable => {
+                if limits != QueueLimits::default() && claim.events.len() < requested.rows as usize {
+                    waker.reach_limit(limits);
+                }
             }
-            Claimed::Rows(_) if self.claimer.remainder() == Remainder::Claimable => {}
             Claimed::Empty { next_due: Some(Duration::ZERO) } | Claimed::Busy | Claimed::Paused => {}
             Claimed::Rows(_) | Claimed::Empty { .. } | Claimed::Held => waker.reach_end(),
         }
