@@ -48,12 +48,8 @@ pub(super) fn select(
         params![queue, limits.rows + 1, now],
         true,
     )?;
-    // New rows keep their turn, so that urgent rows that keep failing cannot take every claim.
-    let urgent = if due.is_empty() || limits.turn == CandidateKind::Ready {
-        Vec::new()
-    } else {
-        search.urgent(limits.rows)?
-    };
+    let is_searching = !due.is_empty() && limits.urgent_due_rows_go_first();
+    let urgent = if is_searching { search.urgent(limits.rows)? } else { Vec::new() };
     let searched =
         retries.iter().chain(&urgent).map(|&DueRow { seq, priority, lost_count, bytes, .. }| {
             UnorderedCandidate { seq, priority, is_due: true, lost_count, bytes }

@@ -1,5 +1,7 @@
 //! Tests that a job keeps its priority while it waits. The table of claims has the cases with small backlogs.
 
+use std::collections::BTreeSet;
+
 use outbox_store::Claimed;
 use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::JobsClaimed;
@@ -7,7 +9,7 @@ use outbox_tests::harness::SqlHarness;
 
 use super::backlog::insert_bulk;
 use super::per_key::policy;
-use super::worker::{ACK, HOUR, REQUEUE, Worker};
+use super::worker::{ACK, HOUR, REQUEUE, Worker, keyless};
 use crate::engines::on_each_engine;
 
 async fn worker(h: &dyn SqlHarness, max_per_key: Option<u32>) -> Worker {
@@ -41,7 +43,8 @@ async fn an_urgent_job_is_found_behind_several_pages_of_jobs_with_the_same_due_t
         )
         .await;
         insert(h, &urgent(10, "ready", 5)).await;
-        let labels = run(&mut worker(h, None).await, 6).await;
+        // Half of the claims search. Two searches pass the backlog, and two more find the jobs.
+        let labels = run(&mut worker(h, None).await, 8).await;
         assert_eq!(labels.iter().filter(|label| *label == "urgent").count(), 2, "{labels:?}");
     })
     .await;
@@ -60,28 +63,31 @@ async fn urgent_jobs_wait_for_a_slot_without_hiding_other_keys_and_then_start_fi
         assert_eq!(run(&mut worker, 2).await, ["delayed", "plain"]);
         worker.expect([]).await;
         worker.report(running, ACK).await;
-        // The due ones get two claims in three.
-        let labels = run(&mut worker, 30 + 45).await;
+        // The due ones get half of the claims.
+        let labels = run(&mut worker, 30 + 60).await;
         assert_eq!(labels.iter().filter(|label| *label == "A").count(), 60, "{labels:?}");
     })
     .await;
 }
 
 #[tokio::test]
-async fn urgent_jobs_that_keep_snoozing_do_not_starve_the_other_jobs_of_their_key() {
-    on_each_engine(async |h| {
-        insert(h, &urgent(3, "A", 9)).await;
-        insert_bulk(h, 3, "'A'").await;
-        let (mut worker, mut completed) = (worker(h, Some(1)).await, 0);
-        for _ in 0..3 * (3 + 3) {
-            let job = worker.claim(1).await.remove(0);
-            let is_bulk = job.event.event_type.as_deref() == Some("bulk");
-            completed += usize::from(is_bulk);
-            worker.report(job.token, if is_bulk { ACK } else { REQUEUE }).await;
-        }
-        assert_eq!(completed, 3);
-    })
-    .await;
+async fn urgent_jobs_that_keep_snoozing_starve_neither_new_nor_delayed_jobs() {
+    for max_per_key in [None, Some(1)] {
+        on_each_engine(async |h| {
+            insert(h, &urgent(3, "A", 9)).await;
+            insert_bulk(h, 50, "'A'").await;
+            h.make_due(&insert(h, &[keyless("delayed").when(When::In(HOUR))]).await).await;
+            let (mut worker, mut completed) = (worker(h, max_per_key).await, BTreeSet::new());
+            for _ in 0..18 {
+                let job = worker.claim(1).await.remove(0);
+                let label = job.event.event_type.filter(|label| label != "A");
+                worker.report(job.token, if label.is_some() { ACK } else { REQUEUE }).await;
+                completed.extend(label);
+            }
+            assert_eq!(Vec::from_iter(completed), ["bulk", "delayed"]);
+        })
+        .await;
+    }
 }
 
 #[tokio::test]
@@ -100,13 +106,14 @@ async fn one_key_does_not_take_all_places_for_urgent_jobs() {
     .await;
 }
 
+/// The order of such keys is random. The chance that one gets none of 40 starts is below one in a billion.
 #[tokio::test]
-async fn a_small_key_gets_past_a_backlog_with_the_same_priority() {
+async fn keys_whose_jobs_have_the_same_priority_share_the_starts() {
     on_each_engine(async |h| {
-        insert(h, &urgent(300, "big", 1)).await;
-        insert(h, &urgent(3, "small", 1)).await;
-        let labels = run(&mut worker(h, Some(4)).await, 9).await;
-        assert_eq!(labels.iter().filter(|label| *label == "small").count(), 3, "{labels:?}");
+        insert(h, &urgent(45, "A", 1)).await;
+        insert(h, &urgent(40, "B", 1)).await;
+        let keys = BTreeSet::from_iter(run(&mut worker(h, Some(2)).await, 40).await);
+        assert_eq!(keys.len(), 2, "{keys:?}");
     })
     .await;
 }

@@ -60,7 +60,7 @@ pub(crate) fn select(
     let mut window = limits.rows + EXTRA_ROWS;
     let Plan { pick, park, waiting_count } = loop {
         let mut candidates = parked.clone();
-        let urgent = search.urgent(window)?;
+        let urgent = if limits.urgent_due_rows_go_first() { search.urgent(window)? } else { Vec::new() };
         let is_full = scan.read_due_and_ready(window, retries.iter().chain(&urgent), &mut candidates)?;
         let plan = plan(candidates, &scan.states, max_per_key, limits);
         // The urgent jobs that wait for a slot must leave room for others.

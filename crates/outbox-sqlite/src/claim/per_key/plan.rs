@@ -1,7 +1,8 @@
-//! Decides which jobs a claim takes and which it parks, as a pure function.
+//! Decides which jobs a claim takes and which it parks, without accessing the database.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 
 use crate::claim::plan::BatchLimits;
 use crate::claim::turns::CandidateKind;
@@ -50,9 +51,8 @@ pub(super) fn plan(
     limits: BatchLimits,
 ) -> Plan {
     let is_parked = |job: &Candidate| job.kind == CandidateKind::Follower;
-    // Ready jobs keep their turn, so that urgent jobs that keep failing cannot take every claim.
-    let rank = |job: &Candidate| match (job.kind, limits.turn) {
-        (CandidateKind::Due, CandidateKind::Ready) => Reverse(0),
+    let rank = |job: &Candidate| match job.kind {
+        CandidateKind::Due if !limits.urgent_due_rows_go_first() => Reverse(0),
         _ => Reverse(job.urgency),
     };
     let mut plan = Plan::default();
@@ -87,10 +87,11 @@ pub(super) fn plan(
     plan.waiting_count = waiting.len().min(MAX_WAITING_JOBS) as u64;
 
     // Fill the batch: by priority, and then one job of each kind in turn. The first job always fits, whatever its size.
-    allowed.sort_by_key(|&(place_in_key, job)| {
-        // Urgent jobs are not parked to take turns, so the key with the fewest goes first.
-        let has_no_turn = job.key.is_some() && job.urgency > 0 && !is_parked(&job);
-        (rank(&job), place_in_key, if has_no_turn { peer_count(&job) } else { 1 })
+    let random_order = RandomState::new();
+    allowed.sort_by_cached_key(|&(place_in_key, job)| {
+        // Urgent jobs are not parked to take turns, so the keys with several go in a random order.
+        let key = job.key.filter(|_| rank(&job).0 > 0 && !is_parked(&job) && peer_count(&job) > 1);
+        (rank(&job), place_in_key, random_order.hash_one(key))
     });
     let mut kind_counts = [0; 3];
     for (place, job) in &mut allowed {

@@ -149,6 +149,11 @@ impl BatchLimits {
         }
     }
 
+    /// Ready rows and the oldest due rows keep their turns, so that failing urgent rows cannot starve them.
+    pub(crate) fn urgent_due_rows_go_first(self) -> bool {
+        self.turn == CandidateKind::Follower || self.retries_go_first
+    }
+
     /// Returns whether the batch spreads over keys, because its sink is slow to send the events of one key.
     pub(crate) fn spreads(self) -> bool {
         !self.is_jobs && self.rows_per_key < self.scan_rows

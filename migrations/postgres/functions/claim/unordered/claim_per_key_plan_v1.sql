@@ -9,6 +9,7 @@ declare
   c_max_waiting_jobs constant int := 100;
   c_min_backlog_rows constant int := 8;
   v_kind_with_turn text := case p_turn when 'retry' then 'due' else p_turn end;
+  v_seed bigint := random() * 2147483647;
   v_plan record;
 begin
   -- 1. Count the running jobs of each key. There is no counter that a crash could leave too high.
@@ -44,7 +45,7 @@ begin
     select ctid as row_location, seq, aggregate_type as key_type, aggregate_id as key_id,
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, lost_count,
       case when available_at is null then 'ready' else 'due' end as kind, priority > 0 as is_urgent,
-      case when available_at is null or p_turn <> 'ready' then greatest(priority, 0) else 0 end as urgency,
+      case when available_at is null or p_turn not in ('ready', 'due') then greatest(priority, 0) else 0 end as urgency,
       case when ctid = any(p_retries) then '-infinity' else available_at end as due_at,
       p_max_per_key is not null and aggregate_type <> 'outbox-job' as has_key_limit, last_error is not null as is_retry
     from {schema}.outbox_tasks where ctid = any(p_scanned)),
@@ -71,8 +72,9 @@ begin
       order by urgency desc nulls first, kind <> v_kind_with_turn, kind <> 'follower', due_at, seq rows unbounded preceding)),
   allowed as materialized (
     select *, row_number() over (partition by kind order by urgency desc, case when has_key_limit then place_in_key else 1 end, no,
-      -- Urgent jobs are not parked to take turns, so the key with the fewest goes first.
-      case when has_key_limit and is_urgent then peer_count else 1 end, due_at, seq) as place_in_kind
+      -- Urgent jobs are not parked to take turns, so the keys with several go in a random order.
+      hashtextextended(case when has_key_limit and urgency > 0 and peer_count > 1 then key_type || key_id else '' end, v_seed),
+      due_at, seq) as place_in_kind
     from numbered
     where row_location is not null and (not has_key_limit or running_count + place_in_key <= p_max_per_key)),
 

@@ -14,8 +14,8 @@ declare
   v_urgent_rows tid[];
   v_scan record;
 begin
-  -- Ready rows keep their turn, so that urgent rows that keep failing cannot take every claim.
-  if not v_ready_goes_first then
+  -- Ready rows and the oldest due rows keep their turns, so that failing urgent rows cannot starve them.
+  if p_turn not in ('ready', 'due') then
     select * into p_cursor.search_from, v_urgent_rows
     from {schema}.outbox_find_due_rows_v1(p_queue, 'urgent', p_max_rows, p_cursor.due_from, p_cursor.search_from);
   end if;
