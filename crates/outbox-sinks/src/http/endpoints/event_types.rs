@@ -88,6 +88,7 @@ impl TypeState {
 pub(super) struct EventTypes {
     types: HashMap<EventType, TypeState>,
     turns: u64,
+    last_accepted: Option<EventType>,
     /// When a request last failed, or a failing type last had its turn.
     failing_turn_at: Option<Instant>,
     /// Where the reading of the line continues, and whether deliveries are known to wait there.
@@ -133,6 +134,7 @@ impl EventTypes {
     }
 
     pub(super) fn succeed(&mut self, event_type: EventType) {
+        self.last_accepted = Some(event_type);
         if self.is_failing(event_type) {
             self.state(event_type).is_failing = false;
         }
@@ -161,7 +163,7 @@ impl EventTypes {
         let failing = self.types.drain().filter(|(_, state)| state.is_failing);
         let types =
             failing.map(|(key, _)| (key, TypeState { is_failing: true, ..TypeState::default() })).collect();
-        *self = Self { types, ..Self::default() };
+        *self = Self { types, last_accepted: self.last_accepted, ..Self::default() };
     }
 
     fn has_waiting(&self, is_failing: bool) -> bool {
@@ -215,8 +217,12 @@ impl EventTypes {
         }
         let is_failing_turn = !is_held_back && has_elapsed(self.failing_turn_at, FAILING_TURN_INTERVAL);
         let waiting = self.types.iter().filter_map(|(key, state)| Some((*key, state, state.waiting.0?)));
-        let next =
-            waiting.clone().min_by_key(|(_, state, _)| (state.is_failing != is_failing_turn, state.turn));
+        let next = if health.needs_probe() && !has_others && self.turns.is_multiple_of(2) {
+            // An outage fails the accepted types too, which must not wait for a pause per rejected type.
+            waiting.clone().max_by_key(|&(key, _, (_, last_seq))| (Some(key) == self.last_accepted, last_seq))
+        } else {
+            waiting.clone().min_by_key(|(_, state, _)| (state.is_failing != is_failing_turn, state.turn))
+        };
         let Some((key, state, (first_seq, last_seq))) = next.filter(|_| waiting.count() > 1) else {
             return Step::WakeLine;
         };

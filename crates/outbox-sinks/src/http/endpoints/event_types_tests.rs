@@ -93,6 +93,19 @@ async fn probes_take_turns_among_failing_types() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_an_outage_one_of_two_probes_is_of_the_last_accepted_type_or_else_of_the_newest() {
+    for (was_accepted, position) in [(true, 0), (false, 199)] {
+        let name = |n: i32| if n == position { "Paid".to_owned() } else { (n % 50).to_string() };
+        let mut receiver = Receiver::with_line((0..200).map(name)).await;
+        if was_accepted {
+            receiver.types.succeed(EventType::of(Some("Paid")));
+        }
+        (0..200).for_each(|n| receiver.types.fail(EventType::of(Some(&name(n)))));
+        assert!(receiver.send_many(2).contains(&"Paid".to_owned()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failing_type_gets_turns_during_the_backlog_of_another() {
     let mut receiver = Receiver::with_line(["Paid", "Viewed"].repeat(20)).await;
     receiver.send_many(2);
