@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use outbox_store::StoreError;
-use outbox_store::limits::QueueLimits;
+use outbox_store::limits::RateLimit;
 
 /// Moves the [lines](outbox_store::lines) of one queue, and records the health of their endpoints. The queue's claim loop drives it.
 ///
@@ -19,8 +19,8 @@ pub trait LineWaker: Send + Sync {
     /// Looks at every line, for a queue that has nothing due or in flight. Returns whether the queue must claim again.
     async fn wake_idle_queue(&mut self) -> Result<bool, StoreError>;
 
-    /// Notes that the queue's limits have held back a claim. It gets the limits of this relay's configuration.
-    fn reach_limit(&mut self, _limits: QueueLimits) {}
+    /// Notes that the queue's rate limit has held back a claim. It gets the limit of this relay's configuration.
+    fn reach_limit(&mut self, _limit: RateLimit) {}
 
     /// Notes that a claim has left nothing that could be claimed now.
     fn reach_end(&mut self) {}

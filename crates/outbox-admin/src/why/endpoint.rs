@@ -191,7 +191,7 @@ fn in_line(view: &View, queue: &str) -> Option<Reason> {
     );
     let details: String = lines.iter().take(MAX_NAMED_ENDPOINTS).filter_map(one).collect();
     let text = format!(
-        "{details}The relay sends them as fast as each endpoint responds, within its tenant's share of any limits on the queue."
+        "{details}The relay sends them as fast as each endpoint responds, within any limits on the queue."
     );
     let reason = Reason::new(ReasonCode::EndpointDelayed, Severity::Notice, title, text);
     Some(reason.holding(queue, 0).command(&CommandLine::new("endpoints").option("id", &oldest.id)))
@@ -202,7 +202,7 @@ pub(super) fn why_in_line(event: &StoredEvent, name: &str) -> Explanation {
     let endpoint = event.endpoint().unwrap_or_default();
     Explanation {
         title: format!("{name} is waiting for its turn at endpoint {endpoint}"),
-        text: "The endpoint was busy or paused, or its tenant had used its share of the queue's limits. Relays send its deliveries, oldest first, as soon as it can take them. Event types whose latest request failed go last. Waiting uses no attempts.".to_owned(),
+        text: "The endpoint was busy or paused, or its tenant had used its share of the queue's rate limit. Relays send its deliveries, oldest first, as soon as it can take them. Event types whose latest request failed go last. Waiting uses no attempts.".to_owned(),
         command: Some(CommandLine::new("endpoints").option("id", endpoint).to_string()),
     }
 }

@@ -75,18 +75,34 @@ async fn a_burst_is_set_aside_so_that_another_customer_goes_first() -> Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_does_not_use_up_the_queues_limit() -> Result<()> {
     on_both_engines(async |engine| {
-        for (name, limit) in [("healthy", "rate_limit=10/s"), ("slow", "max_in_flight=8")] {
-            let (mut fixture, receiver) = start(engine, &[name]).await?;
-            add_endpoint(&mut fixture, "other", "rival", &receiver.url("other"), None).await?;
-            enqueue(&mut fixture, 200).await?;
-            fixture.enqueue(vec![event("1", "Paid").header("tenant", "rival")]).await?;
-            let relay = fixture.start(&["--set", &format!("queues.customers.{limit}"), "run"])?;
-            fixture
-                .until(&format!("{DELIVERED} AND endpoint_id = 'other'"), 1, HANG_TIMEOUT)
-                .await
-                .with_context(|| relay.log())?;
-            let earlier = receiver.take().iter().take_while(|request| request.name == name).count();
-            assert!(earlier < 100, "{earlier} requests went first with {limit}");
+        let (name, limit) = ("healthy", "rate_limit=10/s");
+        let (mut fixture, receiver) = start(engine, &[name]).await?;
+        add_endpoint(&mut fixture, "other", "rival", &receiver.url("other"), None).await?;
+        enqueue(&mut fixture, 200).await?;
+        fixture.enqueue(vec![event("1", "Paid").header("tenant", "rival")]).await?;
+        let relay = fixture.start(&["--set", &format!("queues.customers.{limit}"), "run"])?;
+        fixture
+            .until(&format!("{DELIVERED} AND endpoint_id = 'other'"), 1, HANG_TIMEOUT)
+            .await
+            .with_context(|| relay.log())?;
+        let earlier = receiver.take().iter().take_while(|request| request.name == name).count();
+        assert!(earlier < 100, "{earlier} requests went first with {limit}");
+        assert!(!relay.log().contains("delays all others"));
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limits_that_tenants_cannot_share_cause_a_warning() -> Result<()> {
+    on_both_engines(async |engine| {
+        for limit in ["queues.customers.max_in_flight=8", "queues.customers.rate_burst=1"] {
+            let (mut fixture, _receiver) = start(engine, &["healthy"]).await?;
+            enqueue(&mut fixture, 1).await?;
+            let relay =
+                fixture.start(&["--set", "queues.customers.rate_limit=10/s", "--set", limit, "run"])?;
+            fixture.until(DELIVERED, 1, HANG_TIMEOUT).await?;
+            relay.wait_for_log("delays all others", HANG_TIMEOUT).await?;
         }
         Ok(())
     })

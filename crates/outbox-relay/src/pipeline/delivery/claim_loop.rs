@@ -11,7 +11,7 @@ use outbox_runtime::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, PAU
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::LineWaker;
-use outbox_store::limits::QueueLimits;
+use outbox_store::limits::{QueueLimits, RateLimit};
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Remainder, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -97,6 +97,13 @@ impl QueueLoop {
         let misconfiguration = Arc::new(Misconfiguration::new(&queue, mode == Mode::Once));
         let line_waker =
             queue.sink.sink.line_waker(&queue.settings.policy, queue.settings.retry.max, mode == Mode::Once);
+        let limits = queue.settings.limits.unwrap_or_default();
+        if line_waker.is_some() && limits != QueueLimits::default() && shared_rate(limits).is_none() {
+            warn!(
+                queue = queue.name(),
+                "with {limits}, one customer's burst delays all others; use only rate_limit and the sink's concurrency instead"
+            );
+        }
         let capacity = Capacity::new(Arc::clone(&queue), line_waker.is_some());
         Self {
             shared,
@@ -270,16 +277,16 @@ impl QueueLoop {
         Ok(None)
     }
 
-    /// Lets the lines share the queue's limits among tenants.
+    /// Lets the lines share the queue's rate limit among tenants.
     fn report_to_waker(&mut self, claimed: &Claimed, requested: ClaimLimits) {
         let Some(waker) = &mut self.line_waker else { return };
-        let limits = self.queue.settings.limits.unwrap_or_default();
+        let Some(limit) = self.queue.settings.limits.and_then(shared_rate) else { return };
         match claimed {
-            Claimed::Held if self.claimer.limit_wait().is_some() => waker.reach_limit(limits),
-            // With a distant database, a token or slot is free before every claim, so limits only shorten claims.
+            Claimed::Held if self.claimer.limit_wait().is_some() => waker.reach_limit(limit),
+            // With a distant database, a token is free before every claim, so the limit only shortens claims.
             Claimed::Rows(claim) if self.claimer.remainder() == Remainder::Claimable => {
-                if limits != QueueLimits::default() && claim.events.len() < requested.rows as usize {
-                    waker.reach_limit(limits);
+                if claim.events.len() < requested.rows as usize {
+                    waker.reach_limit(limit);
                 }
             }
             Claimed::Empty { next_due: Some(Duration::ZERO) } | Claimed::Busy | Claimed::Paused => {}
@@ -411,6 +418,15 @@ impl QueueLoop {
             + self.queue.claim_interval;
         self.shared.health.record_progress(&loop_name(self.queue.name()), allowance);
     }
+}
+
+/// Returns the rate limit if tenants can share it. Setting a burst aside would take the slots of
+/// `max_in_flight`, or the tokens of a small bucket, away from requests.
+fn shared_rate(limits: QueueLimits) -> Option<RateLimit> {
+    limits.rate_limit.filter(|limit| {
+        limits.max_in_flight.is_none()
+            && limits.rate_burst.is_none_or(|burst| f64::from(burst) >= limit.rate())
+    })
 }
 
 pub(crate) fn loop_name(queue: &str) -> String {

@@ -134,8 +134,8 @@ impl Limiter {
         is_arrival: bool,
     ) -> Admission {
         let State { connections, lines } = &mut *self.state();
-        if is_arrival {
-            connections.shares.count_claimed(&endpoint.queue);
+        if is_arrival && delivery.turn != Turn::Woken {
+            connections.shares.pace_lines(&endpoint.queue);
         }
         let traffic = connections.get(endpoint);
         let (Delivery { seq, event_type, turn }, Traffic { types, health, .. }) = (delivery, &*traffic);

@@ -1,5 +1,5 @@
 use futures_util::FutureExt;
-use outbox_store::limits::{QueueLimits, RateLimit};
+use outbox_store::limits::RateLimit;
 use outbox_store::lines::{Wake, Woken};
 use outbox_store::routing::Endpoint;
 use time::OffsetDateTime;
@@ -223,34 +223,50 @@ async fn a_wake_fills_the_room_of_each_endpoint_only_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_tenant_gets_only_its_share_while_the_queue_is_at_a_limit() {
-    for limits in [QueueLimits::new(Some(10), None), QueueLimits::new(None, Some(RateLimit::per_second(20)))]
-    {
+    let limiter = new_limiter(256);
+    let (large, small) = (read(&limiter, "a", "acme", None), read(&limiter, "b", "rival", None));
+    warm_up(&limiter, &large, Duration::ZERO).await;
+    let sent = |endpoint, turn, count: i64| {
+        (0..count)
+            .filter_map(|seq| limiter.slot(endpoint, delivery(seq, turn)).now_or_never().unwrap())
+            .count()
+    };
+    let one_share = || {
+        assert_eq!(wake(&limiter), [("a".to_owned(), 10)]);
+        (0..10).for_each(|_| limiter.state().lines.arrived("a"));
+        assert_eq!(wake(&limiter), []);
+    };
+    limiter.state().connections.shares.reach_limit("q", RateLimit::per_second(20));
+    assert_eq!(
+        [sent(&large, Turn::New, 50), sent(&large, Turn::Woken, 50), sent(&small, Turn::New, 1)],
+        [10, 20, 1]
+    );
+    one_share();
+    limiter.state().connections.shares.end_round("q");
+    one_share();
+    advance(DAY).await;
+    limiter.state().connections.shares.end_round("q");
+    assert_eq!(sent(&large, Turn::New, 50), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lines_keep_most_of_the_rate_however_slowly_a_burst_is_set_aside() {
+    for claims in [100_u32, 5000] {
         let limiter = new_limiter(256);
-        let (large, small) = (read(&limiter, "a", "acme", None), read(&limiter, "b", "rival", None));
-        warm_up(&limiter, &large, Duration::ZERO).await;
-        let sent = |endpoint, turn, count: i64| {
-            (0..count)
-                .filter_map(|seq| limiter.slot(endpoint, delivery(seq, turn)).now_or_never().unwrap())
-                .count()
-        };
-        let one_share = || {
-            assert_eq!(wake(&limiter), [("a".to_owned(), 10)]);
-            (0..10).for_each(|_| limiter.state().lines.arrived("a"));
-            assert_eq!(wake(&limiter), []);
-        };
-        limiter.state().connections.shares.reach_limit("q", limits);
-        assert_eq!(
-            [sent(&large, Turn::New, 50), sent(&large, Turn::Woken, 50), sent(&small, Turn::New, 1)],
-            [10, 20, 1]
-        );
-        one_share();
-        assert_eq!(sent(&large, Turn::New, 320), 0);
-        one_share();
-        limiter.state().connections.shares.end_round("q");
-        one_share();
-        advance(DAY).await;
-        limiter.state().connections.shares.end_round("q");
-        assert_eq!(sent(&large, Turn::New, 50), 50);
+        let endpoint = read(&limiter, "a", "acme", None);
+        warm_up(&limiter, &endpoint, SECOND).await;
+        limiter.state().connections.shares.reach_limit("q", RateLimit::per_second(10));
+        limiter.state().lines.found("a", 0);
+        let mut sent = 0;
+        for _ in 0..claims {
+            advance(100 * SECOND / claims).await;
+            assert!(limiter.slot(&endpoint, delivery(1_000_000, Turn::New)).await.is_none());
+            for _ in wake(&limiter).into_iter().flat_map(|(_, count)| 0..count) {
+                limiter.state().lines.arrived("a");
+                sent += u32::from(take(&limiter, &endpoint).is_some());
+            }
+        }
+        assert!((780..=810).contains(&sent), "{sent} were sent in 100 seconds with {claims} claims");
     }
 }
 

@@ -6,7 +6,7 @@
 //! A delivery that its endpoint cannot take now joins the endpoint's [line](outbox_store::lines). [`limiter`] decides that from the
 //! requests in flight ([`connections`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
 //! While an endpoint rejects deliveries, [`event_types`] decides which ones go next. While the queue is at
-//! a limit, [`shares`] divides that limit among tenants.
+//! its rate limit, [`shares`] divides that rate among tenants.
 
 mod clients;
 mod connections;

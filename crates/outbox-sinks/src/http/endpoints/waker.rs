@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::limits::QueueLimits;
+use outbox_store::limits::RateLimit;
 use outbox_store::lines::{Line, LineId, Wake};
 use outbox_store::routing::{DisableRule, EndpointResult, MAX_RESUMED_ENDPOINTS};
 use outbox_store::{LogLimit, Store, StoreError};
@@ -328,8 +328,8 @@ impl LineWaker for Waker {
         Ok(has_open_line)
     }
 
-    fn reach_limit(&mut self, limits: QueueLimits) {
-        self.limiter.state().connections.shares.reach_limit(&self.queue.name, limits);
+    fn reach_limit(&mut self, limit: RateLimit) {
+        self.limiter.state().connections.shares.reach_limit(&self.queue.name, limit);
     }
 
     fn reach_end(&mut self) {
