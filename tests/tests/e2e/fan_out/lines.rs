@@ -75,18 +75,17 @@ async fn a_burst_is_set_aside_so_that_another_customer_goes_first() -> Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_does_not_use_up_the_queues_limit() -> Result<()> {
     on_both_engines(async |engine| {
-        let (name, limit) = ("healthy", "rate_limit=10/s");
-        let (mut fixture, receiver) = start(engine, &[name]).await?;
+        let (mut fixture, receiver) = start(engine, &["healthy"]).await?;
         add_endpoint(&mut fixture, "other", "rival", &receiver.url("other"), None).await?;
         enqueue(&mut fixture, 200).await?;
         fixture.enqueue(vec![event("1", "Paid").header("tenant", "rival")]).await?;
-        let relay = fixture.start(&["--set", &format!("queues.customers.{limit}"), "run"])?;
+        // The bucket is never refilled, so the burst must leave a token to the other tenant.
+        let (rate, burst) = ("queues.customers.rate_limit=1/h", "queues.customers.rate_burst=10");
+        let relay = fixture.start(&["--set", rate, "--set", burst, "run"])?;
         fixture
             .until(&format!("{DELIVERED} AND endpoint_id = 'other'"), 1, HANG_TIMEOUT)
             .await
             .with_context(|| relay.log())?;
-        let earlier = receiver.take().iter().take_while(|request| request.name == name).count();
-        assert!(earlier < 100, "{earlier} requests went first with {limit}");
         assert!(!relay.log().contains("delays all others"));
         Ok(())
     })

@@ -101,7 +101,8 @@ impl QueueLoop {
         if line_waker.is_some() && limits != QueueLimits::default() && shared_rate(limits).is_none() {
             warn!(
                 queue = queue.name(),
-                "with {limits}, one customer's burst delays all others; use only rate_limit and the sink's concurrency instead"
+                %limits,
+                "with these limits, one customer's burst delays all others; use only rate_limit and the sink's concurrency instead"
             );
         }
         let capacity = Capacity::new(Arc::clone(&queue), line_waker.is_some());

@@ -41,7 +41,7 @@ begin
         and settled_at is null and available_at is not null and available_at = 'infinity' and status = 'PENDING'
       order by seq limit rows_per_key
       for update skip locked) next_rows),
-  scanned as materialized (
+  scanned as materialized ( -- As in outbox_claim_unordered_scan_v1, a due row has its priority only in some turns.
     select ctid as row_location, seq, aggregate_type as key_type, aggregate_id as key_id,
       {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size, lost_count,
       case when available_at is null then 'ready' else 'due' end as kind, priority > 0 as is_urgent,
@@ -99,8 +99,8 @@ begin
       and (is_retry or kind in (select kind from scanned where not is_urgent group by kind having count(*) < c_min_backlog_rows)))
 
   select (select array_agg(row_location order by rows_so_far) from selected) as batch,
-    (select array_agg(row_location) from scanned
-      where has_key_limit and row_location not in (select row_location from selected union all table waiting union all table staying)) as park,
+    (select array_agg(row_location) from scanned where has_key_limit and row_location not in (
+      select row_location from selected union all table waiting union all table staying)) as park,
     -- The waiting jobs must fill neither the due half of the window nor the ready half.
     (select case when count(*) > c_min_backlog_rows / 2 then 2 * c_max_waiting_jobs else 0 end from waiting) as room_for_waiting,
     (select array_agg(block_location) from next_keys where no in (select no from selected)) as served_blocks,
