@@ -13,7 +13,7 @@ use super::keys::{Key, RawText};
 use crate::error::Error;
 use crate::rows;
 
-/// The most rows that one search reads.
+/// The most rows that a search for retries reads. Searches by priority run more often, and read half as many.
 const MAX_SEARCHED_ROWS: u64 = 2048;
 
 /// The most searches by priority in one call.
@@ -79,7 +79,8 @@ impl DueSearch<'_> {
         let mut due = statement.query(params![self.queue, from.0, from.1, self.now])?;
         // Any row can still become due in the current millisecond.
         let (mut found, mut next_from) = (Vec::new(), (self.now, 0));
-        for rows_read in 1..=MAX_SEARCHED_ROWS {
+        let max_rows = if wanted == Wanted::Retries { MAX_SEARCHED_ROWS } else { MAX_SEARCHED_ROWS / 2 };
+        for rows_read in 1..=max_rows {
             let Some(row) = due.next()? else { break };
             let (due_at, seq, is_pending, is_retry, priority): (i64, i64, bool, bool, i64) =
                 row.try_into()?;
@@ -88,8 +89,10 @@ impl DueSearch<'_> {
                     Wanted::Retries => is_retry,
                     Wanted::PriorityAbove(lower) => priority > lower,
                 };
-            if is_wanted || rows_read == MAX_SEARCHED_ROWS {
-                next_from = next_from.min((due_at, seq));
+            if is_wanted || rows_read == max_rows {
+                // A whole backlog can have the same time, which a retry rarely shares.
+                let skips_time = !is_wanted && wanted == Wanted::Retries;
+                next_from = next_from.min(if skips_time { (due_at + 1, 0) } else { (due_at, seq) });
             }
             if is_wanted {
                 let text = |column| Ok::<_, Error>(RawText(rows::bytes(row, column)?.to_vec()));

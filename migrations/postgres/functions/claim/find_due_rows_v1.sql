@@ -47,7 +47,8 @@ begin
     select found_rows || new_rows, max_priority, next_from, coalesce(next_seq, case next_from when v_from then v_from_seq end, 0)
     into found_rows, v_priority, v_from, v_from_seq
     from unlocked, lateral (
-      (select available_at, seq from page where new_rows is null offset c_max_rows - 1)
+      -- A whole backlog can have the same time, which a retry rarely shares.
+      (select available_at, case p_kind when 'retry' then 9223372036854775807 else seq end from page where new_rows is null offset c_max_rows - 1)
       union all select available_at, null from page where is_wanted
       -- An open transaction may still commit a row that is already due.
       union all select case when pg_snapshot_xmin(pg_current_snapshot()) = pg_current_xact_id() then now()

@@ -34,7 +34,7 @@ fn urgent(count: usize, key: &str, priority: i16) -> Vec<NewRow> {
 #[tokio::test]
 async fn an_urgent_job_is_found_behind_several_pages_of_jobs_with_the_same_due_time() {
     on_each_engine(async |h| {
-        insert_bulk(h, 5000, "'A'").await;
+        insert_bulk(h, 2500, "'A'").await;
         insert(h, &urgent(2, "urgent", 9)).await;
         h.age(HOUR).await;
         h.sql(
@@ -43,7 +43,7 @@ async fn an_urgent_job_is_found_behind_several_pages_of_jobs_with_the_same_due_t
         )
         .await;
         insert(h, &urgent(10, "ready", 5)).await;
-        // Half of the claims search. Two searches pass the backlog, and two more find the jobs.
+        // Half of the claims search. Up to two searches pass the backlog, and two more find the jobs.
         let labels = run(&mut worker(h, None).await, 8).await;
         assert_eq!(labels.iter().filter(|label| *label == "urgent").count(), 2, "{labels:?}");
     })

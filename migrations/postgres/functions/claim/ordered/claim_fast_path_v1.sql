@@ -78,6 +78,10 @@ begin
     and (ready_count < p_plan.fast_window_rows
       -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
       or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
-  if v_scan.may_be_locked and not {schema}.outbox_try_lock_rows_v1(v_scan.batch) then return null; end if;
+  -- Leave the other rows unlocked. If they wait for a locked row, `outbox why` would name this claim instead.
+  if v_scan.may_be_locked then
+    if not {schema}.outbox_try_lock_rows_v1(array(
+      select ctid from {schema}.outbox_tasks where ctid = any(v_scan.batch) and xmax <> 0)) then return null; end if;
+  end if;
   return v_scan;
 end $outbox$;
