@@ -22,6 +22,7 @@ mod login;
 mod payload_search;
 mod phases;
 mod policy;
+mod prose;
 mod queue;
 mod relays;
 mod render;

@@ -11,6 +11,7 @@ use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
+use super::prose;
 use super::rows::split_error;
 
 const CLOCK: &[BorrowedFormatItem<'_>] = format_description!("[hour]:[minute]:[second]");
@@ -62,6 +63,7 @@ impl Pages {
                 unreachable!("{name}: {error:#}");
             }
         }
+        templates.add_filter("prose", |text: &str| prose::render(text));
         templates.add_filter("short", |text: &str| shorten_words(text));
         templates.add_filter("summary", |error: &str| split_error(error).0.to_owned());
         templates.add_function("num", |count: u64| number(count));

@@ -15,7 +15,7 @@ pub(super) static GLOBAL_OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
 
 /// The start of every suggested command. A framework's command, such as `manage.py outbox`, passes its own, quoted for a shell.
 /// The variable starts with an underscore, because earlier releases warn about an unknown `OUTBOX_*` variable.
-pub(crate) static PROGRAM: LazyLock<String> = LazyLock::new(|| {
+pub static PROGRAM: LazyLock<String> = LazyLock::new(|| {
     let program = std::env::var("_OUTBOX_PROGRAM").ok().filter(|program| is_copyable(program));
     program.unwrap_or_else(|| "outbox".to_owned())
 });

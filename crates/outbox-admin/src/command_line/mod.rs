@@ -9,5 +9,5 @@ pub mod shell;
 #[cfg(test)]
 mod tests;
 
-pub use line::{CommandLine, decode_arguments};
-pub(crate) use line::{PROGRAM, is_copyable};
+pub(crate) use line::is_copyable;
+pub use line::{CommandLine, PROGRAM, decode_arguments};
