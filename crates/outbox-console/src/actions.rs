@@ -64,7 +64,7 @@ async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, 
 
 async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> Result<Response, PageError> {
     let queue = params.get("queue").map(String::as_str).unwrap_or_default();
-    queues::set_paused(&*console.store, &console.configured, queue, paused, &console.operator()).await?;
+    queues::set_paused(&*console.store, &console.configured(), queue, paused, &console.operator()).await?;
     Ok(console.redirect(&url("/queue", &[("name", queue.to_owned())])))
 }
 
@@ -81,7 +81,7 @@ async fn undo_or_resume(
 ) -> Result<Response, PageError> {
     let (admin, no) = (console.admin()?, action_number(params)?);
     // The safety checks must not rely on the cached snapshot.
-    let view = View::of(&*console.store, console.configured.clone()).await?;
+    let view = View::of(&*console.store, console.configured()).await?;
     let action = bulk::find(admin, no).await?;
     let (verb, planned) = match what {
         "undo" => ("Undo", undo::plan(admin, &view, no, &console.operator()).await),

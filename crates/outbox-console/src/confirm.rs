@@ -105,9 +105,9 @@ impl ChangeRequest {
             let ids = bulk::matching_ids(console.admin()?, change, filter, group).await?;
             return Ok(Selection { ids, ..Selection::default() });
         }
-        let (store, configured) = (&*console.store, &console.configured);
+        let (store, configured) = (&*console.store, &console.configured());
         let mut selection =
-            bulk::select(store, configured, &console.sink_queues, change, filter, group).await?;
+            bulk::select(store, configured, &console.sink_queues(), change, filter, group).await?;
         selection.warnings.extend(selection.endpoint_warning.take().as_deref().map(capitalized));
         Ok(selection)
     }

@@ -72,7 +72,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
         tabs => phases::tabs(console.admin()?, view, name, words).await?,
         facts,
         chart => traffic.chart(job_queue.is_some()),
-        policy => policy::describe(view, &console.sink_queues, name),
+        policy => policy::describe(view, &console.sink_queues(), name),
         runs => job_queue.map(runs),
         processes => job_queue.is_none().then(|| relays::tables(view, Some(name))),
         ..jobs::workers_and_schedules(view, Some(name))

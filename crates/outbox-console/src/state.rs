@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use outbox_admin::status::view::{Configured, View, with_timeout};
 use outbox_store::{AdminStore, QueuePolicy, Store, StoreError};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use super::auth::Auth;
 use super::render::Pages;
@@ -20,9 +20,9 @@ const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
 pub struct Console {
     pub(super) store: Arc<dyn Store>,
     pub(super) settings: ConsoleSettings,
-    pub(super) configured: Configured,
+    configured: watch::Sender<Configured>,
     /// The policies of the configured queues that have a sink.
-    pub(super) sink_queues: Vec<QueuePolicy>,
+    sink_queues: watch::Sender<Vec<QueuePolicy>>,
     pub(super) pages: Pages,
     pub(super) auth: Auth,
     view: Mutex<Option<(Instant, Arc<View>)>>,
@@ -40,13 +40,28 @@ impl Console {
         Arc::new(Self {
             store,
             settings,
-            configured,
-            sink_queues,
+            configured: watch::Sender::new(configured),
+            sink_queues: watch::Sender::new(sink_queues),
             pages,
             auth,
             view: Mutex::new(None),
             has_endpoints: AtomicBool::new(false),
         })
+    }
+
+    /// Replaces the configured queues and schedules.
+    pub async fn reconfigure(&self, configured: Configured, sink_queues: Vec<QueuePolicy>) {
+        self.configured.send_replace(configured);
+        self.sink_queues.send_replace(sink_queues);
+        self.invalidate_view().await;
+    }
+
+    pub(super) fn configured(&self) -> Configured {
+        self.configured.borrow().clone()
+    }
+
+    pub(super) fn sink_queues(&self) -> Vec<QueuePolicy> {
+        self.sink_queues.borrow().clone()
     }
 
     pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
@@ -61,7 +76,7 @@ impl Console {
         {
             return Ok(Arc::clone(view));
         }
-        let view = Arc::new(View::of(&*self.store, self.configured.clone()).await?);
+        let view = Arc::new(View::of(&*self.store, self.configured()).await?);
         // A failure must not hide the other pages. The Endpoints page reports it.
         if !view.is_locked
             && let Ok(routing) = self.store.routing()

@@ -152,7 +152,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             run::run(settings, console, args.once, None).await
         }
         Command::Work(args) => work::work(&settings, args).await,
-        Command::Console(args) => console::console(&settings, &loaded.config.console, args).await,
+        Command::Console(ref args) => console::console(&settings, &loaded, args, || load(&cli)).await,
         Command::Migrate(command) => migrate::migrate(&settings, &loaded.config.console, command).await,
         Command::Enqueue(args) => enqueue::enqueue(&settings, args).await,
         Command::Check { format } => check::check(&settings, &loaded.config.console, format).await,

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::sandbox::{Running, Sandbox};
+use crate::sandbox::{Running, Sandbox, wait_until};
 use crate::suggestions::OVERLAPPING_ERRORS;
 
 pub(crate) const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
@@ -31,7 +31,7 @@ pub(crate) fn request(address: &str, request: &str, headers: &[&str], body: &str
 pub(crate) struct Console {
     pub(crate) sandbox: Sandbox,
     pub(crate) address: String,
-    _running: Running,
+    running: Running,
 }
 
 impl Console {
@@ -50,7 +50,7 @@ impl Console {
     pub(crate) fn start(sandbox: Sandbox, arguments: &[&str]) -> Self {
         let running = sandbox.start(&[&["console", "--listen", "127.0.0.1:0"], arguments].concat());
         let address = running.wait_for_output("http://").trim_start_matches("http://").to_owned();
-        Self { sandbox, address, _running: running }
+        Self { sandbox, address, running }
     }
 
     /// Sends a request, and returns the status code and the raw response.
@@ -117,6 +117,30 @@ fn a_queue_is_paused_and_resumed_on_its_page() {
         assert_eq!(console.sandbox.json(&["status"])[0]["paused"], is_paused);
     }
     assert!(!console.get("/events").contains("Pause"));
+}
+
+#[test]
+fn the_console_follows_the_usable_edits_of_its_configuration() {
+    let sandbox = Sandbox::migrated();
+    let original = sandbox.read("outbox.toml");
+    let retired = "[queues.old]\nworkers = true\n[schedules.old]\nqueue = \"default\"\ncron = \"@daily\"";
+    sandbox.write("outbox.toml", &format!("{original}\n{retired}"));
+    let console = Console::start(sandbox, &[]);
+    let statuses =
+        || ["queue", "schedule"].map(|page| console.request(&format!("GET /{page}?name=old"), &[], "").0);
+    let edit = |text: &str| {
+        console.sandbox.write("edited", text);
+        std::fs::rename(console.sandbox.path("edited"), console.sandbox.path("outbox.toml")).unwrap();
+    };
+    for (text, warning) in
+        [("[queues", "cannot reload"), ("store.url = \"sqlite://other.db\"", "[store] has changed")]
+    {
+        edit(text);
+        console.running.wait_for_log(warning);
+        assert_eq!(statuses(), [200, 200]);
+    }
+    edit(&original);
+    wait_until("the queue and the schedule are gone", || statuses() == [404, 404]);
 }
 
 #[test]

@@ -45,6 +45,23 @@ fn an_invalid_setting_is_named() {
 }
 
 #[test]
+fn an_outdated_configuration_does_not_make_a_removed_schedule_late() {
+    let rest = "[schedules.other]\nqueue = \"reports\"\ncron = \"@yearly\"\n";
+    let sandbox = started(&format!("cron = \"@yearly\"\n{rest}"));
+    sandbox.sql("UPDATE outbox_schedules SET last_tick = 0 WHERE name = 'report'");
+    sandbox.write("outdated.toml", &sandbox.read("outbox.toml"));
+    let console = Console::start(sandbox, &["--config", "outdated.toml"]);
+    let (advice, page) = ("<code>outbox schedules pause report", console.get("/"));
+    assert!(page.contains(advice) && !page.contains('`'), "{page}");
+
+    console.sandbox.write("outbox.toml", rest);
+    console.sandbox.run(&["run", "--once"]).success();
+    let reasons = console.sandbox.json(&["why", "--config", "outdated.toml"]).to_string();
+    assert!(!reasons.contains("schedule-late"), "{reasons}");
+    wait_until("the console agrees", || !console.get("/").contains(advice));
+}
+
+#[test]
 fn the_next_ticks_are_listed() {
     let sandbox = started("cron = \"30 2 * * *\"\ntimezone = \"Europe/Berlin\"");
     let next = ["2027-03-28T01:00:00Z", "2027-03-29T00:30:00Z"];

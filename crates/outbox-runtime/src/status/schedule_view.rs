@@ -90,19 +90,19 @@ impl ScheduleView {
             .or(in_force)
             .or(reported)?
             .clone();
+        let is_removed = stored.is_some_and(StoredSchedule::is_removed) && processes.is_empty();
         let state = match stored {
             None => ScheduleState::NotStarted,
-            Some(stored) if stored.is_removed() && processes.is_empty() && configured.is_none() => {
-                ScheduleState::Removed
-            }
+            Some(_) if is_removed && configured.is_none() => ScheduleState::Removed,
             Some(stored) if stored.row.paused_at.is_some() => ScheduleState::Paused,
             Some(_) if processes.is_empty() => ScheduleState::NoProcess,
             Some(_) => ScheduleState::Active,
         };
         // An edit that no process has started with has no missed ticks.
         let due_by = in_force.filter(|_| processes.is_empty()).unwrap_or(&definition);
+        // Neither has a removed schedule, even if the caller's configuration still has it, or has it again.
         let overdue_tick = stored
-            .filter(|_| matches!(state, ScheduleState::Active | ScheduleState::NoProcess))
+            .filter(|_| !is_removed && matches!(state, ScheduleState::Active | ScheduleState::NoProcess))
             .and_then(|stored| stored.ticks_after(&calendar(due_by)?, stored.cursor()).next())
             .filter(|tick| *tick <= now);
         Some(Self {
@@ -153,7 +153,9 @@ impl ScheduleView {
 
     /// Returns how long the run that is still unfinished has made the schedule skip ticks.
     pub fn skipping_for(&self) -> Option<Duration> {
-        let first = self.stored.as_ref()?.state.skipping_since?;
+        let stored =
+            self.stored.as_ref().filter(|stored| !stored.is_removed() || !self.processes.is_empty())?;
+        let first = stored.state.skipping_since?;
         (self.skipped_ticks() > 0 && self.state != ScheduleState::Paused)
             .then(|| (self.now - first).try_into().unwrap_or_default())
     }
