@@ -219,13 +219,13 @@ tests:
           - exp_labels: { store: eu, queue: orders, severity: ticket }
             exp_annotations: { summary: 'Store eu: The broker discarded new events of queue orders as duplicates', description: 'If several databases deliver to one stream, give each its own store.name. Then replay the discarded events.' }
 
-  # A store whose relays are all gone is reported for a day. Replacing a relay or naming its store raises no alert.
+  # A store whose relays are all gone is reported. Replacing a relay or naming its store raises no alert.
   - interval: 5m
     input_series:
       - { series: 'outbox_build_info{store="eu",instance="a"}', values: '1x2 stale' }
       - { series: 'outbox_build_info{instance="b"}', values: '1 stale' }
       - { series: 'outbox_build_info{store="us",instance="c"}', values: '_ 1 stale' }
-      - { series: 'outbox_build_info{store="us",instance="d"}', values: '_ _ 1x300' }
+      - { series: 'outbox_build_info{store="us",instance="d"}', values: '_ _ 1x3' }
     alert_rule_test:
       - { eval_time: 16m, alertname: OutboxRelaysGone, exp_alerts: [] }
       - eval_time: 18m
@@ -233,9 +233,17 @@ tests:
         exp_alerts:
           - exp_labels: { store: eu, severity: page }
             exp_annotations: { summary: 'Store eu: No relay or worker is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
-      - eval_time: 24h
-        alertname: OutboxRelaysGone
+
+  # Another relay delivers everything, so nothing is pending.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_pending{queue="customers"}', values: '0x10' }
+      - { series: 'outbox_sink_up{sink="customers",instance="b"}', values: '0x10' }
+      - { series: 'outbox_sink_up{sink="idle",instance="b"}', values: '0x10' }
+      - { series: 'outbox_published_total{queue="customers",sink="customers",instance="a"}', values: '0+1x10' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: OutboxSinkDown
         exp_alerts:
-          - exp_labels: { store: eu, severity: page }
-            exp_annotations: { summary: 'Store eu: No relay or worker is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
-      - { eval_time: 24h15m, alertname: OutboxRelaysGone, exp_alerts: [] }
+          - exp_labels: { sink: customers, instance: b, severity: ticket }
+            exp_annotations: { summary: 'Sink customers is unavailable on relay b', description: 'outbox why' }

@@ -143,9 +143,13 @@ async fn the_image_healthcheck_detects_a_running_relay() -> Result<()> {
 async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     let test = |name: &str| format!("{}/prometheus/{name}_test.yaml", env!("CARGO_MANIFEST_DIR"));
     let rules = deploy("prometheus/rules.yaml").display().to_string();
-    for arguments in
-        [["check", "rules", &rules], ["test", "rules", &test("rules")], ["test", "rules", &test("histories")]]
-    {
+    for arguments in [
+        ["check", "rules", &rules],
+        ["test", "rules", &test("rules")],
+        ["test", "rules", &test("day")],
+        ["test", "rules", &test("restarts")],
+        ["test", "rules", &test("histories")],
+    ] {
         let output = run("promtool", &arguments).context("promtool: is the package prometheus installed?")?;
         ensure!(output.status.success(), "{}", text(&output));
     }
