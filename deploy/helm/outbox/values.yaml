@@ -30,6 +30,7 @@ shards: []
 #     default:
 #       sink: events
 #       destination: "{{ aggregate_type | lower }}.events"
+#       alert_after_waiting: 5m  # page if an event is this late
 #   sinks:
 #     events:
 #       type: redis
