@@ -49,6 +49,7 @@ impl Finding {
             (Some(queue), _) => format!("queue {queue}"),
             (None, Some(relay)) => format!("relay {relay}"),
             (None, None) if reason.code == ReasonCode::UnfinishedAction => "actions".to_owned(),
+            (None, None) if reason.code == ReasonCode::Misconfigured => "endpoints".to_owned(),
             (None, None) => "database".to_owned(),
         };
         let command =

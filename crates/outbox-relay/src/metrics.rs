@@ -62,7 +62,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "Customers' endpoints by state: healthy, failing or disabled. Only queues that deliver to endpoints have it.",
     ),
     (Kind::Gauge, "outbox_queue_paused", "1 if the queue is paused, otherwise 0."),
-    (Kind::Gauge, "outbox_sink_up", "1 if the sink is available, or 0 while its circuit breaker is open."),
+    (
+        Kind::Gauge,
+        "outbox_sink_up",
+        "1 if the sink is available, or 0 while its circuit breaker is open or only other relays reach its endpoints.",
+    ),
     (Kind::Gauge, "outbox_store_up", "1 if this relay can use the database, otherwise 0."),
     (Kind::Gauge, "outbox_store_connections", "Connections that this process holds open. PostgreSQL only."),
     (

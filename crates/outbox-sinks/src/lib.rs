@@ -73,7 +73,7 @@ pub use report::error_kind_name;
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
 pub use sink::Sink;
 #[doc(hidden)]
-pub use sink::{SLOW_RESPONSE_TIME, SendMode};
+pub use sink::{PROXY_IS_DOWN, SLOW_RESPONSE_TIME, SendMode};
 #[doc(hidden)]
 pub use warnings::split_warnings;
 

@@ -13,6 +13,10 @@ use crate::{Answer, ErrorKind, LineWaker, Message, Progress, Report, Scope, Send
 #[doc(hidden)]
 pub const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 
+/// The start of the error of a sink for endpoints whose proxy is unavailable. Heartbeats store it.
+#[doc(hidden)]
+pub const PROXY_IS_DOWN: &str = "cannot use the proxy";
+
 /// How a sink sends the messages of a batch. The relay sizes its claims accordingly.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +138,13 @@ pub trait Sink: Send + Sync {
     #[doc(hidden)]
     fn missing_tenants(&self) -> Vec<MissingTenants> {
         Vec::new()
+    }
+
+    /// Returns the duration and the error of a fault that keeps only this relay from reaching its receivers,
+    /// but does not open the circuit breaker.
+    #[doc(hidden)]
+    fn network_fault(&self) -> Option<(Duration, String)> {
+        None
     }
 
     /// Checks the sink's health for `/readyz` and `outbox check`, and returns a one-line summary.

@@ -88,6 +88,7 @@ async fn a_line_uses_no_attempts_and_is_woken_oldest_first() {
 async fn a_probe_is_the_newest_of_the_least_attempted_deliveries() {
     on_each_engine(async |h| {
         let (relay, seqs) = settled(h, &["a"; 3].map(|id| (id, join_line()))).await;
+        assert!(relay.store.stats().await.unwrap().iter().all(|queue| queue.blocked_keys == 0));
         h.sql(&format!("UPDATE outbox_tasks SET retry_count = 1 WHERE seq = {}", seqs[2])).await;
         let probe = Wake { line: LineId::of("a"), from_seq: 0, limit: 1, is_probe: true };
         let woken = relay.store.routing().unwrap().wake_lines("q", vec![probe; 4]).await.unwrap();

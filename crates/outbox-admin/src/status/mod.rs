@@ -5,6 +5,7 @@ pub mod job_json;
 pub mod job_queue;
 pub mod job_tables;
 pub mod list;
+pub(crate) mod rejected_types;
 pub mod schedule_list;
 pub mod schedule_runs;
 pub mod view;

@@ -1,6 +1,6 @@
 //! Loads a snapshot of the queues, relays, blocked keys and database sessions for diagnosis.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outbox_runtime::process::timeout_while_running;
@@ -15,6 +15,7 @@ use outbox_store::{
 use time::OffsetDateTime;
 
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
+use super::rejected_types::{self, RejectedType};
 use crate::action_kind::ActionKind;
 use crate::adoption::confirm_broken;
 use crate::command_line::CommandLine;
@@ -77,6 +78,10 @@ pub struct View {
     pub blocked: Vec<BlockedKey>,
     /// The failing and the disabled endpoints of the queues that deliver to endpoints.
     pub(crate) unhealthy_endpoints: Vec<EndpointHealth>,
+    /// The queue and id of each endpoint that has postponed deliveries, but was deleted or has left that queue.
+    pub(crate) removed_endpoints: BTreeSet<(String, String)>,
+    /// The event types that most endpoints reject, by queue.
+    pub(crate) rejected_types: BTreeMap<String, Vec<RejectedType>>,
     /// The number of waiting deliveries of some endpoints, up to [`MAX_COUNTED_DELIVERIES`].
     pub(crate) waiting_deliveries: BTreeMap<String, u64>,
     /// The adopted tables whose rows do not reach the outbox, each with the problem and a command.
@@ -111,6 +116,8 @@ impl View {
             postponed: Vec::new(),
             blocked: Vec::new(),
             unhealthy_endpoints: Vec::new(),
+            removed_endpoints: BTreeSet::new(),
+            rejected_types: BTreeMap::new(),
             waiting_deliveries: BTreeMap::new(),
             broken_tables: Vec::new(),
             sessions: Vec::new(),
@@ -186,6 +193,8 @@ impl View {
         if self.queues.iter().any(|queue| self.is_held_up(queue)) {
             self.row_locks = admin.row_locks().await?;
         }
+        self.load_failed_deliveries(store, admin).await?;
+        self.add_line_ages();
         for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
             if ActionKind::of(&action) == ActionKind::Pause {
                 self.pauses.entry(action.filter).or_insert((action.who, action.at));
@@ -218,6 +227,47 @@ impl View {
             }
         }
         Ok(())
+    }
+
+    /// Loads the causes of failed deliveries that the endpoints' own rows do not show.
+    async fn load_failed_deliveries(
+        &mut self,
+        store: &dyn Store,
+        admin: &dyn AdminStore,
+    ) -> Result<(), StoreError> {
+        for QueueStats { queue, .. } in self.queues.iter().filter(|queue| queue.pending + queue.failed > 0) {
+            let Some(endpoints) = self.survey.endpoints(queue) else { continue };
+            let enabled = endpoints.summary.map_or(0, |summary| summary.healthy + summary.failing);
+            self.rejected_types
+                .insert(queue.clone(), rejected_types::read(admin, queue, enabled, self.now).await?);
+            let groups = self.postponed.iter().filter(|group| group.queue == *queue);
+            let mut ids: BTreeSet<_> =
+                groups.filter_map(|group| group.destination.clone()).filter(|id| id.is_ascii()).collect();
+            let filter = EndpointFilter {
+                ids: Some(ids.iter().cloned().collect()),
+                queue: Some(queue.clone()),
+                ..Default::default()
+            };
+            let existing = match store.routing()?.endpoint_health(&filter, ids.len() as u32).await {
+                Err(StoreError::Unfit(_) | StoreError::Failed(_)) => continue,
+                existing => existing?,
+            };
+            for endpoint in existing {
+                ids.remove(&endpoint.id);
+            }
+            self.removed_endpoints.extend(ids.into_iter().map(|id| (queue.clone(), id)));
+        }
+        Ok(())
+    }
+
+    /// Counts the lines of healthy endpoints toward the age of their queue's oldest event.
+    fn add_line_ages(&mut self) {
+        for queue in &mut self.queues {
+            let Some(endpoints) = self.survey.endpoints(&queue.queue) else { continue };
+            let ages =
+                endpoints.lines.of_healthy_endpoints().map(|(line, _)| since(self.now, line.created_at));
+            queue.oldest_pending_age = queue.oldest_pending_age.max(ages.max());
+        }
     }
 
     /// Counts the waiting deliveries of the endpoints that a diagnosis names: the latest to fail, and those with the oldest lines.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::command_line::{CommandLine, is_copyable};
-use crate::format::{counted, sentence};
+use crate::format::{counted, number, sentence};
 use crate::status::groups::{common, without_numbers};
+use crate::status::view::MAX_NAMED_ENDPOINTS;
 
 /// Maximum number of causes of one kind that are reported per queue. The last one combines all the rest.
 const MAX_CAUSES: usize = 4;
@@ -67,4 +68,14 @@ pub(super) fn by_error<'a, T>(
 /// Returns the words that precede a count which may be too low.
 pub(super) fn at_least(is_capped: bool) -> &'static str {
     if is_capped { "at least " } else { "" }
+}
+
+/// Names the first few of `total` items, as in ` (a, b and 7 more)`.
+pub(super) fn names<'a>(ids: impl Iterator<Item = &'a str>, total: u64) -> String {
+    let ids: Vec<_> = ids.take(MAX_NAMED_ENDPOINTS).collect();
+    match total.saturating_sub(ids.len() as u64) {
+        _ if ids.is_empty() => String::new(),
+        0 => format!(" ({})", ids.join(", ")),
+        more => format!(" ({} and {} more)", ids.join(", "), number(more)),
+    }
 }

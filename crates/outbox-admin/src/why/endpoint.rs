@@ -1,21 +1,23 @@
 //! Diagnoses the queues that deliver to customers' endpoints.
 //!
-//! A customer's server being down is normal, so these reasons are notices. Only an outage of many endpoints is more serious.
+//! A customer's server being down is normal, so these reasons are notices. Only faults on the operator's side
+//! are more serious.
 
 use std::collections::{BTreeMap, HashSet};
 
 use outbox_runtime::stalls::{MAX_COUNTED_DELIVERIES, Symptom};
-use outbox_runtime::status::EndpointSummary;
+use outbox_runtime::status::{EndpointSummary, SinkReport};
 use outbox_store::lines::{Line, WAITING_FOR_ENDPOINT};
-use outbox_store::routing::{ENDPOINT_KEY_PREFIX, EndpointHealth, EndpointState};
+use outbox_store::routing::{ENDPOINT_KEY_PREFIX, EndpointCounts, EndpointHealth, EndpointState};
 use outbox_store::{
     ChangeKind, EventState, INVALID_CONFIGURATION, QueueStats, SINK_IS_DOWN, StoredEvent, storable,
 };
 use serde_json::json;
 
-use super::causes::at_least;
+use super::causes::{at_least, names};
 use super::code::ReasonCode;
 use super::reason::{Explanation, Reason, Severity};
+use super::relay::similar_queue;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, counted_are, duration, number, sentence, since};
 use crate::status::view::{MAX_NAMED_ENDPOINTS, View};
@@ -25,10 +27,13 @@ const MAX_ERROR_BYTES: usize = 300;
 
 const HOW_TO_ENABLE: &str = "set its disabled_at to NULL in outbox_endpoints";
 
+fn replay_command(id: &str) -> CommandLine {
+    CommandLine::new("replay").option("queue", "SOURCE").option("endpoint", id).option("since", "TIME")
+}
+
 /// Retrying is not the whole repair, because a disabled endpoint gets no deliveries that could be retried.
 pub(crate) fn missed_events_advice(id: &str) -> String {
-    let replay =
-        CommandLine::new("replay").option("queue", "SOURCE").option("endpoint", id).option("since", "TIME");
+    let replay = replay_command(id);
     format!(
         "To send the events that it missed while it was disabled, also run `{replay}` with the queue that fans out. \
          If their order matters, pause that queue before you enable the endpoint, and resume it after the replay."
@@ -40,10 +45,71 @@ pub(super) fn endpoint_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let name = queue.queue.as_str();
     let Some(endpoints) = view.survey.endpoints(name) else { return Vec::new() };
     let summary = endpoints.summary.unwrap_or_default();
-    [failing(view, queue, summary), in_line(view, name), delayed(view, name), disabled(view, name, summary)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        rejected_types(view, name),
+        failing(view, queue, summary),
+        in_line(view, name),
+        delayed(view, name),
+        removed(view, name),
+        disabled(view, name, summary),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// Reports the enabled endpoints that get no events, because their queue does not deliver to endpoints.
+pub(super) fn unserved_endpoints(view: &View) -> Vec<Reason> {
+    let mut served = view.known_queues();
+    served.retain(|queue| view.sink_kind(queue) == Some(SinkReport::ENDPOINTS));
+    let reason = |counts: &EndpointCounts| {
+        let (queue, enabled) = (&counts.queue, counts.healthy + counts.failing);
+        let awaits_relay = view.configured.queues.contains(queue)
+            && view.sink_kind(queue).is_none()
+            && !view.jobs.contains_key(queue);
+        if enabled == 0 || awaits_relay || served.contains(&queue.as_str()) {
+            return None;
+        }
+        let mut title = format!(
+            "{} in queue {queue:?}, which no relay delivers to endpoints",
+            counted_are(enabled, "endpoint")
+        );
+        title.extend(similar_queue(queue, &served).map(|intended| format!(". Did you mean {intended:?}?")));
+        let text = format!(
+            "Such endpoints get no events, although those count as delivered. Correct their queue column in outbox_endpoints, or disable them. To send the events that one has missed, run `{}` with the queue that fans out.",
+            replay_command("ID")
+        );
+        let reason = Reason::new(ReasonCode::Misconfigured, Severity::NeedsAttention, title, text);
+        Some(reason.command(&CommandLine::new("endpoints").option("queue", queue)))
+    };
+    view.survey.endpoint_counts.iter().filter_map(reason).collect()
+}
+
+fn rejected_types(view: &View, queue: &str) -> Option<Reason> {
+    let types = view.rejected_types.get(queue)?;
+    let (worst, total) = (types.iter().max_by_key(|one| one.endpoints)?, types.len() as u64);
+    let title = format!(
+        "Queue {queue:?}: several endpoints reject {}{}",
+        counted(total, "event type"),
+        names(types.iter().map(|one| one.name.as_str()), total)
+    );
+    let of_type = |command| CommandLine::new(command).option("queue", queue).option("type", &worst.name);
+    let text = format!(
+        "The latest event of type {} has failed at {}. Last error: {} Check whether your application has changed these events. If the endpoints can accept them later, run `{}` then.",
+        worst.name,
+        counted(worst.endpoints, "endpoint"),
+        sentence(&storable(&worst.error, MAX_ERROR_BYTES)),
+        of_type("retry")
+    );
+    let reason = Reason::new(ReasonCode::EndpointFailing, Severity::Notice, title, text);
+    Some(reason.holding(queue, 0).command(&of_type("list")))
+}
+
+/// Returns whether the queue's oldest event waits in the line of a healthy endpoint, which has its own notice.
+pub(super) fn is_oldest_in_line(view: &View, queue: &QueueStats) -> bool {
+    let endpoints = view.survey.endpoints(&queue.queue).into_iter();
+    let mut lines = endpoints.flat_map(|endpoints| endpoints.lines.of_healthy_endpoints());
+    lines.any(|(line, _)| Some(since(view.now, line.created_at)) >= queue.oldest_pending_age)
 }
 
 /// Returns a line for `outbox status` about each queue that has failing or disabled endpoints.
@@ -74,13 +140,11 @@ fn list_command(queue: &str, state: EndpointState) -> CommandLine {
     CommandLine::new("endpoints").option("queue", queue).option("status", state.name())
 }
 
-/// Names the first few of `total` endpoints, as in ` (a, b and 7 more)`.
-fn names<'a>(ids: impl Iterator<Item = &'a str>, total: u64) -> String {
-    let ids: Vec<_> = ids.take(MAX_NAMED_ENDPOINTS).collect();
-    match total.saturating_sub(ids.len() as u64) {
-        _ if ids.is_empty() => String::new(),
-        0 => format!(" ({})", ids.join(", ")),
-        more => format!(" ({} and {} more)", ids.join(", "), number(more)),
+/// Returns the value of `--endpoint` in advice about `total` endpoints.
+fn id_or_placeholder<'e>(endpoints: &[&'e EndpointHealth], total: u64) -> &'e str {
+    match endpoints {
+        [only] if total == 1 => &only.id,
+        _ => "ID",
     }
 }
 
@@ -135,17 +199,25 @@ fn failing(view: &View, queue: &QueueStats, summary: EndpointSummary) -> Option<
         Some(stall) => {
             let title = format!("Queue {name:?}: no endpoint succeeds, and {count}{names}");
             let text = format!(
-                "The endpoints of several tenants have been failing together for {}, so check the relays' network, DNS, proxy and CA certificates. {details} Failures use up retries. To save them, run `{}`. Once you have fixed the cause, run `{}`.",
+                "The endpoints of several tenants have been failing together for {}, so check the relays' network, DNS, proxy and CA certificates. {details} Failures use up retries. To save them, run `{}`. Once you have fixed the cause, run `{}` and `{}`.",
                 duration(stall.duration),
                 CommandLine::new("pause").operand(name),
+                CommandLine::new("resume").operand(name),
                 CommandLine::for_change(ChangeKind::RetryNow).option("queue", name)
             );
             Reason::new(ReasonCode::EndpointOutage, Severity::Stopped, title, text).of(queue)
         }
         None => {
+            let mut sinks = view.serving(name).filter_map(|relay| relay.sink_of(name));
+            let scope =
+                match sinks.any(|(_, sink)| sink.error_kind.as_deref() == Some(SinkReport::NETWORK_FAULT)) {
+                    true => "The cause may be a relay that cannot reach them.",
+                    false => "The relay keeps retrying, and other endpoints are not affected.",
+                };
             let text = format!(
-                "{details} The relay keeps retrying, and other endpoints are not affected. Event types that have not failed go first, and the other waiting deliveries are sent after the next successful request. To try again at once, run `{}`.",
-                CommandLine::for_change(ChangeKind::RetryNow).option("endpoint", "ID")
+                "{details} {scope} Event types that have not failed go first, and the other waiting deliveries are sent after the next successful request. To try again at once, run `{}`.",
+                CommandLine::for_change(ChangeKind::RetryNow)
+                    .option("endpoint", id_or_placeholder(&endpoints, failing))
             );
             let title = format!("Queue {name:?}: {count}{names}");
             Reason::new(ReasonCode::EndpointFailing, Severity::Notice, title, text).holding(name, 0)
@@ -161,11 +233,12 @@ fn disabled(view: &View, queue: &str, summary: EndpointSummary) -> Option<Reason
     let mut endpoints = in_state(view, queue, EndpointState::Disabled);
     endpoints.sort_by_key(|endpoint| std::cmp::Reverse(endpoint.disabled_at));
     let (names, details) = describe(view, &endpoints, summary.disabled);
+    let id = id_or_placeholder(&endpoints, summary.disabled);
     let title = format!("Queue {queue:?}: {} disabled{names}", counted_are(summary.disabled, "endpoint"));
     let text = format!(
         "{details} A disabled endpoint gets no new events. To enable one, {HOW_TO_ENABLE}. Then retry its failed deliveries with `{}`. {}",
-        CommandLine::new("failed retry").option("endpoint", "ID"),
-        missed_events_advice("ID")
+        CommandLine::new("failed retry").option("endpoint", id),
+        missed_events_advice(id)
     );
     let reason = Reason::new(ReasonCode::EndpointDisabled, Severity::Notice, title, text);
     Some(reason.holding(queue, 0).command(&list_command(queue, EndpointState::Disabled)))
@@ -210,7 +283,8 @@ pub(super) fn why_in_line(event: &StoredEvent, name: &str) -> Explanation {
 /// Reports the retries of healthy endpoints. Those have failed briefly, or reject only some events.
 fn delayed(view: &View, queue: &str) -> Option<Reason> {
     let unhealthy = view.unhealthy_endpoints.iter().filter(|endpoint| endpoint.queue == queue);
-    let unhealthy: HashSet<&str> = unhealthy.map(|endpoint| endpoint.id.as_str()).collect();
+    let unhealthy: HashSet<&str> =
+        unhealthy.map(|endpoint| endpoint.id.as_str()).chain(removed_ids(view, queue)).collect();
     // Without the whole list, any endpoint could be a failing one.
     if summary(view, queue)?.failing > in_state(view, queue, EndpointState::Failing).len() as u64 {
         return None;
@@ -239,6 +313,28 @@ fn delayed(view: &View, queue: &str) -> Option<Reason> {
         reason
             .holding(queue, 0)
             .command(&CommandLine::new("list").option("endpoint", id).option("status", "waiting")),
+    )
+}
+
+fn removed_ids<'v>(view: &'v View, queue: &str) -> Vec<&'v str> {
+    view.removed_endpoints.iter().filter(|(own, _)| own == queue).map(|(_, id)| id.as_str()).collect()
+}
+
+/// Reports the retries of endpoints that no longer exist in this queue.
+fn removed(view: &View, queue: &str) -> Option<Reason> {
+    let ids = removed_ids(view, queue);
+    let (first, total) = (*ids.first()?, ids.len() as u64);
+    let title = format!(
+        "Queue {queue:?}: deliveries are postponed for {}{}",
+        counted(total, "deleted or reassigned endpoint"),
+        names(ids.into_iter(), total)
+    );
+    let text = "They become dead letters when they are due, unless you cancel them.".to_owned();
+    let command = CommandLine::new("cancel").option("queue", queue).option("endpoint", first);
+    Some(
+        Reason::new(ReasonCode::EndpointDelayed, Severity::Notice, title, text)
+            .holding(queue, 0)
+            .command(&command),
     )
 }
 

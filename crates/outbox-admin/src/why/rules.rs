@@ -10,7 +10,7 @@ use outbox_store::QueueStats;
 use super::action::{running_cancel, unfinished_actions};
 use super::backlog::backlog_notice;
 use super::code::ReasonCode;
-use super::endpoint::{endpoint_reasons, failed_deliveries};
+use super::endpoint::{endpoint_reasons, failed_deliveries, is_oldest_in_line, unserved_endpoints};
 use super::fan_out::{missing_tenants, mixed_sinks};
 use super::job::{job_reasons, long_running};
 use super::key::key_reasons;
@@ -42,6 +42,7 @@ pub fn reasons(view: &View) -> Vec<Reason> {
         Reason::new(ReasonCode::BrokenAdoption, Severity::NeedsAttention, title, text.clone())
             .command(command)
     }));
+    reasons.extend(unserved_endpoints(view));
     reasons.extend(unfinished_actions(view));
     reasons.sort_by_key(|reason| (reason.severity, !reason.is_problem(), std::cmp::Reverse(reason.waiting)));
     let mut locks = database_blockers(view);
@@ -59,7 +60,7 @@ fn add_notices(view: &View, queue: &QueueStats, reasons: &mut Vec<Reason>) {
     // More workers do not help while the existing ones are locked out.
     let is_explained = own().any(|reason| reason.waiting > 0 || reason.code == ReasonCode::RejectedTokens);
     let mut codes: Vec<_> = own().map(|reason| reason.code).collect();
-    let backlog = backlog_notice(view, queue).filter(|_| !is_explained);
+    let backlog = backlog_notice(view, queue).filter(|_| !is_explained && !is_oldest_in_line(view, queue));
     for notice in [backlog, limited(view, queue), long_running(view, queue)].into_iter().flatten() {
         if !codes.contains(&notice.code) {
             codes.push(notice.code);
@@ -112,9 +113,7 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     match view.jobs.get(&queue.queue) {
         Some(jobs) => reasons.extend(job_queue_reasons(view, queue, jobs)),
         None => {
-            let is_waiting = queue.pending + queue.processing > 0;
-            reasons
-                .extend(missing_relay(view, queue).or_else(|| sink_down(view, queue).filter(|_| is_waiting)));
+            reasons.extend(missing_relay(view, queue).or_else(|| sink_down(view, queue)));
             reasons.extend(stuck_claims(view, queue));
             reasons.extend(mixed_sinks(view, queue));
             reasons.extend(missing_tenants(view, queue));

@@ -657,6 +657,20 @@ fn dead_endpoints_are_named_in_notices_that_do_not_fail_the_check() {
 }
 
 #[test]
+fn a_broken_relay_is_named_although_another_leaves_nothing_waiting() {
+    for kind in ["sink", SinkReport::NETWORK_FAULT] {
+        let mut broken = relay(3, Some("cannot connect"));
+        broken.heartbeat.relay = "zone-b".to_owned();
+        broken.report.sinks.get_mut("kafka").unwrap().error_kind = Some(kind.to_owned());
+        let view = view(vec![queue("orders", 0, 0)], vec![busy_relay(3), broken]);
+        assert_eq!(codes(&view), ["sink-partly-down"]);
+        let reason = &reasons(&view)[0];
+        assert!(reason.title.ends_with("1 of 2 relays (zone-b)"), "{reason:?}");
+        assert_eq!(reason.text.contains("use up retries"), kind == SinkReport::NETWORK_FAULT);
+    }
+}
+
+#[test]
 fn dead_endpoints_explain_no_stall() {
     for (symptom, code) in [
         (Symptom::EndpointOutage, "endpoint-outage"),

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use outbox_runtime::status::SinkReport;
-use outbox_sinks::ErrorKind;
-use outbox_sinks::error_kind_name;
-use outbox_store::{QueueStats, SINK_IS_DOWN};
+use outbox_sinks::{ErrorKind, PROXY_IS_DOWN, error_kind_name};
+use outbox_store::{ChangeKind, QueueStats, SINK_IS_DOWN};
 
+use super::causes::names;
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
@@ -45,7 +45,11 @@ fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
 
 /// Reports a sink that is unavailable to some or all of the queue's relays.
 pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
-    outage(view, queue).map(|reason| with_pause(view, &queue.queue, reason))
+    let (name, reason) = (queue.queue.as_str(), outage(view, queue)?);
+    // Without events, a relay cannot notice that a sink has recovered. But other relays may be taking them all.
+    let is_in_use = view.recent_deliveries(name) > 0 || view.survey.endpoints(name).is_some();
+    (queue.pending + queue.processing > 0 || is_in_use && reason.code == ReasonCode::SinkPartlyDown)
+        .then(|| with_pause(view, name, reason))
 }
 
 /// Adds the time of the next request, and advises a retry, if the queue's receiver has requested a pause.
@@ -68,10 +72,12 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
     let relays: Vec<&RelayView> = view.serving(name).collect();
     let down: Vec<_> = relays
         .iter()
-        .filter_map(|relay| relay.sink_of(name))
-        .filter_map(|(sink, report)| report.error.as_deref().map(|error| (sink, error, report)))
+        .filter_map(|relay| {
+            let (sink, report) = relay.sink_of(name)?;
+            Some((sink, report.error.as_deref()?, report, relay.heartbeat.relay.as_str()))
+        })
         .collect();
-    let (sink, error, report) = down.first()?;
+    let (sink, error, report, relay) = down.first()?;
     let outage = duration(view.elapsed_since(report.since));
     if let Some(suspect) = queue_of_only_failure(view, sink, report) {
         let title = format!("Queue {name:?}: sink {sink:?} failed to accept one event");
@@ -83,13 +89,22 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
         let reason = Reason::new(ReasonCode::SinkDown, Severity::NeedsAttention, title, text);
         return (suspect == name).then(|| reason.of(queue).command(&command));
     }
-    if down.len() < relays.len() {
+    let keeps_sending = report.error_kind.as_deref() == Some(SinkReport::NETWORK_FAULT);
+    if down.len() < relays.len() || keeps_sending {
         let title = format!(
-            "Queue {name:?}: sink {sink:?} is unavailable to {} of {} relays",
+            "Queue {name:?}: sink {sink:?} is unavailable to {} of {} relays{}",
             down.len(),
-            relays.len()
+            relays.len(),
+            names(down.iter().map(|(.., relay)| *relay), down.len() as u64)
         );
-        let text = format!("Failing for {outage}: {} The other relays report no error.", sentence(error));
+        let advice = match keeps_sending {
+            true => format!(
+                "Its failures use up retries and make endpoints look as if they were failing. Stop that relay, or repair its network, DNS, proxy or CA certificates. Then run `{}`.",
+                CommandLine::for_change(ChangeKind::RetryNow).option("queue", name)
+            ),
+            false => "The other relays report no error.".to_owned(),
+        };
+        let text = format!("Relay {relay} has been failing for {outage}: {} {advice}", sentence(error));
         let reason = Reason::new(ReasonCode::SinkPartlyDown, Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
@@ -101,12 +116,12 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
         false if report.kind == SinkReport::FAN_OUT => {
             (format!("Queue {name:?}: fan-out has stopped"), DATABASE_ADVICE)
         }
-        false if report.kind == SinkReport::ENDPOINTS => {
+        false if report.kind == SinkReport::ENDPOINTS && !error.starts_with(PROXY_IS_DOWN) => {
             (format!("Queue {name:?}: sink {sink:?} cannot use outbox_endpoints"), DATABASE_ADVICE)
         }
         false => (
             format!("Queue {name:?}: sink {sink:?} is unavailable"),
-            match down.iter().find_map(|(_, _, report)| report.pause_seconds) {
+            match down.iter().find_map(|(_, _, report, _)| report.pause_seconds) {
                 Some(_) => "Delivery resumes once a request succeeds.",
                 None => "Delivery resumes automatically when the sink recovers.",
             },

@@ -1,5 +1,10 @@
 //! Tests that the diagnosis and the gauges tell customers' dead endpoints from an outage.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
 use serde_json::Value;
 
 use crate::running::get;
@@ -84,6 +89,7 @@ fn one_dead_endpoint_is_a_note_but_five_without_a_success_are_a_stall() {
         assert!(metrics.contains(line), "{line} is missing in {metrics}");
     }
     assert_eq!(reason["command"], "outbox endpoints --queue customers --status failing");
+    assert!(reason["text"].as_str().unwrap().contains("--endpoint ep1"), "{reason}");
     assert!(sandbox.run(&["status"]).stderr.contains("is failing (ep1)"));
     assert_eq!(sandbox.json(&["status"])[0]["endpoints"]["failing"], 1);
     let delivery = sandbox.run(&["why", "endpoint:ep1/Order/1"]).success();
@@ -92,4 +98,55 @@ fn one_dead_endpoint_is_a_note_but_five_without_a_success_are_a_stall() {
     let (metrics, code, reason) = fail(ONE_EVENT_FOR_FOUR_TENANTS, "5 of 8");
     assert_eq!((code, &reason["code"]), (1, &"endpoint-outage".into()), "{reason}");
     assert!(!metrics.contains(not_stalled), "{metrics}");
+    assert!(reason["text"].as_str().unwrap().contains("outbox resume customers"), "{reason}");
+}
+
+/// Starts a proxy that responds to everything with `status`, and returns the setting for it.
+fn start_proxy(status: Arc<AtomicU16>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let setting = format!("sinks.customers.proxy=http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let headers = "Proxy-Authenticate: Basic\r\nConnection: close\r\nContent-Length: 0";
+            let _ = write!(stream, "HTTP/1.1 {} No\r\n{headers}\r\n\r\n", status.load(Ordering::SeqCst));
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        }
+    });
+    setting
+}
+
+#[test]
+fn faults_on_the_operators_side_are_not_attributed_to_endpoints() {
+    let sandbox = Sandbox::new();
+    let sink = "endpoints = true, allow_private_addresses = true, connect_timeout = '1h'";
+    sandbox.write("outbox.toml", &CONFIG.replace("endpoints = true", sink));
+    sandbox.run(&["migrate", "up"]).success();
+    sandbox.sql(ENDPOINTS);
+    sandbox.sql(
+        "UPDATE outbox_endpoints SET url = 'http://customer.invalid/', secret = 'whsec_' || hex(zeroblob(16));
+        INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, headers)
+        SELECT 'Order', id, 'Refunded', json_object('tenant', tenant) FROM outbox_endpoints",
+    );
+    let status = Arc::new(AtomicU16::new(407));
+    let relay = sandbox.start(&["run", "--set", &start_proxy(Arc::clone(&status))]);
+    let why = || sandbox.json(&["why"]).to_string();
+    let has_row = |query: &str| {
+        let database = rusqlite::Connection::open(sandbox.path("outbox.db")).unwrap();
+        database.prepare(query).unwrap().exists([]).unwrap()
+    };
+    relay.wait_for_log("circuit breaker open");
+    wait_until("the proxy's error", || why().contains("cannot use the proxy"));
+    assert!(!has_row("SELECT 1 FROM outbox_deliveries WHERE attempts > 0 OR error IS NOT NULL"));
+    assert!(!has_row("SELECT 1 FROM outbox_endpoints WHERE last_error IS NOT NULL"));
+
+    status.store(400, Ordering::SeqCst);
+    wait_until("the rejections", || why().contains("type Refunded has failed at 8 endpoints"));
+    relay.signal(rustix::process::Signal::TERM);
+    assert_eq!(relay.wait_for_exit().0, 0);
+
+    sandbox.sql("DELETE FROM outbox_endpoints WHERE id = 'ep1'; UPDATE outbox_endpoints SET queue = 'customer' WHERE id = 'ep2'");
+    let check = sandbox.run(&["check"]).stdout;
+    assert!(check.contains("Did you mean \"customers\"?"), "{check}");
+    assert!(check.contains("reassigned endpoints (ep1, ep2)") && !check.contains("healthy"), "{check}");
 }

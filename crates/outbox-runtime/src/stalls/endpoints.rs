@@ -31,7 +31,7 @@ pub struct EndpointProgress {
     /// Whether a recent dead letter is not for an endpoint, because something other than fan-out has written it.
     pub has_other_dead_letters: bool,
     pub lines: LineProgress,
-    /// Whether a running relay cannot use the sink. Deliveries then wait for that relay, and not for their endpoints.
+    /// Whether all running relays report a sink error. Deliveries then wait for them, and not for their endpoints.
     pub(super) is_sink_down: bool,
 }
 
@@ -61,13 +61,12 @@ impl EndpointReader<'_> {
         }
         let summary = self.summary(queue, idle).await?;
         let live = self.processes.iter().filter(|process| process.is_alive());
+        let mut sinks = live.filter_map(|process| process.sink_of(queue)).peekable();
         Ok(EndpointProgress {
             summary,
             lines: LineProgress::default(),
             has_other_dead_letters: dead_letters.iter().any(|event| event.endpoint().is_none()),
-            is_sink_down: live
-                .filter_map(|process| process.sink_of(queue))
-                .any(|(_, sink)| sink.error.is_some()),
+            is_sink_down: sinks.peek().is_some() && sinks.all(|(_, sink)| sink.error.is_some()),
         })
     }
 

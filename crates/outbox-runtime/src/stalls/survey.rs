@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use outbox_store::adoption::Adoption;
 use outbox_store::limits::LimitedQueue;
+use outbox_store::routing::EndpointCounts;
 use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store, StoreError};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
@@ -55,6 +56,8 @@ pub struct Survey {
     /// The schedules that have not been removed.
     pub schedules: Vec<ScheduleView>,
     pub stalls: Vec<Stall>,
+    /// The endpoints by their `queue` column, if any queue delivers to endpoints.
+    pub endpoint_counts: Vec<EndpointCounts>,
     /// The adopted tables whose rows do not reach the outbox.
     pub tables: Vec<Adoption>,
     /// The part of the next heartbeat that later surveys build on.
@@ -141,6 +144,7 @@ impl Survey {
             survey.observations.backlogs.extend(progress.backlog.map(|trend| (queue.clone(), trend)));
             survey.queues.insert(queue.clone(), progress);
         }
+        survey.endpoint_counts = endpoints.counts.unwrap_or_default();
         let paused = queues.iter().filter(|queue| queue.paused);
         let mut enabled_for = paused.map(|queue| (queue.queue.clone(), Duration::ZERO)).collect();
         survey.find_stalls(&enabled_for);

@@ -154,6 +154,8 @@ impl SinkReport {
     pub const FAN_OUT: &str = "fan_out";
     /// The `kind` of the sink that delivers to customers' endpoints.
     pub const ENDPOINTS: &str = "endpoints";
+    /// The `error_kind` of a relay that keeps sending, although only other relays reach the endpoints.
+    pub const NETWORK_FAULT: &str = "network";
 }
 
 /// How a process consumes a queue.

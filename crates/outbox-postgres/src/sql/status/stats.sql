@@ -19,11 +19,12 @@ select /*escape*/(n.queue) as queue,
   (select count(*) from (
     select from {schema}.outbox_tasks t where t.queue = n.queue and failed_at is not null limit $1) f) as failed,
   -- Do not count unblocked keys that have no recorded error. Their entries exist only to keep requeued events
-  -- in order.
+  -- in order. A key in an endpoint's line only waits for its turn.
   (select count(*) from (
     select * from {schema}.outbox_blocked_keys b
     where b.queue = n.queue and (not released or reason is not null) limit $1) b
-    where not n.has_jobs or {job_blocks_key}) as blocked_keys,
+    where not n.has_jobs and b.reason is distinct from 'waiting for its endpoint'
+      or n.has_jobs and ({job_blocks_key})) as blocked_keys,
   -- The age of the oldest waiting event: ready, due, snoozed, or first in line for a blocked key. A delayed
   -- event's age is measured from its due time. If its key is blocked, the age may be measured from when the
   -- key became blocked. Running and snoozed jobs are not waiting, but the jobs behind them are.

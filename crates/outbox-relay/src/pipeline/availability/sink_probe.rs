@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use outbox_sinks::PROXY_IS_DOWN;
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
@@ -19,8 +20,8 @@ use crate::settings::ResolvedQueue;
 const DEADLINE_SLACK: Duration = Duration::from_millis(500);
 
 impl BoundSink {
-    /// Checks that the sink is reachable before a probe is sent. Returns the permit, or `None` if the sink is
-    /// unreachable.
+    /// Checks that the sink is reachable before a probe is sent. Returns the permit, or `None` if no probe
+    /// follows.
     pub(crate) async fn check_connectivity(
         &self,
         queue: &ResolvedQueue,
@@ -32,8 +33,15 @@ impl BoundSink {
         }
         // The connectivity check uses the same timeout as publishing a batch.
         let deadline = Instant::now() + queue.publish_timeout;
+        let is_proxy_down =
+            health.sink_error(&self.name).is_some_and(|error| error.message.starts_with(PROXY_IS_DOWN));
         let (error, kind) =
             match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach_with_kind(deadline)).await {
+                // A customer's response would prove no more, and other relays may leave no event for a probe.
+                Ok(Ok(())) if is_proxy_down => {
+                    self.report(&queue.policy.name, health, permit, &SinkHealth::Up);
+                    return None;
+                }
                 Ok(Ok(())) => {
                     permit.mark_reachable();
                     return Some(permit);

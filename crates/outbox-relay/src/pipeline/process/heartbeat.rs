@@ -128,6 +128,9 @@ impl Heartbeats {
             if let Some(error) = self.shared.health.sink_error(name).filter(|_| is_down) {
                 report.error = Some(error.message);
                 report.error_kind = Some(error_kind_name(error.kind).to_owned());
+            } else if let Some((duration, error)) = sink.sink.network_fault() {
+                (report.error, report.since) = (Some(error), Some(OffsetDateTime::now_utc() - duration));
+                report.error_kind = Some(SinkReport::NETWORK_FAULT.to_owned());
             }
             report.pause_seconds = sink.pauses().iter().map(|pause| pause.remaining.as_secs()).min();
             sink.sink.kind().clone_into(&mut report.kind);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::process::{Gauges, POLL_INTERVAL};
+use outbox_runtime::status::SinkReport;
 use outbox_store::{LogLimit, QueueStats};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
@@ -61,6 +62,9 @@ async fn check(shared: &Shared, sink: &BoundSink) {
         }),
     };
     shared.health.sink_checked(&sink.name, found);
+    if sink.sink.kind() == SinkReport::ENDPOINTS {
+        metrics::sink_up(&sink.name, sink.sink.network_fault().is_none() && sink.breaker.is_closed());
+    }
 }
 
 /// Reports the queues that this relay does not serve. Job queues are omitted, because they need no relay.

@@ -81,6 +81,8 @@ pub(super) struct Request {
     event_type: EventType,
     is_failing: bool,
     pub(super) is_probe: bool,
+    /// The same as `started`, unless the latest request of any relay had failed.
+    pub(super) working_at: Option<Instant>,
 }
 
 impl Pool {
@@ -265,7 +267,8 @@ impl Connections {
         let (is_failing, started) = (traffic.health.is_failing(), Instant::now());
         (self.load.take(&endpoint.tenant, is_failing, traffic.room().min(1)) > 0).then(|| {
             traffic.in_flight.push(started);
-            Request { started, event_type, is_failing, is_probe: traffic.health.needs_probe() }
+            let working_at = (!traffic.health.has_error()).then_some(started);
+            Request { started, event_type, is_failing, is_probe: traffic.health.needs_probe(), working_at }
         })
     }
 

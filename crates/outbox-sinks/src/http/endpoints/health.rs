@@ -63,6 +63,10 @@ impl Health {
         (self.has_error, self.known_at) = (row.health.last_error.is_some(), read_began);
     }
 
+    pub(super) fn has_error(&self) -> bool {
+        self.has_error
+    }
+
     pub(super) fn is_failing(&self) -> bool {
         self.failing.is_some()
     }

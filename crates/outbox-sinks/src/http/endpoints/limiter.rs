@@ -41,7 +41,7 @@ pub(super) struct Slot<'l> {
     limiter: &'l Limiter,
     endpoint: &'l EndpointHealth,
     delivery: Delivery,
-    request: Request,
+    pub(super) request: Request,
 }
 
 /// A delivery that needs a connection.

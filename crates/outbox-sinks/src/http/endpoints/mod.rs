@@ -6,7 +6,8 @@
 //! A delivery that its endpoint cannot take now joins the endpoint's [line](outbox_store::lines). [`limiter`] decides that from the
 //! requests in flight ([`connections`]) and the endpoint's [`health`]. [`waker`] wakes the deliveries that [`lines`] chooses.
 //! While an endpoint rejects deliveries, [`event_types`] decides which ones go next. While the queue is at
-//! its rate limit, [`shares`] divides that rate among tenants.
+//! its rate limit, [`shares`] divides that rate among tenants. [`proxy`] and [`reachability`] find the
+//! failures on the relay's own side.
 
 mod clients;
 mod connections;
@@ -15,7 +16,9 @@ mod health;
 mod limiter;
 mod lines;
 mod options;
+mod proxy;
 mod publish;
+mod reachability;
 mod shares;
 mod target;
 mod waker;
@@ -26,12 +29,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outbox_store::routing::DisableRule;
 use outbox_store::{QueuePolicy, Store, StoreError};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::clients::Clients;
 use self::limiter::Limiter;
 use self::lines::ServedQueue;
 pub use self::options::EndpointOptions;
+use self::proxy::Proxy;
+use self::reachability::Reachability;
 use self::waker::Waker;
 use crate::answer::answers;
 use crate::reload::Reloading;
@@ -41,6 +47,8 @@ struct Endpoints {
     options: EndpointOptions,
     clients: Reloading<Clients>,
     limiter: Arc<Limiter>,
+    proxy: Option<Proxy>,
+    reachability: Mutex<Reachability>,
     store: Arc<dyn Store>,
 }
 
@@ -98,12 +106,18 @@ impl Sink for Endpoints {
         Some(Box::new(Waker::new(Arc::clone(&self.limiter), Arc::clone(&self.store), served, disable)))
     }
 
+    fn network_fault(&self) -> Option<(Duration, String)> {
+        self.reachability.lock().fault()
+    }
+
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         self.reach(deadline).await.map(|()| "can read and update outbox_endpoints".to_owned())
     }
 
-    async fn reach(&self, _deadline: Instant) -> Result<(), String> {
-        self.try_statements().await.map_err(|error| error.to_string())
+    async fn reach(&self, deadline: Instant) -> Result<(), String> {
+        self.try_statements().await.map_err(|error| error.to_string())?;
+        let Some(proxy) = &self.proxy else { return Ok(()) };
+        proxy.check(&self.clients.get().unpooled, deadline).await
     }
 
     async fn close(&self) {}

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::Store;
+use parking_lot::Mutex;
+use reqwest::Url;
 use serde::Deserialize;
 
-use super::{Clients, Endpoints, Limiter};
+use super::{Clients, Endpoints, Limiter, Proxy};
 use crate::http::{Config, config};
 use crate::reload::Reloading;
 use crate::secret::SecretUrl;
@@ -73,7 +75,12 @@ impl EndpointOptions {
         // The scheme makes the clients load the CA certificates, which any endpoint may need.
         let clients = Reloading::new(name, &self.config("https://endpoint.invalid"), Clients::new)?;
         let (options, limiter) = (self.clone(), Arc::new(Limiter::new(self.concurrency as usize)));
-        Ok(move |store| Arc::new(Endpoints { options, clients, limiter, store }) as Arc<dyn Sink>)
+        let proxy = self.proxy.as_ref().and_then(|url| Url::parse(url.expose()).ok());
+        let (proxy, reachability) =
+            (proxy.map(|url| Proxy::new(&url, self.connect_timeout)), Mutex::default());
+        Ok(move |store| {
+            Arc::new(Endpoints { options, clients, limiter, proxy, reachability, store }) as Arc<dyn Sink>
+        })
     }
 
     fn validate(&self) -> Result<(), String> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use outbox_store::lines::WAITING_FOR_ENDPOINT;
 use outbox_store::routing::{ENDPOINT_IS_FAILING, Endpoint};
 use outbox_store::{StoreError, storable};
-use reqwest::Response;
+use reqwest::{Response, StatusCode};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -41,6 +41,18 @@ struct Batch<'b> {
     progress: &'b Progress,
     began: Instant,
     claimed_at: OffsetDateTime,
+}
+
+/// How far a request got.
+enum Contact {
+    /// The endpoint responded.
+    Reached(SendResult),
+    /// The endpoint did not respond, or the proxy could not reach it.
+    Unreached(SendResult),
+    /// The endpoint's URL or secret is unusable.
+    Invalid(SendResult),
+    /// The message, the relay or its proxy failed, which says nothing about the endpoint.
+    Unrelated(SendResult),
 }
 
 impl Batch<'_> {
@@ -140,19 +152,31 @@ impl Endpoints {
         }
         let join_line = || SendResult::refused(ErrorKind::Place, WAITING_FOR_ENDPOINT);
         let Some(slot) = slot else { return Report::new(join_line(), sent) };
-        let result = match &target.address {
-            Ok(address) => self.post(message, address, batch).await,
-            Err(error) => Ok(SendResult::refused(ErrorKind::Unclear, error.as_str())),
+        let contact = match &target.address {
+            Ok(address) => self
+                .post(message, address, batch)
+                .await
+                .unwrap_or_else(|error| Contact::Unrelated(error.into())),
+            Err(error) => Contact::Invalid(SendResult::refused(ErrorKind::Unclear, error.as_str())),
         };
-        let result = match result {
-            // A message that cannot be encoded or counts as unsent says nothing about the endpoint.
-            Err(error) => error.into(),
-            Ok(SendResult::Unsent) => SendResult::Unsent,
-            Ok(result) => match slot.finish(&result, target.version) {
-                Consequence::Counts => result,
-                Consequence::FailedProbe => failed_probe(result),
-                Consequence::JoinsLine => join_line(),
-            },
+        let result = match contact {
+            Contact::Reached(result) => {
+                self.reachability.lock().record_response();
+                result
+            }
+            Contact::Unreached(result) => {
+                let (endpoint, error) = (&target.health, result.error().unwrap_or_default());
+                let working_at = slot.request.working_at;
+                self.reachability.lock().record_failure(&endpoint.id, &endpoint.tenant, working_at, error);
+                result
+            }
+            Contact::Invalid(result) => result,
+            Contact::Unrelated(result) => return Report::new(result, sent),
+        };
+        let result = match slot.finish(&result, target.version) {
+            Consequence::Counts => result,
+            Consequence::FailedProbe => failed_probe(result),
+            Consequence::JoinsLine => join_line(),
         };
         Report::new(result, sent)
     }
@@ -162,9 +186,10 @@ impl Endpoints {
         message: &Message<'_>,
         address: &Address,
         batch: &Batch<'_>,
-    ) -> Result<SendResult, Unsendable> {
+    ) -> Result<Contact, Unsendable> {
         let (began, origin) = (Instant::now(), &address.origin);
-        let end = (began + self.options.request_timeout).min(batch.progress.deadline() - DEADLINE_MARGIN);
+        let deadline = batch.progress.deadline() - DEADLINE_MARGIN;
+        let end = (began + self.options.request_timeout).min(deadline);
         let (pooled, unpooled) = (batch.clients.pooled(origin), &batch.clients.unpooled);
         let request = || address.request(message, batch.now());
         let mut response = timeout_at(end, pooled.unwrap_or(unpooled).execute(request()?)).await;
@@ -172,19 +197,36 @@ impl Endpoints {
         if pooled.is_some() && matches!(&response, Ok(Err(error)) if errors::is_connection_lost(error)) {
             response = timeout_at(end, unpooled.execute(request()?)).await;
         }
-        Ok(match response {
+        let (result, error) = match response {
             Ok(Ok(response)) => {
                 let result = response_result(&response, batch.now());
+                // Without a tunnel, a response can be the proxy's own.
+                let is_forwarded = self.proxy.is_some() && origin.starts_with("http:");
+                let status = response.status();
                 drain(response, batch.progress.deadline()).await;
-                result
+                match status {
+                    _ if !is_forwarded => return Ok(Contact::Reached(result)),
+                    StatusCode::PROXY_AUTHENTICATION_REQUIRED => (result, None),
+                    _ if matches!(status.as_u16(), 502..=504) => return Ok(Contact::Unreached(result)),
+                    _ => return Ok(Contact::Reached(result)),
+                }
             }
-            _ if end.elapsed() >= SUSPENSION_DELAY => SendResult::Unsent,
-            Ok(Err(error)) => SendResult::refused(ErrorKind::Unclear, transport_error(origin, &error)),
+            _ if end.elapsed() >= SUSPENSION_DELAY => return Ok(Contact::Unrelated(SendResult::Unsent)),
+            Ok(Err(error)) => {
+                (SendResult::refused(ErrorKind::Unclear, transport_error(origin, &error)), Some(error))
+            }
             Err(_) => {
                 let seconds = (end - began).as_secs_f64();
-                SendResult::Silent { error: format!("{origin} did not respond within {seconds:.1} seconds") }
+                let error = format!("{origin} did not respond within {seconds:.1} seconds");
+                (SendResult::Silent { error }, None)
             }
-        })
+        };
+        if let Some(proxy) = &self.proxy
+            && let Some(fault) = proxy.fault(unpooled, error.as_ref(), deadline).await
+        {
+            return Ok(Contact::Unrelated(SendResult::refused(ErrorKind::Sink, fault)));
+        }
+        Ok(Contact::Unreached(result))
     }
 }
 

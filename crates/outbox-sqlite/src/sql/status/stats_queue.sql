@@ -14,9 +14,11 @@ SELECT
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_failed WHERE queue = ?1 AND failed_at IS NOT NULL LIMIT ?2)),
     -- Do not count unblocked keys that have no recorded error. Their entries exist only to keep requeued
-    -- events in order. In a job queue, count the same keys as blocked_keys.sql.
+    -- events in order. In a job queue, count the same keys as blocked_keys.sql. A key in an endpoint's line
+    -- only waits for its turn.
     (SELECT count(*) FROM (SELECT * FROM outbox_blocked_keys WHERE queue = ?1 AND (released = 0 OR reason IS NOT NULL) LIMIT ?2)
-        WHERE NOT has_jobs OR released = 0 AND aggregate_type <> 'outbox-job' AND (
+        WHERE NOT has_jobs AND reason IS NOT 'waiting for its endpoint'
+          OR has_jobs AND released = 0 AND aggregate_type <> 'outbox-job' AND (
             SELECT failed_at IS NOT NULL OR status = 'PENDING' AND retry_count > 0 AND held_since IS NULL
             FROM outbox_tasks WHERE seq = hold_after)),
     (SELECT min(since) FROM (
