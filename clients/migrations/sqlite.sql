@@ -16,3 +16,4 @@
 {include migrations/sqlite/0015_bounded_claims.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (15, 'bounded_claims', 0);
 {include migrations/sqlite/0016_endpoint_lines.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (16, 'endpoint_lines', 0);
 {include migrations/sqlite/0017_attempt_workers.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (17, 'attempt_workers', 0);
+{include migrations/sqlite/0018_ages.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (18, 'ages', 0);

@@ -40,7 +40,7 @@ tests:
       - { series: 'outbox_stalled_seconds{queue="TenantHangs"}', values: '0 0 0 0 0 330 390 450 510 570 630 690 750' }
       - { series: 'outbox_oldest_pending_age_seconds{queue="TenantHangs"}', values: '30 90 150 210 270 330 390 450 510 570 630 690 750' }
       - { series: 'outbox_workers{queue="TenantHangs"}', values: '1 1 1 1 1 1 1 1 1 1 1 1 1' }
-      - { series: 'outbox_stalled_seconds{queue="TenantFails"}', values: '0 0 0 0 0 315 375 435 495 555 615 675 705' }
+      - { series: 'outbox_stalled_seconds{queue="TenantFails"}', values: '0 0 0 0 0 315 375 435 495 555 615 675 735' }
       - { series: 'outbox_oldest_pending_age_seconds{queue="TenantFails"}', values: '0 15 30 45 60 90 120 135 150 180 180 210 240' }
       - { series: 'outbox_workers{queue="TenantFails"}', values: '1 1 1 1 1 1 1 1 1 1 1 1 1' }
       - { series: 'outbox_stalled_seconds{queue="TenantPolls"}', values: '1170 1185 1200 1230 1260 1275 1305 1320 1350 1365 1395 1425 1455 3615 3615 3615 3615 3765 3765 3765' }

@@ -45,3 +45,6 @@ UNION ALL
 SELECT 'key ' || aggregate_id || ': more than one running job' FROM jobs
 WHERE aggregate_type <> 'outbox-job' AND queue IN (SELECT queue FROM outbox_queues WHERE ordered)
 GROUP BY queue, aggregate_type, aggregate_id HAVING count(*) > 1
+UNION ALL
+SELECT 'row ' || seq || ': has left its queue, but still has an age' FROM outbox_ages
+WHERE (seq, queue) NOT IN (SELECT seq, queue FROM outbox_tasks WHERE settled_at IS NULL)

@@ -113,6 +113,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0017_attempt_workers.sql"),
     },
+    Migration {
+        version: 18,
+        name: "ages",
+        breaking: false,
+        sql: include_str!("../migrations/0018_ages.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

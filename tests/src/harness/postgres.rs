@@ -85,7 +85,10 @@ impl SqlHarness for PostgresHarness {
     /// to remove dead rows.
     async fn clear(&self) {
         if self.clears.fetch_add(1, Ordering::Relaxed) % 64 == 63 {
-            self.edit("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys").await;
+            self.edit(
+                "TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys, outbox_ages",
+            )
+            .await;
         }
         self.edit("DELETE FROM outbox_tasks").await;
         self.edit("DELETE FROM outbox_claims").await;
@@ -208,7 +211,9 @@ impl Harness for PostgresHarness {
             settled_at = settled_at - x, failed_at = failed_at - x, held_since = held_since - x \
             FROM make_interval(secs => $1) x";
         let blocks = "UPDATE outbox_blocked_keys SET since = since - make_interval(secs => $1)";
-        for update in [rows, blocks] {
+        let ages = "UPDATE outbox_ages SET first_at = first_at - x, last_at = last_at - x \
+            FROM make_interval(secs => $1) x";
+        for update in [rows, blocks, ages] {
             let query = sqlx::query(update).bind(by.as_secs_f64());
             query.execute(&mut *self.admin.lock().await).await.expect("age");
         }

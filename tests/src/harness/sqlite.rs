@@ -213,6 +213,8 @@ impl Harness for SqliteHarness {
         ))
         .await;
         self.edit(&format!("UPDATE outbox_blocked_keys SET since = since - {ms}")).await;
+        self.edit(&format!("UPDATE outbox_ages SET first_at = first_at - {ms}, last_at = last_at - {ms}"))
+            .await;
     }
 
     async fn delete_row(&self, seq: i64) {

@@ -34,6 +34,7 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_action_events_v1",
                 "outbox_actions_v1",
                 "outbox_actions_v2",
+                "outbox_ages_v1",
                 "outbox_attempts_v1",
                 "outbox_has_changed_keys_v1",
                 "outbox_limits_v1",

@@ -19,7 +19,7 @@ use crate::faults::plan::{Plan, soak_duration_or};
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(700);
 
-/// The `alert_after_waiting` of the queues `jobs`, `events` and `starved`.
+/// The `alert_after_waiting` of the queues `jobs`, `events`, `starved` and `lost`.
 const ALERT_TIME: Duration = Duration::from_secs(2);
 
 const CONFIG: &str = r#"
@@ -31,6 +31,7 @@ type = "null"
 jobs = { workers = true, alert_after_waiting = "2s", on_failed = "block", retry.initial = "500ms" }
 events = { sink = "null", alert_after_waiting = "2s" }
 starved = { workers = true, alert_after_waiting = "2s", ordering = "none" }
+lost = { workers = true, alert_after_waiting = "2s", lease = "5s", max_retries = 1000 }
 limited = { sink = "null", rate_limit = "1/s" }
 paused = { sink = "null" }
 delayed = { sink = "null" }
@@ -41,7 +42,7 @@ const HEALTHY_QUEUES: [&str; 4] = ["limited", "paused", "delayed", "long"];
 
 /// Does what the job's type says for as long as the file `$0` exists.
 const HANDLER: &str = r#"while [ -e "$0" ]; do case $JOB_TYPE in
-    hang) sleep 1 ;; slow) exec sleep 1 ;;
+    hang) sleep 1 ;; slow) exec sleep 1 ;; crash) kill -9 $PPID; exit ;;
     snooze) echo 'the bank is closed' >&2; exit 75 ;; reject) exit 65 ;; fail) exit 1 ;; *) break ;;
 esac; done"#;
 
@@ -103,6 +104,7 @@ async fn soak(engine: Engine, seed: u64) -> Result<()> {
         [start_worker(&fixture, "long", "forever")?, start_worker(&fixture, "failing", "forever")?];
     let mut system = System { worker: start_worker(&fixture, "jobs", "stalled")?, fixture, engine };
     system.add_lasting_work().await?;
+    let _crashing = start_worker(&system.fixture, "lost", "forever")?;
     let _starved = start_worker(&system.fixture, "starved", "forever")?;
     let address = free_address()?;
     let relay = system.fixture.relay_listening("relay", &address)?;
@@ -122,6 +124,8 @@ async fn soak(engine: Engine, seed: u64) -> Result<()> {
     for (queue, code) in [("failing", "retried-key"), ("starved", "workers-busy")] {
         system.wait_for_report(queue, code, false).await?;
     }
+    let reason = system.wait_for_report("lost", "retried-key", false).await?;
+    ensure!(reason["text"].to_string().contains("Leases have expired for 1 job"), "{reason}");
     let is_exported = |text: String| {
         let is_zero = |queue| text.contains(&format!("outbox_stalled_seconds{{queue=\"{queue}\"}} 0\n"));
         HEALTHY_QUEUES.into_iter().all(is_zero)
@@ -153,6 +157,7 @@ impl System {
         {
             self.insert(queue, kind, None, count).await?;
         }
+        self.insert("lost", "crash", None, 1).await?;
         self.insert("limited", "", None, 3000).await?;
         self.insert("starved", "slow", None, 3000).await?;
         self.fixture.until("SELECT count(*) FROM outbox_claims WHERE queue = 'long'", 1, TIMEOUT).await?;

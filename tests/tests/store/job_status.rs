@@ -212,9 +212,10 @@ async fn the_oldest_work_of_each_kind_is_found() {
         let mut rows: Vec<_> = heads.iter().chain(&heads).map(|key| row(key, key)).collect();
         rows.push(row("later", "later").when(When::In(HOUR)));
         let queue = Queue::new(&*harness, &rows).await;
-        let work = async || queue.admin().outstanding("default").await.unwrap();
+        let work = async || queue.admin().outstanding("default", &[]).await.unwrap();
         let key = |row: Option<OutstandingRow>| row.map(|row| row.key.1).unwrap_or_default();
         let mut found = work().await;
+        assert!(found.ready_unchanged_for.take().is_some());
         assert_eq!((key(found.ready.take()), found), ("running".to_owned(), OutstandingWork::default()));
 
         let mut jobs = Vec::new();
@@ -250,11 +251,8 @@ async fn the_oldest_work_of_each_kind_is_found() {
         // A lease clears held_since.
         let hour = if harness.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
         harness.sql("update outbox_tasks set held_since = null, status = 'PROCESSING' where held_since is not null").await;
-        harness
-            .sql(&format!(
-                "update outbox_snoozes set count = 3, first_at = first_at - {hour}, reason = '{INTERRUPTED}'"
-            ))
-            .await;
+        harness.sql(&format!("update outbox_ages set first_at = first_at - {hour}")).await;
+        harness.sql(&format!("update outbox_snoozes set count = 3, reason = '{INTERRUPTED}'")).await;
         assert_eq!(key(work().await.returned), "snoozed", "a run has interrupted the report");
     }
 }
@@ -279,7 +277,7 @@ async fn later_activity_does_not_reset_the_age_of_waiting_work() {
         queue.report(&first, JobReport::Ack { result: None }).await;
         let second = queue.claim("one").await;
         assert_eq!(backlog_size().await, 2);
-        let work = queue.admin().outstanding("default").await.unwrap();
+        let work = queue.admin().outstanding("default", &[]).await.unwrap();
         let is_an_hour = |age: Option<Duration>| age.is_some_and(|age| (HOUR..HOUR * 3 / 2).contains(&age));
         assert!(is_an_hour(work.blocked.as_ref().map(|row| row.age)), "{work:?}");
         assert!(is_an_hour(queue.0.stats().await.unwrap()[0].oldest_pending_age));
@@ -292,11 +290,11 @@ async fn later_activity_does_not_reset_the_age_of_waiting_work() {
                 JobReport::Nack { error: "no".to_owned(), permanent: false, delay: Some(Duration::ZERO) },
             )
             .await;
-        assert!(queue.admin().outstanding("default").await.unwrap().retried.unwrap().age < HOUR / 2);
-        harness.sql(&format!("update outbox_tries set at = at - {hour}")).await;
+        assert!(queue.admin().outstanding("default", &[]).await.unwrap().retried.unwrap().age < HOUR / 2);
+        harness.sql(&format!("update outbox_ages set first_at = first_at - {hour}")).await;
         let second = queue.claim("one").await;
         queue.report(&second, nack(false)).await;
-        let work = queue.admin().outstanding("default").await.unwrap();
+        let work = queue.admin().outstanding("default", &[]).await.unwrap();
         let ages = [&work.retried, &work.other_blocker]
             .map(|row| row.as_ref().map(|row| row.age + Duration::from_secs(1)));
         assert!(ages.into_iter().all(is_an_hour), "{work:?}");

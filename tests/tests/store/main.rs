@@ -2,6 +2,7 @@
 //! libraries.
 
 mod actions;
+mod ages;
 mod backlog_size;
 mod blocked;
 mod busy_keys;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use outbox_runtime::stalls::QueueProgress;
+use outbox_runtime::status::BacklogTrend;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{OutstandingRow, QueueStats};
 
@@ -30,7 +32,9 @@ pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> 
     let age = age.max(oldest.as_ref().map(|row| row.age)).filter(|_| !queue.paused)?;
     let own_limit = progress.limits.waiting;
     if age >= own_limit.unwrap_or(NOTICE_THRESHOLD) {
-        return Some(describe_backlog(view, queue, age, oldest.as_ref(), false));
+        let mut reason = describe_backlog(view, queue, age, oldest.as_ref(), false);
+        reason.text += &describe_time_to_drain(&progress);
+        return Some(reason);
     }
     // A sink normally gets an event within a second. A delivery proves progress only if it was reported after the wait began.
     let silence = view.serving(name).map(|relay| relay.heartbeat.silent_for).min()?;
@@ -129,6 +133,13 @@ pub(super) fn describe_backlog(
             reason(ReasonCode::Behind, " has a backlog", text, &explain)
         }
     }
+}
+
+/// Returns a sentence with a leading space, if the backlog is shrinking at a known rate.
+pub(super) fn describe_time_to_drain(progress: &QueueProgress) -> String {
+    let time = progress.backlog.filter(|_| progress.is_shrinking()).and_then(BacklogTrend::time_to_drain);
+    time.map(|time| format!(" At its recent rate, the backlog needs about {} to drain.", duration(time)))
+        .unwrap_or_default()
 }
 
 fn describe_workers(view: &View, queue: &str) -> String {

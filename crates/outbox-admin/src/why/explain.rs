@@ -146,7 +146,7 @@ impl EventDetails {
         let Terms { noun, be_handled, in_flight, .. } = self.terms(view);
         let unnamed = format!("The {noun}");
         let name = event.event_type.as_deref().unwrap_or(&unnamed);
-        if let Some(explanation) = self.job(view).and_then(|job| job.why(name, view.now)) {
+        if let Some(explanation) = self.job(view).and_then(|job| job.why(name, view)) {
             return explanation;
         }
         let error = event.last_error.as_deref().unwrap_or("no error was recorded");

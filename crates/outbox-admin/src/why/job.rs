@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outbox_runtime::stalls::Symptom;
-use outbox_runtime::status::RelayView;
+use outbox_runtime::status::{BacklogTrend, RelayView};
 use outbox_store::QueueStats;
 use uuid::Uuid;
 
@@ -111,8 +111,10 @@ pub(super) fn long_run_advice(view: &View, queue: &str, job: Uuid) -> String {
             duration(heartbeat.silent_for)
         );
     }
+    let backlog = view.survey.queues.get(queue).and_then(|progress| progress.backlog);
     let setting = match view.survey.alert_limits(queue).waiting {
         Some(_) => "alert_after_waiting and alert_after_running",
+        None if backlog.is_some_and(BacklogTrend::is_growing) => "alert_after_waiting",
         None => "alert_after_running",
     };
     let cancel = CommandLine::new("cancel").flag("running", true).option("id", job);

@@ -14,6 +14,7 @@ use super::worker::start_command;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, number, sentence, since, timestamp};
 use crate::status::job_queue::JobQueueView;
+use crate::status::view::View;
 
 /// The `last_error` that the stores give a job when it starts, unless it already has an error.
 const STARTED: &str = "no answer yet";
@@ -126,8 +127,8 @@ impl JobDetails<'_> {
     }
 
     /// Explains the states that only jobs have. Returns `None` if the job is explained like any other event.
-    pub(crate) fn why(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
-        let job = &self.history.event;
+    pub(crate) fn why(&self, name: &str, view: &View) -> Option<Explanation> {
+        let (job, now) = (&self.history.event, view.now);
         if let Some(id) = merged_into(job) {
             return Some(Explanation {
                 title: format!("{name} was merged into another job {} ago", duration(since(now, job.at()))),
@@ -138,7 +139,7 @@ impl JobDetails<'_> {
             });
         }
         match job.state {
-            EventState::InFlight => self.why_running(name, now),
+            EventState::InFlight => self.why_running(name, view),
             EventState::Delivered => {
                 let result = job.receipt.as_deref().map(|result| format!("Result: {} ", sentence(result)));
                 Some(Explanation {
@@ -151,7 +152,7 @@ impl JobDetails<'_> {
         }
     }
 
-    fn why_running(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
+    fn why_running(&self, name: &str, view: &View) -> Option<Explanation> {
         let (run, until) = (self.history.run.as_ref()?, timestamp(self.lease_end()?));
         let started = format!(
             "Attempt {} started {} ago on worker {}.",
@@ -160,7 +161,7 @@ impl JobDetails<'_> {
             run.worker
         );
         if run.is_expired {
-            let outlook = if since(now, self.lease_end()?) < SWEEP_OVERDUE_THRESHOLD {
+            let outlook = if since(view.now, self.lease_end()?) < SWEEP_OVERDUE_THRESHOLD {
                 "The next sweep will requeue the job, or make it a dead letter if it has lost too many leases."
             } else {
                 "No sweep has recovered the job yet. Either none has run, or an open transaction has locked the job, for example with outbox_ack. End any such transaction, then run a sweep."
@@ -172,6 +173,19 @@ impl JobDetails<'_> {
                     self.setbacks()
                 ),
                 command: Some(CommandLine::new("sweep").to_string()),
+            });
+        }
+        let (claimer, _) = self.history.claim.as_ref()?;
+        let process = view.relays.iter().find(|process| process.heartbeat.relay == *claimer);
+        if let Some(worker) = process.filter(|process| process.is_worker() && !process.is_alive()) {
+            return Some(Explanation {
+                title: format!("{name} is leased to a worker that has stopped responding"),
+                text: format!(
+                    "{started} That worker has sent no heartbeat for {}. The job is recovered once its lease has ended at {until}.{}",
+                    duration(worker.heartbeat.silent_for),
+                    self.setbacks()
+                ),
+                command: Some(CommandLine::new("workers").to_string()),
             });
         }
         let text =

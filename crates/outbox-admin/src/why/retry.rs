@@ -16,7 +16,9 @@ use super::reason::{Reason, Severity};
 use super::sink::with_pause;
 use super::worker::failing_host;
 use crate::command_line::CommandLine;
-use crate::format::{capitalized, counted_are, counted_waiting, duration, events_are, number, one, sentence};
+use crate::format::{
+    capitalized, counted, counted_are, counted_waiting, duration, events_are, number, one, sentence,
+};
 use crate::status::groups::without_numbers;
 use crate::status::view::View;
 
@@ -192,13 +194,25 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
 }
 
-/// Returns advice if every attempt fails, or every attempt on one host.
+/// Returns advice if every attempt fails, or every attempt on one host, or if stalled work loses its leases.
 pub(super) fn failing_advice(view: &View, queue: &str) -> Option<String> {
     let pause = CommandLine::new("pause").operand(queue);
     let advice = format!(
         "No attempt in this queue has succeeded since. To save the remaining attempts, run `{pause}`."
     );
-    view.survey.stall(queue, Symptom::Failing).map(|_| advice).or_else(|| failing_host(view, queue))
+    let advice =
+        view.survey.stall(queue, Symptom::Failing).map(|_| advice).or_else(|| failing_host(view, queue));
+    lost_leases(view, queue).into_iter().chain(advice).reduce(|first, second| format!("{first} {second}"))
+}
+
+fn lost_leases(view: &View, queue: &str) -> Option<String> {
+    view.survey.stall(queue, Symptom::Failing).or(view.survey.stall(queue, Symptom::Retrying))?;
+    let rows = counted(view.survey.queues.get(queue)?.work.lost.as_ref()?.count, view.noun(queue));
+    let cause = match view.jobs.contains_key(queue) {
+        true => "workers crash, or send neither a result nor a heartbeat within the queue's lease",
+        false => "relays crash or freeze",
+    };
+    Some(format!("Leases have expired for {rows}. Check whether the {cause}."))
 }
 
 fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Reason {

@@ -4,7 +4,7 @@ use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{ChangeKind, QueueStats};
 
-use super::backlog::describe_backlog;
+use super::backlog::{describe_backlog, describe_time_to_drain};
 use super::code::ReasonCode;
 use super::job::long_run_advice;
 use super::reason::{Reason, Severity};
@@ -80,8 +80,13 @@ fn describe(view: &View, stall: &Stall) -> Reason {
                 Some(row),
                 *symptom == Symptom::Waiting,
             );
-            reason.text += &match view.survey.alert_limits(queue).waiting {
+            let progress = view.survey.queues.get(queue).cloned().unwrap_or_default();
+            reason.text += &match progress.limits.waiting {
                 Some(limit) => format!(" The queue's alert_after_waiting is {}.", duration(limit)),
+                None if *symptom == Symptom::Behind && progress.is_shrinking() => format!(
+                    " Work has been waiting for {time}.{} If that is normal, set the queue's alert_after_waiting.",
+                    describe_time_to_drain(&progress)
+                ),
                 None => format!(" Work has been waiting for {time}, and the backlog is not shrinking."),
             };
             reason
@@ -125,6 +130,7 @@ fn describe(view: &View, stall: &Stall) -> Reason {
                 text,
                 about("show"),
             )
+            .holding(queue, row.count)
         }
         Symptom::EndpointOutage => {
             let text = "Check the relays' network, DNS, proxy and CA certificates.".to_owned();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::{INTERRUPTED, NO_HANDLER, SNOOZED};
+use outbox_store::jobs::{INTERRUPTED, NO_HANDLER};
 use outbox_store::{
     BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock, Session,
     StoreError,
@@ -28,10 +28,17 @@ const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
 /// A standby is reported as missing only if the same evidence remains after this delay.
 const MISSING_STANDBY_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) async fn outstanding(shared: &Shared, queue: &str) -> Result<OutstandingWork, StoreError> {
+pub(super) async fn outstanding(
+    shared: &Shared,
+    queue: &str,
+    successes: &[(String, Duration)],
+) -> Result<OutstandingWork, StoreError> {
+    let (types, ages): (Vec<_>, Vec<_>) =
+        successes.iter().map(|(name, age)| (name.clone(), millis(*age))).unzip();
     let query = shared.query(&shared.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
-    let query = query.bind(shared.scan_starts.of(queue)).bind(SNOOZED).bind(INTERRUPTED).bind(NO_HANDLER);
-    let rows = shared.rows(&shared.slow, query.bind(i64::from(OutstandingWork::SEVERAL))).await?;
+    let query = query.bind(shared.scan_starts.of(queue)).bind(OutstandingWork::MAX_RETRIED_ROWS);
+    let query = query.bind(INTERRUPTED).bind(NO_HANDLER).bind(i64::from(OutstandingWork::SEVERAL));
+    let rows = shared.rows(&shared.slow, query.bind(types).bind(ages)).await?;
     Ok(OutstandingWork::from_rows(read(&rows, |row| Ok((row.try_get("kind")?, outstanding_row(row)?)))?))
 }
 

@@ -261,8 +261,12 @@ impl AdminStore for PostgresStore {
         diagnosis::postponed(&self.shared, window).await
     }
 
-    async fn outstanding(&self, queue: &str) -> Result<OutstandingWork, StoreError> {
-        diagnosis::outstanding(&self.shared, queue).await
+    async fn outstanding(
+        &self,
+        queue: &str,
+        successes: &[(String, Duration)],
+    ) -> Result<OutstandingWork, StoreError> {
+        diagnosis::outstanding(&self.shared, queue, successes).await
     }
 
     async fn backlog_size(

@@ -58,6 +58,7 @@ pub(crate) const TABLES: &[&str] = &[
     "outbox_acked",
     "outbox_tries",
     "outbox_snoozes",
+    "outbox_ages",
     "outbox_action_events",
     "outbox_actions",
     "outbox_action_selection",
@@ -161,6 +162,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         locks: &["outbox_claims"]),
     Migration { version: 54, name: "0054_functions", breaking: false, change: Change::Functions },
     Migration { version: 55, name: "0055_functions", breaking: false, change: Change::Functions },
+    migration!(56, "0056_ages", breaking: false, marker: "table outbox_ages"),
+    Migration { version: 57, name: "0057_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

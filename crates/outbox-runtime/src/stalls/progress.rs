@@ -12,7 +12,7 @@ use super::endpoints::EndpointProgress;
 use crate::status::{BacklogTrend, MIN_BACKLOG_AGE, QueueReport, RelayView};
 
 const DEFAULT_ALERT_AFTER_WAITING: Duration = Duration::from_mins(5);
-const DEFAULT_ALERT_AFTER_RUNNING: Duration = Duration::from_hours(6);
+pub(super) const DEFAULT_ALERT_AFTER_RUNNING: Duration = Duration::from_hours(6);
 
 /// A queue that delivers this share of its rate limit counts as limited, even if its bucket has just refilled.
 const LIMITED_RATE_FACTOR: f64 = 0.8;
@@ -54,13 +54,13 @@ pub struct QueueProgress {
     pub(super) unserved_for: Option<Duration>,
     /// Whether any row is pending or in flight.
     pub(super) has_work: bool,
-    pub(super) work: OutstandingWork,
+    pub work: OutstandingWork,
     /// The time between two claims at the queue's rate limit.
     pub(super) token_interval: Duration,
     /// The time since the newest running process of the queue started.
     pub(super) since_start: Duration,
-    /// The times since the first and the latest dead letter of each running process that has made only dead letters lately.
-    pub(super) dead_letters: Vec<(Duration, Duration)>,
+    /// The ages of the first and the latest dead letters of each process that has made one since the latest success.
+    pub(super) dead_letters: Vec<Duration>,
 }
 
 impl QueueProgress {
@@ -108,8 +108,8 @@ impl QueueProgress {
         let last_full_minute: u64 =
             live().filter_map(|(_, report)| report.minutes.iter().rev().nth(1)).map(|minute| minute.0).sum();
         let started_at = live().map(|(process, _)| process.heartbeat.started_at).max();
-        let dead_letters =
-            live().filter_map(|(_, report)| report.dead_letter_seconds).filter(|_| stats.failed > 0);
+        let is_recent = |age: &Duration| stats.failed > 0 && since_success.is_none_or(|idle| *age < idle);
+        let dead_letters = live().map(|(_, report)| report.dead_letter_ages());
         let longest_run = jobs.and_then(|jobs| jobs.longest_run).map(|(id, time)| {
             let mut job = OutstandingRow::default();
             (job.id, job.age, job.count) = (Some(id), time, 1);
@@ -130,9 +130,7 @@ impl QueueProgress {
                 .and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok())
                 .unwrap_or_default(),
             since_start: started_at.map_or(Duration::MAX, |at| (now - at).try_into().unwrap_or_default()),
-            dead_letters: dead_letters
-                .map(|(first, last)| (Duration::from_secs(first), Duration::from_secs(last)))
-                .collect(),
+            dead_letters: dead_letters.filter(|ages| ages.iter().any(is_recent)).flatten().collect(),
         };
         let trends = processes.iter().filter_map(|process| process.report.observations.backlogs.get(queue));
         // Counts from before an outage of all processes, or from before the oldest row, describe another backlog.
@@ -144,12 +142,13 @@ impl QueueProgress {
         progress
     }
 
-    /// Returns the wait time. Unless the queue sets one, it allows for the rate limit, and for running jobs that may take long.
+    /// Returns the wait time. The default allows for the rate limit, and for long jobs while the backlog does not grow.
     pub fn max_wait(&self) -> Duration {
-        let limits =
-            AlertLimits { running: self.longest_run.as_ref().and(self.limits.running), ..self.limits };
-        let default = limits.own_wait().unwrap_or(DEFAULT_ALERT_AFTER_WAITING);
-        limits.waiting.unwrap_or(default.saturating_add(self.token_interval))
+        let waits_for_jobs =
+            self.longest_run.is_some() && !self.backlog.is_some_and(BacklogTrend::is_growing);
+        let default =
+            self.limits.own_wait().filter(|_| waits_for_jobs).unwrap_or(DEFAULT_ALERT_AFTER_WAITING);
+        self.limits.waiting.unwrap_or(default.saturating_add(self.token_interval))
     }
 
     /// Returns how long nothing has succeeded. The first jobs of a new worker get time to complete, but not jobs that keep starting again.
@@ -160,7 +159,7 @@ impl QueueProgress {
     }
 
     /// Returns whether work finishes and the backlog gets smaller. Until it has been counted twice, the former is enough.
-    pub(super) fn is_shrinking(&self) -> bool {
+    pub fn is_shrinking(&self) -> bool {
         self.idle() < self.max_wait() && self.backlog.and_then(|trend| trend.is_shrinking).unwrap_or(true)
     }
 
@@ -173,8 +172,11 @@ impl QueueProgress {
 
     /// Records the size of the backlog, or `None` after a timeout, and the time that counting it took.
     pub fn record_count(&mut self, size: Option<u64>, cost: Duration, now: OffsetDateTime) {
-        let wait = Some(self.max_wait())
-            .filter(|wait| self.oldest_waiting(true).is_some_and(|row| row.age >= *wait));
+        let age = self.oldest_waiting(true).unwrap_or_default().age;
+        if let Some(trend) = &mut self.backlog {
+            trend.record_growth(size, age >= DEFAULT_ALERT_AFTER_WAITING);
+        }
+        let wait = Some(self.max_wait()).filter(|wait| age >= *wait);
         self.backlog = Some(BacklogTrend::after(self.backlog, size, cost, wait, now));
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outbox_store::{OutstandingRow, OutstandingWork};
 
-use super::progress::{AlertLimits, QueueProgress};
+use super::progress::{AlertLimits, DEFAULT_ALERT_AFTER_RUNNING, QueueProgress};
 use crate::schedule::LATE_THRESHOLD;
 use crate::status::ScheduleView;
 
@@ -114,9 +114,14 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
         stall(Waiting, row, limits.waiting.unwrap_or(MAX_UNSERVED_TIME))
     });
     stalls.extend(unserved.or_else(|| {
-        let is_exempt = limits.waiting.is_none() && progress.is_shrinking();
-        let symptom = if progress.idle() >= wait { Waiting } else { Behind };
-        stall(symptom, oldest.filter(|_| !is_exempt && !is_failing)?, wait)
+        let (mut row, mut limit) = (oldest.filter(|_| !is_failing)?, wait);
+        if limits.waiting.is_none() && progress.is_shrinking() {
+            // A burst has as much time as one retry. Copied and imported rows count from when they were written.
+            limit = wait.max(DEFAULT_ALERT_AFTER_RUNNING);
+            row.age =
+                work.ready_unchanged_for.filter(|_| work.ready.as_ref() == Some(&row)).unwrap_or(row.age);
+        }
+        stall(if progress.idle() >= wait { Waiting } else { Behind }, row, limit)
     }));
     // The report of a stalled backlog already names the longest run.
     let has_backlog = stalls.iter().any(|stall| matches!(stall.symptom, Waiting | Behind));
@@ -149,15 +154,19 @@ fn total_failure(progress: &QueueProgress) -> Option<(Symptom, OutstandingRow)> 
     let outage = outage.filter(|_| *has_work || !dead_letters.is_empty()).map(Duration::from_secs);
     let retried =
         progress.own(&work.retried).filter(|_| work.several_failed_within.is_some_and(|time| time < idle));
-    let series = dead_letters
-        .iter()
-        .filter(|(first, last)| first.saturating_sub(*last) >= MIN_FAILING_TIME && *last < idle);
+    let max_gap = progress.max_wait().clamp(MIN_TIME_WITHOUT_SUCCESS, DEFAULT_ALERT_AFTER_RUNNING);
+    let series = dead_letters.iter().max().zip(dead_letters.iter().min()).filter(|(first, last)| {
+        let count = dead_letters.iter().filter(|age| **age < idle).count();
+        count >= OutstandingWork::SEVERAL as usize
+            && first.abs_diff(**last) >= MIN_FAILING_TIME
+            && **last < max_gap
+    });
     let is_own = !progress.waits_for_endpoints() || endpoints.iter().any(|all| all.has_other_dead_letters);
     let failing_for = retried.as_ref().and_then(|row| Some(row.age.max(work.several_failed_within?)));
     let signs = [
         (Symptom::EndpointOutage, None, outage),
         (Symptom::Failing, retried, failing_for),
-        (Symptom::DeadLetters, None, series.map(|(first, _)| *first).max().filter(|_| is_own)),
+        (Symptom::DeadLetters, None, series.map(|(first, _)| *first).filter(|_| is_own)),
     ];
     signs.into_iter().find_map(|(symptom, row, age)| {
         let mut row = row.unwrap_or_default();

@@ -81,14 +81,15 @@ fn a_job_that_has_just_started_ends_a_stall_only_if_its_worker_is_new() {
 
 #[test]
 fn a_series_of_dead_letters_is_a_stall_but_a_burst_is_not() {
-    let failed =
-        |first, last, idle| queue(idle, |queue| queue.dead_letters = vec![(seconds(first), seconds(last))]);
+    let failed = |ages: [u64; 3], idle| queue(idle, |queue| queue.dead_letters = ages.map(seconds).to_vec());
+    let healthy = [failed([20, 9, 6], 30), failed([20, 9, 5], 29), failed([90, 30, 5], 40)];
+    assert_only_first_has(Symptom::DeadLetters, &failed([20, 9, 5], 30), &healthy);
     assert_only_first_has(
         Symptom::DeadLetters,
-        &failed(20, 5, 30),
-        &[failed(20, 6, 30), failed(20, 5, 29), failed(90, 60, 40)],
+        &failed([900, 600, 299], 9000),
+        &[failed([900, 600, 300], 9000)],
     );
-    let mut with_short_retries = failed(20, 5, 30);
+    let mut with_short_retries = failed([20, 9, 5], 30);
     (with_short_retries.work.retried, with_short_retries.work.several_failed_within) =
         (row(5), Some(seconds(1)));
     assert_eq!(symptoms(&with_short_retries), [Symptom::DeadLetters]);
@@ -99,7 +100,7 @@ fn the_default_wait_allows_for_a_rate_limit_but_the_queues_own_does_not() {
     let limited = |idle, waiting: Option<u64>| {
         queue(idle, |queue| {
             (queue.token_interval, queue.work.ready, queue.limits.waiting) =
-                (seconds(3600), row(90_000), waiting.map(seconds));
+                (seconds(3600), row(9000), waiting.map(seconds));
         })
     };
     assert_only_first_has(Symptom::Waiting, &limited(3900, None), &[limited(3899, None)]);
@@ -108,7 +109,12 @@ fn the_default_wait_allows_for_a_rate_limit_but_the_queues_own_does_not() {
 
 /// Returns a queue whose backlog has had these sizes, one per minute, since its oldest row was a minute old. 0 is a timeout.
 fn backlog(sizes: &[u64]) -> QueueProgress {
-    queue(1, |queue| {
+    backlog_of(1, |_| (), sizes)
+}
+
+fn backlog_of(idle: u64, change: fn(&mut QueueProgress), sizes: &[u64]) -> QueueProgress {
+    queue(idle, |queue| {
+        change(queue);
         for (size, age) in sizes.iter().zip((60..).step_by(60)) {
             queue.work.blocked = row(age);
             queue.record_count(
@@ -134,6 +140,35 @@ fn an_old_backlog_is_reported_unless_it_is_shrinking() {
     let mut explicit = backlog(&[9, 8, 7, 6, 5]);
     explicit.limits.waiting = Some(seconds(300));
     assert_eq!(symptoms(&explicit), [Symptom::Behind]);
+}
+
+#[test]
+fn a_shrinking_backlog_is_reported_once_it_has_been_in_the_queue_for_six_hours() {
+    let crawling = |written_ago| {
+        let mut progress = backlog(&[3008, 3006, 3004, 3002, 3000]);
+        (progress.work.ready, progress.work.ready_unchanged_for) = (row(900_000), Some(seconds(written_ago)));
+        progress
+    };
+    assert_only_first_has(Symptom::Behind, &crawling(6 * 3600), &[crawling(6 * 3600 - 1)]);
+    assert_eq!(crawling(0).backlog.unwrap().time_to_drain(), Some(Duration::from_hours(25)));
+    let mut parked = backlog(&[9, 8, 7, 6, 5]);
+    parked.work.blocked = row(6 * 3600);
+    assert_eq!(symptoms(&parked), [Symptom::Behind]);
+}
+
+#[test]
+fn long_jobs_extend_the_wait_only_while_the_backlog_does_not_grow() {
+    let hung = |sizes: &[u64]| {
+        backlog_of(
+            600,
+            |queue| (queue.longest_run, queue.limits.running) = (row(600), Some(seconds(7200))),
+            sizes,
+        )
+    };
+    let healthy =
+        [hung(&[10, 50, 90, 90, 90, 90]), hung(&[1, 1, 1, 1, 2, 3, 5]), hung(&[1, 1, 1, 1, 20, 19])];
+    assert_only_first_has(Symptom::Waiting, &hung(&[10, 20, 30, 40, 50]), &healthy);
+    assert_eq!(symptoms(&hung(&[1, 1, 1, 1, 3, 3, 0, 6, 6, 6])), [Symptom::Waiting], "slow arrivals");
 }
 
 #[test]
@@ -308,7 +343,7 @@ fn with_dead_endpoint(change: impl FnOnce(&mut QueueProgress, &mut EndpointProgr
         (queue.has_work, queue.since_start) = (true, seconds(90_000));
         (queue.work.other_blocker, queue.work.snoozed) = (delivery.clone(), delivery.clone());
         (queue.work.retried, queue.work.several_failed_within) = (delivery, Some(seconds(60)));
-        queue.dead_letters = vec![(seconds(9000), seconds(5))];
+        queue.dead_letters = [9000, 60, 5].map(seconds).to_vec();
         let mut endpoints = EndpointProgress::default();
         change(queue, &mut endpoints);
         queue.endpoints = Some(endpoints);

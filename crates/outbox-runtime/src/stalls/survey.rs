@@ -95,7 +95,10 @@ impl Survey {
         for stats @ QueueStats { queue, pending, processing, paused, .. } in queues {
             let has_endpoints = RelayView::sink_kind(processes, queue) == Some(SinkReport::ENDPOINTS);
             let has_work = pending + processing > 0 && !paused;
-            let work = if has_work { admin.outstanding(queue).await? } else { OutstandingWork::default() };
+            let work = match has_work {
+                true => admin.outstanding(queue, &RelayView::successes(processes, queue)).await?,
+                false => OutstandingWork::default(),
+            };
             let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
             let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
             let mut progress = QueueProgress::new(stats, work, jobs, limited, processes, now);

@@ -41,6 +41,8 @@ pub struct Activity {
 struct QueueActivity {
     metrics: JobMetrics,
     workers: BTreeMap<String, Instant>,
+    /// The time of each type's latest ack.
+    acked_at: BTreeMap<String, Instant>,
     /// The figures of the current period and of earlier ones, each with its start.
     current: (Instant, JobsReport),
     earlier: Vec<(Instant, JobsReport)>,
@@ -114,6 +116,7 @@ impl QueueActivity {
         Self {
             metrics: JobMetrics::new(queue),
             workers: BTreeMap::new(),
+            acked_at: BTreeMap::new(),
             current: (Instant::now(), JobsReport::default()),
             earlier: Vec::new(),
             acked: 0,
@@ -145,6 +148,7 @@ impl QueueActivity {
             JobOutcome::Ack => {
                 runs.acks += 1;
                 self.acked += 1;
+                self.acked_at.insert(name.to_owned(), Instant::now());
             }
             JobOutcome::Nack => runs.nacks += 1,
             JobOutcome::Failed => {
@@ -176,6 +180,8 @@ impl QueueActivity {
         let mut report = self.current.1.clone();
         self.earlier.iter().for_each(|(_, period)| report.merge(period));
         report.recent_runs = self.recent_runs();
+        report.idle_seconds =
+            self.acked_at.iter().map(|(name, at)| (name.clone(), at.elapsed().as_secs() + 1)).collect();
         for (name, seen_at) in &self.workers {
             report.workers.insert(name.clone(), (now - seen_at.elapsed()).unix_timestamp());
         }
@@ -233,6 +239,7 @@ mod tests {
         tokio::time::advance(HISTORY / 2).await;
         let runs = &report(&activity).types["welcome"];
         assert_eq!((runs.acks, runs.nacks, &runs.last_error), (1, 0, &None));
+        assert_eq!(report(&activity).idle_seconds["welcome"], HISTORY.as_secs() / 2 + 1);
     }
 
     #[tokio::test(start_paused = true)]

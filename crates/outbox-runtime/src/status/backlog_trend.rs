@@ -1,4 +1,4 @@
-//! Tells whether a backlog is shrinking.
+//! Tells whether a backlog is shrinking or growing.
 //!
 //! A queue's statistics cannot, because they include delayed rows and stop counting early. Running processes therefore count
 //! an old backlog from time to time, and share the results in their heartbeats.
@@ -15,6 +15,9 @@ pub const MIN_BACKLOG_AGE: Duration = Duration::from_secs(30);
 pub(crate) const COUNT_INTERVAL_FACTOR: u32 = 100;
 const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(25);
 
+/// A few rows arrive during any long job, so a backlog is growing only once it has gained this many.
+const MIN_GROWTH: u64 = 5;
+
 /// The counts of one queue's backlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct BacklogTrend {
@@ -23,6 +26,11 @@ pub struct BacklogTrend {
     sizes: Option<Sizes>,
     troughs: Troughs,
     has_timed_out: bool,
+    /// The rows that an old backlog has gained since it last fell.
+    #[serde(default)]
+    growth: u64,
+    /// The time until a shrinking backlog is empty, at its recent rate.
+    drain_seconds: Option<u64>,
     #[serde(with = "time::serde::timestamp")]
     pub(crate) valid_until: OffsetDateTime,
 }
@@ -61,6 +69,22 @@ impl Troughs {
 }
 
 impl BacklogTrend {
+    pub fn is_growing(self) -> bool {
+        self.growth >= MIN_GROWTH
+    }
+
+    pub fn time_to_drain(self) -> Option<Duration> {
+        self.drain_seconds.filter(|_| self.is_shrinking == Some(true)).map(Duration::from_secs)
+    }
+
+    /// Compares a new count with the latest one. Call this before [`Self::after`], whose `wait` depends on it.
+    pub(crate) fn record_growth(&mut self, size: Option<u64>, is_old: bool) {
+        if let Some((size, last)) = size.zip(self.sizes) {
+            self.growth =
+                size.checked_sub(last.latest).filter(|_| is_old).map_or(0, |rise| self.growth + rise);
+        }
+    }
+
     /// Adds a count that took the time `cost`. `size` is `None` if it timed out. `wait` is `None` if no work is overdue.
     pub(crate) fn after(
         previous: Option<Self>,
@@ -74,6 +98,8 @@ impl BacklogTrend {
             is_shrinking: None,
             sizes: None,
             troughs: Troughs::default(),
+            growth: 0,
+            drain_seconds: None,
             has_timed_out: false,
             valid_until,
         });
@@ -104,6 +130,17 @@ impl BacklogTrend {
         let troughs = previous.troughs.after(last.latest, size);
         let is_growing = troughs.are_rising && Some(size) >= troughs.latest;
         let is_shrinking = Some(is_smaller && !is_growing).filter(|yes| *yes || wait.is_some());
-        Self { is_shrinking, sizes: Some(sizes), troughs, has_timed_out: false, valid_until }
+        let drain_seconds = (size * (now - last.checkpoint_at).whole_seconds().unsigned_abs())
+            .checked_div(last.checkpoint.saturating_sub(size))
+            .or(previous.drain_seconds.filter(|_| size <= last.checkpoint));
+        Self {
+            is_shrinking,
+            sizes: Some(sizes),
+            troughs,
+            has_timed_out: false,
+            drain_seconds,
+            valid_until,
+            ..previous
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outbox_store::routing::MissingTenants;
-use outbox_store::{Published, QueueStats, RelayHeartbeat};
+use outbox_store::{OutstandingWork, Published, QueueStats, RelayHeartbeat};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use tokio::time::Instant;
@@ -107,11 +107,14 @@ pub struct QueueReport {
     idle_seconds: Option<u64>,
     /// The seconds since the first and the latest report of a dead letter, counting only those after the latest delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) dead_letter_seconds: Option<(u64, u64)>,
+    dead_letter_seconds: Option<(u64, u64)>,
+    /// The same for each of the first and the three latest of those dead letters. Older processes omit them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dead_letter_series: Vec<u64>,
     #[serde(skip)]
     delivered_at: Option<Instant>,
     #[serde(skip)]
-    dead_letters_at: Option<(Instant, Instant)>,
+    dead_letters_at: Vec<Instant>,
 }
 
 /// A queue's statistics for one minute. The fields are the delivered count, the failed count, the backlog at
@@ -217,13 +220,30 @@ impl QueueReport {
     fn record_times(&mut self, delivered: u64, failed: u64) {
         let now = Instant::now();
         if delivered > 0 {
-            (self.delivered_at, self.dead_letters_at) = (Some(now), None);
-        } else if failed > 0 {
-            self.dead_letters_at = Some((self.dead_letters_at.map_or(now, |(first, _)| first), now));
+            (self.delivered_at, self.dead_letters_at) = (Some(now), Vec::new());
+        } else {
+            for _ in 0..failed.min(OutstandingWork::SEVERAL.into()) {
+                if self.dead_letters_at.len() > OutstandingWork::SEVERAL as usize {
+                    self.dead_letters_at.remove(1);
+                }
+                self.dead_letters_at.push(now);
+            }
         }
         let seconds = |time: Instant| (now - time).as_secs();
         self.idle_seconds = self.delivered_at.map(seconds);
-        self.dead_letter_seconds = self.dead_letters_at.map(|(first, last)| (seconds(first), seconds(last)));
+        self.dead_letter_series = self.dead_letters_at.iter().copied().map(seconds).collect();
+        self.dead_letter_seconds =
+            self.dead_letter_series.first().copied().zip(self.dead_letter_series.last().copied());
+    }
+
+    /// Returns the ages of the first and the latest dead letters since this process's latest delivery.
+    pub(crate) fn dead_letter_ages(&self) -> Vec<Duration> {
+        let seconds = match (self.dead_letter_seconds, self.dead_letter_series.is_empty()) {
+            // An older process does not count them, so it may have had several.
+            (Some((first, last)), true) if first > last => &vec![first, last, last, last],
+            _ => &self.dead_letter_series,
+        };
+        seconds.iter().copied().map(Duration::from_secs).collect()
     }
 
     /// Returns the least time that can have passed between the latest delivery and this report.
@@ -288,10 +308,11 @@ mod tests {
     async fn a_delivery_ends_a_series_of_dead_letters() {
         let mut queue = QueueReport::default();
         for (delivered, failed, expected) in
-            [(0, 1, Some((0, 0))), (0, 2, Some((9, 0))), (0, 0, Some((18, 9))), (1, 1, None)]
+            [(0, 1, &[0][..]), (0, 2, &[9, 0, 0]), (0, 0, &[18, 9, 9]), (0, 2, &[27, 18, 0, 0]), (1, 1, &[])]
         {
             queue.record(100, delivered, failed, None);
-            assert_eq!(queue.dead_letter_seconds, expected);
+            assert_eq!(queue.dead_letter_series, expected);
+            assert_eq!(queue.dead_letter_seconds, expected.first().copied().zip(expected.last().copied()));
             tokio::time::advance(Duration::from_secs(9)).await;
         }
     }

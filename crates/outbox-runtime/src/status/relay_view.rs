@@ -1,5 +1,7 @@
 //! The status of one relay or worker process, according to its latest heartbeat.
 
+use std::time::Duration;
+
 use outbox_store::{AdminStore, RelayHeartbeat, StoreError};
 use serde::Serialize;
 
@@ -27,6 +29,20 @@ pub struct RelayView {
 }
 
 impl RelayView {
+    /// Returns the time since each job type of a queue has succeeded, as far as the heartbeats record it.
+    pub(crate) fn successes(processes: &[Self], queue: &str) -> Vec<(String, Duration)> {
+        let mut successes = Vec::new();
+        for process in processes {
+            for (name, seconds) in process.jobs_of(queue).iter().flat_map(|jobs| &jobs.idle_seconds) {
+                let age = Duration::from_secs(*seconds).saturating_add(process.heartbeat.silent_for);
+                successes.push((name.clone(), age));
+            }
+        }
+        successes.sort();
+        successes.dedup_by(|older, newer| older.0 == newer.0);
+        successes
+    }
+
     /// Loads the relays and worker processes that were seen recently.
     pub async fn all(admin: &dyn AdminStore) -> Result<Vec<Self>, StoreError> {
         let read = |heartbeat: RelayHeartbeat| Self { report: RelayReport::of(&heartbeat), heartbeat };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::{INTERRUPTED, NO_HANDLER, SNOOZED};
+use outbox_store::jobs::{INTERRUPTED, NO_HANDLER};
 use outbox_store::{BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
@@ -17,9 +17,22 @@ const MAX_WAITING_PER_KEY: u64 = 1000;
 const MAX_WAITING: u64 = 100_000;
 
 /// Returns the oldest unfinished work of a queue.
-pub(crate) fn outstanding(conn: &Connection, queue: &str) -> Result<OutstandingWork, Error> {
-    let (max_rows, several) = (OutstandingWork::MAX_ROWS, OutstandingWork::SEVERAL);
-    let arguments = params![queue, max_rows, rows::now(conn)?, SNOOZED, INTERRUPTED, NO_HANDLER, several];
+pub(crate) fn outstanding(
+    conn: &Connection,
+    queue: &str,
+    successes: &[(String, Duration)],
+) -> Result<OutstandingWork, Error> {
+    let successes = successes.iter().map(|(name, age)| (name.as_str(), rows::milliseconds(*age)));
+    let arguments = params![
+        queue,
+        OutstandingWork::MAX_ROWS,
+        rows::now(conn)?,
+        OutstandingWork::MAX_RETRIED_ROWS,
+        INTERRUPTED,
+        NO_HANDLER,
+        OutstandingWork::SEVERAL,
+        successes.collect::<serde_json::Value>().to_string()
+    ];
     let rows = query_all(conn, include_str!("../sql/status/outstanding.sql"), arguments, |row| {
         Ok((rows::text(row, 0)?, outstanding_row(row)?))
     })?;

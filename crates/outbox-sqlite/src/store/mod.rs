@@ -486,9 +486,13 @@ impl AdminStore for SqliteStore {
         self.read(move |conn| diagnosis::postponed(conn, window)).await
     }
 
-    async fn outstanding(&self, queue: &str) -> Result<OutstandingWork, StoreError> {
-        let queue = queue.to_owned();
-        self.read(move |conn| diagnosis::outstanding(conn, &queue)).await
+    async fn outstanding(
+        &self,
+        queue: &str,
+        successes: &[(String, Duration)],
+    ) -> Result<OutstandingWork, StoreError> {
+        let (queue, successes) = (queue.to_owned(), successes.to_vec());
+        self.read(move |conn| diagnosis::outstanding(conn, &queue, &successes)).await
     }
 
     async fn backlog_size(

@@ -28,6 +28,9 @@ pub struct OutstandingWork {
     pub since_delivery: Option<Duration>,
     /// The first ready row, which may be in flight, and the time since it was enqueued.
     pub ready: Option<OutstandingRow>,
+    /// The longest time since one of the first ready rows was written. A copy or an import can have a much
+    /// older `created_at`.
+    pub ready_unchanged_for: Option<Duration>,
     /// The first delayed, retried or snoozed row that is due, or job whose lease has ended, and the time since then.
     pub due: Option<OutstandingRow>,
     /// The parked row that has waited the longest, among those whose key is unblocked.
@@ -48,17 +51,24 @@ pub struct OutstandingWork {
     pub polling: Option<OutstandingRow>,
     /// The same for a job that workers have returned several times, because they shut down or have no handler for it.
     pub returned: Option<OutstandingRow>,
-    /// The row that has been retried for the longest time. That time runs from its first failure until its latest attempt became due.
+    /// A row that has failed or lost a lease, and the time from when it first did until now, or until the start
+    /// of its current attempt.
     pub retried: Option<OutstandingRow>,
-    /// The row that has been retried for the [`Self::SEVERAL`]th longest time.
+    /// The same among the rows that have lost a lease.
+    pub lost: Option<OutstandingRow>,
+    /// The [`Self::SEVERAL`]th oldest of the retried rows whose type has not succeeded since they first failed.
     pub several_retried: Option<OutstandingRow>,
-    /// The shortest period until now in which [`Self::SEVERAL`] such rows have failed.
+    /// The shortest period until now in which [`Self::SEVERAL`] retried rows have failed.
     pub several_failed_within: Option<Duration>,
 }
 
 impl OutstandingWork {
     /// The maximum number of rows that a store reads from one index.
     pub const MAX_ROWS: i64 = 1000;
+
+    /// The maximum number of retried rows, and of recent successes, that a store reads. So many retries count for
+    /// `several_retried` whatever has succeeded.
+    pub const MAX_RETRIED_ROWS: i64 = 10_000;
 
     /// The failures of this many different rows are evidence about their queue, and not just about those rows.
     pub const SEVERAL: u32 = 3;
@@ -74,6 +84,7 @@ impl OutstandingWork {
         Self {
             since_delivery: age("delivered"),
             ready: find("ready"),
+            ready_unchanged_for: age("unchanged"),
             due: find("due"),
             unblocked: find("unblocked"),
             blocked: find("blocked"),
@@ -85,6 +96,7 @@ impl OutstandingWork {
             polling: find("polling"),
             returned: find("returned"),
             retried: find("retried"),
+            lost: find("lost"),
             several_retried: find("several_retried"),
             several_failed_within: age("several_failed"),
         }

@@ -134,8 +134,14 @@ pub trait AdminStore: Send + Sync {
     }
 
     /// Returns the oldest unfinished work of a queue. The default implementation finds none.
+    ///
+    /// `successes` has job types and the times since they succeeded, which matter if those rows were deleted.
     #[doc(hidden)]
-    async fn outstanding(&self, _queue: &str) -> Result<OutstandingWork, StoreError> {
+    async fn outstanding(
+        &self,
+        _queue: &str,
+        _successes: &[(String, Duration)],
+    ) -> Result<OutstandingWork, StoreError> {
         Ok(OutstandingWork::default())
     }
 

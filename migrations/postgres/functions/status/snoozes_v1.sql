@@ -1,4 +1,4 @@
--- Returns the recorded snoozes of the jobs p_seqs, for a job's history and the detection of stalls.
+-- Returns the recorded snoozes of the jobs p_seqs, for a job's history.
 create or replace function {schema}.outbox_snoozes_v1(p_seqs bigint[])
   returns table (seq bigint, count bigint, first_at timestamptz, last_at timestamptz, reason text)
   language sql stable security definer

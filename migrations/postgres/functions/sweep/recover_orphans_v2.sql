@@ -9,6 +9,8 @@
 -- - A key is unblocked if its blocking event no longer exists, or is a dead letter while p_failed_blocks is false. p_failed_blocks
 --   is true under on_failed = "block".
 --
+-- It also passes the rows that have been tried to outbox_backfill_ages_v1.
+--
 -- Each call reads at most p_limit rows after the position (p_step, p_type, p_id, p_seq), which is (0, '', '', 0) for the first
 -- call. The next_ columns are the position for the next call, and are NULL when the search is complete. The steps are:
 --
@@ -25,13 +27,14 @@ create or replace function {schema}.outbox_recover_orphans_v2(
 as $outbox$
 declare
   v_stale_before timestamptz := now() - p_lease_ms * interval '1 ms'; v_rows tid[]; v_last_block_no bigint;
-  v_stranded_keys {schema}.outbox_changed_keys[];
+  v_stranded_keys {schema}.outbox_changed_keys[]; v_tried_ids uuid[];
 begin
   -- Parked rows come first, and each step goes in seq order, so that no row is requeued before an earlier row of its key.
   if p_step = 0 then
     with page as materialized (
       select ctid as row_location, aggregate_type as event_key_type, aggregate_id as event_key_id, seq, claim_token, status,
-        status = 'PROCESSING' and updated_at < v_stale_before as is_stale, available_at = 'infinity' as is_parked
+        status = 'PROCESSING' and updated_at < v_stale_before as is_stale, available_at = 'infinity' as is_parked,
+        id, retry_count > 0 or lost_count > 0 or last_error = 'snoozed by the worker' as is_tried
       from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at is not null
         and (aggregate_type, aggregate_id, seq) > (p_type, p_id, p_seq)
@@ -43,8 +46,9 @@ begin
       select (p_queue, event_key_type, event_key_id, 0, null)::{schema}.outbox_changed_keys
       from (select distinct event_key_type, event_key_id from page where is_parked and (status = 'PENDING' or is_stale)) parked
       where (select no from {schema}.outbox_blocked_keys
-        where queue = p_queue and aggregate_type = event_key_type and aggregate_id = event_key_id order by no desc limit 1) is null)
-    into next_type, next_id, next_seq, v_rows, v_stranded_keys
+        where queue = p_queue and aggregate_type = event_key_type and aggregate_id = event_key_id order by no desc limit 1) is null),
+      array(select id from page where is_tried)
+    into next_type, next_id, next_seq, v_rows, v_stranded_keys, v_tried_ids
     from (select) one_row left join (select * from page offset p_limit - 1) last_row on true;
     -- The rows of a manual change have no blocks until a claim or outbox_tidy_v1 processes that change.
     if v_stranded_keys <> '{}' and not {schema}.outbox_has_changed_keys_v1(p_queue, '-infinity') then
@@ -56,6 +60,7 @@ begin
           where queue = p_queue and aggregate_type = stranded.aggregate_type and aggregate_id = stranded.aggregate_id
           order by no desc limit 1) is null));
     end if;
+    if v_tried_ids <> '{}' then perform {schema}.outbox_backfill_ages_v1(v_tried_ids); end if;
   elsif p_step = 1 then
     with page as materialized (
       select ctid as row_location, seq, claim_token, status,

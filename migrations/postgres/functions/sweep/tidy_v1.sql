@@ -4,7 +4,7 @@
 create or replace function {schema}.outbox_tidy_v1() returns boolean language plpgsql security definer
   set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
-declare v_deleted_tries int; v_deleted_events int; v_deleted_selections int; v_queue text;
+declare v_deleted_tries int; v_deleted_events int; v_deleted_selections int; v_deleted_ages int; v_queue text;
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
   delete from {schema}.outbox_relays where seen_at < now() - interval '1 day';
@@ -13,6 +13,11 @@ begin
   get diagnostics v_deleted_tries = row_count;
   delete from {schema}.outbox_snoozes where ctid = any(array(
     select ctid from {schema}.outbox_snoozes where first_at < now() - interval '30 days' order by first_at limit 10000));
+  -- TRUNCATE leaves the ages of its rows behind. Sooner or later, they have the lowest seqs.
+  delete from {schema}.outbox_ages where ctid = any(array(
+    select row_location from (select ctid as row_location, * from {schema}.outbox_ages order by seq limit 10000) age
+    where (select seq = age.seq and queue = age.queue and settled_at is null from {schema}.outbox_tasks where id = age.id) is not true));
+  get diagnostics v_deleted_ages = row_count;
   delete from {schema}.outbox_action_events where ctid = any(array(
     select e.row_location from {schema}.outbox_actions a, lateral (
       select ctid as row_location from {schema}.outbox_action_events where action = a.no order by id limit 10000) e
@@ -35,5 +40,5 @@ begin
   loop
     perform {schema}.outbox_rebuild_blocks_v1({schema}.outbox_take_changed_keys_v1(v_queue, '-infinity', 10000));
   end loop;
-  return greatest(v_deleted_tries, v_deleted_events, v_deleted_selections) = 10000;
+  return greatest(v_deleted_tries, v_deleted_events, v_deleted_selections, v_deleted_ages) = 10000;
 end $outbox$;

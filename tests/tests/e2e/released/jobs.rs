@@ -157,3 +157,32 @@ async fn jobs_keep_their_interruptions_and_the_workers_of_their_attempts() -> Re
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_wait_during_the_upgrade_keep_their_ages() -> Result<()> {
+    for (release, engine) in super::databases_since("d180041f") {
+        let directory = tempfile::tempdir()?;
+        let mut fixture = upgraded(release, engine, &directory, LEASES_HELD).await?;
+        // A process of the earlier release may lose a lease before the first sweep.
+        fixture
+            .execute("UPDATE outbox_tasks SET lost_count = 1 WHERE queue = 'mail' AND retry_count > 0")
+            .await?;
+        fixture.outbox(&["sweep"])?;
+        for history in [
+            "SELECT seq, 'failed' AS kind, min(at) AS first_at FROM outbox_tries GROUP BY seq",
+            "SELECT seq, 'snoozed' AS kind, first_at FROM outbox_snoozes",
+        ] {
+            let waiting = format!(
+                "SELECT count(*) FROM ({history}) AS history JOIN outbox_tasks USING (seq)
+                 WHERE queue IN ('mail', 'hooks', 'interrupted') AND settled_at IS NULL
+                   AND (retry_count > 0 OR kind = 'snoozed')"
+            );
+            let stored = format!(
+                "{waiting} AND (seq, kind, first_at) IN (SELECT seq, kind, first_at FROM outbox_ages)"
+            );
+            let (waiting, stored) = (fixture.number(&waiting).await?, fixture.number(&stored).await?);
+            ensure!(waiting > 0 && stored == waiting, "{engine:?}: {stored} of {waiting} rows of {history}");
+        }
+    }
+    Ok(())
+}

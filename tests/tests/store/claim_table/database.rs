@@ -21,14 +21,14 @@ use crate::jobs::worker::HOUR;
 const LONG_NAME: usize = 450;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Engine {
+pub(crate) enum Engine {
     Postgres,
     Sqlite,
 }
 
-pub(super) struct Database {
-    pub(super) h: Box<dyn SqlHarness>,
-    pub(super) store: Arc<dyn Store>,
+pub(crate) struct Database {
+    pub(crate) h: Box<dyn SqlHarness>,
+    pub(crate) store: Arc<dyn Store>,
     /// With long names, few entries fit into an index page, so that even a short scan shows in the number of pages.
     pub(super) queue_name_length: usize,
     counter: Counter,
@@ -44,7 +44,7 @@ enum Counter {
 }
 
 impl Database {
-    pub(super) async fn new(engine: Engine) -> Self {
+    pub(crate) async fn new(engine: Engine) -> Self {
         match engine {
             Engine::Postgres => Self::postgres().await,
             Engine::Sqlite => Self::sqlite().await,
@@ -95,7 +95,7 @@ impl Database {
     pub(super) async fn clear(&self) {
         match self.counter {
             Counter::Postgres { .. } => {
-                self.h.sql("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_limits").await;
+                self.h.sql("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_limits, outbox_ages").await;
             }
             Counter::Sqlite(_) => self.h.clear().await,
         }
@@ -109,7 +109,7 @@ impl Database {
     }
 
     /// Runs `operation`, and returns its result and the work that it has caused.
-    pub(super) async fn measure<T>(&self, operation: impl Future<Output = T>) -> (T, u64) {
+    pub(crate) async fn measure<T>(&self, operation: impl Future<Output = T>) -> (T, u64) {
         let before = self.work_so_far().await;
         let result = operation.await;
         (result, self.work_so_far().await - before)

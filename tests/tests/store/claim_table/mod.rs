@@ -3,7 +3,7 @@
 //! Each test crosses one condition with all of [`KINDS`], and prints its table of measurements.
 #![allow(clippy::print_stderr)]
 
-mod database;
+pub(crate) mod database;
 mod kinds;
 mod queue;
 mod turns;

@@ -39,7 +39,7 @@ pub(super) struct Case<'a> {
     pub(super) relays: Vec<Relay>,
     pub(super) model: Reference,
     pub(super) limits: Limits,
-    has_jobs: bool,
+    pub(super) has_jobs: bool,
     /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with `outbox_take_jobs_v1`.
     pub(super) has_plain_jobs: bool,
     open: Vec<OpenTransaction>,
@@ -329,6 +329,7 @@ impl<'a> Case<'a> {
     pub(super) async fn compare(&mut self) {
         self.model.assert_same(&self.h.rows().await);
         self.h.assert_invariants().await;
+        self.compare_ages().await;
     }
 
     /// Describes the stored rows and blocked keys, for a failure message.

@@ -66,6 +66,7 @@ pub(super) async fn run(case: Case<'_>) {
             jobs.leases.forget_undone_acks(&jobs.case.model);
         }
         jobs.step().await;
+        jobs.case.compare_ages().await;
     }
     jobs.finish().await;
 }
@@ -242,10 +243,11 @@ impl JobCase<'_> {
             let is_snoozed = row.status == "PENDING"
                 && row.available != Available::Parked
                 && row.last_error.as_deref() == Some(SNOOZED);
-            let entry = self.case.model.entry(row.seq);
+            let (operation, entry) = (self.case.model.operation(), self.case.model.entry(row.seq));
             if is_snoozed && entry.state == State::Pending && !before.contains(&row) {
                 assert!(entry.lost_count >= SUSPECT_LOST_COUNT.into(), "job {} is no suspect", row.seq);
                 entry.state = State::Waiting;
+                entry.ages.snooze(operation);
                 self.case.record_admission(queue, None, 1);
                 self.case.log_step(format!("  job {} is deferred", row.seq));
                 self.case.h.park(row.seq, When::In(HOUR), Some(SNOOZED)).await;
@@ -258,7 +260,10 @@ impl JobCase<'_> {
         let claimable = self.leases.claimable(&self.case.model, QUEUES[0]);
         let Some(&seq) = claimable.choose(&mut self.case.rng) else { return };
         self.case.log_step(format!("job {seq} becomes a suspect"));
-        let entry = self.case.model.entry(seq);
+        let (operation, entry) = (self.case.model.operation(), self.case.model.entry(seq));
+        if entry.lost_count < SUSPECT_LOST_COUNT.into() {
+            entry.ages.fail(operation);
+        }
         entry.lost_count = SUSPECT_LOST_COUNT.into();
         self.case.h.set_counts(seq, entry.retry_count, entry.lost_count).await;
     }

@@ -125,7 +125,9 @@ impl Leases {
         self.active.remove(index);
         model.settled(token.claim, &[verdict]);
         if is_running && matches!(report, JobReport::RequestedSnooze { .. }) {
-            model.entry(seq).lost_count = 0;
+            let entry = model.entry(seq);
+            entry.ages.first_failure.take_if(|_| entry.lost_count > 0 && entry.retry_count == 0);
+            entry.lost_count = 0;
         }
         if is_running && model.rows[&seq].state == State::Published {
             self.acked.insert(token, seq);

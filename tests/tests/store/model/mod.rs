@@ -5,6 +5,7 @@
 //! failing case prints the seed that reproduces it.
 
 mod action;
+mod ages;
 mod case;
 mod jobs;
 mod leases;

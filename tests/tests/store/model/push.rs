@@ -55,8 +55,10 @@ pub(super) async fn run(mut case: Case<'_>) {
             push.case.change_manually(&[]).await;
         }
         push.step().await;
+        push.case.compare_ages().await;
         if has_lines && push.case.rng.random_bool(0.2) {
             push.wake_line().await;
+            push.case.compare_ages().await;
         }
     }
     push.finish().await;

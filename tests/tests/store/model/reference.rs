@@ -1,6 +1,7 @@
 //! An in-memory reference model that tracks the expected state of each row and checks delivery order.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::SystemTime;
 
 use outbox_store::contract::{Available, Row};
 use outbox_store::{Claim, Event, OnFailed, Ordering, Published, QueuePolicy, Verdict};
@@ -36,6 +37,24 @@ impl State {
     }
 }
 
+/// The numbers of the operations that determine a row's ages.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ages {
+    pub(super) first_failure: Option<usize>,
+    pub(super) first_and_last_snooze: Option<(usize, usize)>,
+    pub(super) last_claim: usize,
+}
+
+impl Ages {
+    pub(super) fn fail(&mut self, operation: usize) {
+        self.first_failure.get_or_insert(operation);
+    }
+
+    pub(super) fn snooze(&mut self, operation: usize) {
+        self.first_and_last_snooze.get_or_insert((operation, operation)).1 = operation;
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) queue: String,
@@ -55,6 +74,7 @@ pub(super) struct Entry {
     pub(super) was_replayed: bool,
     pub(super) retry_count: i64,
     pub(super) lost_count: i64,
+    pub(super) ages: Ages,
 }
 
 impl Entry {
@@ -69,6 +89,7 @@ impl Entry {
 
     pub(super) fn move_to(&mut self, queue: &str) {
         queue.clone_into(&mut self.queue);
+        self.ages = Ages::default();
         if matches!(self.state, State::Pending | State::Waiting | State::InFlight(_)) {
             self.requeue();
         }
@@ -89,6 +110,7 @@ pub(super) struct Reference {
     pub(super) rows: BTreeMap<i64, Entry>,
     /// The rows of each claim that has not been settled or swept, by claim token.
     pub(super) active_claims: HashMap<i64, Vec<i64>>,
+    pub(super) operation_starts: Vec<SystemTime>,
 }
 
 impl Reference {
@@ -100,7 +122,13 @@ impl Reference {
             acked: if policy.published == Published::Keep { State::Published } else { State::Deleted },
             rows: BTreeMap::new(),
             active_claims: HashMap::new(),
+            operation_starts: vec![SystemTime::now()],
         }
+    }
+
+    /// Returns the number of the current operation.
+    pub(super) fn operation(&self) -> usize {
+        self.operation_starts.len() - 1
     }
 
     pub(super) fn commit(&mut self, queue: &str, rows: Vec<(i64, String, bool)>) {
@@ -118,6 +146,7 @@ impl Reference {
                 was_replayed: false,
                 retry_count: 0,
                 lost_count: 0,
+                ages: Ages::default(),
             };
             self.rows.insert(seq, entry);
         }
@@ -158,6 +187,7 @@ impl Reference {
     pub(super) fn add_claim(&mut self, token: i64, seqs: Vec<i64>) {
         for seq in &seqs {
             self.entry(*seq).state = State::InFlight(token);
+            self.entry(*seq).ages.last_claim = self.operation();
         }
         assert!(self.active_claims.insert(token, seqs).is_none(), "two claims have the same token");
     }
@@ -221,7 +251,7 @@ impl Reference {
     pub(super) fn settled(&mut self, token: i64, verdicts: &[Verdict]) {
         let seqs = self.active_claims.remove(&token).expect("the claim is active");
         for (seq, verdict) in seqs.into_iter().zip(verdicts) {
-            let (acked, entry) = (self.acked, self.entry(seq));
+            let (acked, operation, entry) = (self.acked, self.operation(), self.entry(seq));
             if entry.state != State::InFlight(token) {
                 continue; // A manual SQL update removed the row from the claim.
             }
@@ -231,8 +261,12 @@ impl Reference {
                 Verdict::Retry { .. } => {
                     entry.state = State::Waiting;
                     entry.retry_count += 1;
+                    entry.ages.fail(operation);
                 }
-                Verdict::Hold { .. } => entry.state = State::Waiting,
+                Verdict::Hold { .. } => {
+                    entry.state = State::Waiting;
+                    entry.ages.snooze(operation);
+                }
                 Verdict::Failed { .. } => entry.state = State::Failed,
                 Verdict::Release => entry.state = State::Pending,
             }
@@ -255,7 +289,7 @@ impl Reference {
         seqs.retain(|seq| self.rows[seq].state == State::InFlight(token));
         assert_eq!(recovered, if failed { 0 } else { seqs.len() as u64 }, "rows recovered");
         for seq in seqs {
-            let entry = self.entry(seq);
+            let (operation, entry) = (self.operation(), self.entry(seq));
             assert_eq!(
                 failed,
                 alone && entry.lost_count >= max_retries,
@@ -263,6 +297,7 @@ impl Reference {
                 entry.lost_count
             );
             entry.lost_count += 1;
+            entry.ages.fail(operation);
             entry.state = if failed { State::Failed } else { State::Pending };
         }
     }

@@ -207,7 +207,7 @@ impl Simulation {
         for job in self.jobs.iter().filter(|job| job.runs > 0) {
             match job.behaviour {
                 Behaviour::Fails(_) => {
-                    add("retried", job, job.running_since.unwrap_or(job.due_at.min(now)) - job.first_end);
+                    add("retried", job, job.running_since.unwrap_or(now) - job.first_end);
                     add("failed", job, now - job.last_end);
                 }
                 Behaviour::IsReturned => add("returned", job, job.last_end - job.first_end),

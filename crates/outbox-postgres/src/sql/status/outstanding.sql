@@ -1,6 +1,6 @@
 -- Returns the oldest unfinished row of each kind in queue $1. OutstandingWork in outbox-store describes the kinds. At most $2
--- rows are read per index, and the queue has no ready rows below seq $3. $4 is the last_error of a snoozed job, $5 and $6 begin the
--- reasons of a returned job, and $7 is OutstandingWork::SEVERAL.
+-- rows are read per index, or $4 failures and successes. The queue has no ready rows below seq $3. $5 and $6 begin the reasons of a
+-- returned job, and $7 is OutstandingWork::SEVERAL. The types $8 have succeeded $9 milliseconds ago.
 --
 -- The scalar and lateral subqueries force one index lookup per row, which a join would leave to the planner.
 with this as materialized (
@@ -9,18 +9,14 @@ with this as materialized (
 ready as materialized (
   select id, seq, aggregate_type, aggregate_id, status, claim_token, created_at, updated_at from {schema}.outbox_tasks
   where queue = /*unescape*/($1) and seq >= $3 and settled_at is null and available_at is null order by seq limit $2),
-timed as materialized (
-  select id, seq, aggregate_type, aggregate_id, status, created_at, updated_at, available_at, held_since,
-    retry_count, lost_count, last_error = $4 as was_snoozed, claim_token
-  from {schema}.outbox_tasks
-  where queue = /*unescape*/($1) and settled_at is null and available_at < 'infinity' order by available_at, seq limit $2),
+due as materialized (
+  select id, seq, aggregate_type, aggregate_id, status, claim_token, updated_at, available_at from {schema}.outbox_tasks
+  where queue = /*unescape*/($1) and settled_at is null and available_at < 'infinity' and available_at <= now()
+  order by available_at, seq limit $2),
 parked as materialized (
   select id, seq, aggregate_type, aggregate_id, status, claim_token, updated_at, available_at from {schema}.outbox_tasks
   where queue = /*unescape*/($1) and settled_at is null and available_at is not null
   order by aggregate_type, aggregate_id, seq limit $2),
-snoozed as materialized (
-  select id, seq, aggregate_type, aggregate_id, held_since from {schema}.outbox_tasks
-  where queue = /*unescape*/($1) and settled_at is null and held_since is not null order by held_since limit $2),
 -- The keys that have a parked row, each with its first such row. A requeue resets that row's updated_at, and the start of a job
 -- resets the key's `since`, so the earlier time counts.
 waiting_keys as materialized (
@@ -36,35 +32,30 @@ waiting_keys as materialized (
 blockers as materialized (
   select b.aggregate_type, b.aggregate_id, b.hold_after as seq, b.since as blocked_since, b.waits_since, head.*
   from waiting_keys b left join lateral (
-    (select id, status, created_at, updated_at, available_at, held_since, failed_at, retry_count
-      from {schema}.outbox_tasks t
+    (select id, status, updated_at, available_at, held_since, failed_at from {schema}.outbox_tasks t
       where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
         and seq = b.hold_after and settled_at is null and available_at is not null)
     union all
-    (select id, status, created_at, updated_at, available_at, held_since, failed_at, 0 from {schema}.outbox_tasks t
+    (select id, status, updated_at, available_at, held_since, failed_at from {schema}.outbox_tasks t
       where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
         and seq = b.hold_after and failed_at is not null)
     limit 1) head on true
   where not released),
-snoozed_jobs as materialized (
-  select id, seq, aggregate_type, aggregate_id, null::timestamptz as running_since from this, snoozed where has_jobs
-  union select id, seq, aggregate_type, aggregate_id, case status when 'PROCESSING' then updated_at end from timed where was_snoozed),
-snoozes as materialized (
-  select * from {schema}.outbox_snoozes_v1(array(select seq from snoozed_jobs)) join snoozed_jobs using (seq)),
--- The history can also have the attempts before an operator's retry, so only the latest ones count.
-first_failures as materialized (
-  select seq, least(updated_at, (
-    select min(at) from (
-      select at from {schema}.outbox_tries_v1(seq, created_at) where aggregate_type not like 'endpoint:%'
-      order by at desc limit retry_count) latest)) as first_at
-  from (select seq, aggregate_type, created_at, updated_at, retry_count from timed where retry_count > 0 or lost_count > 0
-    union select seq, aggregate_type, created_at, updated_at, retry_count from blockers where retry_count > 0) attempted
-  where isfinite(updated_at)),
--- The time in retries stops while the row waits for a worker, and during a run, which may well succeed.
-retried as materialized (
-  select timed.*, now() - (
-    case status when 'PROCESSING' then updated_at else least(greatest(available_at, first_at), now()) end - first_at) as retried_since
-  from timed join first_failures using (seq) where held_since is null and was_snoozed is not true),
+tried as materialized (
+  select * from this, (values ('failed', $4), ('snoozed', $2)) kinds(kind, max_rows),
+    {schema}.outbox_ages_v1(name, kind, max_rows) with ordinality age, lateral (
+      select seq, aggregate_type, aggregate_id, coalesce(event_type, '') as event_type, lost_count,
+        now() - least(now(), case status when 'PROCESSING' then greatest(updated_at, last_at) end) as running_for
+      from {schema}.outbox_tasks where id = age.id offset 0) t),
+-- A run may well succeed, so its time counts only once it has failed.
+failed as (select *, first_at + running_for as since from tried where kind = 'failed'),
+successes as materialized (
+  select coalesce(event_type, '') as event_type, max(settled_at) as succeeded_at from (
+    (select event_type, settled_at, status = 'PUBLISHED' and coalesce(receipt, '') not like 'merged into %' as has_succeeded
+      from {schema}.outbox_tasks where queue = /*unescape*/($1) and failed_at is null
+        and settled_at >= (select min(first_at) from failed having count(*) >= $7) order by settled_at desc limit $4)
+    union all select unnest(/*unescape_each*/($8)::text[]), now() - unnest($9::bigint[]) * interval '1 ms', true) settled
+  where has_succeeded group by 1),
 found (kind, since, id, seq, aggregate_type, aggregate_id) as (
   -- Cancelled and discarded rows are in the same index.
   (select 'delivered', settled_at, null::uuid, 0::bigint, '', '' from (
@@ -75,8 +66,9 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
   (select 'ready', created_at, id, seq, aggregate_type, aggregate_id from ready
     where status in ('PENDING', 'PROCESSING') order by seq limit 1)
   union all
-  select 'due', available_at, id, seq, aggregate_type, aggregate_id from timed
-  where available_at <= now() and status in ('PENDING', 'PROCESSING')
+  select 'unchanged', updated_at, id, seq, aggregate_type, aggregate_id from ready
+  union all
+  select 'due', available_at, id, seq, aggregate_type, aggregate_id from due where status in ('PENDING', 'PROCESSING')
   union all
   select case when released then 'unblocked' else 'blocked' end, waits_since, follower_id, follower_seq, aggregate_type, aggregate_id
   from waiting_keys
@@ -85,15 +77,15 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
       when has_jobs and status = 'PROCESSING' then 'running_blocker' else 'other_blocker' end,
     -- The blocking event has held up its key since its first run, unless it now waits in the backlog itself.
     greatest(waits_since, coalesce(failed_at,
-      least(first_failures.first_at, snoozes.first_at, case when has_jobs or b.id is null then blocked_since else updated_at end)
+      least(((select jsonb_object_agg(seq, first_at order by first_at desc) from tried) ->> seq::text)::timestamptz,
+          case when has_jobs or b.id is null then blocked_since else updated_at end)
         + (now() - least(greatest(coalesce(available_at, now()), 'epoch'), now())))),
     b.id, seq, b.aggregate_type, b.aggregate_id
-  from this, blockers b left join first_failures using (seq) left join snoozes using (seq)
-  where has_jobs or held_since is null
+  from this, blockers b where has_jobs or held_since is null
   union all
   select 'stranded', updated_at, id, seq, aggregate_type, aggregate_id from (
     select id, seq, aggregate_type, aggregate_id, claim_token, updated_at from ready where status = 'PROCESSING'
-    union select id, seq, aggregate_type, aggregate_id, claim_token, updated_at from timed where status = 'PROCESSING'
+    union select id, seq, aggregate_type, aggregate_id, claim_token, updated_at from due where status = 'PROCESSING'
     union select id, seq, aggregate_type, aggregate_id, claim_token, updated_at from parked where status = 'PROCESSING') claimed
   where (select true from {schema}.outbox_claims where token = claim_token) is null
   union all
@@ -103,21 +95,26 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
     where b.queue = /*unescape*/($1) and b.aggregate_type = p.aggregate_type and b.aggregate_id = p.aggregate_id
     order by no desc limit 1) is null -- Reading the newest block first skips the deleted ones.
   union all
-  select 'snoozed', held_since, id, seq, aggregate_type, aggregate_id from this, snoozed where not has_jobs
+  (select 'snoozed', held_since, id, seq, aggregate_type, aggregate_id from {schema}.outbox_tasks
+    where queue = /*unescape*/($1) and settled_at is null and held_since is not null and (select not has_jobs from this)
+    order by held_since limit 1)
   union all
-  select case when count >= $7 and (starts_with(reason, $5) or starts_with(reason, $6)) then 'returned' else 'polling' end,
-    now() - (last_at - first_at), id, seq, aggregate_type, aggregate_id from snoozes
+  select case when snooze_count >= $7 and (snooze_reason ^@ $5 or snooze_reason ^@ $6) then 'returned' else 'polling' end,
+    now() - (last_at - first_at), id, seq, aggregate_type, aggregate_id from tried
   -- A run that has lasted twice as long as the earlier ones may well succeed.
-  where running_since is null or running_since >= now() - 2 * (last_at - first_at) / greatest(count - 1, 1)
+  where kind = 'snoozed' and running_for <= 2 * (last_at - first_at) / greatest(snooze_count - 1, 1)
   union all
-  select 'retried', retried_since, id, seq, aggregate_type, aggregate_id from retried
+  select 'retried', since, id, seq, aggregate_type, aggregate_id from failed
   union all
-  (select 'several_retried', retried_since, id, seq, aggregate_type, aggregate_id from retried
-    order by retried_since offset $7 - 1 limit 1)
+  select 'lost', since, id, seq, aggregate_type, aggregate_id from failed where lost_count > 0
+  union all
+  -- The last rows before the limit stand for those beyond it, whose types are unknown.
+  (select 'several_retried', since, id, seq, aggregate_type, aggregate_id from failed left join successes using (event_type)
+    where (succeeded_at >= first_at) is not true or ordinality > $4 - $7 order by since offset $7 - 1 limit 1)
   union all
   -- A short run must not interrupt the report of a failing queue, but a long one may well succeed.
-  (select 'several_failed', updated_at, null, 0, '', '' from retried
-    where status = 'PENDING' or updated_at > now() - interval '2 minutes' order by updated_at desc offset $7 - 1 limit 1))
+  (select 'several_failed', last_at, null, 0, '', '' from failed
+    where running_for < interval '2 minutes' order by last_at desc offset $7 - 1 limit 1))
 -- Epoch values are subtracted because subtracting an infinite timestamp is an error.
 select distinct on (kind) kind, (extract(epoch from now()) - extract(epoch from since))::float8 as age,
   count(*) over (partition by kind) as count, id, seq,

@@ -1,5 +1,5 @@
 -- Returns the events that wait for another attempt, grouped by queue, the error's first line and destination. Scans at
--- most $1 snoozed rows and $1 rows with a due time per queue. An event stays in its group during an attempt, but a running job
+-- most $1 snoozed rows and $1 failed rows per queue. An event stays in its group during an attempt, but a running job
 -- does not.
 select /*escape*/(q.queue) as queue, g.is_snoozed, /*escape*/(g.last_error) as error, /*escape*/(g.destination) as destination,
   g.events, g.attempts, g.scanned >= $1 as is_capped,
@@ -15,9 +15,10 @@ from {schema}.outbox_queues q cross join lateral (
       from {schema}.outbox_tasks t where t.queue = q.queue and settled_at is null and held_since is not null
       order by held_since limit $1)
     union all
-    (select false, retry_count > 0 and held_since is null and (status = 'PENDING' or q.job_policy is null),
-        last_error, destination, retry_count, updated_at, available_at
-      from {schema}.outbox_tasks t where t.queue = q.queue and settled_at is null and available_at < 'infinity'
-      order by available_at, seq limit $1)) x
+    select false, retry_count > 0 and available_at < 'infinity' and held_since is null and (status = 'PENDING' or q.job_policy is null),
+      last_error, destination, retry_count, updated_at, available_at
+    from {schema}.outbox_ages_v1(q.queue, 'failed', $1) age, lateral (
+      select status, held_since, last_error, destination, retry_count, updated_at, available_at
+      from {schema}.outbox_tasks where id = age.id offset 0) t) x
   group by 1, 2, 3) g
 where g.last_error is not null

@@ -9,7 +9,7 @@ with tables as (
   from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
   where n.nspname = $1 and c.relname in (
     'outbox_tasks', 'outbox_queues', 'outbox_claims', 'outbox_blocked_keys', 'outbox_changed_keys', 'outbox_acked',
-    'outbox_tries', 'outbox_snoozes', 'outbox_migrations', 'outbox_relays', 'outbox_actions', 'outbox_action_events',
+    'outbox_tries', 'outbox_snoozes', 'outbox_ages', 'outbox_migrations', 'outbox_relays', 'outbox_actions', 'outbox_action_events',
     'outbox_action_selection', 'outbox_limits', 'outbox_schedules', 'outbox_schedule_definitions', 'outbox_schedule_runs')),
 held as (
   select l.pid, l.granted, t.is_auxiliary, l.mode = 'AccessExclusiveLock' as blocks_reads,

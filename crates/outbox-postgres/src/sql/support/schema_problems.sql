@@ -10,6 +10,11 @@ from unnest($1::text[]) wanted
 left join pg_catalog.pg_trigger t on t.tgrelid = $outbox${schema}.outbox_tasks$outbox$::regclass and t.tgname = wanted
 where t.tgenabled is distinct from 'A'
 union all
+select format('the trigger outbox_store_age is missing or disabled on %s, so failing work is not reported: enable it, or '
+  'create it with the statements that `outbox migrate sql` prints', $outbox${schema}.outbox_tasks$outbox$)
+where not exists (select from pg_catalog.pg_trigger
+  where tgrelid = $outbox${schema}.outbox_tasks$outbox$::regclass and tgname = 'outbox_store_age' and tgenabled in ('O', 'A'))
+union all
 select format('an event has seq %s, but the sequence is only at %s, so new events would be ordered before it. '
   'Before applications write more events, run: SELECT setval(%L, %1$s)', seq, drawn, $outbox${schema}.outbox_tasks_seq_seq$outbox$)
 from (select case when is_called then last_value else 0 end drawn from {schema}.outbox_tasks_seq_seq) s,

@@ -1,5 +1,5 @@
 -- Returns the events of queue ?1 that wait for another attempt, grouped by the error's first line and destination. Scans
--- at most ?2 snoozed rows and ?2 rows with a due time. ?3 is the current time.
+-- at most ?2 snoozed rows and ?2 failed rows. ?3 is the current time.
 -- An event stays in its group during an attempt, but a running job does not.
 SELECT * FROM (
     SELECT is_snoozed, CASE WHEN is_postponed THEN substr(last_error, 1, instr(last_error || char(10), char(10)) - 1) END AS error,
@@ -12,10 +12,10 @@ SELECT * FROM (
             FROM outbox_tasks INDEXED BY outbox_held
             WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL ORDER BY held_since LIMIT ?2)
         UNION ALL SELECT * FROM (
-            SELECT 0, retry_count > 0 AND held_since IS NULL
+            SELECT 0, retry_count > 0 AND available_at < 9223372036854775807 AND held_since IS NULL
                     AND (status = 'PENDING' OR (SELECT count(job_policy) = 0 FROM outbox_queues WHERE queue = ?1)),
                 last_error, destination, retry_count, updated_at, available_at
-            FROM outbox_tasks INDEXED BY outbox_due
-            WHERE queue = ?1 AND settled_at IS NULL AND available_at < 9223372036854775807 ORDER BY available_at LIMIT ?2))
+            FROM outbox_ages AS age CROSS JOIN outbox_tasks USING (seq)
+            WHERE age.queue = ?1 AND kind = 'failed' AND is_current AND settled_at IS NULL ORDER BY first_at LIMIT ?2))
     GROUP BY 1, 2, 3)
 WHERE error IS NOT NULL
