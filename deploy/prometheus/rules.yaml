@@ -111,7 +111,7 @@ groups:
           description: 'outbox relays'
 
       - alert: OutboxSinkDown
-        ## A sink has been unavailable to a relay for 5 minutes while events are pending or other relays deliver them.
+        ## A sink has been unavailable to a relay for 5 minutes while events are pending or other relays deliver them to endpoints.
         ##
         ## Run `outbox check` on that relay's host to test the connection. See
         ## [`sink-down`](diagnosis.md#the-sink-is-unavailable-or-authentication-fails-sink-down).
@@ -119,7 +119,7 @@ groups:
         # A new process reports 1 until a send has failed. A target that was removed has no `up`.
         expr: >-
           outbox_sink_up == 0 and on (store) sum by (store) (outbox_pending) > 0
-          or outbox_sink_up == 0 and on (store, sink) rate(outbox_published_total[5m]) > 0
+          or outbox_sink_up == 0 and on (store, sink) (rate(outbox_published_total[5m]) > 0 and on (store, queue) outbox_endpoints)
           or (min_over_time(outbox_sink_up[10m]) == 0
             and on (job, instance, sink) ALERTS{alertname="OutboxSinkDown"}
             and count_over_time((outbox_sink_up == 0)[15m:15s]) > 4

@@ -234,9 +234,12 @@ tests:
           - exp_labels: { store: eu, severity: page }
             exp_annotations: { summary: 'Store eu: No relay or worker is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
 
-  # Another relay delivers everything, so nothing is pending.
+  # Another relay delivers everything, so nothing is pending. An ordinary sink may have recovered unnoticed.
   - interval: 1m
     input_series:
+      - { series: 'outbox_sink_up{sink="kafka",instance="b"}', values: '0x10' }
+      - { series: 'outbox_published_total{queue="orders",sink="kafka",instance="a"}', values: '0+1x10' }
+      - { series: 'outbox_endpoints{queue="customers",state="healthy"}', values: '8x10' }
       - { series: 'outbox_pending{queue="customers"}', values: '0x10' }
       - { series: 'outbox_sink_up{sink="customers",instance="b"}', values: '0x10' }
       - { series: 'outbox_sink_up{sink="idle",instance="b"}', values: '0x10' }

@@ -76,10 +76,11 @@ pub(super) fn unserved_endpoints(view: &View) -> Vec<Reason> {
         );
         title.extend(similar_queue(queue, &served).map(|intended| format!(". Did you mean {intended:?}?")));
         let text = format!(
-            "Such endpoints get no events, although those count as delivered. Correct their queue column in outbox_endpoints, or disable them. To send the events that one has missed, run `{}` with the queue that fans out.",
+            "If the name is right, start that queue's relay. Otherwise, these endpoints get no events, although those count as delivered. Correct their queue column in outbox_endpoints, or disable them. To send the events that one has missed, run `{}` with the queue that fans out.",
             replay_command("ID")
         );
-        let reason = Reason::new(ReasonCode::Misconfigured, Severity::NeedsAttention, title, text);
+        // The queue may belong to a stopped relay that has another configuration.
+        let reason = Reason::new(ReasonCode::Misconfigured, Severity::Notice, title, text);
         Some(reason.command(&CommandLine::new("endpoints").option("queue", queue)))
     };
     view.survey.endpoint_counts.iter().filter_map(reason).collect()

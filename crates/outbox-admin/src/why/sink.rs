@@ -46,9 +46,12 @@ fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
 /// Reports a sink that is unavailable to some or all of the queue's relays.
 pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
     let (name, reason) = (queue.queue.as_str(), outage(view, queue)?);
-    // Without events, a relay cannot notice that a sink has recovered. But other relays may be taking them all.
-    let is_in_use = view.recent_deliveries(name) > 0 || view.survey.endpoints(name).is_some();
-    (queue.pending + queue.processing > 0 || is_in_use && reason.code == ReasonCode::SinkPartlyDown)
+    // Other errors outlast their cause until the relay gets an event, and other relays may take them all.
+    let is_current = view.serving(name).filter_map(|relay| relay.sink_of(name)).any(|(_, sink)| {
+        sink.error_kind.as_deref() == Some(SinkReport::NETWORK_FAULT)
+            || sink.error.as_ref().is_some_and(|error| error.starts_with(PROXY_IS_DOWN))
+    });
+    (queue.pending + queue.processing > 0 || is_current && reason.code == ReasonCode::SinkPartlyDown)
         .then(|| with_pause(view, name, reason))
 }
 

@@ -2,8 +2,6 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use serde_json::Value;
 
@@ -101,19 +99,19 @@ fn one_dead_endpoint_is_a_note_but_five_without_a_success_are_a_stall() {
     assert!(reason["text"].as_str().unwrap().contains("outbox resume customers"), "{reason}");
 }
 
-/// Starts a proxy that responds to everything with `status`, and returns the setting for it.
-fn start_proxy(status: Arc<AtomicU16>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let setting = format!("sinks.customers.proxy=http://{}", listener.local_addr().unwrap());
+/// Starts a proxy that responds to everything with 407, as a customer behind it could.
+fn start_proxy(socket: tokio::net::TcpSocket) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+    let listener: TcpListener = runtime.block_on(async { socket.listen(128)?.into_std() }).unwrap();
+    listener.set_nonblocking(false).unwrap();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().map(Result::unwrap) {
             BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
             let headers = "Proxy-Authenticate: Basic\r\nConnection: close\r\nContent-Length: 0";
-            let _ = write!(stream, "HTTP/1.1 {} No\r\n{headers}\r\n\r\n", status.load(Ordering::SeqCst));
+            let _ = write!(stream, "HTTP/1.1 407 No\r\n{headers}\r\n\r\n");
             let _ = std::io::copy(&mut stream, &mut std::io::sink());
         }
     });
-    setting
 }
 
 #[test]
@@ -128,8 +126,12 @@ fn faults_on_the_operators_side_are_not_attributed_to_endpoints() {
         INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, headers)
         SELECT 'Order', id, 'Refunded', json_object('tenant', tenant) FROM outbox_endpoints",
     );
-    let status = Arc::new(AtomicU16::new(407));
-    let relay = sandbox.start(&["run", "--set", &start_proxy(Arc::clone(&status))]);
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let proxy = format!("sinks.customers.proxy=http://{}", socket.local_addr().unwrap());
+    let check = sandbox.run(&["check", "--set", &proxy]).stdout;
+    assert!(check.contains("can read and update outbox_endpoints"), "{check}");
+    let relay = sandbox.start(&["run", "--set", &proxy]);
     let why = || sandbox.json(&["why"]).to_string();
     let has_row = |query: &str| {
         let database = rusqlite::Connection::open(sandbox.path("outbox.db")).unwrap();
@@ -140,7 +142,7 @@ fn faults_on_the_operators_side_are_not_attributed_to_endpoints() {
     assert!(!has_row("SELECT 1 FROM outbox_deliveries WHERE attempts > 0 OR error IS NOT NULL"));
     assert!(!has_row("SELECT 1 FROM outbox_endpoints WHERE last_error IS NOT NULL"));
 
-    status.store(400, Ordering::SeqCst);
+    start_proxy(socket);
     wait_until("the rejections", || why().contains("type Refunded has failed at 8 endpoints"));
     relay.signal(rustix::process::Signal::TERM);
     assert_eq!(relay.wait_for_exit().0, 0);
@@ -148,5 +150,8 @@ fn faults_on_the_operators_side_are_not_attributed_to_endpoints() {
     sandbox.sql("DELETE FROM outbox_endpoints WHERE id = 'ep1'; UPDATE outbox_endpoints SET queue = 'customer' WHERE id = 'ep2'");
     let check = sandbox.run(&["check"]).stdout;
     assert!(check.contains("Did you mean \"customers\"?"), "{check}");
+    let reasons = sandbox.json(&["why"]);
+    let misspelt = reasons.as_array().unwrap().iter().find(|one| one.to_string().contains("Did you mean"));
+    assert_eq!(misspelt.unwrap()["severity"], "can-wait");
     assert!(check.contains("reassigned endpoints (ep1, ep2)") && !check.contains("healthy"), "{check}");
 }

@@ -31,8 +31,8 @@ pub struct EndpointProgress {
     /// Whether a recent dead letter is not for an endpoint, because something other than fan-out has written it.
     pub has_other_dead_letters: bool,
     pub lines: LineProgress,
-    /// Whether all running relays report a sink error. Deliveries then wait for them, and not for their endpoints.
-    pub(super) is_sink_down: bool,
+    /// How long the sink has been unavailable to all running relays.
+    pub(super) sink_down_for: Option<Duration>,
 }
 
 /// Reads the evidence, and counts the endpoints of all queues at most once.
@@ -60,13 +60,11 @@ impl EndpointReader<'_> {
                 self.admin.find(&failed, MAX_READ_DEAD_LETTERS, MAX_READ_DEAD_LETTERS).await?.events;
         }
         let summary = self.summary(queue, idle).await?;
-        let live = self.processes.iter().filter(|process| process.is_alive());
-        let mut sinks = live.filter_map(|process| process.sink_of(queue)).peekable();
         Ok(EndpointProgress {
             summary,
             lines: LineProgress::default(),
             has_other_dead_letters: dead_letters.iter().any(|event| event.endpoint().is_none()),
-            is_sink_down: sinks.peek().is_some() && sinks.all(|(_, sink)| sink.error.is_some()),
+            sink_down_for: sink_down_for(self.processes, queue, self.now),
         })
     }
 
@@ -103,6 +101,14 @@ impl EndpointReader<'_> {
         }
         Ok(Some(summary))
     }
+}
+
+/// Returns `None` if any running relay can use the queue's sink, or if no relay is running.
+pub(super) fn sink_down_for(processes: &[RelayView], queue: &str, now: OffsetDateTime) -> Option<Duration> {
+    let live = processes.iter().filter(|process| process.is_alive());
+    live.filter_map(|process| process.sink_of(queue))
+        .map(|(_, sink)| Duration::try_from(now - sink.error.as_ref().and(sink.since)?).ok())
+        .min()?
 }
 
 /// Returns how long so many endpoints have been failing that they probably have a common cause.

@@ -180,14 +180,9 @@ impl QueueProgress {
         self.backlog = Some(BacklogTrend::after(self.backlog, size, cost, wait, now));
     }
 
-    /// Returns whether the queue delivers to endpoints, and its deliveries that are not due wait only for those.
-    pub(super) fn waits_for_endpoints(&self) -> bool {
-        self.endpoints.as_ref().is_some_and(|endpoints| !endpoints.is_sink_down)
-    }
-
     /// Returns a row unless it waits for a customer's endpoint. The relay ends such waits by itself, and other rows show if it does not.
     pub(super) fn own(&self, row: &Option<OutstandingRow>) -> Option<OutstandingRow> {
-        row.clone().filter(|row| !self.waits_for_endpoints() || !row.key.0.starts_with(ENDPOINT_KEY_PREFIX))
+        row.clone().filter(|row| self.endpoints.is_none() || !row.key.0.starts_with(ENDPOINT_KEY_PREFIX))
     }
 
     /// Returns the row of the backlog that has been due the longest.

@@ -161,10 +161,14 @@ fn total_failure(progress: &QueueProgress) -> Option<(Symptom, OutstandingRow)> 
             && first.abs_diff(**last) >= MIN_FAILING_TIME
             && **last < max_gap
     });
-    let is_own = !progress.waits_for_endpoints() || endpoints.iter().any(|all| all.has_other_dead_letters);
+    let is_own = endpoints.as_ref().is_none_or(|all| all.has_other_dead_letters);
+    // A proxy gets as much time for a restart as a relay.
+    let sink_down_for = endpoints.as_ref().and_then(|all| all.sink_down_for);
+    let sink_down_for = sink_down_for.filter(|time| *has_work && *time >= MAX_UNSERVED_TIME);
     let failing_for = retried.as_ref().and_then(|row| Some(row.age.max(work.several_failed_within?)));
     let signs = [
         (Symptom::EndpointOutage, None, outage),
+        (Symptom::Waiting, None, sink_down_for),
         (Symptom::Failing, retried, failing_for),
         (Symptom::DeadLetters, None, series.map(|(first, _)| *first).filter(|_| is_own)),
     ];

@@ -10,7 +10,7 @@ use outbox_store::{
 };
 use time::OffsetDateTime;
 
-use super::endpoints::{EndpointProgress, outage};
+use super::endpoints::{EndpointProgress, outage, sink_down_for};
 use super::lines::LineProgress;
 use super::progress::QueueProgress;
 use super::rules::{Symptom, of_queue};
@@ -356,7 +356,6 @@ fn deliveries_may_wait_for_their_endpoints_but_not_for_the_relay() {
     let dead = with_dead_endpoint(|_, _| ());
     assert_eq!(symptoms(&dead), []);
     assert_eq!(symptoms(&QueueProgress { endpoints: None, ..dead }), [Failing]);
-    assert_eq!(symptoms(&with_dead_endpoint(|_, endpoints| endpoints.is_sink_down = true)), [Failing]);
     for (progress, expected) in [
         (with_dead_endpoint(|queue, _| queue.work.due = row(300)), Waiting),
         (with_dead_endpoint(|queue, _| queue.work.ready = row(300)), Waiting),
@@ -368,6 +367,26 @@ fn deliveries_may_wait_for_their_endpoints_but_not_for_the_relay() {
     ] {
         assert_eq!(symptoms(&progress), [expected]);
     }
+}
+
+#[test]
+fn a_sink_for_endpoints_stalls_once_all_relays_have_lost_it_for_longer_than_a_restart() {
+    let now = OffsetDateTime::now_utc();
+    let relay = |down_for: &Option<u64>| {
+        let heartbeat = RelayHeartbeat::new("relay".to_owned(), "host".to_owned(), now);
+        let mut report = crate::status::RelayReport::default();
+        report.queues.entry("q".to_owned()).or_default().sink = "s".to_owned();
+        let sink = report.sinks.entry("s".to_owned()).or_default();
+        sink.error = down_for.map(|_| "refused".to_owned());
+        sink.since = Some(now - seconds(down_for.unwrap_or(900)));
+        RelayView { heartbeat, report }
+    };
+    let down = |times: &[Option<u64>]| {
+        let relays: Vec<_> = times.iter().map(relay).collect();
+        with_dead_endpoint(|_, endpoints| endpoints.sink_down_for = sink_down_for(&relays, "q", now))
+    };
+    let healthy = [down(&[Some(900), Some(20)]), down(&[Some(900), None]), down(&[])];
+    assert_only_first_has(Symptom::Waiting, &down(&[Some(900), Some(30)]), &healthy);
 }
 
 #[test]

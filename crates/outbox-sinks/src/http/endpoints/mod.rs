@@ -30,7 +30,7 @@ use async_trait::async_trait;
 use outbox_store::routing::DisableRule;
 use outbox_store::{QueuePolicy, Store, StoreError};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use self::clients::Clients;
 use self::limiter::Limiter;
@@ -110,14 +110,16 @@ impl Sink for Endpoints {
         self.reachability.lock().fault()
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.reach(deadline).await.map(|()| "can read and update outbox_endpoints".to_owned())
+    async fn check(&self, _deadline: Instant) -> Result<String, String> {
+        // `outbox check` may run on a host that has no access to the proxy.
+        self.try_statements().await.map_err(|error| error.to_string())?;
+        Ok("can read and update outbox_endpoints".to_owned())
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.try_statements().await.map_err(|error| error.to_string())?;
+        self.check(deadline).await?;
         let Some(proxy) = &self.proxy else { return Ok(()) };
-        proxy.check(&self.clients.get().unpooled, deadline).await
+        timeout_at(deadline, proxy.check()).await.map_err(|_| proxy.error("timed out"))?
     }
 
     async fn close(&self) {}

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use outbox_store::Store;
 use parking_lot::Mutex;
-use reqwest::Url;
 use serde::Deserialize;
 
 use super::{Clients, Endpoints, Limiter, Proxy};
@@ -75,9 +74,8 @@ impl EndpointOptions {
         // The scheme makes the clients load the CA certificates, which any endpoint may need.
         let clients = Reloading::new(name, &self.config("https://endpoint.invalid"), Clients::new)?;
         let (options, limiter) = (self.clone(), Arc::new(Limiter::new(self.concurrency as usize)));
-        let proxy = self.proxy.as_ref().and_then(|url| Url::parse(url.expose()).ok());
-        let (proxy, reachability) =
-            (proxy.map(|url| Proxy::new(&url, self.connect_timeout)), Mutex::default());
+        let proxy = self.proxy.as_ref().and_then(|url| Proxy::new(url.expose(), self.connect_timeout));
+        let reachability = Mutex::default();
         Ok(move |store| {
             Arc::new(Endpoints { options, clients, limiter, proxy, reachability, store }) as Arc<dyn Sink>
         })

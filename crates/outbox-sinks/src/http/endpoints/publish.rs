@@ -7,7 +7,7 @@ use std::time::Duration;
 use outbox_store::lines::WAITING_FOR_ENDPOINT;
 use outbox_store::routing::{ENDPOINT_IS_FAILING, Endpoint};
 use outbox_store::{StoreError, storable};
-use reqwest::{Response, StatusCode};
+use reqwest::Response;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -197,32 +197,27 @@ impl Endpoints {
         if pooled.is_some() && matches!(&response, Ok(Err(error)) if errors::is_connection_lost(error)) {
             response = timeout_at(end, unpooled.execute(request()?)).await;
         }
-        let (result, error) = match response {
+        let result = match response {
             Ok(Ok(response)) => {
                 let result = response_result(&response, batch.now());
                 // Without a tunnel, a response can be the proxy's own.
                 let is_forwarded = self.proxy.is_some() && origin.starts_with("http:");
                 let status = response.status();
                 drain(response, batch.progress.deadline()).await;
-                match status {
-                    _ if !is_forwarded => return Ok(Contact::Reached(result)),
-                    StatusCode::PROXY_AUTHENTICATION_REQUIRED => (result, None),
-                    _ if matches!(status.as_u16(), 502..=504) => return Ok(Contact::Unreached(result)),
-                    _ => return Ok(Contact::Reached(result)),
-                }
+                return Ok(match status.as_u16() {
+                    407 | 502..=504 if is_forwarded => Contact::Unreached(result),
+                    _ => Contact::Reached(result),
+                });
             }
             _ if end.elapsed() >= SUSPENSION_DELAY => return Ok(Contact::Unrelated(SendResult::Unsent)),
-            Ok(Err(error)) => {
-                (SendResult::refused(ErrorKind::Unclear, transport_error(origin, &error)), Some(error))
-            }
+            Ok(Err(error)) => SendResult::refused(ErrorKind::Unclear, transport_error(origin, &error)),
             Err(_) => {
                 let seconds = (end - began).as_secs_f64();
-                let error = format!("{origin} did not respond within {seconds:.1} seconds");
-                (SendResult::Silent { error }, None)
+                SendResult::Silent { error: format!("{origin} did not respond within {seconds:.1} seconds") }
             }
         };
         if let Some(proxy) = &self.proxy
-            && let Some(fault) = proxy.fault(unpooled, error.as_ref(), deadline).await
+            && let Ok(Err(fault)) = timeout_at(deadline, proxy.check()).await
         {
             return Ok(Contact::Unrelated(SendResult::refused(ErrorKind::Sink, fault)));
         }
