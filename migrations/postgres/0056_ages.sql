@@ -54,3 +54,5 @@ create trigger outbox_delete_age after delete on {schema}.outbox_tasks
   for each row when (old.settled_at is null
     and (old.last_error <> 'no answer yet' or greatest(old.retry_count, old.lost_count) > 0))
   execute function {schema}.outbox_store_age();
+drop trigger if exists outbox_clear_ages on {schema}.outbox_tasks;
+create trigger outbox_clear_ages after truncate on {schema}.outbox_tasks execute function {schema}.outbox_store_age();

@@ -48,9 +48,9 @@ END;
 -- the latest ones count. A ready row that has lost a claim needs no entry, because it still counts from created_at.
 INSERT INTO outbox_ages (seq, kind, queue, first_at, last_at, is_current)
     SELECT seq, 'failed', queue, min(updated_at, coalesce((
-        SELECT min(at) FROM (
-            SELECT at, row_number() OVER (ORDER BY at DESC) AS position FROM outbox_tries WHERE seq = t.seq AND +at >= t.created_at)
-        WHERE position <= t.retry_count), updated_at)), updated_at,
+        SELECT at FROM outbox_tries AS attempt WHERE seq = t.seq AND +at >= t.created_at
+          AND (SELECT count(*) FROM outbox_tries WHERE seq = t.seq AND +at > attempt.at) < t.retry_count
+        ORDER BY rowid LIMIT 1), updated_at)), updated_at,
         CASE WHEN last_error = 'snoozed by the worker' THEN lost_count > 0 ELSE held_since IS NULL END
     FROM outbox_tasks AS t INDEXED BY outbox_parked
     WHERE settled_at IS NULL AND available_at IS NOT NULL AND max(retry_count, lost_count) > 0;

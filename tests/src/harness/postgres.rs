@@ -85,10 +85,7 @@ impl SqlHarness for PostgresHarness {
     /// to remove dead rows.
     async fn clear(&self) {
         if self.clears.fetch_add(1, Ordering::Relaxed) % 64 == 63 {
-            self.edit(
-                "TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys, outbox_ages",
-            )
-            .await;
+            self.edit("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys").await;
         }
         self.edit("DELETE FROM outbox_tasks").await;
         self.edit("DELETE FROM outbox_claims").await;

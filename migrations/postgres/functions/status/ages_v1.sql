@@ -1,5 +1,5 @@
 -- Returns the p_limit current entries of outbox_ages that have been failing or snoozing for the longest time, in
--- that order. The detection of stalls calls this.
+-- that order. The detection of stalls calls this, and checks that each entry's row is still unsettled.
 create or replace function {schema}.outbox_ages_v1(p_queue text, p_kind text, p_limit bigint)
   returns table (id uuid, first_at timestamptz, last_at timestamptz, snooze_count bigint, snooze_reason text)
   language sql stable security definer
@@ -15,7 +15,5 @@ as $outbox$
     (select * from {schema}.outbox_ages where p_kind = 'snoozed' and kind = 'snoozed' and is_current and queue = p_queue
       order by last_at - first_at desc)) age
   left join lateral (select * from {schema}.outbox_snoozes where p_kind = 'snoozed' and seq = age.seq offset 0) snoozes on true
-  -- TRUNCATE fires no row triggers, so the row may be gone.
-  where (select seq = age.seq and queue = age.queue and settled_at is null from {schema}.outbox_tasks where id = age.id)
   limit p_limit;
 $outbox$;

@@ -13,10 +13,12 @@ begin
   get diagnostics v_deleted_tries = row_count;
   delete from {schema}.outbox_snoozes where ctid = any(array(
     select ctid from {schema}.outbox_snoozes where first_at < now() - interval '30 days' order by first_at limit 10000));
-  -- TRUNCATE leaves the ages of its rows behind. Sooner or later, they have the lowest seqs.
+  -- Rows that leave without a trigger, as in a dropped partition, leave their ages behind. Sooner or later, those have the
+  -- lowest seqs. Forced row-level security may hide all rows from the owner.
   delete from {schema}.outbox_ages where ctid = any(array(
     select row_location from (select ctid as row_location, * from {schema}.outbox_ages order by seq limit 10000) age
-    where (select seq = age.seq and queue = age.queue and settled_at is null from {schema}.outbox_tasks where id = age.id) is not true));
+    where not row_security_active(quote_ident({schema_literal}) || '.outbox_tasks')
+      and (select seq = age.seq and queue = age.queue and settled_at is null from {schema}.outbox_tasks where id = age.id) is not true));
   get diagnostics v_deleted_ages = row_count;
   delete from {schema}.outbox_action_events where ctid = any(array(
     select e.row_location from {schema}.outbox_actions a, lateral (

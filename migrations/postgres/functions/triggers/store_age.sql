@@ -1,5 +1,5 @@
--- Maintains a row's entries in outbox_ages. The triggers outbox_store_age and outbox_delete_age call this for rows
--- that have an error or a lost lease. It runs with the owner's privileges, because relays need none for that table.
+-- Maintains outbox_ages, for the triggers outbox_store_age, outbox_delete_age and outbox_clear_ages. It runs with the
+-- owner's privileges, because relays need none for that table.
 create or replace function {schema}.outbox_store_age() returns trigger language plpgsql security definer
   set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan set enable_seqscan = off set jit = off
 as $outbox$
@@ -8,7 +8,10 @@ begin
   if tg_table_schema <> {schema_literal} or tg_table_name <> 'outbox_tasks' then
     perform {schema}.outbox_require_own_table(tg_relid);
   end if;
-  if tg_op = 'DELETE' or new.status in ('PUBLISHED', 'FAILED') or old.settled_at is not null or new.queue <> old.queue then
+  if tg_op = 'TRUNCATE' then
+    delete from {schema}.outbox_ages where true; -- The extension safeupdate requires a condition.
+    return null;
+  elsif tg_op = 'DELETE' or new.status in ('PUBLISHED', 'FAILED') or old.settled_at is not null or new.queue <> old.queue then
     delete from {schema}.outbox_ages where seq = old.seq;
     return null;
   end if;

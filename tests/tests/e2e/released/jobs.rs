@@ -174,7 +174,7 @@ async fn rows_that_wait_during_the_upgrade_keep_their_ages() -> Result<()> {
         ] {
             let waiting = format!(
                 "SELECT count(*) FROM ({history}) AS history JOIN outbox_tasks USING (seq)
-                 WHERE queue IN ('mail', 'hooks', 'interrupted') AND settled_at IS NULL
+                 WHERE queue IN ('mail', 'hooks', 'interrupted') AND status = 'PENDING'
                    AND (retry_count > 0 OR kind = 'snoozed')"
             );
             let stored = format!(

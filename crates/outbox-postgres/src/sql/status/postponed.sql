@@ -18,7 +18,7 @@ from {schema}.outbox_queues q cross join lateral (
     select false, retry_count > 0 and available_at < 'infinity' and held_since is null and (status = 'PENDING' or q.job_policy is null),
       last_error, destination, retry_count, updated_at, available_at
     from {schema}.outbox_ages_v1(q.queue, 'failed', $1) age, lateral (
-      select status, held_since, last_error, destination, retry_count, updated_at, available_at
-      from {schema}.outbox_tasks where id = age.id offset 0) t) x
+      select status, settled_at, held_since, last_error, destination, retry_count, updated_at, available_at
+      from {schema}.outbox_tasks where id = age.id offset 0) t where settled_at is null) x
   group by 1, 2, 3) g
 where g.last_error is not null
