@@ -40,6 +40,13 @@ async fn delayed_rows_change_neither_the_result_nor_its_cost() {
     for engine in [Engine::Sqlite, Engine::Postgres] {
         let db = Database::new(engine).await;
         let mut worker = Worker::declare(Arc::clone(&db.store), "default", &JobPolicy::default()).await;
+        insert(&*db.h, &[keyless("done")]).await;
+        let [token] = worker.expect(["done"]).await;
+        worker.report(token, ACK).await;
+        if engine == Engine::Postgres {
+            // The planner now takes every row for a settled one.
+            db.h.sql("ANALYZE outbox_tasks").await;
+        }
         fail(&*db.h, &mut worker, "invoice", 20).await;
         insert(&*db.h, &[keyless("poll")]).await;
         let [token] = worker.expect(["poll"]).await;
@@ -90,6 +97,15 @@ async fn a_success_vouches_only_for_the_earlier_retries_of_its_type() {
         let reported = [("send".to_owned(), HOUR / 2)];
         assert_eq!(hours(&worker, &reported).await, None);
 
+        insert_many(&*h, 5, "send", "NULL").await;
+        h.sql("UPDATE outbox_tasks SET lost_count = 1 WHERE aggregate_type = 'User'").await;
+        h.age(HOUR).await;
+        assert_eq!(hours(&worker, &reported).await, None, "one crash is no series of failures");
+        h.sql("UPDATE outbox_tasks SET lost_count = 2 WHERE aggregate_type = 'User'").await;
+        assert_eq!(hours(&worker, &reported).await, Some(5), "one success must not excuse ten failures");
+        let reported = vec![reported[0].clone(); 3];
+        assert_eq!(hours(&worker, &reported).await, None);
+
         insert_many(&*h, OutstandingWork::MAX_RETRIED_ROWS, "send", "NULL").await;
         h.sql("UPDATE outbox_tasks SET retry_count = 1 WHERE aggregate_type = 'User'").await;
         h.age(HOUR).await;
@@ -133,14 +149,18 @@ async fn a_first_attempt_that_succeeds_does_not_touch_the_ages() {
 }
 
 #[tokio::test]
-async fn the_ages_of_truncated_rows_are_ignored_and_then_deleted() {
+async fn the_ages_of_rows_that_leave_without_a_row_trigger_are_ignored_and_deleted() {
     let h = PostgresHarness::new(shared()).await;
-    fail(&h, &mut Worker::new(&h).await, "old", 2).await;
-    h.sql("TRUNCATE outbox_tasks, outbox_blocked_keys RESTART IDENTITY").await;
+    let entries = async || h.texts("SELECT count(*)::text FROM outbox_ages").await;
     let mut worker = Worker::new(&h).await;
+    fail(&h, &mut worker, "old", 2).await;
+    h.sql("ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_delete_age").await;
+    h.sql("DELETE FROM outbox_tasks").await;
     fail(&h, &mut worker, "new", 1).await;
     let retried = outstanding(&worker, &[]).await.retried.unwrap();
     assert_eq!((retried.count, retried.age.as_secs() / 3600), (1, 1));
     worker.store.operate().unwrap().tidy().await.unwrap();
-    assert_eq!(h.texts("SELECT count(*)::text FROM outbox_ages").await, ["1"]);
+    assert_eq!(entries().await, ["1"]);
+    h.sql("TRUNCATE outbox_tasks").await;
+    assert_eq!(entries().await, ["0"]);
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use outbox_runtime::stalls::QueueProgress;
-use outbox_runtime::status::BacklogTrend;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{OutstandingRow, QueueStats};
 
@@ -135,9 +134,9 @@ pub(super) fn describe_backlog(
     }
 }
 
-/// Returns a sentence with a leading space, if the backlog is shrinking at a known rate.
+/// Returns a sentence with a leading space, if the backlog falls. The text about a rate limit has its own estimate.
 pub(super) fn describe_time_to_drain(progress: &QueueProgress) -> String {
-    let time = progress.backlog.filter(|_| progress.is_shrinking()).and_then(BacklogTrend::time_to_drain);
+    let time = progress.time_to_drain().filter(|_| !progress.is_at_rate_limit);
     time.map(|time| format!(" At its recent rate, the backlog needs about {} to drain.", duration(time)))
         .unwrap_or_default()
 }

@@ -80,15 +80,13 @@ fn describe(view: &View, stall: &Stall) -> Reason {
                 Some(row),
                 *symptom == Symptom::Waiting,
             );
-            let progress = view.survey.queues.get(queue).cloned().unwrap_or_default();
-            reason.text += &match progress.limits.waiting {
+            reason.text += &match view.survey.alert_limits(queue).waiting {
                 Some(limit) => format!(" The queue's alert_after_waiting is {}.", duration(limit)),
-                None if *symptom == Symptom::Behind && progress.is_shrinking() => format!(
-                    " Work has been waiting for {time}.{} If that is normal, set the queue's alert_after_waiting.",
-                    describe_time_to_drain(&progress)
+                None => format!(
+                    " Work has been waiting for {time}, and the backlog is not shrinking fast enough."
                 ),
-                None => format!(" Work has been waiting for {time}, and the backlog is not shrinking."),
             };
+            reason.text.extend(view.survey.queues.get(queue).map(describe_time_to_drain));
             reason
         }
         Symptom::Stranded => {

@@ -101,10 +101,11 @@ fn a_running_job_has_no_error_and_is_reported_only_when_its_lease_expires() {
     }
     assert_eq!(sandbox.json(&["list", "--expired"]), json!([]));
 
+    wait_until("a heartbeat", || sandbox.json(&["relays"])[0]["version"].is_string());
     drop(worker);
-    sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 600000");
+    sandbox.sql("UPDATE outbox_relays SET stopped_at = seen_at");
     assert_contains(&sandbox.run(&["why", &id]).success(), &["a worker that has stopped responding"]);
-    sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at + 600000");
+    sandbox.sql("UPDATE outbox_relays SET stopped_at = NULL");
     sandbox.sql("UPDATE outbox_claims SET lease_until = claimed_at - 60000");
     assert_eq!(values(&sandbox, &["list", "--expired"], "id"), json!([id]));
     assert_eq!(values(&sandbox, &["why"], "code"), json!(["expired-claims"]));

@@ -159,8 +159,13 @@ impl QueueProgress {
     }
 
     /// Returns whether work finishes and the backlog gets smaller. Until it has been counted twice, the former is enough.
-    pub fn is_shrinking(&self) -> bool {
+    pub(super) fn is_shrinking(&self) -> bool {
         self.idle() < self.max_wait() && self.backlog.and_then(|trend| trend.is_shrinking).unwrap_or(true)
+    }
+
+    /// Returns how long the backlog needs to drain, unless it grows or nothing completes.
+    pub fn time_to_drain(&self) -> Option<Duration> {
+        self.backlog?.drain_seconds.filter(|_| self.idle() < self.max_wait()).map(Duration::from_secs)
     }
 
     /// Returns whether the verdict will depend on the backlog's size, and no recent count exists.

@@ -134,6 +134,8 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
         let is_same_work = |earlier: &Stall| {
             earlier.symptom == stall.symptom
                 || (earlier.symptom, stall.symptom) == (Failing, Retrying)
+                // Claims snooze the jobs that keep losing their leases.
+                || matches!((earlier.symptom, stall.symptom), (Failing | Retrying, Snoozing)) && work.lost.is_some()
                 || earlier.row.key == stall.row.key && !stall.row.key.0.is_empty()
                 || earlier.row.id == stall.row.id && stall.row.id.is_some()
         };

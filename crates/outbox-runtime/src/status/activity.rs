@@ -5,7 +5,7 @@ use std::mem::take;
 use std::time::Duration;
 
 use outbox_store::jobs::{FinishedJob, INTERRUPTED, JobOutcome};
-use outbox_store::{QueueStats, storable};
+use outbox_store::{OutstandingWork, QueueStats, storable};
 use parking_lot::Mutex;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
@@ -41,8 +41,8 @@ pub struct Activity {
 struct QueueActivity {
     metrics: JobMetrics,
     workers: BTreeMap<String, Instant>,
-    /// The time of each type's latest ack.
-    acked_at: BTreeMap<String, Instant>,
+    /// The times of each type's latest acks, newest first.
+    acked_at: BTreeMap<String, Vec<Instant>>,
     /// The figures of the current period and of earlier ones, each with its start.
     current: (Instant, JobsReport),
     earlier: Vec<(Instant, JobsReport)>,
@@ -148,7 +148,9 @@ impl QueueActivity {
             JobOutcome::Ack => {
                 runs.acks += 1;
                 self.acked += 1;
-                self.acked_at.insert(name.to_owned(), Instant::now());
+                let times = self.acked_at.entry(name.to_owned()).or_default();
+                times.insert(0, Instant::now());
+                times.truncate(OutstandingWork::SEVERAL as usize);
             }
             JobOutcome::Nack => runs.nacks += 1,
             JobOutcome::Failed => {
@@ -180,8 +182,9 @@ impl QueueActivity {
         let mut report = self.current.1.clone();
         self.earlier.iter().for_each(|(_, period)| report.merge(period));
         report.recent_runs = self.recent_runs();
-        report.idle_seconds =
-            self.acked_at.iter().map(|(name, at)| (name.clone(), at.elapsed().as_secs() + 1)).collect();
+        for (name, times) in &self.acked_at {
+            report.ack_ages.insert(name.clone(), times.iter().map(|at| at.elapsed().as_secs() + 1).collect());
+        }
         for (name, seen_at) in &self.workers {
             report.workers.insert(name.clone(), (now - seen_at.elapsed()).unix_timestamp());
         }
@@ -239,7 +242,7 @@ mod tests {
         tokio::time::advance(HISTORY / 2).await;
         let runs = &report(&activity).types["welcome"];
         assert_eq!((runs.acks, runs.nacks, &runs.last_error), (1, 0, &None));
-        assert_eq!(report(&activity).idle_seconds["welcome"], HISTORY.as_secs() / 2 + 1);
+        assert_eq!(report(&activity).ack_ages["welcome"], [HISTORY.as_secs() / 2 + 1]);
     }
 
     #[tokio::test(start_paused = true)]

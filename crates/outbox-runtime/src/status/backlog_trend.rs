@@ -30,7 +30,7 @@ pub struct BacklogTrend {
     #[serde(default)]
     growth: u64,
     /// The time until a shrinking backlog is empty, at its recent rate.
-    drain_seconds: Option<u64>,
+    pub(crate) drain_seconds: Option<u64>,
     #[serde(with = "time::serde::timestamp")]
     pub(crate) valid_until: OffsetDateTime,
 }
@@ -71,10 +71,6 @@ impl Troughs {
 impl BacklogTrend {
     pub fn is_growing(self) -> bool {
         self.growth >= MIN_GROWTH
-    }
-
-    pub fn time_to_drain(self) -> Option<Duration> {
-        self.drain_seconds.filter(|_| self.is_shrinking == Some(true)).map(Duration::from_secs)
     }
 
     /// Compares a new count with the latest one. Call this before [`Self::after`], whose `wait` depends on it.
@@ -132,7 +128,7 @@ impl BacklogTrend {
         let is_shrinking = Some(is_smaller && !is_growing).filter(|yes| *yes || wait.is_some());
         let drain_seconds = (size * (now - last.checkpoint_at).whole_seconds().unsigned_abs())
             .checked_div(last.checkpoint.saturating_sub(size))
-            .or(previous.drain_seconds.filter(|_| size <= last.checkpoint));
+            .or(previous.drain_seconds.filter(|_| is_shrinking == Some(true)));
         Self {
             is_shrinking,
             sizes: Some(sizes),

@@ -24,9 +24,9 @@ pub struct JobsReport {
     /// The latest runs of each worker. Older processes omit them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub recent_runs: BTreeMap<String, WorkerRuns>,
-    /// The seconds since this process's latest ack of each type, rounded up. Older processes omit them.
+    /// The seconds since this process's three latest acks of each type, rounded up. Older processes omit them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) idle_seconds: BTreeMap<String, u64>,
+    pub(crate) ack_ages: BTreeMap<String, Vec<u64>>,
 }
 
 /// The runs of one worker. Successes are not counted, because an ack in SQL does not name its worker.

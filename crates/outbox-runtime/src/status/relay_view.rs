@@ -29,17 +29,15 @@ pub struct RelayView {
 }
 
 impl RelayView {
-    /// Returns the time since each job type of a queue has succeeded, as far as the heartbeats record it.
+    /// Returns the types and ages of the latest jobs that each process has completed in a queue.
     pub(crate) fn successes(processes: &[Self], queue: &str) -> Vec<(String, Duration)> {
         let mut successes = Vec::new();
         for process in processes {
-            for (name, seconds) in process.jobs_of(queue).iter().flat_map(|jobs| &jobs.idle_seconds) {
-                let age = Duration::from_secs(*seconds).saturating_add(process.heartbeat.silent_for);
-                successes.push((name.clone(), age));
+            let age = |seconds| Duration::from_secs(seconds).saturating_add(process.heartbeat.silent_for);
+            for (name, ages) in process.jobs_of(queue).iter().flat_map(|jobs| &jobs.ack_ages) {
+                successes.extend(ages.iter().map(|seconds| (name.clone(), age(*seconds))));
             }
         }
-        successes.sort();
-        successes.dedup_by(|older, newer| older.0 == newer.0);
         successes
     }
 

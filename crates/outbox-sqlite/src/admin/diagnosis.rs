@@ -22,7 +22,7 @@ pub(crate) fn outstanding(
     queue: &str,
     successes: &[(String, Duration)],
 ) -> Result<OutstandingWork, Error> {
-    let successes = successes.iter().map(|(name, age)| (name.as_str(), rows::milliseconds(*age)));
+    let successes: Vec<_> = successes.iter().map(|(name, age)| (name, rows::milliseconds(*age))).collect();
     let arguments = params![
         queue,
         OutstandingWork::MAX_ROWS,
@@ -31,7 +31,7 @@ pub(crate) fn outstanding(
         INTERRUPTED,
         NO_HANDLER,
         OutstandingWork::SEVERAL,
-        successes.collect::<serde_json::Value>().to_string()
+        serde_json::json!(successes).to_string()
     ];
     let rows = query_all(conn, include_str!("../sql/status/outstanding.sql"), arguments, |row| {
         Ok((rows::text(row, 0)?, outstanding_row(row)?))

@@ -57,6 +57,9 @@ pub struct OutstandingWork {
     /// The same among the rows that have lost a lease.
     pub lost: Option<OutstandingRow>,
     /// The [`Self::SEVERAL`]th oldest of the retried rows whose type has not succeeded since they first failed.
+    ///
+    /// A type's successes do not count if more than `SEVERAL * SEVERAL` of its rows have begun to fail since its
+    /// `SEVERAL`th latest success. Rows that have only lost one lease are left out, because one crash can hit many.
     pub several_retried: Option<OutstandingRow>,
     /// The shortest period until now in which [`Self::SEVERAL`] retried rows have failed.
     pub several_failed_within: Option<Duration>,
@@ -66,8 +69,7 @@ impl OutstandingWork {
     /// The maximum number of rows that a store reads from one index.
     pub const MAX_ROWS: i64 = 1000;
 
-    /// The maximum number of retried rows, and of recent successes, that a store reads. So many retries count for
-    /// `several_retried` whatever has succeeded.
+    /// The maximum number of retried rows that a store reads. No success excuses so many.
     pub const MAX_RETRIED_ROWS: i64 = 10_000;
 
     /// The failures of this many different rows are evidence about their queue, and not just about those rows.

@@ -135,7 +135,7 @@ pub trait AdminStore: Send + Sync {
 
     /// Returns the oldest unfinished work of a queue. The default implementation finds none.
     ///
-    /// `successes` has job types and the times since they succeeded, which matter if those rows were deleted.
+    /// `successes` has the types and ages of recently completed jobs, which matter if those rows were deleted.
     #[doc(hidden)]
     async fn outstanding(
         &self,

@@ -47,8 +47,8 @@ pub struct JobPolicy {
     /// as many as `rate_limit` does in one second. A small burst can be exceeded by 50 ms worth of jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_burst: Option<u32>,
-    /// How long jobs may wait before the queue is reported as stalled. With `None`, jobs may wait for as long as
-    /// other jobs complete, and otherwise for 5 minutes or a longer `alert_after_running`.
+    /// How long jobs may wait before the queue is reported as stalled. With `None`, jobs may wait for 6 hours
+    /// while their backlog shrinks, and otherwise usually for 5 minutes.
     #[serde(with = "crate::duration::optional", skip_serializing_if = "Option::is_none")]
     pub alert_after_waiting: Option<Duration>,
     /// How long a job may run before it is reported as stalled. The job is not stopped. `None` stands for 6 hours.

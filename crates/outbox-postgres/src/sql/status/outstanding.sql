@@ -1,5 +1,5 @@
 -- Returns the oldest unfinished row of each kind in queue $1. OutstandingWork in outbox-store describes the kinds. At most $2
--- rows are read per index, or $4 failures and successes. The queue has no ready rows below seq $3. $5 and $6 begin the reasons of a
+-- rows are read per index, or $4 failed rows. The queue has no ready rows below seq $3. $5 and $6 begin the reasons of a
 -- returned job, and $7 is OutstandingWork::SEVERAL. The types $8 have succeeded $9 milliseconds ago.
 --
 -- The scalar and lateral subqueries force one index lookup per row, which a join would leave to the planner.
@@ -44,24 +44,24 @@ blockers as materialized (
 tried as materialized (
   select * from this, (values ('failed', $4), ('snoozed', $2)) kinds(kind, max_rows),
     {schema}.outbox_ages_v1(name, kind, max_rows) with ordinality age, lateral (
-      select seq, aggregate_type, aggregate_id, coalesce(event_type, '') as event_type, lost_count,
+      select seq, aggregate_type, aggregate_id, coalesce(event_type, '') as event_type, retry_count, lost_count, settled_at,
         now() - least(now(), case status when 'PROCESSING' then greatest(updated_at, last_at) end) as running_for
-      from {schema}.outbox_tasks where id = age.id offset 0) t),
+      from {schema}.outbox_tasks where id = age.id offset 0) t where settled_at is null),
 -- A run may well succeed, so its time counts only once it has failed.
 failed as (select *, first_at + running_for as since from tried where kind = 'failed'),
-successes as materialized (
-  select coalesce(event_type, '') as event_type, max(settled_at) as succeeded_at from (
-    (select event_type, settled_at, status = 'PUBLISHED' and coalesce(receipt, '') not like 'merged into %' as has_succeeded
-      from {schema}.outbox_tasks where queue = /*unescape*/($1) and failed_at is null
-        and settled_at >= (select min(first_at) from failed having count(*) >= $7) order by settled_at desc limit $4)
-    union all select unnest(/*unescape_each*/($8)::text[]), now() - unnest($9::bigint[]) * interval '1 ms', true) settled
-  where has_succeeded group by 1),
-found (kind, since, id, seq, aggregate_type, aggregate_id) as (
-  -- Cancelled and discarded rows are in the same index.
-  (select 'delivered', settled_at, null::uuid, 0::bigint, '', '' from (
-    select settled_at, status from {schema}.outbox_tasks
+-- Cancelled and discarded rows are in the same index.
+published as materialized (
+  select * from (
+    select coalesce(event_type, '') as event_type, settled_at, status, receipt from {schema}.outbox_tasks
     where queue = /*unescape*/($1) and settled_at is not null and failed_at is null order by settled_at desc limit $2) settled
-    where status = 'PUBLISHED' limit 1)
+  where status = 'PUBLISHED' and coalesce(receipt, '') not like 'merged into %'),
+successes as materialized (
+  select event_type, max(times[1]) as succeeded_at, max(times[$7]) as several_succeeded_at from (
+    select event_type, array_agg(settled_at order by settled_at desc) as times from published group by 1
+    union all select event_type, array_agg(now() - ms * interval '1 ms' order by ms)
+    from unnest(/*unescape_each*/($8)::text[], $9::bigint[]) reported(event_type, ms) group by 1) sources group by 1),
+found (kind, since, id, seq, aggregate_type, aggregate_id) as (
+  (select 'delivered', settled_at, null::uuid, 0::bigint, '', '' from published limit 1)
   union all
   (select 'ready', created_at, id, seq, aggregate_type, aggregate_id from ready
     where status in ('PENDING', 'PROCESSING') order by seq limit 1)
@@ -109,8 +109,11 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
   select 'lost', since, id, seq, aggregate_type, aggregate_id from failed where lost_count > 0
   union all
   -- The last rows before the limit stand for those beyond it, whose types are unknown.
-  (select 'several_retried', since, id, seq, aggregate_type, aggregate_id from failed left join successes using (event_type)
-    where (succeeded_at >= first_at) is not true or ordinality > $4 - $7 order by since offset $7 - 1 limit 1)
+  (select 'several_retried', since, id, seq, aggregate_type, aggregate_id from (
+      select *, count(*) filter (where (several_succeeded_at >= first_at) is not true) over (partition by event_type) as new_failures
+      from failed left join successes using (event_type) where (retry_count, lost_count) <> (0, 1)) retried
+    where exists (select from failed) and (succeeded_at >= first_at and new_failures <= $7 * $7 and ordinality <= $4 - $7) is not true
+    order by since offset $7 - 1 limit 1)
   union all
   -- A short run must not interrupt the report of a failing queue, but a long one may well succeed.
   (select 'several_failed', last_at, null, 0, '', '' from failed

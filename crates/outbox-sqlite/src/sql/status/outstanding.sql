@@ -1,6 +1,6 @@
 -- Returns the oldest unfinished row of each kind in queue ?1. OutstandingWork in outbox-store describes the kinds. At most ?2
--- rows are read per index, or ?4 failures and successes. ?3 is the current time. ?5 and ?6 begin the reasons of a returned job, and ?7
--- is OutstandingWork::SEVERAL. ?8 maps types to the milliseconds since their successes. PostgreSQL's outstanding.sql explains the times.
+-- rows are read per index, or ?4 failed rows. ?3 is the current time. ?5 and ?6 begin the reasons of a returned job, and ?7
+-- is OutstandingWork::SEVERAL. ?8 lists types and the milliseconds since a success. PostgreSQL's outstanding.sql explains the times.
 WITH this AS MATERIALIZED (SELECT count(job_policy) AS has_jobs FROM outbox_queues WHERE queue = ?1),
 ready AS MATERIALIZED (
     SELECT seq, status, claim_token, created_at, updated_at FROM outbox_tasks INDEXED BY outbox_ready
@@ -24,28 +24,25 @@ waiting_keys AS MATERIALIZED (
           AND +t.available_at = 9223372036854775807
         ORDER BY t.seq LIMIT 1)),
 tried AS NOT MATERIALIZED (
-    SELECT seq, kind, first_at, last_at, coalesce(event_type, '') AS event_type, lost_count,
+    SELECT seq, kind, first_at, last_at, coalesce(event_type, '') AS event_type, retry_count, lost_count,
         CASE status WHEN 'PROCESSING' THEN max(?3 - max(updated_at, last_at), 0) ELSE 0 END AS running_for
     FROM outbox_ages AS age CROSS JOIN outbox_tasks USING (seq) WHERE age.queue = ?1 AND is_current AND settled_at IS NULL),
 failed AS MATERIALIZED (
     SELECT *, first_at + running_for AS since, row_number() OVER (ORDER BY first_at) AS position
     FROM (SELECT * FROM tried WHERE kind = 'failed' ORDER BY first_at LIMIT ?4)),
+published AS NOT MATERIALIZED (
+    SELECT coalesce(event_type, '') AS event_type, settled_at FROM (
+        SELECT event_type, settled_at, status, receipt FROM outbox_tasks INDEXED BY outbox_settled
+        WHERE queue = ?1 AND settled_at IS NOT NULL AND failed_at IS NULL ORDER BY settled_at DESC LIMIT ?2)
+    WHERE status = 'PUBLISHED' AND coalesce(receipt, '') NOT GLOB 'merged into *'),
 successes AS MATERIALIZED (
-    SELECT coalesce(event_type, '') AS event_type, max(settled_at) AS succeeded_at FROM (
-        SELECT event_type, settled_at FROM (
-            SELECT event_type, settled_at, status, receipt FROM outbox_tasks INDEXED BY outbox_settled
-            WHERE queue = ?1 AND failed_at IS NULL AND settled_at >= (SELECT iif(count(*) >= ?7, min(first_at), NULL) FROM failed)
-            ORDER BY settled_at DESC LIMIT ?4)
-        WHERE status = 'PUBLISHED' AND coalesce(receipt, '') NOT GLOB 'merged into *'
-        UNION ALL SELECT key, ?3 - value FROM json_each(?8)) GROUP BY 1),
+    SELECT event_type, max(settled_at) AS succeeded_at, max(settled_at) FILTER (WHERE position = ?7) AS several_succeeded_at FROM (
+        SELECT *, row_number() OVER (PARTITION BY event_type ORDER BY settled_at DESC) AS position FROM published
+        UNION ALL SELECT value ->> 0, ?3 - value ->> 1, row_number() OVER (PARTITION BY value ->> 0 ORDER BY value ->> 1) FROM json_each(?8))
+    GROUP BY event_type),
 -- The last column is the seq of a row that has the key, because a blocking event may no longer exist.
 found (kind, since, seq, key_seq) AS (
-    -- Cancelled and discarded rows are in the same index.
-    SELECT * FROM (
-        SELECT 'delivered', settled_at, 0, 0 FROM (
-            SELECT settled_at, status FROM outbox_tasks INDEXED BY outbox_settled
-            WHERE queue = ?1 AND settled_at IS NOT NULL AND failed_at IS NULL ORDER BY settled_at DESC LIMIT ?2)
-        WHERE status = 'PUBLISHED' LIMIT 1)
+    SELECT * FROM (SELECT 'delivered', settled_at, 0, 0 FROM published LIMIT 1)
     UNION ALL SELECT * FROM (
         SELECT 'ready', created_at, seq, seq FROM ready WHERE status IN ('PENDING', 'PROCESSING') ORDER BY seq LIMIT 1)
     UNION ALL SELECT 'unchanged', updated_at, seq, seq FROM ready
@@ -84,8 +81,11 @@ found (kind, since, seq, key_seq) AS (
     UNION ALL SELECT 'retried', since, seq, seq FROM failed
     UNION ALL SELECT 'lost', since, seq, seq FROM failed WHERE lost_count > 0
     UNION ALL SELECT * FROM (
-        SELECT 'several_retried', since, seq, seq FROM failed LEFT JOIN successes USING (event_type)
-        WHERE (succeeded_at >= first_at) IS NOT 1 OR position > ?4 - ?7 ORDER BY since LIMIT 1 OFFSET ?7 - 1)
+        SELECT 'several_retried', since, seq, seq FROM (
+            SELECT *, sum((several_succeeded_at >= first_at) IS NOT 1) OVER (PARTITION BY event_type) AS new_failures
+            FROM failed LEFT JOIN successes USING (event_type) WHERE (retry_count, lost_count) <> (0, 1))
+        WHERE (succeeded_at >= first_at AND new_failures <= ?7 * ?7 AND position <= ?4 - ?7) IS NOT 1
+        ORDER BY since LIMIT 1 OFFSET ?7 - 1)
     UNION ALL SELECT * FROM (
         SELECT 'several_failed', last_at, 0, 0 FROM failed WHERE running_for < 120000 ORDER BY last_at DESC LIMIT 1 OFFSET ?7 - 1))
 -- With min(), SQLite takes the other columns from the row that has the minimum.
