@@ -30,6 +30,7 @@ const ONE_EVENT_FOR_FOUR_TENANTS: &str = "
 
 const PASS_AN_HOUR: &str = "
     UPDATE outbox_endpoints SET failing_since = failing_since - 3600000;
+    UPDATE outbox_ages SET first_at = first_at - 3600000, last_at = last_at - 3600000;
     UPDATE outbox_blocked_keys SET since = since - 3600000;
     UPDATE outbox_tasks SET created_at = created_at - 3600000, updated_at = updated_at - 3600000";
 
@@ -117,8 +118,10 @@ fn start_proxy(socket: tokio::net::TcpSocket) {
 #[test]
 fn faults_on_the_operators_side_are_not_attributed_to_endpoints() {
     let sandbox = Sandbox::new();
-    let sink = "endpoints = true, allow_private_addresses = true, connect_timeout = '1h'";
-    sandbox.write("outbox.toml", &CONFIG.replace("endpoints = true", sink));
+    let sink =
+        "endpoints = true, allow_private_addresses = true, connect_timeout = '1h', request_timeout = '1h'";
+    let config = CONFIG.replace("retry.initial", "publish_timeout = '2h', lease = '3h', retry.initial");
+    sandbox.write("outbox.toml", &config.replace("endpoints = true", sink));
     sandbox.run(&["migrate", "up"]).success();
     sandbox.sql(ENDPOINTS);
     sandbox.sql(

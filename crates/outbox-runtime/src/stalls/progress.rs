@@ -192,12 +192,21 @@ impl QueueProgress {
 
     /// Returns the row of the backlog that has been due the longest.
     pub fn oldest_waiting(&self, includes_blocked: bool) -> Option<OutstandingRow> {
+        self.oldest_with(self.work.ready.clone(), includes_blocked)
+    }
+
+    /// Like [`Self::oldest_waiting`], with `ready` in place of the first ready row.
+    pub(super) fn oldest_with(
+        &self,
+        ready: Option<OutstandingRow>,
+        includes_blocked: bool,
+    ) -> Option<OutstandingRow> {
         let work = &self.work;
         // The age of an unblocked delivery includes the outage of its endpoint, so it counts only while nothing is delivered.
         let is_stopped = self.idle() >= self.max_wait();
         let unblocked = if is_stopped { work.unblocked.clone() } else { self.own(&work.unblocked) };
         let blocked = self.own(&work.blocked).filter(|_| includes_blocked);
-        let rows = [self.own(&work.snoozed), blocked, unblocked, work.due.clone(), work.ready.clone()];
+        let rows = [self.own(&work.snoozed), blocked, unblocked, work.due.clone(), ready];
         rows.into_iter().flatten().max_by_key(|row| row.age)
     }
 }

@@ -107,20 +107,19 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
     // The rest is the backlog. The rows behind a stalled key are part of that stall.
     let has_stalled_key =
         stalls.iter().any(|stall| matches!(stall.symptom, KeyBehindRun | KeyBehindFailure | KeyBlocked));
-    let oldest = progress.oldest_waiting(!has_stalled_key);
     let unserved = progress.unserved_for.and_then(|age| {
         let mut row = OutstandingRow::default();
         row.age = age;
         stall(Waiting, row, limits.waiting.unwrap_or(MAX_UNSERVED_TIME))
     });
     stalls.extend(unserved.or_else(|| {
-        let (mut row, mut limit) = (oldest.filter(|_| !is_failing)?, wait);
+        let (mut ready, mut limit) = (work.ready.clone(), wait);
         if limits.waiting.is_none() && progress.is_shrinking() {
             // A burst has as much time as one retry. Copied and imported rows count from when they were written.
             limit = wait.max(DEFAULT_ALERT_AFTER_RUNNING);
-            row.age =
-                work.ready_unchanged_for.filter(|_| work.ready.as_ref() == Some(&row)).unwrap_or(row.age);
+            ready.iter_mut().for_each(|row| row.age = work.ready_unchanged_for.unwrap_or(row.age));
         }
+        let row = progress.oldest_with(ready, !has_stalled_key).filter(|_| !is_failing)?;
         stall(if progress.idle() >= wait { Waiting } else { Behind }, row, limit)
     }));
     // The report of a stalled backlog already names the longest run.
@@ -131,11 +130,12 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
 
     let mut distinct: Vec<Stall> = Vec::new();
     for stall in stalls {
+        // Claims snooze the jobs that keep losing their leases.
+        let is_deferred = work.lost.is_some() && work.polling.as_ref() == Some(&stall.row);
         let is_same_work = |earlier: &Stall| {
             earlier.symptom == stall.symptom
                 || (earlier.symptom, stall.symptom) == (Failing, Retrying)
-                // Claims snooze the jobs that keep losing their leases.
-                || matches!((earlier.symptom, stall.symptom), (Failing | Retrying, Snoozing)) && work.lost.is_some()
+                || matches!(earlier.symptom, Failing | Retrying) && is_deferred
                 || earlier.row.key == stall.row.key && !stall.row.key.0.is_empty()
                 || earlier.row.id == stall.row.id && stall.row.id.is_some()
         };

@@ -151,9 +151,9 @@ fn a_shrinking_backlog_is_reported_once_it_has_been_in_the_queue_for_six_hours()
     };
     assert_only_first_has(Symptom::Behind, &crawling(6 * 3600), &[crawling(6 * 3600 - 1)]);
     assert_eq!(crawling(0).time_to_drain(), Some(Duration::from_hours(25)));
-    let mut parked = backlog(&[9, 8, 7, 6, 5]);
+    let mut parked = crawling(60);
     parked.work.blocked = row(6 * 3600);
-    assert_eq!(symptoms(&parked), [Symptom::Behind]);
+    assert_eq!(symptoms(&parked), [Symptom::Behind], "an import hides a parked row");
 }
 
 #[test]

@@ -180,12 +180,8 @@ impl Survey {
     /// Removes the time that deliveries spend waiting for their endpoints from the age of each queue's oldest event.
     pub fn discount_endpoint_waits(&self, queues: &mut [QueueStats]) {
         for stats in queues.iter_mut().filter(|stats| !stats.paused) {
-            if let Some(progress) = self
-                .queues
-                .get(&stats.queue)
-                .filter(|one| one.endpoints.as_ref().is_some_and(|all| all.sink_down_for.is_none()))
-            {
-                let backlog = progress.oldest_waiting(true).map(|row| row.age);
+            if self.endpoints(&stats.queue).is_some_and(|all| all.sink_down_for.is_none()) {
+                let backlog = self.queues[&stats.queue].oldest_waiting(true).map(|row| row.age);
                 stats.oldest_pending_age = stats.oldest_pending_age.min(backlog);
             }
         }

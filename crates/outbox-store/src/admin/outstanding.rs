@@ -20,7 +20,7 @@ pub struct OutstandingRow {
     pub count: u64,
 }
 
-/// A queue's oldest work of each kind, whether or not a claim would find it. Work that is not due yet is left out.
+/// A queue's oldest work of each kind, whether or not a claim would find it. Delayed rows count once they are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OutstandingWork {

@@ -1,5 +1,5 @@
--- Returns the failed delivery attempts of the event p_seq, oldest first, for the event's history in operator commands and the web
--- console. Attempts before p_since are left out, because they may belong to an event that had the same seq before the table was
+-- Returns the failed delivery attempts of the event p_seq, oldest first, for earlier releases and the Django backend.
+-- Attempts before p_since are left out, because they may belong to an event that had the same seq before the table was
 -- truncated.
 create or replace function {schema}.outbox_tries_v1(p_seq bigint, p_since timestamptz) returns table (at timestamptz, error text)
   language sql stable security definer

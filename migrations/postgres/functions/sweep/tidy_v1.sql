@@ -1,6 +1,7 @@
 -- Deletes one batch of old history, and returns whether more may remain. Relays and workers call this periodically. It deletes
--- old heartbeats, old attempts and snoozes, the lists of events that old actions changed, and the selections of abandoned
--- actions. The entries of the audit log itself are kept. It also processes manual changes that no claim has picked up.
+-- old heartbeats, old attempts and snoozes, ages without a row, the lists of events that old actions changed, and the
+-- selections of abandoned actions. The entries of the audit log itself are kept.
+-- It also processes manual changes that no claim has picked up.
 create or replace function {schema}.outbox_tidy_v1() returns boolean language plpgsql security definer
   set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
