@@ -7,12 +7,14 @@ CREATE TABLE outbox_ages (
     queue      TEXT    NOT NULL,
     first_at   INTEGER NOT NULL DEFAULT (CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)),
     last_at    INTEGER NOT NULL DEFAULT (CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)),
+    -- last_at - first_at. An index on that expression would make SQLAlchemy's reflection print a warning.
+    span       INTEGER NOT NULL DEFAULT 0,
     -- 0 while the row waits for another reason, such as a snooze after a failure.
     is_current INTEGER NOT NULL DEFAULT 1,
     PRIMARY KEY (seq, kind)
 ) WITHOUT ROWID;
 CREATE INDEX outbox_ages_failed ON outbox_ages (queue, first_at) WHERE kind = 'failed' AND is_current;
-CREATE INDEX outbox_ages_snoozed ON outbox_ages (queue, last_at - first_at) WHERE kind = 'snoozed' AND is_current;
+CREATE INDEX outbox_ages_snoozed ON outbox_ages (queue, span) WHERE kind = 'snoozed' AND is_current;
 
 -- Claims and heartbeats set none of these columns, and the condition is false for a first attempt that succeeds.
 CREATE TRIGGER outbox_store_age AFTER UPDATE OF queue, settled_at, retry_count, lost_count ON outbox_tasks
@@ -25,7 +27,7 @@ BEGIN
         WHEN NEW.last_error = 'snoozed by the worker' AND OLD.held_since IS NULL AND NEW.held_since IS NOT NULL THEN 'snoozed'
         END AS kind)
     WHERE kind IS NOT NULL AND NEW.settled_at IS NULL
-    ON CONFLICT (seq, kind) DO UPDATE SET last_at = excluded.last_at;
+    ON CONFLICT (seq, kind) DO UPDATE SET last_at = excluded.last_at, span = excluded.last_at - first_at;
 
     DELETE FROM outbox_ages WHERE seq = NEW.seq AND (
         NEW.status IN ('PUBLISHED', 'FAILED') OR OLD.settled_at IS NOT NULL OR NEW.queue <> OLD.queue
@@ -57,3 +59,4 @@ INSERT INTO outbox_ages (seq, kind, queue, first_at, last_at, is_current)
 INSERT INTO outbox_ages (seq, kind, queue, first_at, last_at)
     SELECT seq, 'snoozed', queue, first_at, last_at FROM outbox_snoozes CROSS JOIN outbox_tasks USING (seq)
     WHERE settled_at IS NULL AND last_error = 'snoozed by the worker';
+UPDATE outbox_ages SET span = last_at - first_at WHERE last_at <> first_at;

@@ -24,7 +24,7 @@ waiting_keys AS MATERIALIZED (
           AND +t.available_at = 9223372036854775807
         ORDER BY t.seq LIMIT 1)),
 tried AS NOT MATERIALIZED (
-    SELECT seq, kind, first_at, last_at, coalesce(event_type, '') AS event_type, retry_count, lost_count,
+    SELECT seq, kind, first_at, last_at, span, coalesce(event_type, '') AS event_type, retry_count, lost_count,
         CASE status WHEN 'PROCESSING' THEN max(?3 - max(updated_at, last_at), 0) ELSE 0 END AS running_for
     FROM outbox_ages AS age CROSS JOIN outbox_tasks USING (seq) WHERE age.queue = ?1 AND is_current AND settled_at IS NULL),
 failed AS MATERIALIZED (
@@ -76,7 +76,7 @@ found (kind, since, seq, key_seq) AS (
     UNION ALL
     SELECT CASE WHEN count >= ?7 AND (instr(reason, ?5) = 1 OR instr(reason, ?6) = 1) THEN 'returned' ELSE 'polling' END,
         ?3 - span, seq, seq
-    FROM (SELECT seq, running_for, last_at - first_at AS span FROM tried WHERE kind = 'snoozed' ORDER BY span DESC LIMIT ?2)
+    FROM (SELECT seq, running_for, last_at - first_at AS span FROM tried WHERE kind = 'snoozed' ORDER BY tried.span DESC LIMIT ?2)
     LEFT JOIN outbox_snoozes USING (seq) WHERE running_for <= 2 * span / max(coalesce(count, 0) - 1, 1)
     UNION ALL SELECT 'retried', since, seq, seq FROM failed
     UNION ALL SELECT 'lost', since, seq, seq FROM failed WHERE lost_count > 0
