@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::process::{Relay, poll_interval};
+use crate::process::{Relay, outbox_bin, poll_interval};
 use crate::{HANG_TIMEOUT, invariants, postgres};
 
 /// The command-line arguments for running a relay.
@@ -98,6 +98,8 @@ pub struct Fixture {
     database: Database,
     /// The configuration template. See [`Self::new`].
     template: String,
+    /// The `outbox` program that relays and commands run.
+    program: PathBuf,
     /// Extra environment variables for relays and commands.
     pub environment: Vec<(&'static str, String)>,
 }
@@ -131,7 +133,13 @@ impl Fixture {
     pub async fn open(engine: Engine, directory: TempDir, url: String, template: String) -> Result<Self> {
         let database = Database::connect(engine, &url).await?;
         let (relays_url, environment) = (url.clone(), Vec::new());
-        Ok(Self { relays_url, url, directory, database, template, environment })
+        Ok(Self { relays_url, url, directory, database, template, program: outbox_bin()?, environment })
+    }
+
+    /// Switches to a program with custom sinks, and to a configuration that uses them.
+    #[must_use]
+    pub fn with_program(self, program: PathBuf, template: String) -> Self {
+        Self { program, template, ..self }
     }
 
     /// Makes relays started after this call connect through the proxy on `port`. `server` is the database's
@@ -180,7 +188,7 @@ impl Fixture {
     /// Starts a relay that serves health checks and metrics at `listen`.
     pub fn relay_listening(&self, name: &str, listen: &str) -> Result<Relay> {
         let (config, log) = self.relay_files(name, listen)?;
-        Relay::start_with_env(&config, &RUN_ARGUMENTS, &log, &self.environment)
+        Relay::start_build(&self.program, &config, &RUN_ARGUMENTS, &log, &self.environment)
     }
 
     /// Suspends a relay. On SQLite, retries until the relay is suspended outside a write transaction.
@@ -236,7 +244,7 @@ impl Fixture {
     pub fn start(&self, arguments: &[&str]) -> Result<Relay> {
         let config = write_config(&self.directory, &self.url, &self.template, "command", "off")?;
         let log = self.path(&format!("{}.log", Uuid::now_v7()));
-        Relay::start_with_env(&config, arguments, &log, &self.environment)
+        Relay::start_build(&self.program, &config, arguments, &log, &self.environment)
     }
 
     fn command(&self, arguments: &[&str], code: i32) -> Result<String> {

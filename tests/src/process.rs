@@ -45,6 +45,8 @@ pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     // Tests search the output of `outbox` for phrases, which must not be wrapped.
     command.env("COLUMNS", "100000");
+    // Google's libraries must not find this machine's credentials, in a variable or at the metadata address.
+    command.env("GCE_METADATA_HOST", "127.0.0.1:1").env_remove("GOOGLE_APPLICATION_CREDENTIALS");
     command
 }
 
@@ -175,7 +177,18 @@ impl Relay {
         log: &Path,
         environment: &[(&str, String)],
     ) -> anyhow::Result<Self> {
-        let mut command = child_command(outbox_bin()?);
+        Self::start_build(&outbox_bin()?, config, args, log, environment)
+    }
+
+    /// Works like [`Relay::start_with_env`], with the given build of the relay.
+    pub(crate) fn start_build(
+        program: &Path,
+        config: &Path,
+        args: &[&str],
+        log: &Path,
+        environment: &[(&str, String)],
+    ) -> anyhow::Result<Self> {
+        let mut command = child_command(program);
         // The relay must not find this machine's AWS credentials, in variables or at the instance metadata address.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
             command.env_remove(name);

@@ -205,6 +205,29 @@ fn there_are_no_import_cycles() {
     assert!(report.is_empty(), "{report}Move the shared items to a file that both sides can import.");
 }
 
+/// The Pub/Sub sink shows that the public interface is enough for a real broker.
+#[test]
+fn the_pubsub_sink_imports_only_the_interface_for_custom_sinks() {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/outbox-sinks/src");
+    let mut modules = Crate::default();
+    modules.load(
+        &src,
+        vec!["pubsub".to_owned()],
+        Path::new("pubsub/mod.rs"),
+        parse(&src.join("pubsub/mod.rs")),
+    );
+    for module in modules.0.values() {
+        for path in &module.references {
+            let is_allowed = match Vec::from_iter(path.iter().map(String::as_str))[..] {
+                ["crate", "custom", "spec", ..] | ["super", "super", ..] => false,
+                ["crate", "custom", ..] => true,
+                _ => path[0] != "crate" && !path[0].starts_with("outbox_"),
+            };
+            assert!(is_allowed, "{} uses {}", module.file.display(), path.join("::"));
+        }
+    }
+}
+
 #[test]
 fn a_cycle_is_found_through_reexports_macros_and_local_imports() {
     let src = tempfile::tempdir().unwrap();

@@ -5,49 +5,27 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use outbox_relay::Relay;
 use outbox_relay::settings::{Backoff, Envelope, QueueSettings};
-use outbox_sinks::{Answer, Cause, Message, Refusal, Sink};
+use outbox_relay::sink::{CheckSummary, CustomSink, ErrorKind, Message, SendError, into_sink};
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{QueuePolicy, Store};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 struct Printer;
 
-#[async_trait]
-impl Sink for Printer {
-    fn kind(&self) -> &'static str {
-        "printer"
+impl CustomSink for Printer {
+    async fn send(&self, message: &Message<'_>) -> Result<Option<String>, SendError> {
+        let body = String::from_utf8_lossy(message.body.as_deref().unwrap_or_default());
+        // Replace this write with a call to your own system.
+        writeln!(io::stdout(), "{}: {body}", message.event.aggregate_id)
+            .map_err(|error| SendError::new(ErrorKind::Sink, error.to_string()))?;
+        Ok(None)
     }
 
-    fn needs_destination(&self) -> bool {
-        false
+    async fn check(&self) -> Result<CheckSummary, SendError> {
+        Ok(CheckSummary::new("prints to standard output"))
     }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        let mut answers = Vec::new();
-        for message in batch.iter().take_while(|_| Instant::now() < deadline) {
-            let body = String::from_utf8_lossy(message.body.as_deref().unwrap_or_default());
-            // Replace this write with a call to your own system.
-            if let Err(error) = writeln!(io::stdout(), "{}: {body}", message.event.aggregate_id) {
-                let (cause, error) = (Cause::Sink, error.to_string());
-                answers.push(Answer::Refused(Refusal { cause, error, retry_after: None, silent: false }));
-                // Stop here, so that no later event overtakes the failed one.
-                break;
-            }
-            answers.push(Answer::Acked { receipt: None });
-        }
-        answers.resize(batch.len(), Answer::Unsent);
-        answers
-    }
-
-    async fn check(&self, _deadline: Instant) -> Result<String, String> {
-        Ok("prints to standard output".to_owned())
-    }
-
-    async fn close(&self) {}
 }
 
 #[tokio::main]
@@ -57,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     store.migrate().await?;
 
     let relay = Relay::builder("relay-1", store)
-        .sink("printer", Arc::new(Printer), Envelope::Raw)
+        .sink("printer", into_sink("printer", Printer)?, Envelope::Raw)
         .queue(QueueSettings {
             policy: Arc::new(QueuePolicy::named("default")),
             sink: "printer".to_owned(),

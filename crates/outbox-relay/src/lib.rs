@@ -3,6 +3,11 @@
 //! For each queue, a [`Relay`] claims a batch of events, publishes it and records the results in the
 //! database. You can run it as the `outbox` binary or embed it in your application.
 //!
+//! # Adding a sink
+//!
+//! Implement [`sink::CustomSink`], and call `Program::new().sink("mine", Mine::new).run()` from your `main`. The
+//! [`Program`] has every command of `outbox`, and its configuration also accepts `type = "mine"`.
+//!
 //! # Embedding a relay
 //!
 //! This program delivers the `default` queue of a SQLite database to a custom sink. To use a built-in sink
@@ -23,12 +28,15 @@ pub mod health;
 pub mod http;
 pub mod logging;
 pub mod metrics;
-mod password_command;
 mod pipeline;
+mod program;
 pub mod route;
 pub mod settings;
 mod stores;
 mod text;
 
 pub use compat::{RelayParts, SinkBinding};
+#[doc(inline)]
+pub use outbox_sinks::custom as sink;
 pub use pipeline::{Drained, Relay, RelayBuilder};
+pub use program::Program;

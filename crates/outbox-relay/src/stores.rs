@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{ExtendedConfig, Pooler, WakeUp};
+use outbox_sinks::SecretCommand;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::Database;
 use serde::{Deserialize, Serialize};
-
-use crate::password_command::{COMMAND_TIMEOUT, PasswordCommand};
 
 /// The supported forms of `store.url`, for error messages.
 pub(crate) const URLS: &str = "sqlite://PATH or postgres://USER@HOST/DATABASE";
@@ -24,7 +23,7 @@ pub(crate) struct StoreOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) password_command: Option<PasswordCommand>,
+    pub(crate) password_command: Option<SecretCommand>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) postgres: Option<PostgresTable>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -108,7 +107,10 @@ impl StoreOptions {
         let config = outbox_postgres::Config { schema, wake_up, pooler, safety_scan };
         let config = ExtendedConfig::new(config, max_connections);
         Arc::new(match self.password_command.clone() {
-            Some(command) => config.password(move || command.clone().run(COMMAND_TIMEOUT), COMMAND_TIMEOUT),
+            Some(command) => config.password(
+                move || command.clone().run("store.password_command", "password"),
+                SecretCommand::TIMEOUT,
+            ),
             None => config,
         })
     }

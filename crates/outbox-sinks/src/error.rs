@@ -1,7 +1,8 @@
 //! Error types shared by the sinks. Each type wraps a one-line message and represents one kind of failure.
 
-use std::fmt;
 use std::ops::Deref;
+use std::path::Path;
+use std::{fmt, io};
 
 use crate::{ErrorKind, SendError, SendResult};
 
@@ -51,6 +52,12 @@ string_errors! {
     OptionError;
     /// A message cannot be encoded for its sink.
     Unsendable;
+}
+
+/// Builds the error for an unreadable file. `what` is printed before the path.
+pub(crate) fn read_error(sink: &str, what: &str, path: &Path, error: &io::Error) -> OptionError {
+    format!("sinks.{sink}: {what} \"{}\" cannot be read: {error}; check path and permissions", path.display())
+        .into()
 }
 
 /// A server, or a part of it, is currently unavailable or rejects the sink's credentials.

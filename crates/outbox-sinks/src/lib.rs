@@ -2,6 +2,7 @@
 //!
 //! Each built-in sink has its own module and Cargo feature. Deserialize a [`SinkSpec`] to build one from its
 //! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
+//! To write a sink of your own, use the [`custom`] module.
 
 #[allow(dead_code, reason = "a build with few sinks uses only some of the conversions")]
 mod answer;
@@ -11,6 +12,7 @@ mod aws;
 pub mod batch;
 pub mod classify;
 mod compat;
+pub mod custom;
 mod error;
 mod event_json;
 mod headers;
@@ -27,13 +29,16 @@ mod pem;
 #[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
 mod pool;
 mod progress;
+#[cfg(feature = "pubsub")]
+mod pubsub;
 #[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
 mod reconnect;
 mod registry;
-#[cfg(feature = "_network")]
 mod reload;
 mod report;
+mod requests;
 pub mod secret;
+mod secret_command;
 mod sink;
 #[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
 mod text;
@@ -71,6 +76,8 @@ pub use registry::{NotInThisBuild, SinkSpec};
 #[doc(hidden)]
 pub use report::error_kind_name;
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
+#[doc(hidden)]
+pub use secret_command::SecretCommand;
 pub use sink::Sink;
 #[doc(hidden)]
 pub use sink::{PROXY_IS_DOWN, SLOW_RESPONSE_TIME, SendMode};
@@ -82,6 +89,6 @@ pub use warnings::split_warnings;
 /// Call this at the start of `main`, before you build a sink that uses TLS.
 pub fn install_crypto_provider() {
     // This fails only if a provider is already installed.
-    #[cfg(any(feature = "http", feature = "nats", feature = "rabbitmq", feature = "redis"))]
+    #[cfg(feature = "_network")]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -1,17 +1,18 @@
 //! Configuration helpers shared by the sinks: lenient parsing, TLS files and hints for TLS errors.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
-use std::{fmt, io};
 
 use percent_encoding::percent_decode_str;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::error::OptionError;
+use crate::error::{OptionError, read_error};
 use crate::pem;
+use crate::requests::{check_concurrency, check_timeout};
 
 /// Deserializes a number or boolean that may be given as a string, as in an environment variable.
 ///
@@ -68,9 +69,6 @@ where
     lenient(deserializer).map(Some)
 }
 
-/// The upper limit for `concurrency`. Each concurrent request needs its own connection.
-const MAX_CONCURRENCY: u32 = 1024;
-
 /// Checks the options of a sink that sends HTTP requests.
 ///
 /// # Errors
@@ -81,18 +79,9 @@ pub(crate) fn check_request_limits(
     connect_timeout: Duration,
     request_timeout: Duration,
 ) -> Result<(), OptionError> {
-    if !(1..=MAX_CONCURRENCY).contains(&concurrency) {
-        return Err(format!(
-            "`concurrency` = {concurrency} is out of range; use 1 to {MAX_CONCURRENCY} (the default is {default})"
-        )
-        .into());
-    }
-    for (option, value) in [("connect_timeout", connect_timeout), ("request_timeout", request_timeout)] {
-        if value.is_zero() {
-            return Err(format!("`{option}` must not be zero; use a duration such as \"5s\"").into());
-        }
-    }
-    Ok(())
+    check_concurrency(concurrency).map_err(|problem| format!("{problem} (the default is {default})"))?;
+    check_timeout("connect_timeout", connect_timeout)?;
+    Ok(check_timeout("request_timeout", request_timeout)?)
 }
 
 /// Percent-decodes a URL component.
@@ -224,12 +213,6 @@ fn read_certificates(sink: &str, option: &str, path: &Path) -> Result<Vec<u8>, O
 
 fn unusable(sink: &str, option: &str, path: &Path, what: &OptionError) -> OptionError {
     format!("sinks.{sink}: `{option}` = \"{}\" {what}", path.display()).into()
-}
-
-/// Builds the error for an unreadable file. `what` is printed before the path.
-pub(crate) fn read_error(sink: &str, what: &str, path: &Path, error: &io::Error) -> OptionError {
-    format!("sinks.{sink}: {what} \"{}\" cannot be read: {error}; check path and permissions", path.display())
-        .into()
 }
 
 /// Fragments of rustls and OpenSSL error messages, and the hint to append to each.

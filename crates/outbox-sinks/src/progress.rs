@@ -71,7 +71,6 @@ impl Progress {
     }
 
     /// Waits until [`Progress::stop`] has been called.
-    #[cfg(any(feature = "http", feature = "_aws"))]
     pub(crate) async fn stopped(&self) {
         let on_stop = self.shared.on_stop.notified();
         if !self.shared.stopped.load(Ordering::Acquire) {
@@ -95,7 +94,6 @@ impl Progress {
     }
 
     /// Records the final report of a message that was not accepted. Later messages with its key stay unsent.
-    #[cfg(any(feature = "http", feature = "_aws"))]
     pub(crate) fn failed(&self, message: &Message<'_>, report: &Report) {
         self.shared.failures.lock().push((message.event.id, report.clone(), Instant::now()));
         self.shared.on_result.notify_one();

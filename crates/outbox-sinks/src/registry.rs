@@ -1,12 +1,15 @@
 //! Lists the built-in sink types and builds a sink from its configuration.
 
+use std::fmt::Display;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Sink;
+use crate::custom::CustomSink;
+use crate::custom::spec::CustomSpec;
 
 /// The parsed configuration of a built-in sink: a `[sinks.NAME]` table without its `envelope` key.
 ///
@@ -44,6 +47,8 @@ macro_rules! registry {
                 #[serde(rename = $feature)]
                 $variant(NotInThisBuild),
             )*
+            #[serde(skip)]
+            Custom(CustomSpec),
         }
 
         impl SinkSpec {
@@ -53,8 +58,9 @@ macro_rules! registry {
             /// Returns the value of the `type` key, such as `"kafka"`.
             #[must_use]
             pub fn kind(&self) -> &'static str {
-                match self.0 {
+                match &self.0 {
                     $(Kind::$variant(_) => $feature,)*
+                    Kind::Custom(spec) => spec.kind,
                 }
             }
 
@@ -71,6 +77,7 @@ macro_rules! registry {
                         #[cfg(not(feature = $feature))]
                         Kind::$variant(NotInThisBuild {}) => Err(not_in_this_build(name, $feature)),
                     )*
+                    Kind::Custom(spec) => spec.build(name),
                 }
             }
         }
@@ -88,10 +95,29 @@ registry! {
     Http, crate::http::Config, "http";
     Sqs, crate::aws::sqs::SqsOptions, "sqs";
     Sns, crate::aws::sns::SnsOptions, "sns";
+    PubSub, crate::pubsub::Options, "pubsub";
     Scripted, crate::scripted::Config, "scripted";
 }
 
+#[cfg(feature = "pubsub")]
+impl crate::pubsub::Options {
+    fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
+        CustomSpec::new("pubsub", crate::pubsub::PubSub::new, self, |_| false)?.build(name)
+    }
+}
+
 impl SinkSpec {
+    /// Configures a custom sink from `table`, which must deserialize as `O`. `is_secret` selects its secret options.
+    #[doc(hidden)]
+    pub fn custom<O: DeserializeOwned + 'static, S: CustomSink, E: Display + 'static>(
+        kind: &'static str,
+        create: fn(O) -> Result<S, E>,
+        table: &impl Serialize,
+        is_secret: impl Fn(&str) -> bool,
+    ) -> Result<Self, String> {
+        CustomSpec::new(kind, create, table, is_secret).map(|spec| Self(Kind::Custom(spec)))
+    }
+
     /// Sets the function that converts an event's aggregate id to its record key. Only Kafka has record keys.
     #[doc(hidden)]
     #[cfg_attr(not(feature = "kafka"), expect(unused_variables, reason = "no other sink has record keys"))]

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::error::OptionError;
-use crate::options::read_error;
+use crate::error::{OptionError, read_error};
 use crate::secret::Secret;
 
 /// A sink configuration that can refer to secret and certificate files.
@@ -47,7 +46,7 @@ impl<T: 'static> Reloading<T> {
     pub(crate) fn new<C: ReloadableConfig>(
         sink: &str,
         config: &C,
-        build: fn(&C, &str) -> Result<T, OptionError>,
+        build: impl Fn(&C, &str) -> Result<T, OptionError> + Send + Sync + 'static,
     ) -> Result<Self, OptionError> {
         let mut config = config.clone();
         let mut files: Vec<PathBuf> = config.files().into_iter().map(Path::to_owned).collect();
@@ -71,6 +70,18 @@ impl<T: 'static> Reloading<T> {
         let versions = versions(&files);
         let state = State { value: Arc::new(build()?), files: versions, last_error: None };
         Ok(Self { sink: sink.to_owned(), files, build: Box::new(build), state: Mutex::new(state) })
+    }
+
+    /// Wraps a value that has no files to watch.
+    pub(crate) fn fixed(value: T) -> Self {
+        let state = State { value: Arc::new(value), files: Vec::new(), last_error: None };
+        let build = Box::new(|| unreachable!("only a changed file causes a rebuild"));
+        Self { sink: String::new(), files: Vec::new(), build, state: Mutex::new(state) }
+    }
+
+    /// Returns the value without examining its files, which is too slow to do for each event.
+    pub(crate) fn cached(&self) -> Arc<T> {
+        Arc::clone(&self.state.lock().value)
     }
 
     /// Returns the value, rebuilding it first if a file has changed. Keeps the previous value if rebuilding

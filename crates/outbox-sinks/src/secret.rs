@@ -13,6 +13,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// The placeholder that is printed instead of a secret.
 pub const HIDDEN: &str = "***";
 
+/// A shorter secret is not replaced in free text, where it would match ordinary words and numbers.
+#[doc(hidden)]
+pub const MIN_SECRET_BYTES: usize = 6;
+
 /// The URL schemes that allow a token in place of the user name.
 const TOKEN_SCHEMES: [&str; 2] = ["nats", "tls"];
 

@@ -34,6 +34,8 @@ pub enum SendMode {
 ///
 /// A sink reports the result of each send. The [`classify`](crate::classify) module then determines the cause
 /// of each failure in the same way for all sinks, and the relay decides how to retry.
+///
+/// To write a sink, implement the simpler [`CustomSink`](crate::custom::CustomSink).
 #[async_trait]
 pub trait Sink: Send + Sync {
     /// Returns the sink's `type` as written in the configuration.

@@ -3,7 +3,6 @@
 const SEPARATOR: &str = "; warning: ";
 
 /// Appends warnings to the summary of a check.
-#[allow(dead_code, reason = "some sinks have no durability settings")]
 pub(crate) fn with_warnings(summary: String, warnings: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     warnings.into_iter().fold(summary, |line, warning| line + SEPARATOR + warning.as_ref())
 }

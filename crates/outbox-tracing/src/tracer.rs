@@ -143,6 +143,7 @@ fn attributes(sends: &Sends<'_>, message: &Message<'_>, error_type: Option<&'sta
     let system = match sends.sink.kind() {
         "sqs" => "aws_sqs",
         "sns" => "aws.sns",
+        "pubsub" => "gcp_pubsub",
         other => other,
     };
     let mut attributes = vec![

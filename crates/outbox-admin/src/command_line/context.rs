@@ -8,11 +8,12 @@ use outbox_sinks::secret::{HIDDEN, redact};
 use super::line::{CommandLine, GLOBAL_OPTIONS};
 
 /// Records the `--config` and `--set` options for use in suggested commands. Call this once at startup.
-pub fn init(config: Option<PathBuf>, sets: &[String]) {
+/// `is_custom_secret` selects the paths of secret settings that their names do not reveal.
+pub fn init(config: Option<PathBuf>, sets: &[String], is_custom_secret: fn(&[&str]) -> bool) {
     GLOBAL_OPTIONS.get_or_init(|| {
         let config = config.map(|path| std::path::absolute(&path).unwrap_or(path));
         let command = CommandLine::new("").options("config", config);
-        command.options("set", sets.iter().filter_map(|set| repeated(set))).options
+        command.options("set", sets.iter().filter_map(|set| repeated(set, is_custom_secret))).options
     });
 }
 
@@ -21,7 +22,7 @@ pub fn init(config: Option<PathBuf>, sets: &[String]) {
 ///
 /// An assignment that contains a secret is redacted rather than omitted. Without the assignment, the
 /// suggested command could silently use a different database or sink.
-fn repeated(assignment: &str) -> Option<String> {
+fn repeated(assignment: &str, is_custom_secret: fn(&[&str]) -> bool) -> Option<String> {
     let (key, value) = assignment.split_once('=')?;
     let value = match key.trim().split('.').collect::<Vec<_>>()[..] {
         ["console" | "http" | "relay", ..] => return None,
@@ -32,6 +33,7 @@ fn repeated(assignment: &str) -> Option<String> {
         ["sinks", _, "url"] if value.to_ascii_lowercase().starts_with("http") => {
             format!("https://hidden.invalid/{HIDDEN}")
         }
+        ref path if is_custom_secret(path) => HIDDEN.to_owned(),
         [.., name] => redact(name, value),
         [] => return None,
     };

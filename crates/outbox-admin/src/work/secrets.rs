@@ -3,20 +3,19 @@
 use std::ffi::OsString;
 
 use outbox_runtime::jobs::command::Secrets;
-use outbox_sinks::secret::{HIDDEN, is_secret_key, redact_url};
+use outbox_sinks::secret::{HIDDEN, MIN_SECRET_BYTES, is_secret_key, redact_url};
 use outbox_store::percent_decoded;
 
 /// The variables that `--hide-secrets` removes, whatever their values. Even the path of a webhook's URL can be a secret.
 const PRIVATE_PREFIXES: [&str; 2] = ["OUTBOX_STORE__", "OUTBOX_SINKS__"];
 
-/// A shorter secret is redacted only as part of its URL. Elsewhere, it would match ordinary words and numbers.
-const MIN_SECRET_BYTES: usize = 6;
-
 /// Collects the secrets to redact and, if `hides_variables` is set, the variables to keep from commands.
+/// `is_custom_secret` selects the paths of secret settings that their names do not reveal.
 pub fn collect(
     store_url: &str,
     environment: impl Iterator<Item = (OsString, OsString)>,
     hides_variables: bool,
+    is_custom_secret: fn(&[&str]) -> bool,
 ) -> Secrets {
     let mut secrets = Secrets::default();
     add_url(&mut secrets, store_url);
@@ -27,8 +26,11 @@ pub fn collect(
         if !name.starts_with("OUTBOX_") && name != "PGPASSWORD" {
             continue;
         }
-        let key = name.rsplit("__").next().unwrap_or_default().to_lowercase();
-        let is_secret = is_secret_key(&key) || name.contains("__HEADERS__");
+        let setting = name.strip_prefix("OUTBOX_").unwrap_or(&name).to_lowercase();
+        let path: Vec<_> = setting.split("__").collect();
+        let is_secret = path.last().is_some_and(|key| is_secret_key(key))
+            || name.contains("__HEADERS__")
+            || is_custom_secret(&path);
         if is_secret {
             add_value(&mut secrets, &value);
         } else {
@@ -75,15 +77,20 @@ mod tests {
             ("OUTBOX_SINKS__A__HEADERS__AUTHORIZATION", "Bearer abc"),
             ("OUTBOX_SINKS__A__TOKEN_FILE", "/run/token"),
             ("OUTBOX_SINKS__TOKENS__TYPE", "stdout"),
+            ("OUTBOX_SINKS__B__PIN", "314159"),
             ("PGPASSWORD", "from-libpq"),
             ("APP_SECRET", "not the worker's"),
         ];
         let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into()));
-        let secrets = collect("postgres://u:hun%40ter@h/db?password=second&a=b", environment, false);
+        let secrets =
+            collect("postgres://u:hun%40ter@h/db?password=second&a=b", environment, false, |path| {
+                path == ["sinks", "b", "pin"]
+            });
         assert_eq!(
             secrets.redact("hun@ter hun%40ter second from-libpq Bearer abc redis://u:ab@h"),
             "*** *** *** *** *** redis://u:***@h"
         );
+        assert_eq!(secrets.redact("314159"), "***");
         let harmless = "about /run/token stdout not the worker's";
         assert_eq!(secrets.redact(harmless), harmless);
     }

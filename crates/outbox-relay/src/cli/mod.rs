@@ -52,7 +52,7 @@ use outbox_store::Change;
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::config::load::LoadedConfig;
-use crate::config::{CLIENT_VARIABLE, ConfigError, ResolvedConfig};
+use crate::config::{CLIENT_VARIABLE, ConfigError, ResolvedConfig, sink_types};
 use crate::logging::{self, BackgroundLog, LogFormat};
 use args::{Cli, Command};
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
@@ -139,7 +139,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Init(args) => return init::init(&args, cli.config.as_deref(), &cli.set),
         _ => {}
     }
-    context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set);
+    context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set, sink_types::may_be_secret);
     let mut loaded = load(&cli)?;
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
         return config_show::show(&loaded, format);

@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::format::SINK_ONLY_KEYS;
 use super::layers::origin_of;
 use super::load::LoadedConfig;
+use super::sink_types;
 
 /// One effective setting, in a form that is safe to display.
 #[derive(Debug, Serialize)]
@@ -41,6 +42,9 @@ impl LoadedConfig {
             match value {
                 _ if self.is_unused_default(path) => {}
                 serde_json::Value::Object(inner) => self.flatten(inner, path, entries),
+                _ if sink_types::may_be_secret(&Vec::from_iter(path.iter().map(String::as_str))) => {
+                    entries.push(self.entry(path, secret::HIDDEN.to_owned()));
+                }
                 // Redact all of a sink's headers, because any of them may contain credentials.
                 serde_json::Value::String(_) if path.len() == 4 && path[2] == "headers" => {
                     entries.push(self.entry(path, secret::HIDDEN.to_owned()));

@@ -67,12 +67,7 @@ impl Layer {
 
     /// Returns the value at `path`, if this layer sets it.
     pub(super) fn get(&self, path: &[String]) -> Option<&Value> {
-        let (last, tables) = path.split_last()?;
-        let mut dict = &self.dict;
-        for table in tables {
-            dict = dict.get(table)?.as_dict()?;
-        }
-        dict.get(last)
+        get(&self.dict, path)
     }
 
     /// Sets the value at a path.
@@ -220,6 +215,12 @@ pub(super) fn from_flags(sets: &[String]) -> Result<Layer, Vec<String>> {
 pub(super) fn unquoted(text: &str) -> &str {
     let between = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
     between('"').or_else(|| between('\'')).unwrap_or(text)
+}
+
+/// Returns the value at `path`.
+pub(super) fn get<'d>(dict: &'d Dict, path: &[String]) -> Option<&'d Value> {
+    let (last, tables) = path.split_last()?;
+    tables.iter().try_fold(dict, |dict, table| dict.get(table)?.as_dict())?.get(last)
 }
 
 /// Sets the value at `path`, and creates any missing tables.

@@ -8,7 +8,7 @@ use figment::value::{Dict, Value};
 use super::error::ConfigError;
 use super::format::FileConfig;
 use super::layers::{self, Layer, Origin};
-use super::secrets::{resolve_secret_files, secret_files};
+use super::secrets::read_secret_files;
 use super::{read, spelling};
 
 /// Variables that earlier releases ignored, and that would now be taken for an invalid table. Each comes with the
@@ -142,11 +142,8 @@ impl LoadedConfig {
         mut problems: Vec<String>,
         mut warnings: Vec<String>,
     ) -> Result<Self, ConfigError> {
-        let secret_files = secret_files(&found);
-        for layer in &mut found {
-            resolve_secret_files(layer, &mut problems);
-            spelling::normalize_listen(layer);
-        }
+        let secret_files = read_secret_files(&mut found, &mut problems);
+        found.iter_mut().for_each(spelling::normalize_listen);
         ConfigError::unless_empty(problems)?;
         let mut config: FileConfig = read::read(&mut found, &mut warnings)?;
         if let Some(file) = secret_files.get("store.url") {

@@ -63,6 +63,11 @@ pub(super) fn read<T: DeserializeOwned>(
 /// converted.
 fn parse_string_value(source: &Layer, path: &[String]) -> Option<Value> {
     let text = source.get(path)?.as_str().filter(|_| !matches!(source.origin, Origin::File(_)))?;
+    typed(text)
+}
+
+/// Parses text as a number, a boolean, a list or a table. Returns `None` if the value stays the same.
+pub(super) fn typed(text: &str) -> Option<Value> {
     let parsed: Value = unquoted(text).parse().ok()?;
     (parsed.as_str() != Some(text)).then_some(parsed)
 }
@@ -98,12 +103,15 @@ fn may_be_secret(path: &[String]) -> bool {
 
 /// Translates serde's name for an expected type into plain language. If the value came from the configuration
 /// file, the text also says whether the value needs quotes.
-fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
+pub(super) fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
     let words = match expected {
-        "u16" | "u32" | "u64" | "usize" => {
+        "u8" => ["a whole number from 0 to 255, without quotes", "a whole number from 0 to 255"],
+        "u16" => ["a whole number from 0 to 65535, without quotes", "a whole number from 0 to 65535"],
+        "i32" | "i64" => ["a whole number without quotes", "a whole number"],
+        "u32" | "u64" | "usize" => {
             ["a whole number that is not negative, without quotes", "a whole number that is not negative"]
         }
-        "f64" => ["a number without quotes, such as 6.0", "a number, such as 6.0"],
+        "f32" | "f64" => ["a number without quotes, such as 6.0", "a number, such as 6.0"],
         "an integer or string" | "parsable string" | "integer overflow" => {
             [r#"a size such as "16MiB""#, "a size such as 16MiB"]
         }

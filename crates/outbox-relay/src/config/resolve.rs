@@ -1,43 +1,34 @@
 //! Validates a parsed configuration and converts it to the relay's runtime settings.
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use figment::error::{Actual, Kind as ErrorKind};
-use figment::value::{Dict, Tag, Value};
 use outbox_admin::status::view::Configured;
 use outbox_routing::FanOutSettings;
-use outbox_runtime::hints::{closest, quoted, suggestion};
+use outbox_runtime::hints::{closest, quoted};
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_runtime::settings::{
     alert_time_problems, backoff_problems, burst_problem, host_and_pid, name_problem, per_key_problem,
 };
-use outbox_sinks::SinkSpec;
-#[cfg(feature = "http")]
-use outbox_sinks::http::EndpointOptions;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Database, JobPolicy, QueuePolicy};
 use outbox_sweeper::SweeperSettings;
 use outbox_tracing::{Tracer, TracingOptions};
-use serde::de::DeserializeOwned;
 
-use super::envelope::EnvelopeOptions;
 use super::error::ConfigError;
 use super::format::{FileConfig, HttpOptions, QueueOptions, SINK_ONLY_KEYS};
-use super::layers::{Origin, origin_of};
+use super::layers::origin_of;
 use super::load::{LoadedConfig, Sinks};
 use super::misplaced_database;
 use super::sink_kind::{ResolvedSink, SinkKind};
 use super::workers::WorkersConfig;
-use super::{fan_out, listen, spelling};
+use super::{fan_out, listen, spelling, tables};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, ResolvedQueue, check_claim_interval, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
-use crate::text;
 
 /// The maximum batch size. It limits how many events are redelivered after a relay crashes.
 const MAX_BATCH: u32 = 50_000;
@@ -129,7 +120,8 @@ impl LoadedConfig {
         problems.extend(self.config.store.name_problem());
         let mut sinks = self.sinks(&mut problems);
         fan_out::add_sinks(&self.config, &mut sinks, &mut problems);
-        self.warnings.extend(spelling::months_warnings::<FileConfig>(
+        self.warnings.extend(spelling::months_warnings(
+            tables::deserialize::<FileConfig>,
             &self.explicit_values()?,
             &[],
             &self.layers,
@@ -245,172 +237,6 @@ impl LoadedConfig {
         let path: Vec<String> = key.split('.').map(str::to_owned).collect();
         origin_of(&self.layers, &path)
     }
-
-    fn sinks(&mut self, problems: &mut Vec<String>) -> BTreeMap<String, ResolvedSink> {
-        let mut sinks = BTreeMap::new();
-        for (name, table) in self.config.sinks.clone() {
-            match self.sink(&name, table) {
-                Ok(settings) => {
-                    sinks.insert(name, settings);
-                }
-                Err(error) => problems.extend(error.problems),
-            }
-        }
-        sinks
-    }
-
-    fn sink(&mut self, name: &str, mut table: Dict) -> Result<ResolvedSink, ConfigError> {
-        for (option, value) in &mut table {
-            let Value::String(_, text) = value else { continue };
-            if option == "path" || option.ends_with("_file") {
-                *text = text::expand_home(&*text).to_string_lossy().into_owned();
-            } else if let Some(file) = self.secret_files.get(&format!("sinks.{name}.{option}")) {
-                // Pass the path along, so that the sink can reload the secret when the file changes.
-                let file = file.to_string_lossy().into_owned();
-                *value = Value::from(BTreeMap::from([("text", mem::take(text)), ("file", file)]));
-            }
-        }
-        let envelope = EnvelopeOptions {
-            envelope: self.take_choice(name, &mut table, "envelope")?,
-            key_format: self.take_choice(name, &mut table, "key_format")?,
-            value_format: self.take_choice(name, &mut table, "value_format")?,
-            key_schema: self.take_choice(name, &mut table, "key_schema")?,
-            value_schema: self.take_choice(name, &mut table, "value_schema")?,
-            id_header: self.take_choice(name, &mut table, "id_header")?,
-        };
-        #[cfg(feature = "http")]
-        if table.get("type").and_then(Value::as_str).is_some_and(|kind| kind.eq_ignore_ascii_case("http"))
-            && self.take_choice(name, &mut table, "endpoints")?.is_some_and(|Flag(is_set)| is_set)
-        {
-            let excluded = EndpointOptions::EXCLUDED.into_iter().find(|option| table.contains_key(*option));
-            if let Some(option) = excluded.or((!envelope.is_raw()).then_some("envelope")) {
-                return Err(format!(
-                    "sinks.{name}.{option} cannot be combined with `endpoints = true`: remove it"
-                )
-                .into());
-            }
-            table.remove("type");
-            let kind = SinkKind::Endpoints(self.sink_options(name, table)?);
-            return Ok(ResolvedSink { kind, envelope: crate::settings::EnvelopeFormat::Raw });
-        }
-        let mut spec: SinkSpec = self.sink_options(name, table)?;
-        let envelope = envelope.apply(&mut spec).map_err(|problem| format!("sinks.{name}: {problem}"))?;
-        Ok(ResolvedSink { kind: SinkKind::Standalone(spec), envelope })
-    }
-
-    fn sink_options<T: DeserializeOwned>(&mut self, name: &str, mut table: Dict) -> Result<T, ConfigError> {
-        loop {
-            let value = Value::Dict(Tag::Default, table.clone());
-            let error = match T::deserialize(&value) {
-                Ok(options) => {
-                    self.warnings.extend(spelling::months_warnings::<T>(
-                        &table,
-                        &["sinks", name],
-                        &self.layers,
-                    ));
-                    return Ok(options);
-                }
-                Err(error) => error,
-            };
-            if spelling::respell_option(&mut table, &error) {
-                continue;
-            }
-            match &error.kind {
-                ErrorKind::UnknownField(field, allowed) if self.is_from_environment(name, field) => {
-                    let path = sink_path(name, &[field]);
-                    let hint = suggestion(field, allowed);
-                    let variable = Origin::Environment.describe(&path);
-                    self.warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
-                    table.remove(field);
-                }
-                _ => return Err(self.sink_problem(name, &[], &error).into()),
-            }
-        }
-    }
-
-    /// Removes an option that the relay handles for the sink, and parses its value.
-    fn take_choice<T: DeserializeOwned>(
-        &self,
-        sink: &str,
-        table: &mut Dict,
-        option: &str,
-    ) -> Result<Option<T>, String> {
-        let Some(value) = table.remove(option) else { return Ok(None) };
-        let parsed = value.deserialize().or_else(|error| {
-            match value.as_str().and_then(|text| spelling::respell(text, &error)) {
-                Some(respelled) => respelled.deserialize().map_err(Box::new),
-                None => Err(Box::new(error)),
-            }
-        });
-        parsed.map(Some).map_err(|error| self.sink_problem(sink, &[option], &error))
-    }
-
-    fn is_from_environment(&self, sink: &str, field: &str) -> bool {
-        let path = sink_path(sink, &[field]);
-        let source = self.layers.iter().rev().find(|layer| layer.get(&path).is_some());
-        source.is_some_and(|layer| layer.origin == Origin::Environment)
-    }
-
-    /// Returns the full name of the sink option that is set to `word`. Serde's error reports the invalid
-    /// value but not the option's name.
-    fn option_with(&self, name: &str, word: &str) -> String {
-        let options = self.config.sinks.get(name).into_iter().flatten();
-        let option = options
-            .filter(|(_, value)| value.as_str() == Some(word))
-            .map(|(option, _)| option.as_str())
-            .next();
-        format!("sinks.{name}.{}", option.unwrap_or("type"))
-    }
-
-    /// Formats a deserialization error in a sink's table as one line.
-    fn sink_problem(&self, name: &str, inner: &[&str], error: &figment::Error) -> String {
-        let at: Vec<&str> = inner.iter().copied().chain(error.path.iter().map(String::as_str)).collect();
-        let path = sink_path(name, &at);
-        let key = path.join(".");
-        match &error.kind {
-            ErrorKind::UnknownField(field, allowed) => {
-                let path = sink_path(name, &[field]);
-                let origin = origin_of(&self.layers, &path);
-                format!("unknown key \"{}\" in {origin}: {}", path.join("."), suggestion(field, allowed))
-            }
-            ErrorKind::UnknownVariant(word, allowed) => {
-                let key = if inner.is_empty() { self.option_with(name, word) } else { key };
-                let hint = closest(word, allowed).map(|guess| format!("; did you mean {guess:?}?"));
-                format!("{key} = {word:?}: it must be one of {}{}", quoted(allowed), hint.unwrap_or_default())
-            }
-            ErrorKind::MissingField(field) if field == "type" => {
-                let types = quoted(SinkSpec::TYPES);
-                format!("sinks.{name} has no type: add type = …, one of {types}")
-            }
-            ErrorKind::MissingField(field) => format!("sinks.{name} has no {field}: add {field} = …"),
-            ErrorKind::InvalidType(actual, expected) | ErrorKind::InvalidValue(actual, expected) => {
-                let origin = origin_of(&self.layers, &path);
-                format!("{key} ({origin}) is set to {}, but it must be {expected}", type_of(actual))
-            }
-            other => format!("{key}: {other}"),
-        }
-    }
-}
-
-/// A boolean that can also be text, as it is in an environment variable.
-#[cfg(feature = "http")]
-#[derive(serde::Deserialize)]
-struct Flag(#[serde(deserialize_with = "figment::util::bool_from_str_or_int")] bool);
-
-/// Describes a value's type without revealing the value, which may be a password.
-fn type_of(actual: &Actual) -> &'static str {
-    match actual {
-        Actual::Bool(_) => "true or false",
-        Actual::Unsigned(_) | Actual::Signed(_) | Actual::Float(_) => "a number",
-        Actual::Str(_) | Actual::Char(_) => "text",
-        Actual::Seq => "a list",
-        Actual::Map => "a table",
-        _ => "a value",
-    }
-}
-
-fn sink_path(name: &str, inner: &[&str]) -> Vec<String> {
-    ["sinks", name].iter().chain(inner).map(|segment| (*segment).to_owned()).collect()
 }
 
 fn job_policy(

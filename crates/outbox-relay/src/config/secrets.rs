@@ -8,31 +8,45 @@ use outbox_sinks::secret;
 
 use super::error::ConfigError;
 use super::layers::{Layer, Origin};
+use super::option_kind::OptionKind;
+use super::sink_types::CustomType;
 use crate::text;
 
-/// Maps each secret setting, such as `store.url`, to the file that contains its value. Later layers take
-/// precedence.
-pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
+/// Replaces `url_file`, `password_file` and similar settings with the trimmed contents of their files.
+///
+/// Returns the file of each secret that can be reloaded, such as `store.url`. Later layers take precedence.
+pub(super) fn read_secret_files(
+    layers: &mut [Layer],
+    problems: &mut Vec<String>,
+) -> BTreeMap<String, PathBuf> {
+    let sinks = layers.iter().filter_map(|layer| layer.dict.get("sinks")?.as_dict()).flatten();
+    let types: BTreeMap<_, _> = sinks
+        .filter_map(|(name, sink)| Some((name.clone(), CustomType::find(sink.find_ref("type")?))))
+        .collect();
     let mut files = BTreeMap::new();
-    let mut find = |path: &str, table: &Dict| {
-        for (key, value) in table {
-            match (secret_stem(key), value.as_str()) {
-                (Some(stem), Some(file)) => files.insert(format!("{path}.{stem}"), text::expand_home(file)),
-                _ => files.remove(&format!("{path}.{key}")),
-            };
+    for Layer { origin, dict } in layers {
+        if let Some(Value::Dict(_, store)) = dict.get_mut("store") {
+            read_secrets(store, &["store".to_owned()], None, origin, &mut files, problems);
         }
-    };
-    for layer in layers {
-        if let Some(store) = layer.dict.get("store").and_then(Value::as_dict) {
-            find("store", store);
-        }
-        for (name, sink) in layer.dict.get("sinks").and_then(Value::as_dict).into_iter().flatten() {
-            if let Some(sink) = sink.as_dict() {
-                find(&format!("sinks.{name}"), sink);
+        let Some(Value::Dict(_, sinks)) = dict.get_mut("sinks") else { continue };
+        for (name, sink) in sinks {
+            if let Value::Dict(_, sink) = sink {
+                let (path, custom) = (["sinks".to_owned(), name.clone()], types.get(name).copied().flatten());
+                read_secrets(sink, &path, custom, origin, &mut files, problems);
             }
         }
     }
     files
+}
+
+/// Works like [`secret_stem`], but the options that a custom sink type declares take precedence over the names.
+fn custom_secret_stem<'k>(key: &'k str, custom: &CustomType) -> Option<&'k str> {
+    let stem = key.strip_suffix("_file")?;
+    match (custom.option_kind(key), custom.option_kind(stem)) {
+        (OptionKind::Plain, _) => None,
+        (_, OptionKind::Secret) => Some(stem),
+        _ => secret_stem(key),
+    }
 }
 
 /// Maps a `*_file` setting to the name of its secret. For example, `password_file` maps to `password`.
@@ -56,23 +70,21 @@ pub(crate) fn read_url(file: &Path) -> Result<String, ConfigError> {
     secret::read(file).map_err(|error| format!("{} cannot be read: {error}", file.display()).into())
 }
 
-/// Replaces `url_file`, `password_file` and similar settings with the trimmed contents of their files.
-pub(super) fn resolve_secret_files(layer: &mut Layer, problems: &mut Vec<String>) {
-    let origin = layer.origin.clone();
-    if let Some(Value::Dict(_, store)) = layer.dict.get_mut("store") {
-        read_secrets(store, &["store".to_owned()], &origin, problems);
+fn read_secrets(
+    table: &mut Dict,
+    path: &[String],
+    custom: Option<&CustomType>,
+    origin: &Origin,
+    files: &mut BTreeMap<String, PathBuf>,
+    problems: &mut Vec<String>,
+) {
+    let setting = |key: &str| format!("{}.{key}", path.join("."));
+    let mut stems = Vec::new();
+    for key in table.keys() {
+        files.remove(&setting(key));
+        let stem = custom.map_or_else(|| secret_stem(key), |custom| custom_secret_stem(key, custom));
+        stems.extend(stem.map(str::to_owned));
     }
-    if let Some(Value::Dict(_, sinks)) = layer.dict.get_mut("sinks") {
-        for (name, sink) in sinks {
-            if let Value::Dict(_, sink) = sink {
-                read_secrets(sink, &["sinks".to_owned(), name.clone()], &origin, problems);
-            }
-        }
-    }
-}
-
-fn read_secrets(table: &mut Dict, path: &[String], origin: &Origin, problems: &mut Vec<String>) {
-    let stems: Vec<String> = table.keys().filter_map(|key| secret_stem(key)).map(str::to_owned).collect();
     for stem in stems {
         let key = format!("{stem}_file");
         let Some(file) = table.remove(&key).and_then(Value::into_string) else {
@@ -89,6 +101,10 @@ fn read_secrets(table: &mut Dict, path: &[String], origin: &Origin, problems: &m
                 problems.push(format!("{shown} and {stem} are both set: keep one of them"));
             }
             Ok(text) => {
+                // Only the type `Secret` can hold the path of its file.
+                if custom.is_none_or(|custom| custom.option_kind(&stem) == OptionKind::Secret) {
+                    files.insert(setting(&stem), file);
+                }
                 table.insert(stem, Value::from(text));
             }
         }

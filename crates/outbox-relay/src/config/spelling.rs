@@ -3,11 +3,10 @@
 use figment::error::{Error, Kind as ErrorKind};
 use figment::value::{Dict, Value};
 use outbox_store::duration;
-use serde::de::DeserializeOwned;
 
 use super::format::FileConfig;
 use super::layers::{Layer, origin_of};
-use super::tables;
+use super::tables::{self, Parsed};
 
 /// Returns the value that was meant by `text`, which caused `error`. Letter case and surrounding whitespace do
 /// not matter in booleans and keywords.
@@ -52,8 +51,9 @@ pub(super) fn normalize_listen(layer: &mut Layer) {
 }
 
 /// Returns a warning for each duration in `values` that has the unit `M`. `values` is the valid table at
-/// `prefix`, and deserializes as `T`.
-pub(super) fn months_warnings<T: DeserializeOwned>(
+/// `prefix`, which `parse` reads.
+pub(super) fn months_warnings<T>(
+    parse: fn(Dict) -> Parsed<T>,
     values: &Dict,
     prefix: &[&str],
     layers: &[Layer],
@@ -61,7 +61,7 @@ pub(super) fn months_warnings<T: DeserializeOwned>(
     let mut warnings = Vec::new();
     for (path, text) in strings(values) {
         let Some(warning) = duration::months_warning(text) else { continue };
-        if is_duration::<T>(values, &path) {
+        if is_duration(parse, values, &path) {
             let path: Vec<String> = prefix.iter().map(|name| (*name).to_owned()).chain(path).collect();
             warnings.push(format!(
                 "{} ({}) is {text:?}, and {warning}",
@@ -91,10 +91,10 @@ fn strings(table: &Dict) -> Vec<(Vec<String>, &str)> {
 
 /// Returns whether the setting at `path` is a duration, as opposed to a size or a password that looks like one.
 /// The error for an invalid value reveals the type, so a new setting needs no change here.
-fn is_duration<T: DeserializeOwned>(values: &Dict, path: &[String]) -> bool {
+fn is_duration<T>(parse: fn(Dict) -> Parsed<T>, values: &Dict, path: &[String]) -> bool {
     let mut invalid = values.clone();
     super::layers::insert(&mut invalid, path, "?".into());
-    Value::from(invalid).deserialize::<T>().is_err_and(|error| error.to_string().contains("a duration"))
+    parse(invalid).is_err_and(|error| error.to_string().contains("a duration"))
 }
 
 /// Returns a warning for each retention period of zero, which disables the limit in many other programs.

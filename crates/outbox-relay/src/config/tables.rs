@@ -6,6 +6,13 @@ use serde::de::DeserializeOwned;
 
 use super::format::FileConfig;
 
+/// The result of parsing a table.
+pub(super) type Parsed<T> = Result<T, Box<figment::Error>>;
+
+pub(super) fn deserialize<T: DeserializeOwned>(table: Dict) -> Parsed<T> {
+    Ok(T::deserialize(&Value::from(table))?)
+}
+
 /// Returns the names of the top-level tables.
 fn all() -> impl Iterator<Item = &'static str> {
     keys_in(&[]).iter().copied()
@@ -23,15 +30,19 @@ pub(super) fn with_key(key: &str) -> impl Iterator<Item = &'static str> {
 
 /// Returns the keys of the table at `path`, or none if it accepts any key.
 pub(super) fn keys_in(path: &[String]) -> &'static [&'static str] {
-    keys_of::<FileConfig>(Dict::new(), path)
+    keys_of(deserialize::<FileConfig>, Dict::new(), path)
 }
 
-/// Returns the keys that `T` accepts in the table at `path`, if that table contains `values`. The error for an
+/// Returns the keys that `parse` accepts in the table at `path`, if that table contains `values`. The error for an
 /// unknown key lists the valid ones, so a new setting needs no change here.
-pub(super) fn keys_of<T: DeserializeOwned>(mut values: Dict, path: &[String]) -> &'static [&'static str] {
+pub(super) fn keys_of<T>(
+    parse: fn(Dict) -> Parsed<T>,
+    mut values: Dict,
+    path: &[String],
+) -> &'static [&'static str] {
     values.insert("?".to_owned(), "".into());
     let root = path.iter().rfold(values, |inner, name| Dict::from([(name.clone(), Value::from(inner))]));
-    match Value::from(root).deserialize::<T>().map_err(|error| error.kind) {
+    match parse(root).map_err(|error| error.kind) {
         Err(ErrorKind::UnknownField(_, allowed)) => allowed,
         _ => &[],
     }

@@ -6,6 +6,7 @@ use outbox_sinks::SinkSpec;
 use super::envelope::EnvelopeOptions;
 use super::layers::{Layer, Origin};
 use super::secrets::secret_stem;
+use super::sink_types;
 use super::tables::{keys_in, keys_of, with_free_names};
 
 /// Returns the variable that set the invalid value at `path`, and a hint, if other underscores would make that
@@ -41,8 +42,8 @@ fn keys(table: &[String]) -> Vec<&'static str> {
     if !matches!(table, [sinks, _] if sinks == "sinks") {
         return keys_in(table).to_vec();
     }
-    let options = SinkSpec::TYPES
-        .iter()
-        .flat_map(|kind| keys_of::<SinkSpec>(Dict::from([("type".to_owned(), Value::from(*kind))]), &[]));
+    let options = sink_types::names(SinkSpec::TYPES).into_iter().flat_map(|kind| {
+        keys_of(sink_types::parse, Dict::from([("type".to_owned(), Value::from(kind))]), &[])
+    });
     options.copied().chain(["type"]).chain(EnvelopeOptions::NAMES).collect()
 }

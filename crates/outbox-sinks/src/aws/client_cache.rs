@@ -64,11 +64,16 @@ impl<S> ClientCache<S> {
         // While a profile file is missing or incomplete, the SDK falls back to its next source, such as the instance's
         // role. That client may then fail with any error, such as a denial or a timeout.
         let mut files = versions(&self.profile_files).into_iter().zip(&slot.versions);
-        let is_outdated =
-            kind == ErrorKind::Authentication || files.any(|(now, read)| now.is_some() && now != *read);
+        if kind == ErrorKind::Authentication || files.any(|(now, read)| now.is_some() && now != *read) {
+            self.discard(slot);
+        }
+    }
+
+    /// Makes a later request replace the client in `slot`.
+    pub(super) fn discard(&self, slot: &Slot<S>) {
         // A pipe cannot be read a second time.
         let is_pipe = |file: &PathBuf| fs::metadata(file).is_ok_and(|found| found.file_type().is_fifo());
-        if is_outdated && !self.profile_files.iter().any(is_pipe) {
+        if !self.profile_files.iter().any(is_pipe) {
             slot.is_outdated.store(true, Ordering::Relaxed);
         }
     }

@@ -36,6 +36,12 @@ pub(super) struct Options {
     pub(super) account_id: Option<String>,
 }
 
+impl Default for Options {
+    fn default() -> Self {
+        serde_json::from_str("{}").expect("every option has a default")
+    }
+}
+
 fn default_concurrency() -> u32 {
     16
 }

@@ -94,9 +94,8 @@ impl<E: ProvideErrorMetadata + Error + 'static> From<SdkError<E, HttpResponse>> 
                 None => Self::Status(status),
             };
         }
-        let causes = || iter::successors(error.source(), |&cause| cause.source());
-        let text = one_line(&causes().map(ToString::to_string).collect::<Vec<_>>().join(": "));
-        if causes().any(<dyn Error>::is::<CredentialsError>) {
+        let text = describe_causes(error.source());
+        if causes(error.source()).any(<dyn Error>::is::<CredentialsError>) {
             Self::Credentials(text)
         } else {
             Self::Connection(text)
@@ -179,6 +178,15 @@ impl Failure {
             _ => SendResult::refused(self.kind(), self.describe(subject)),
         }
     }
+}
+
+fn causes<'e>(first: Option<&'e (dyn Error + 'static)>) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+    iter::successors(first, |&cause| cause.source())
+}
+
+/// Formats an error and its causes as one line.
+pub(super) fn describe_causes(first: Option<&(dyn Error + 'static)>) -> String {
+    one_line(&causes(first).map(ToString::to_string).collect::<Vec<_>>().join(": "))
 }
 
 fn is_overload(status: u16) -> bool {

@@ -1,8 +1,13 @@
-//! The Amazon SQS and SNS sinks (`type = "sqs"` and `type = "sns"`).
+//! The Amazon SQS and SNS sinks (`type = "sqs"` and `type = "sns"`), and IAM authentication for MSK.
 //!
-//! Both services accept up to ten messages per request, and can reject one of them while accepting the next. To
+//! SQS and SNS accept up to ten messages per request, and can reject one of them while accepting the next. To
 //! preserve order, at most one message per ordering key is in flight. The two sinks share everything except their
 //! API calls, which are behind the [`Service`] trait.
+
+#![cfg_attr(
+    not(any(feature = "sns", feature = "sqs")),
+    allow(dead_code, reason = "MSK needs only the credentials")
+)]
 
 mod check;
 mod client_cache;
@@ -10,9 +15,12 @@ mod config;
 mod connection;
 mod errors;
 mod message;
+#[cfg(feature = "kafka-aws")]
+pub(crate) mod msk;
 mod publish;
 mod region;
 mod request_groups;
+mod sdk;
 mod service;
 #[cfg(feature = "sns")]
 pub(crate) mod sns;

@@ -69,7 +69,6 @@ macro_rules! released_sinks {
                     $(Kind::$variant(options) => {
                         options.try_into().map(Self::$variant).map_err(|error| format!("{error}"))
                     })*
-                    #[allow(unreachable_patterns, reason = "matches sink types that are added to the registry")]
                     _ => Err(format!("`SinkConfig` cannot represent type \"{kind}\"; use `SinkSpec`")),
                 }
             }

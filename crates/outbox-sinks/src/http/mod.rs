@@ -5,15 +5,12 @@
 //! followed. Non-public addresses are blocked on every connect, so a later DNS change cannot bypass the
 //! check.
 
-mod adaptive_limit;
 mod check;
-mod concurrency;
 mod config;
 mod connection;
 mod endpoints;
 mod errors;
 mod message;
-mod overload;
 mod publish;
 mod resolver;
 mod sign;
@@ -30,8 +27,8 @@ pub use endpoints::EndpointOptions;
 use crate::answer::answers;
 use crate::error::OptionError;
 use crate::reload::Reloading;
+use crate::requests::{self, ConcurrencyLimiter};
 use crate::{Answer, Message, Progress, Report, Scope, SendError, SendMode, Sink};
-use concurrency::ConcurrencyLimiter;
 use connection::Endpoint;
 
 /// Posts events to a URL.
@@ -72,10 +69,8 @@ impl Sink for Http {
         self.send_all(batch, progress).await
     }
 
-    /// Returns [`Scope::Destination`] if the message has a destination. The receiver may forward events to
-    /// several destinations, which can fail independently.
     fn place(&self, message: &Message<'_>) -> Scope {
-        if message.destination.is_some() { Scope::Destination } else { Scope::Sink }
+        requests::scope(message)
     }
 
     fn send_mode(&self) -> SendMode {

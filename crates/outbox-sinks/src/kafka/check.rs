@@ -1,5 +1,6 @@
 //! Kafka metadata requests: topic lookup and creation, connectivity checks, and configuration warnings.
 
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -7,7 +8,6 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use rdkafka::ClientConfig;
 use rdkafka::admin::{
     AdminClient, AdminOptions, ConfigResource, NewTopic, OwnedResourceSpecifier, ResourceSpecifier,
     TopicReplication,
@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::NewTopicSettings;
 use super::connection::{Event, Pool, PooledProducer};
 use super::errors::{error_kind, topic_name_error};
+use super::token::Subscription;
 use crate::error::Unreachable;
 use crate::text::counted;
 use crate::warnings::with_warnings;
@@ -47,7 +48,7 @@ const MAX_LISTED_TOPICS: usize = 3;
 /// applies to every message for this topic.
 pub(super) async fn look_up_topic(
     producer: &mut PooledProducer<'_>,
-    config: &ClientConfig,
+    pool: &Pool,
     creation: Option<NewTopicSettings>,
     topic: &str,
     retry_until: Instant,
@@ -72,7 +73,7 @@ pub(super) async fn look_up_topic(
             }
             (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), Some(creation)) => {
                 if !created {
-                    create(config, creation, topic, end).await?;
+                    create(pool, creation, topic, end).await?;
                     created = true;
                 }
                 sleep(NEW_TOPIC_POLL_INTERVAL).await;
@@ -108,9 +109,17 @@ async fn fetch_metadata(
         return Err("no broker responded before the deadline".into());
     }
     let response = producer.metadata(topic, left);
+    let mut rejection = None;
     let denied = async {
         loop {
             match producer.event().await {
+                // The next login may succeed, because a rejected token is replaced. A broker also rejects a
+                // valid token once, if its principal differs from the connection's.
+                Event::AuthFailed(error)
+                    if error.kind == ErrorKind::Authentication && producer.uses_tokens() =>
+                {
+                    rejection = Some(error);
+                }
                 Event::AuthFailed(error) => return error,
                 Event::Fatal(error) => return error.into(),
                 Event::Report(_) => {}
@@ -118,16 +127,21 @@ async fn fetch_metadata(
         }
     };
     let response = tokio::select! {
-        response = response => response,
+        response = timeout_at(end, response) => response,
         error = denied => return Err(error),
-        () = tokio::time::sleep_until(end) => return Err(no_broker_error(producer, "no response before the deadline").into()),
     };
-    match response {
-        Ok(Ok(metadata)) => Ok(metadata),
-        Ok(Err(KafkaError::MetadataFetch(code))) => Err(no_broker_error(producer, &code.to_string()).into()),
-        Ok(Err(error)) => Err(no_broker_error(producer, &error.to_string()).into()),
-        Err(_) => Err("cannot fetch Kafka metadata: failed to spawn a thread".into()),
+    let error = match response {
+        Ok(Ok(Ok(metadata))) => return Ok(metadata),
+        Ok(Ok(Err(KafkaError::MetadataFetch(code)))) => code.to_string(),
+        Ok(Ok(Err(error))) => error.to_string(),
+        Ok(Err(_)) => return Err("cannot fetch Kafka metadata: failed to spawn a thread".into()),
+        Err(_) => "no response before the deadline".to_owned(),
+    };
+    if producer.uses_tokens() {
+        // This producer would suppress repeated rejections, which are what triggers a new token.
+        producer.retire();
     }
+    Err(rejection.unwrap_or_else(|| no_broker_error(producer, &error).into()))
 }
 
 fn no_broker_error(producer: &PooledProducer<'_>, error: &str) -> String {
@@ -163,17 +177,21 @@ impl ClientContext for QuietContext {
 
 /// An admin client that is dropped on a separate thread, because dropping it blocks until its background
 /// thread exits.
-struct Admin(Option<AdminClient<QuietContext>>);
+struct Admin(Option<(Arc<AdminClient<QuietContext>>, Option<Subscription>)>);
 
 impl Admin {
-    fn new(config: &ClientConfig) -> Result<Self, Unreachable> {
-        let client =
-            AdminClient::from_config_and_context(config, QuietContext).map_err(|error| error.to_string())?;
-        Ok(Self(Some(client)))
+    fn new(pool: &Pool) -> Result<Self, Unreachable> {
+        let client = AdminClient::from_config_and_context(&pool.config(), QuietContext)
+            .map_err(|error| error.to_string())?;
+        let client = Arc::new(client);
+        let subscriber = Arc::clone(&client);
+        let subscription =
+            pool.tokens().map(|tokens| tokens.subscribe(move |token| token.apply(subscriber.inner())));
+        Ok(Self(Some((client, subscription))))
     }
 
     fn client(&self) -> &AdminClient<QuietContext> {
-        self.0.as_ref().expect("the client should be present until `Admin` is dropped")
+        &self.0.as_ref().expect("the client should be present until `Admin` is dropped").0
     }
 }
 
@@ -184,15 +202,10 @@ impl Drop for Admin {
     }
 }
 
-async fn create(
-    config: &ClientConfig,
-    creation: NewTopicSettings,
-    topic: &str,
-    end: Instant,
-) -> Result<(), SendError> {
+async fn create(pool: &Pool, creation: NewTopicSettings, topic: &str, end: Instant) -> Result<(), SendError> {
     let sink_is_down =
         |error: Unreachable| SendError::new(ErrorKind::Sink, format!("cannot create topic {topic}: {error}"));
-    let admin = Admin::new(config).map_err(sink_is_down)?;
+    let admin = Admin::new(pool).map_err(sink_is_down)?;
     let left = end.saturating_duration_since(Instant::now());
     let options =
         AdminOptions::new().request_timeout(Some(left)).operation_timeout(Some(left.min(CREATE_TIMEOUT)));
@@ -231,8 +244,7 @@ pub(super) async fn check(
     warnings: &Mutex<Option<String>>,
     deadline: Instant,
 ) -> Result<String, Unreachable> {
-    let left = deadline.saturating_duration_since(Instant::now());
-    let mut producer = pool.checkout("", left)?;
+    let mut producer = pool.checkout_for_check(deadline).await?;
     let metadata = fetch_metadata(&mut producer, None, deadline).await?;
     let cluster = Cluster::new(&metadata);
     let line =
@@ -252,7 +264,7 @@ pub(super) async fn check(
                     Ok(format!("{line}; {error}"))
                 };
             }
-            let found = config_warnings(&pool.config(), &cluster, creation, deadline).await;
+            let found = config_warnings(pool, &cluster, creation, deadline).await;
             warnings.lock().insert(found).clone()
         }
     };
@@ -263,7 +275,7 @@ pub(super) async fn check(
 ///
 /// Reaching a bootstrap broker is not enough, because records are sent to the advertised addresses.
 pub(super) async fn reach(pool: &Pool, deadline: Instant) -> Result<(), Unreachable> {
-    let mut producer = pool.checkout("", deadline.saturating_duration_since(Instant::now()))?;
+    let mut producer = pool.checkout_for_check(deadline).await?;
     let brokers = Cluster::new(&fetch_metadata(&mut producer, None, deadline).await?).brokers;
     let mut tries: FuturesUnordered<_> = brokers.iter().map(|broker| broker.connect(deadline)).collect();
     let mut unreachable = Vec::new();
@@ -286,8 +298,8 @@ fn advertised_address_error(unreachable: &[String]) -> String {
 }
 
 /// Returns the warnings for a topic that receives all events of a queue.
-pub(super) async fn topic_warnings(config: &ClientConfig, topic: &str, deadline: Instant) -> Vec<String> {
-    let described = describe(config, &[ResourceSpecifier::Topic(topic)], deadline).await.unwrap_or_default();
+pub(super) async fn topic_warnings(pool: &Pool, topic: &str, deadline: Instant) -> Vec<String> {
+    let described = describe(pool, &[ResourceSpecifier::Topic(topic)], deadline).await.unwrap_or_default();
     let mut found = durability_warnings(&described);
     let policy = described.first().and_then(|topic| value_of(topic, "cleanup.policy"));
     if policy.is_some_and(|policy| policy.contains("compact")) {
@@ -348,7 +360,7 @@ impl Cluster {
 /// Describes settings that can lose or reorder acknowledged messages. The result is a suffix for the
 /// summary, and is empty if there are none.
 async fn config_warnings(
-    config: &ClientConfig,
+    pool: &Pool,
     cluster: &Cluster,
     creation: Option<NewTopicSettings>,
     deadline: Instant,
@@ -362,7 +374,7 @@ async fn config_warnings(
     let checked = cluster.topics.iter().take(MAX_CHECKED_TOPICS);
     let mut resources: Vec<_> = checked.map(|(name, _)| ResourceSpecifier::Topic(name)).collect();
     resources.extend(cluster.brokers.first().map(|broker| ResourceSpecifier::Broker(broker.id)));
-    let described = match describe(config, &resources, deadline).await {
+    let described = match describe(pool, &resources, deadline).await {
         Ok(described) => described,
         Err(error) => {
             found.push(format!("topic settings cannot be read ({error})"));
@@ -382,7 +394,8 @@ async fn config_warnings(
     if cluster.topics.len() > MAX_CHECKED_TOPICS {
         found.push(format!("only the first {MAX_CHECKED_TOPICS} topics and fixed destinations are checked"));
     }
-    let order = config
+    let order = pool
+        .config()
         .get("batch.size")
         .and_then(|bytes| bytes.parse().ok())
         .and_then(|batch| ordering_warning(&described, batch));
@@ -390,11 +403,11 @@ async fn config_warnings(
 }
 
 async fn describe(
-    config: &ClientConfig,
+    pool: &Pool,
     resources: &[ResourceSpecifier<'_>],
     deadline: Instant,
 ) -> Result<Vec<ConfigResource>, Unreachable> {
-    let admin = Admin::new(config)?;
+    let admin = Admin::new(pool)?;
     let left = deadline.saturating_duration_since(Instant::now()) / 2;
     let options = AdminOptions::new().request_timeout(Some(left));
     let described = timeout_at(deadline, admin.client().describe_configs(resources, &options)).await;

@@ -8,7 +8,9 @@ use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 use serde::{Deserialize, Serialize};
 
-use super::properties::{KERBEROS, OAUTHBEARER, Properties, canonical};
+use super::connection::Pool;
+use super::properties::{KERBEROS, OAUTHBEARER, Properties, canonical, token_advice};
+use super::token::Tokens;
 use super::{Kafka, KeyConverter, NewTopicSettings, RecordSettings, kerberos};
 use crate::Sink;
 use crate::error::OptionError;
@@ -212,33 +214,11 @@ impl SaslMechanism {
     }
 }
 
-/// The Kafka options, with the settings that [`Config`] cannot gain.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Options {
-    config: Config,
-    #[serde(skip)]
-    pub(crate) convert_key: Option<KeyConverter>,
-}
-
-impl Options {
-    pub(crate) fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        self.config.build_with(name, self.convert_key.clone())
-    }
-}
-
-impl From<Config> for Options {
-    fn from(config: Config) -> Self {
-        Self { config, convert_key: None }
-    }
-}
-
-impl TryFrom<Options> for Config {
-    type Error = &'static str;
-
-    fn try_from(options: Options) -> Result<Self, Self::Error> {
-        options.convert_key.map_or(Ok(options.config), |_| Err("`SinkConfig` cannot represent `key_format`"))
-    }
+/// Where the SASL credentials come from.
+#[derive(Clone, Copy)]
+enum Login {
+    Config,
+    Tokens,
 }
 
 impl ReloadableConfig for Config {
@@ -257,11 +237,19 @@ impl Config {
     /// # Errors
     /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        self.build_with(name, None)
+        self.build_with(name, None, None)
     }
 
-    fn build_with(&self, name: &str, convert_key: Option<KeyConverter>) -> Result<Arc<dyn Sink>, String> {
-        let client = Reloading::new(name, self, Self::client)?;
+    pub(super) fn build_with(
+        &self,
+        name: &str,
+        convert_key: Option<KeyConverter>,
+        tokens: Option<Tokens>,
+    ) -> Result<Arc<dyn Sink>, String> {
+        let client = match tokens {
+            Some(_) => Reloading::new(name, self, |config, name| config.client(name, Login::Tokens))?,
+            None => Reloading::new(name, self, |config, name| config.client(name, Login::Config))?,
+        };
         let creation = self.create.then(|| NewTopicSettings {
             partitions: self.partitions.map_or(-1, to_i32),
             replication_factor: self.replication_factor.map_or(-1, to_i32),
@@ -272,11 +260,11 @@ impl Config {
             batch_size: self.batch_size as usize,
             max_message_bytes: self.max_message_bytes,
         };
-        Ok(Arc::new(Kafka::new(client, records, creation, self.properties.warnings())))
+        Ok(Arc::new(Kafka::new(Pool::new(client, tokens), records, creation, self.properties.warnings())))
     }
 
-    fn client(&self, name: &str) -> Result<ClientConfig, OptionError> {
-        let mut client = self.client_config().map_err(|error| format!("sinks.{name}: {error}"))?;
+    fn client(&self, name: &str, login: Login) -> Result<ClientConfig, OptionError> {
+        let mut client = self.client_config(login).map_err(|error| format!("sinks.{name}: {error}"))?;
         let files = self.tls_files();
         let pem = if self.key_password.is_some() { files.read_encrypted(name) } else { files.read(name) };
         set_certificates(&mut client, pem?);
@@ -287,13 +275,13 @@ impl Config {
         TlsFiles::new(&self.ca_file, &self.cert_file, &self.key_file)
     }
 
-    fn client_config(&self) -> Result<ClientConfig, OptionError> {
+    fn client_config(&self, login: Login) -> Result<ClientConfig, OptionError> {
         self.check_ranges()?;
         self.properties.check(self.allow_unsafe)?;
         let mut client = ClientConfig::new();
         self.set_delivery(&mut client);
         self.set_connection(&mut client);
-        self.set_security(&mut client)?;
+        self.set_security(&mut client, login)?;
         for (name, value) in self.properties.passthrough() {
             client.set(canonical(name), value);
         }
@@ -387,7 +375,7 @@ impl Config {
             .set("log.connection.close", "false");
     }
 
-    fn set_security(&self, client: &mut ClientConfig) -> Result<(), OptionError> {
+    fn set_security(&self, client: &mut ClientConfig, login: Login) -> Result<(), OptionError> {
         if self.tls && !cfg!(feature = "kafka-tls") {
             return Err("`tls = true` needs a build with the cargo feature `kafka-tls`".into());
         }
@@ -403,7 +391,14 @@ impl Config {
         if let Some(password) = &self.key_password {
             client.set("ssl.key.password", password.expose());
         }
-        let protocol = match (self.tls, self.set_login(client)?) {
+        let uses_sasl = match login {
+            Login::Config => self.set_login(client)?,
+            Login::Tokens => {
+                client.set("sasl.mechanism", OAUTHBEARER);
+                true
+            }
+        };
+        let protocol = match (self.tls, uses_sasl) {
             (false, false) => "plaintext",
             (true, false) => "ssl",
             (false, true) => "sasl_plaintext",
@@ -425,8 +420,9 @@ impl Config {
         };
         if let Some(name) = mechanism {
             if let Some(feature) = missing_feature(name) {
+                let other = token_advice(name).map(|advice| format!("; or {advice}")).unwrap_or_default();
                 return Err(format!(
-                    "SASL mechanism {name} needs a build with the cargo feature `{feature}`"
+                    "SASL mechanism {name} needs a build with the cargo feature `{feature}`{other}"
                 )
                 .into());
             }

@@ -14,7 +14,7 @@ fn refused(json: &str) -> String {
 
 #[test]
 fn the_defaults_are_durable() {
-    let client = config(r#"{"brokers":"a:9092,b:9092"}"#).client_config().unwrap();
+    let client = config(r#"{"brokers":"a:9092,b:9092"}"#).client_config(Login::Config).unwrap();
     for (property, value) in [
         ("acks", "all"),
         ("enable.idempotence", "true"),
@@ -31,7 +31,7 @@ fn the_defaults_are_durable() {
 fn options_can_be_given_as_strings() {
     let config =
         config(r#"{"brokers":"a","linger":"5ms","batch_size":"1000","create":"true","partitions":"6"}"#);
-    let client = config.client_config().unwrap();
+    let client = config.client_config(Login::Config).unwrap();
     assert_eq!((client.get("linger.ms"), client.get("batch.size")), (Some("5"), Some("1000")));
     assert_eq!((config.create, config.partitions), (true, Some(6)));
 }
@@ -55,7 +55,7 @@ fn unsafe_properties_require_allow_unsafe() {
         assert!(error.contains(&format!("`{name}`")) && error.contains("allow_unsafe"), "{error}");
     }
     let allowed = r#"{"brokers":"a","allow_unsafe":true,"properties":{"acks":1,"enable.idempotence":false,"retries":0}}"#;
-    let client = config(allowed).client_config().unwrap();
+    let client = config(allowed).client_config(Login::Config).unwrap();
     assert_eq!((client.get("acks"), client.get("retries")), (Some("1"), Some("0")));
 }
 
@@ -70,7 +70,7 @@ fn aliases_override_properties_set_by_the_relay() {
     ] {
         let json = format!(r#"{{"brokers":"a","allow_unsafe":true,"properties":{{"{alias}":1}}}}"#);
         for _ in 0..20 {
-            let native = config(&json).client_config().unwrap().create_native_config().unwrap();
+            let native = config(&json).client_config(Login::Config).unwrap().create_native_config().unwrap();
             assert_eq!(native.get(name).unwrap(), "1", "{alias}");
         }
     }
@@ -139,7 +139,7 @@ fn passwords_are_never_shown() {
 #[test]
 #[cfg(feature = "kafka-tls")]
 fn system_cas_are_used_without_a_ca_file() {
-    let client = config(r#"{"brokers":"a","tls":true}"#).client_config().unwrap();
+    let client = config(r#"{"brokers":"a","tls":true}"#).client_config(Login::Config).unwrap();
     assert_eq!(client.get("ssl.ca.location"), Some("probe"));
 }
 
@@ -148,7 +148,7 @@ fn system_cas_are_used_without_a_ca_file() {
 fn oauth_uses_username_and_password_as_client_credentials() {
     let json = r#"{"brokers":"a","sasl_username":"id","sasl_password":"secret",
         "properties":{"sasl.mechanism":"OAUTHBEARER","sasl.oauthbearer.token.endpoint.url":"https://login.example/token"}}"#;
-    let client = config(json).client_config().unwrap();
+    let client = config(json).client_config(Login::Config).unwrap();
     for (property, value) in [
         ("security.protocol", "sasl_plaintext"),
         ("sasl.oauthbearer.method", "oidc"),
@@ -173,11 +173,12 @@ fn a_kerberos_keytab_must_be_readable_and_requires_a_principal() {
         let error = refused(&json);
         assert!(error.contains(expected), "{error}");
     }
-    let client =
-        config(&login(&format!(r#"{named},"sasl.kerberos.principal":"relay""#))).client_config().unwrap();
+    let client = config(&login(&format!(r#"{named},"sasl.kerberos.principal":"relay""#)))
+        .client_config(Login::Config)
+        .unwrap();
     assert_eq!(client.get("sasl.mechanism"), Some("GSSAPI"), "librdkafka requires upper case");
     assert_eq!(client.get("security.protocol"), Some("sasl_plaintext"));
     assert_eq!(client.get("sasl.kerberos.min.time.before.relogin"), None);
-    let bare = config(&login("")).client_config().unwrap();
+    let bare = config(&login("")).client_config(Login::Config).unwrap();
     assert_eq!(bare.get("sasl.kerberos.min.time.before.relogin"), Some("0"), "`kinit` must be disabled");
 }

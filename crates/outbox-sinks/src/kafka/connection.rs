@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::errors::{error_kind, is_auth_error, is_connect_error};
 use super::kerberos;
 use super::message::{headers, millis};
+use super::token::{Subscription, Tokens};
 use crate::Message;
 use crate::error::Unreachable;
 use crate::options::tls_hint;
@@ -72,6 +73,7 @@ pub(super) struct Listener {
     connect_failed_at: Mutex<Option<Instant>>,
     /// Advice to append to authentication errors.
     login_hint: Option<String>,
+    tokens: Option<Arc<Tokens>>,
 }
 
 impl Listener {
@@ -93,7 +95,11 @@ impl ClientContext for Listener {
     fn error(&self, error: KafkaError, reason: &str) {
         let login =
             matches!(error.rdkafka_error_code(), Some(Code::Authentication | Code::SaslAuthenticationFailed));
-        let login_hint = self.login_hint.as_deref().filter(|_| login).unwrap_or_default();
+        let login_hint = match &self.tokens {
+            _ if !login => "",
+            Some(tokens) => tokens.rejected(),
+            None => self.login_hint.as_deref().unwrap_or_default(),
+        };
         let reason = format!("{}{}{login_hint}", reason.replace(['\r', '\n'], " "), tls_hint(reason));
         match error.rdkafka_error_code() {
             Some(Code::Fatal) => self.emit(Event::Fatal(reason.clone())),
@@ -128,6 +134,7 @@ impl ProducerContext for Listener {
 /// A producer that handles one batch at a time.
 pub(super) struct Producer {
     client: ThreadedProducer<Listener>,
+    subscription: Option<Subscription>,
     /// The configuration that this producer was created with. librdkafka never reloads credentials, so the
     /// producer is replaced when they change.
     config: Arc<ClientConfig>,
@@ -143,7 +150,11 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    fn new(config: Arc<ClientConfig>, delivery_timeout: Duration) -> KafkaResult<Self> {
+    fn new(
+        config: Arc<ClientConfig>,
+        tokens: Option<&Arc<Tokens>>,
+        delivery_timeout: Duration,
+    ) -> KafkaResult<Self> {
         let (sender, events) = mpsc::unbounded_channel();
         let mut own = (*config).clone();
         own.set("delivery.timeout.ms", delivery_timeout.as_millis().to_string());
@@ -152,10 +163,14 @@ impl Producer {
             last_error: Mutex::new(None),
             connect_failed_at: Mutex::new(None),
             login_hint: kerberos::hint(&config),
+            tokens: tokens.cloned(),
         };
-        let client = own.create_with_context(listener)?;
+        let client: ThreadedProducer<Listener> = own.create_with_context(listener)?;
+        let subscriber = client.clone();
         Ok(Self {
             client,
+            subscription: tokens
+                .map(|tokens| tokens.subscribe(move |token| token.apply(subscriber.client()))),
             config,
             events,
             delivery_timeout,
@@ -168,6 +183,10 @@ impl Producer {
     fn is_usable_for(&self, left: Duration) -> bool {
         self.delivery_timeout >= left + left / (2 * TIMEOUT_MARGIN_DIVISOR)
             && self.client.client().fatal_error().is_none()
+    }
+
+    pub(super) fn uses_tokens(&self) -> bool {
+        self.subscription.is_some()
     }
 
     /// Returns the number of messages awaiting a delivery report.
@@ -283,29 +302,47 @@ impl Producer {
 /// Idle producers, grouped by queue because the delivery timeout depends on the queue's settings.
 pub(super) struct Pool {
     config: Reloading<ClientConfig>,
+    tokens: Option<Arc<Tokens>>,
     /// The idle producers by queue name, or `None` once the pool is closed.
     idle: Mutex<Option<HashMap<String, Vec<Producer>>>>,
 }
 
 impl Pool {
-    pub(super) fn new(config: Reloading<ClientConfig>) -> Self {
-        Self { config, idle: Mutex::new(Some(HashMap::new())) }
+    pub(super) fn new(config: Reloading<ClientConfig>, tokens: Option<Tokens>) -> Self {
+        Self { config, tokens: tokens.map(Arc::new), idle: Mutex::new(Some(HashMap::new())) }
     }
 
     pub(super) fn config(&self) -> Arc<ClientConfig> {
         self.config.get()
     }
 
+    pub(super) fn tokens(&self) -> Option<&Arc<Tokens>> {
+        self.tokens.as_ref()
+    }
+
     fn idle(&self) -> MutexGuard<'_, Option<HashMap<String, Vec<Producer>>>> {
         self.idle.lock()
     }
 
+    /// Takes a producer that belongs to no queue.
+    pub(super) async fn checkout_for_check(
+        &self,
+        deadline: Instant,
+    ) -> Result<PooledProducer<'_>, Unreachable> {
+        self.checkout("", deadline.saturating_duration_since(Instant::now()), deadline).await
+    }
+
     /// Takes an idle producer from the pool, or creates one. `left` is the time until the batch's deadline.
-    pub(super) fn checkout<'p>(
+    pub(super) async fn checkout<'p>(
         &'p self,
         queue: &'p str,
         left: Duration,
+        token_deadline: Instant,
     ) -> Result<PooledProducer<'p>, Unreachable> {
+        // Without a token, librdkafka neither connects nor reports an error.
+        if let Some(tokens) = &self.tokens {
+            tokens.wait(token_deadline).await?;
+        }
         let config = self.config();
         let idle = self.idle().as_mut().and_then(|idle| idle.get_mut(queue)?.pop());
         let producer = match idle {
@@ -322,7 +359,7 @@ impl Pool {
                 }
                 let delivery_timeout = left
                     + (left / TIMEOUT_MARGIN_DIVISOR).clamp(Duration::from_millis(1), MAX_TIMEOUT_MARGIN);
-                Producer::new(config, delivery_timeout)
+                Producer::new(config, self.tokens(), delivery_timeout)
                     .map_err(|error| format!("cannot create a Kafka producer: {error}"))?
             }
         };
@@ -346,6 +383,9 @@ impl Pool {
 
     /// Closes all idle producers. Producers in use are closed when they are returned.
     pub(super) async fn close(&self) {
+        if let Some(tokens) = &self.tokens {
+            tokens.close().await;
+        }
         let idle = self.idle().take();
         let producers: Vec<Producer> = idle.into_iter().flatten().flat_map(|(_, idle)| idle).collect();
         let (ended, end) = oneshot::channel::<()>();

@@ -11,10 +11,13 @@ mod connection;
 mod errors;
 mod kerberos;
 mod message;
+mod options;
 mod partition;
 mod properties;
 mod publish;
 mod send_order;
+mod token;
+mod token_options;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -24,15 +27,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
-use rdkafka::ClientConfig;
 use tokio::time::Instant;
 
-pub(crate) use self::config::Options;
 pub use self::config::{Compression, Config, Partitioner, SaslMechanism};
 use self::connection::Pool;
+pub(crate) use self::options::Options;
 pub use self::properties::Properties;
 use crate::answer::answers;
-use crate::reload::Reloading;
 use crate::warnings::with_warnings;
 use crate::{Answer, Message, Progress, Report, Scope, SendError, Sink};
 
@@ -93,13 +94,13 @@ struct Kafka {
 
 impl Kafka {
     fn new(
-        config: Reloading<ClientConfig>,
+        pool: Pool,
         records: RecordSettings,
         creation: Option<NewTopicSettings>,
         property_warnings: Vec<String>,
     ) -> Self {
         Self {
-            pool: Pool::new(config),
+            pool,
             records,
             creation,
             topics: Mutex::new(HashMap::new()),
@@ -162,15 +163,15 @@ impl Sink for Kafka {
     }
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
-        let mut producer = self.pool.checkout("", deadline.saturating_duration_since(Instant::now()))?;
-        let config = self.pool.config();
+        let mut producer = self.pool.checkout_for_check(deadline).await?;
         let found =
-            check::look_up_topic(&mut producer, &config, None, destination, Instant::now(), deadline).await;
+            check::look_up_topic(&mut producer, &self.pool, None, destination, Instant::now(), deadline)
+                .await;
         if found.is_err() && self.creation.is_some() {
             return Ok(None);
         }
         found.map_err(|send_error| send_error.error)?;
-        let warnings = check::topic_warnings(&config, destination, deadline).await;
+        let warnings = check::topic_warnings(&self.pool, destination, deadline).await;
         Ok(Some(with_warnings(format!("topic {destination} exists"), warnings)))
     }
 

@@ -161,6 +161,9 @@ impl Properties {
                 );
             }
             if MECHANISM.contains(&name) && login(value).is_none() {
+                if let Some(advice) = token_advice(value) {
+                    return Err(format!("remove the property `{name}`, and {advice}").into());
+                }
                 return Err(format!(
                     "the property `{name}` can be \"{OAUTHBEARER}\" or \"{KERBEROS}\"; for PLAIN and SCRAM use the option `sasl_mechanism`"
                 )
@@ -185,6 +188,15 @@ impl Properties {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns how to configure `mechanism`, if it logs in with a token.
+pub(super) fn token_advice(mechanism: &str) -> Option<&'static str> {
+    match mechanism.to_ascii_uppercase().as_str() {
+        OAUTHBEARER => Some("set `sasl_token_command` to a command that prints an OAuth token"),
+        "AWS_MSK_IAM" => Some("set `msk_iam = { region = \"REGION\" }` to log in to Amazon MSK with IAM"),
+        _ => None,
     }
 }
 

@@ -25,7 +25,8 @@ impl Kafka {
         let Some(first) = batch.first().filter(|_| !progress.is_over()) else {
             return order.reports(&ProducerErrors::default());
         };
-        let mut producer = match self.pool.checkout(first.queue, left) {
+        // A late token must leave time for sending, because a timeout can use an attempt.
+        let mut producer = match self.pool.checkout(first.queue, left, began + left / 2).await {
             Ok(producer) => producer,
             Err(error) => {
                 order.refuse_all(&error.into());
@@ -57,9 +58,7 @@ impl Kafka {
             // Leave time for the other topics in the batch.
             let grace_period = UNKNOWN_TOPIC_GRACE_PERIOD.min(end.saturating_duration_since(now) / 4);
             let retry_until = if known.is_some() { now + grace_period } else { now };
-            match check::look_up_topic(producer, &self.pool.config(), self.creation, topic, retry_until, end)
-                .await
-            {
+            match check::look_up_topic(producer, &self.pool, self.creation, topic, retry_until, end).await {
                 Ok(partitions) => {
                     // A newly created topic may have no partitions yet.
                     let found = Topic { partitions, is_stale: partitions == 0 };

@@ -2,6 +2,7 @@
 
 mod batch;
 mod common;
+mod custom;
 #[cfg(feature = "file")]
 mod file;
 #[cfg(feature = "http")]

@@ -17,6 +17,7 @@ pub(super) enum Binding {
     Nats,
     Http,
     Aws,
+    PubSub,
 }
 
 impl Binding {
@@ -26,7 +27,7 @@ impl Binding {
             Self::Kafka => &["ce_"],
             // The AMQP binding allows both prefixes. The relay uses the first.
             Self::Amqp => &["cloudEvents_", "cloudEvents:"],
-            Self::Redis | Self::Nats | Self::Http | Self::Aws => &["ce-"],
+            Self::Redis | Self::Nats | Self::Http | Self::Aws | Self::PubSub => &["ce-"],
         };
         prefixes.iter().find_map(|prefix| {
             let (start, name) = header.split_at_checked(prefix.len())?;

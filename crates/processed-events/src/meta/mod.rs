@@ -194,6 +194,16 @@ impl EventMeta {
         aws::from_sns(notification)
     }
 
+    /// Parses the attributes of a Google Cloud Pub/Sub message.
+    ///
+    /// # Errors
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
+    pub fn from_pubsub<N: AsRef<str>, V: AsRef<[u8]>>(
+        attributes: impl IntoIterator<Item = (N, V)>,
+    ) -> Result<Self, MetaError> {
+        Headers::collect(Binding::PubSub, attributes).meta()
+    }
+
     /// Parses the body of a structured-mode CloudEvent (`application/cloudevents+json`) from any broker.
     ///
     /// The body contains neither the [`traceparent`](Self::traceparent) nor the [`position`](Self::position) of a

@@ -61,6 +61,7 @@ fn raw_envelope_is_parsed_identically_for_every_broker() {
     let upper = RAW.map(|(name, value)| (name.to_uppercase(), value.as_bytes().to_vec()));
     assert_eq!(EventMeta::from_kafka(RAW), Ok(expected()));
     assert_eq!(EventMeta::from_redis(RAW), Ok(expected()));
+    assert_eq!(EventMeta::from_pubsub(RAW), Ok(expected()));
     assert_eq!(EventMeta::from_nats(RAW), Ok(expected()));
     assert_eq!(EventMeta::from_http(upper), Ok(expected()));
     let mut without_type = RAW.to_vec();
@@ -73,6 +74,7 @@ fn cloudevents_headers_are_parsed_for_each_binding() {
     let event = Ok(expected_of_a_cloudevent());
     assert_eq!(EventMeta::from_kafka(cloudevent("ce_")), event);
     assert_eq!(EventMeta::from_redis(cloudevent("ce-")), event);
+    assert_eq!(EventMeta::from_pubsub(cloudevent("ce-")), event);
     for prefix in ["cloudEvents_", "cloudEvents:"] {
         assert_eq!(EventMeta::from_amqp(Some("application/json"), cloudevent(prefix)), event);
     }

@@ -53,7 +53,7 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
         let problem = "init does not support --set: use --database and --sink, then edit the file";
         return Err(ConfigError::from(problem.to_owned()).into());
     }
-    context::init(config.map(crate::text::expand_home), &[]);
+    context::init(config.map(crate::text::expand_home), &[], |_| false);
     let mut store = StoreOptions::default();
     if let Some(url) = &args.database {
         store.url = SecretUrl::new(url);

@@ -17,7 +17,7 @@ pub(super) struct SinkTemplate {
 const AWS_OPTIONS: &str = "# Credentials come from the AWS SDK's chain, such as an IAM role or AWS_PROFILE.\n\
                            region = \"eu-west-1\"\n";
 
-pub(super) const TEMPLATES: [SinkTemplate; 10] = [
+pub(super) const TEMPLATES: [SinkTemplate; 11] = [
     SinkTemplate {
         kind: "file",
         destination: None,
@@ -85,6 +85,15 @@ pub(super) const TEMPLATES: [SinkTemplate; 10] = [
         destination: Some("topic"),
         example: "arn:aws:sns:eu-west-1:123456789012:TYPE-events.fifo",
         options: AWS_OPTIONS,
+    },
+    SinkTemplate {
+        kind: "pubsub",
+        destination: Some("topic"),
+        example: "TYPE-events",
+        options: "project = \"my-project\"\n\
+                  # Pub/Sub keeps the order within one region, for subscriptions with message ordering.\n\
+                  region = \"europe-west1\"\n\
+                  # credentials_file = \"/run/secrets/google.json\"   # instead of Application Default Credentials\n",
     },
 ];
 

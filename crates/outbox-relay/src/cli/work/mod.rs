@@ -23,7 +23,7 @@ use tracing::{info, warn};
 pub(super) use self::args::WorkArgs;
 use super::failure::Failure;
 use super::{database, health_server, signals};
-use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
+use crate::config::{ConfigError, ResolvedConfig, host_and_pid, sink_types};
 use crate::health::Health;
 use crate::http;
 
@@ -43,7 +43,12 @@ pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<()
     database::check_files(&settings.store)?;
     let program = Program::new(&args.command).map_err(ConfigError::from)?;
     let outage_timeout = if args.once { ONCE_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
-    let secrets = secrets::collect(settings.store.url.expose(), std::env::vars_os(), args.hide_secrets);
+    let secrets = secrets::collect(
+        settings.store.url.expose(),
+        std::env::vars_os(),
+        args.hide_secrets,
+        sink_types::may_be_secret,
+    );
     let executor = CommandExecutor::new(program, secrets, args.timeout, outage_timeout);
     let executor = Arc::new(executor.context("cannot start the threads that serve commands")?);
     let shutdown = signals::shutdown_with(kill_commands(Arc::clone(&executor)))?;

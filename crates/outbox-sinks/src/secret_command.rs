@@ -1,4 +1,4 @@
-//! Parses and runs `store.password_command`.
+//! Parses and runs a command that prints a secret, such as `store.password_command`.
 
 use std::fmt;
 use std::io;
@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use outbox_sinks::secret::HIDDEN;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -14,8 +13,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-/// The time limit for one run. The command-line tools of cloud providers can take several seconds to start.
-pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::secret::{HIDDEN, Secret};
 
 /// How long to keep reading after the command has exited. An agent that it started may keep its pipes open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,14 +26,20 @@ const MAX_QUOTED_BYTES: usize = 1000;
 
 /// A program and its arguments. `Debug` and `Serialize` print `***`, because an argument may be a secret.
 #[derive(Clone)]
-pub(crate) struct PasswordCommand {
+pub struct SecretCommand {
     program: String,
     arguments: Vec<String>,
 }
 
-impl PasswordCommand {
-    /// Runs the command and returns the password that it printed. An error never quotes standard output.
-    pub(crate) async fn run(self, limit: Duration) -> Result<String, String> {
+impl SecretCommand {
+    /// The time limit for one run. The command-line tools of cloud providers can take several seconds to start.
+    pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// Runs the command and returns the secret that it printed.
+    ///
+    /// # Errors
+    /// Returns an error that names `setting`, and calls the secret a `noun`. It never quotes standard output.
+    pub async fn run(self, setting: &str, noun: &str) -> Result<String, String> {
         let mut running = self.spawn().map_err(|error| {
             let fix = match self.program.as_str() {
                 "sh" => {
@@ -46,22 +50,23 @@ impl PasswordCommand {
             // Quote only the first word, because a whole command line may have been given as the program.
             let program = self.program.split_whitespace().next().unwrap_or_default();
             let rest = if program == self.program { "" } else { " (followed by a space and more text)" };
-            format!("store.password_command cannot start {program:?}{rest}: {error}; {fix}")
+            format!("{setting} cannot start {program:?}{rest}: {error}; {fix}")
         })?;
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-        let problem = match timeout(limit, running.wait(&mut stdout, &mut stderr)).await {
-            Err(_) => format!("timed out after {}", humantime::format_duration(limit)),
+        let problem = match timeout(Self::TIMEOUT, running.wait(&mut stdout, &mut stderr)).await {
+            Err(_) => format!("timed out after {}", humantime::format_duration(Self::TIMEOUT)),
             Ok(Err(error)) => format!("failed ({error})"),
             Ok(Ok(_)) if stdout.len() as u64 >= MAX_OUTPUT_BYTES => "printed 64 KiB or more".to_owned(),
             Ok(Ok(status)) if !status.success() => format!("failed ({status})"),
-            Ok(Ok(_)) => match password(&stdout) {
-                Ok(password) => return Ok(password.to_owned()),
+            Ok(Ok(_)) => match single_line(&stdout) {
+                Ok("") => format!("printed no {noun}"),
+                Ok(secret) => return Ok(secret.to_owned()),
                 Err(problem) => problem.to_owned(),
             },
         };
         Err(format!(
-            "store.password_command {problem}{}; run it as the same user, and check that it prints only the \
-             password and needs no input",
+            "{setting} {problem}{}; run it as the same user, and check that it prints only the \
+             {noun} and needs no input",
             quote_stderr(&stderr, &stdout)
         ))
     }
@@ -108,10 +113,9 @@ impl Drop for Running {
 }
 
 /// Removes the trailing line break. Spaces are kept, because they can be part of a password.
-fn password(stdout: &[u8]) -> Result<&str, &'static str> {
+fn single_line(stdout: &[u8]) -> Result<&str, &'static str> {
     let text = str::from_utf8(stdout).map_err(|_| "printed text that is not valid UTF-8")?;
     match text.trim_end_matches(['\r', '\n']) {
-        "" => Err("printed no password"),
         text if text.contains('\n') => Err("printed more than one line"),
         text if text.contains('\0') => Err("printed a NUL character"),
         text => Ok(text),
@@ -119,7 +123,7 @@ fn password(stdout: &[u8]) -> Result<&str, &'static str> {
 }
 
 /// Formats the end of standard error as one line. Text that is also in standard output is redacted, because a
-/// trace such as that of `set -x` repeats the password.
+/// trace such as that of `set -x` repeats the secret.
 fn quote_stderr(stderr: &[u8], stdout: &[u8]) -> String {
     let mut text = String::from_utf8_lossy(stderr).into_owned();
     for line in String::from_utf8_lossy(stdout).lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -151,7 +155,7 @@ fn words(text: &str) -> Option<Vec<String>> {
     }
 }
 
-impl<'de> Deserialize<'de> for PasswordCommand {
+impl<'de> Deserialize<'de> for SecretCommand {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let words = match serde_json::Value::deserialize(deserializer)? {
             // Suggested commands contain this placeholder. A shell would expand it and run an arbitrary file.
@@ -159,6 +163,10 @@ impl<'de> Deserialize<'de> for PasswordCommand {
                 return Err(D::Error::custom(format!("replace the placeholder {HIDDEN} with the command")));
             }
             serde_json::Value::String(text) => words(&text),
+            // The relay passes the contents of a sink's `*_file` option in this form.
+            table @ serde_json::Value::Object(_) => {
+                Secret::deserialize(table).ok().and_then(|text| words(text.expose()))
+            }
             other => serde_json::from_value(other).ok(),
         };
         match words.as_deref() {
@@ -172,13 +180,13 @@ impl<'de> Deserialize<'de> for PasswordCommand {
     }
 }
 
-impl Serialize for PasswordCommand {
+impl Serialize for SecretCommand {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(HIDDEN)
     }
 }
 
-impl fmt::Debug for PasswordCommand {
+impl fmt::Debug for SecretCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(HIDDEN)
     }
@@ -188,7 +196,7 @@ impl fmt::Debug for PasswordCommand {
 mod tests {
     use super::*;
 
-    fn command(text: &str) -> PasswordCommand {
+    fn command(text: &str) -> SecretCommand {
         serde_json::from_value(text.into()).unwrap()
     }
 
@@ -203,7 +211,7 @@ mod tests {
             // The subshell keeps both pipes open until the reader closes them.
             ("(while echo >&2; do sleep 0.1; done) & echo agent", "agent"),
         ] {
-            assert_eq!(command(text).run(COMMAND_TIMEOUT).await.as_deref(), Ok(expected), "{text}");
+            assert_eq!(command(text).run("command", "password").await.as_deref(), Ok(expected), "{text}");
         }
     }
 
@@ -219,7 +227,7 @@ mod tests {
             ("yes hunter2", "64 KiB"),
             (r#"["no-such-program hunter2"]"#, r#"cannot start "no-such-program" (followed by"#),
         ] {
-            let error = command(text).run(COMMAND_TIMEOUT).await.unwrap_err();
+            let error = command(text).run("command", "password").await.unwrap_err();
             assert!(error.contains(expected) && !error.contains("hunter2"), "{text}: {error}");
         }
     }
@@ -230,7 +238,7 @@ mod tests {
         let fifo = directory.path().join("fifo");
         assert!(Command::new("mkfifo").arg(&fifo).status().await.unwrap().success());
         let text = format!("echo waiting >&2; sleep 100 >'{}' & wait", fifo.display());
-        let run = tokio::spawn(command(&text).run(COMMAND_TIMEOUT));
+        let run = tokio::spawn(command(&text).run("command", "password"));
         // Opening returns once the child has the other end open, and reading returns once the child is gone.
         let mut fifo = tokio::fs::File::open(fifo).await.unwrap();
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -238,6 +246,6 @@ mod tests {
         let error = run.await.unwrap().unwrap_err();
         tokio::time::resume();
         assert!(error.contains("timed out after 30s") && error.contains("waiting"), "{error}");
-        timeout(COMMAND_TIMEOUT, fifo.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
+        timeout(SecretCommand::TIMEOUT, fifo.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
     }
 }

@@ -54,7 +54,7 @@ pub(super) enum Rank {
 
 /// Limits the requests in flight to one receiver.
 #[derive(Debug)]
-pub(super) struct ConcurrencyLimiter(Mutex<State>);
+pub(crate) struct ConcurrencyLimiter(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -108,7 +108,7 @@ pub(super) struct Slot<'l> {
 }
 
 impl ConcurrencyLimiter {
-    pub(super) fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize) -> Self {
         Self(Mutex::new(State {
             max,
             limit: AdaptiveLimit::new(max),
@@ -134,7 +134,7 @@ impl ConcurrencyLimiter {
     }
 
     /// Returns whether a queue's requests to `destination` currently take long.
-    pub(super) fn is_slow(&self, queue: &str, destination: &str) -> bool {
+    pub(crate) fn is_slow(&self, queue: &str, destination: &str) -> bool {
         let key = (queue.to_owned(), destination.to_owned());
         self.0.lock().lanes.get(&key).is_some_and(|lane| lane.is_slow(Instant::now()))
     }
@@ -297,8 +297,8 @@ impl Slot<'_> {
                 return state.limit.record_success();
             }
             SendResult::Refused(error) => match error.about {
-                ErrorKind::Sink => return state.limit.record_unreachable(),
-                ErrorKind::Load => true,
+                ErrorKind::Sink | ErrorKind::Authentication => return state.limit.record_unreachable(),
+                ErrorKind::Load | ErrorKind::Throttled => true,
                 ErrorKind::Server => false,
                 _ => return,
             },

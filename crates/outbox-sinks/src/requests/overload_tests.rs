@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::http::concurrency::{ConcurrencyLimiter, Rank};
+use crate::requests::concurrency::{ConcurrencyLimiter, Rank};
 use crate::{ErrorKind, SendResult};
 
 const CONCURRENCY: usize = 32;

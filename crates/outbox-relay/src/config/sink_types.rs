@@ -1,0 +1,104 @@
+//! The sink types of this program: the built-in ones, and the custom ones that its `main` has registered.
+
+use std::fmt::Display;
+use std::sync::OnceLock;
+
+use figment::value::{Dict, Value};
+use outbox_sinks::SinkSpec;
+use outbox_sinks::custom::CustomSink;
+use serde::de::{DeserializeOwned, Error as _};
+
+use super::option_kind::OptionKind;
+use super::tables::{Parsed, deserialize};
+
+static CUSTOM_TYPES: OnceLock<Vec<CustomType>> = OnceLock::new();
+
+pub(crate) struct CustomType {
+    pub(crate) name: &'static str,
+    parse: Box<dyn Fn(Dict) -> Parsed<SinkSpec> + Send + Sync>,
+    option_kind: fn(&str) -> OptionKind,
+}
+
+impl CustomType {
+    /// Panics if `O` has an option that the relay would never pass to it.
+    pub(crate) fn new<O: DeserializeOwned + 'static, S: CustomSink, E: Display + 'static>(
+        name: &'static str,
+        create: fn(O) -> Result<S, E>,
+    ) -> Self {
+        let fields = match OptionKind::of::<O>() {
+            OptionKind::Struct(fields) => Some(fields),
+            _ => None,
+        };
+        for field in fields.unwrap_or_default() {
+            assert!(
+                !is_reserved(field),
+                "the option {field:?} of the sink type {name:?} is reserved: rename it"
+            );
+        }
+        let parse = move |mut table: Dict| -> Parsed<SinkSpec> {
+            table.remove("type");
+            // Unless the author has set `deny_unknown_fields`, Serde would ignore a misspelled option.
+            if let Some(fields) = fields
+                && let Some(unknown) = table.keys().find(|key| !fields.contains(&key.as_str()))
+            {
+                return Err(figment::Error::unknown_field(unknown, fields).into());
+            }
+            deserialize::<O>(table.clone())?;
+            let is_secret = |option: &str| OptionKind::of_field::<O>(option) == OptionKind::Secret;
+            SinkSpec::custom(name, create, &table, is_secret).map_err(|error| Box::new(error.into()))
+        };
+        Self { name, parse: Box::new(parse), option_kind: OptionKind::of_field::<O> }
+    }
+
+    /// Finds the custom type for a sink's `type`. It takes precedence over a built-in type, so that a new
+    /// built-in sink cannot break a program.
+    pub(super) fn find(kind: &Value) -> Option<&'static Self> {
+        let kind = kind.as_str()?.trim();
+        custom_types().find(|custom| custom.name.eq_ignore_ascii_case(kind))
+    }
+
+    pub(super) fn option_kind(&self, option: &str) -> OptionKind {
+        if is_reserved(option) { OptionKind::Unknown } else { (self.option_kind)(option) }
+    }
+}
+
+/// Returns whether the relay handles the option for a custom sink. Reserving another name could break a program.
+pub(super) fn is_reserved(option: &str) -> bool {
+    ["type", "envelope"].contains(&option)
+}
+
+/// Makes the types known to every configuration that this process loads. Only the first call has an effect.
+pub(crate) fn register(types: Vec<CustomType>) {
+    CUSTOM_TYPES.get_or_init(|| types);
+}
+
+fn custom_types() -> impl Iterator<Item = &'static CustomType> {
+    CUSTOM_TYPES.get().into_iter().flatten()
+}
+
+/// Returns `built_in` and the names of the custom types.
+pub(super) fn names(built_in: &[&'static str]) -> Vec<&'static str> {
+    let custom = custom_types().map(|custom| custom.name).filter(|name| !built_in.contains(name));
+    built_in.iter().copied().chain(custom).collect()
+}
+
+/// Parses a sink's table, without the options of its envelope.
+pub(super) fn parse(table: Dict) -> Parsed<SinkSpec> {
+    match table.get("type").and_then(CustomType::find) {
+        Some(custom) => (custom.parse)(table),
+        None => deserialize(table),
+    }
+}
+
+/// Returns whether a custom type can have a secret in the setting at `path`.
+///
+/// This ignores the sink's own `type`, which may be misspelled or not loaded.
+pub(crate) fn may_be_secret(path: &[&str]) -> bool {
+    let ["sinks", _, option, nested @ ..] = path else { return false };
+    custom_types().any(|custom| match custom.option_kind(option) {
+        OptionKind::Secret | OptionKind::Struct(_) | OptionKind::Other => true,
+        // A variant of an enum can have fields.
+        OptionKind::Plain => !nested.is_empty(),
+        OptionKind::Unknown => false,
+    })
+}

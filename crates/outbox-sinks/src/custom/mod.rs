@@ -1,0 +1,17 @@
+//! Everything that you need to write a sink: implement [`CustomSink`], and define its options with Serde.
+
+mod adapter;
+mod interface;
+pub(crate) mod spec;
+
+pub use adapter::into_sink;
+pub use interface::{CheckSummary, CustomSink};
+
+pub use crate::secret::Secret;
+pub use crate::{ErrorKind, Header, Message, SendError};
+
+/// The format of durations in the configuration, such as `"5s"`. Use it with `#[serde(with = "duration")]`.
+pub mod duration {
+    #[doc(inline)]
+    pub use outbox_store::duration::{deserialize, serialize};
+}
