@@ -15,6 +15,9 @@ use crate::requests::{self, ConcurrencyLimiter, Requests};
 use crate::secret::{HIDDEN, MIN_SECRET_BYTES, Secret};
 use crate::{Answer, ErrorKind, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink};
 
+const CREDENTIALS_TIMEOUT_ERROR: &str =
+    "timed out while fetching credentials; check the service that issues them";
+
 /// Converts a custom sink for use in an embedded relay. `kind` is the type that `outbox relays` shows for it.
 ///
 /// # Errors
@@ -40,6 +43,11 @@ impl<S: CustomSink> Instance<S> {
         sink.request_timeout()
             .map_or(Ok(()), |timeout| requests::check_timeout("request_timeout", timeout))?;
         Ok(Self { sink, secrets })
+    }
+
+    async fn authenticate(&self) -> Result<(), SendError> {
+        let failure = |problem: String| SendError::new(ErrorKind::Authentication, problem);
+        self.call(async { self.sink.authenticate().await.map_err(failure) }).await
     }
 
     async fn send(&self, message: &Message<'_>) -> SendResult {
@@ -109,7 +117,13 @@ impl<S: CustomSink> Sink for Adapter<S> {
         let instance = &self.instance.get();
         let requests = &Requests::new(&self.limiter, progress, instance.sink.request_timeout());
         let send = |message| async move {
-            requests.with_timeout(instance.send(message)).await.unwrap_or_else(|timeout| timeout)
+            match requests.with_timeout(instance.authenticate()).await {
+                Ok(Ok(())) => {
+                    requests.with_timeout(instance.send(message)).await.unwrap_or_else(|timeout| timeout)
+                }
+                Ok(Err(error)) => SendResult::Refused(error),
+                Err(_) => SendResult::refused(ErrorKind::Authentication, CREDENTIALS_TIMEOUT_ERROR),
+            }
         };
         requests.send_all(batch, send).await
     }

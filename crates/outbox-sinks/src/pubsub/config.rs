@@ -40,6 +40,7 @@ fn concurrency() -> u32 {
     64
 }
 
+/// This is shorter than the relay's health check, so that the check reports the cause of a timeout.
 fn connect_timeout() -> Duration {
     Duration::from_secs(4)
 }
@@ -87,7 +88,7 @@ impl Options {
     }
 
     /// Returns the time limit for fetching a token, and the one for connecting. Both must end before
-    /// `request_timeout`, whose error names no cause and can count against the event.
+    /// `request_timeout`, whose error is less specific.
     pub(super) fn setup_timeout(&self) -> Duration {
         self.connect_timeout.min(self.request_timeout / 3)
     }

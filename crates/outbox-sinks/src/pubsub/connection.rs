@@ -61,6 +61,11 @@ impl Connection {
         Ok(Self { client, origin, tokens })
     }
 
+    pub(super) async fn wait_for_token(&self) -> Result<(), String> {
+        let Some(tokens) = &self.tokens else { return Ok(()) };
+        tokens.headers().await.map(drop)
+    }
+
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.call(self.client.get(self.url(path))).await
     }

@@ -60,6 +60,10 @@ impl CustomSink for PubSub {
         check::health(&self.connection, &self.options.project).await
     }
 
+    async fn authenticate(&self) -> Result<(), String> {
+        self.connection.wait_for_token().await
+    }
+
     fn concurrency(&self) -> u32 {
         self.options.concurrency
     }
