@@ -5,6 +5,7 @@ readonly postgres13_version=13.23
 readonly litestream_version=0.5.10
 readonly mdbook_version=0.5.2
 readonly postgres18_version=18.4.0-beta.17
+readonly go_version=1.26.8
 readonly node_version=20.20.2
 readonly pypi_node_version=22.20.0
 # Under root the servers run as the user postgres, which must be able to read this directory.
@@ -54,6 +55,7 @@ install_integration_packages() {
   command -v promtool >/dev/null || missing+=(prometheus)
   command -v chromedriver >/dev/null || missing+=(chromium chromium-driver)
   command -v javac >/dev/null || missing+=(default-jdk-headless)
+  command -v go >/dev/null || missing+=(golang-go)
   command -v mvn >/dev/null || missing+=(maven)
   apt_install "${missing[@]}"
 }
@@ -252,6 +254,36 @@ install_jars() {
     cp "$pom" "$home/complete"
   fi
   export "$2=$home/libs"
+}
+
+# Google's Pub/Sub library needs Go 1.26. Debian 12 has Go 1.19, which cannot switch to another toolchain by itself.
+# It can still download and verify one, because the Go project publishes its toolchains as modules.
+install_go() {
+  if printf 'go%s\n%s\n' "${go_version%.*}" "$(go env GOVERSION)" | sort -CV; then return 0; fi
+  local home=$tools/go-$go_version module
+  module=golang.org/toolchain@v0.0.1-go$go_version.linux-$(go env GOHOSTARCH)
+  if [ ! -e "$home/complete" ]; then
+    say "fetching Go $go_version"
+    GOMODCACHE=$home go mod download -modcacherw "$module" || die "cannot fetch Go: install version ${go_version%.*} or newer"
+    chmod -R a+x "$home/$module/"{bin,pkg/tool}
+    touch "$home/complete"
+  fi
+  unset GOROOT
+  PATH=$home/$module/bin:$PATH
+}
+
+# pubsub_go COMMAND [ARGUMENT]...: runs Go in tests/pubsub. Its 500 packages compile faster without optimization.
+pubsub_go() { CGO_ENABLED=0 GOGC=400 go "$1" -C tests/pubsub -buildvcs=false -gcflags='all=-N -l -dwarf=false' "${@:2}" .; }
+
+install_pubsub_server() {
+  export OUTBOX_TEST_PUBSUB_BIN=$tools/pubsub/server
+  say "building tests/pubsub"
+  pubsub_go build -ldflags=-s -o "$OUTBOX_TEST_PUBSUB_BIN"
+}
+
+lint_pubsub_server() {
+  "$(go env GOROOT)/bin/gofmt" -d tests/pubsub | diff /dev/null - || die "run gofmt -w tests/pubsub"
+  pubsub_go vet
 }
 
 # The programs of examples/writers, which write to the outbox from other languages, ready to be run.

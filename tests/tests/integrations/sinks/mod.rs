@@ -4,6 +4,8 @@
 //! `outage`, `missing` and `tls`.
 
 mod aws;
+mod bridge;
+mod custom;
 mod debezium;
 mod fidelity;
 mod http;
@@ -11,10 +13,12 @@ pub(crate) mod kafka;
 #[cfg(feature = "kafka-tls")]
 mod kafka_auth;
 mod kafka_scram;
+mod kafka_tokens;
 mod meta;
 mod missing;
 mod nats;
 mod outage;
+mod pubsub;
 mod rabbitmq;
 mod redis;
 mod shards;
