@@ -116,7 +116,7 @@ async fn fetch_metadata(
                 // The next login may succeed, because a rejected token is replaced. A broker also rejects a
                 // valid token once, if its principal differs from the connection's.
                 Event::AuthFailed(error)
-                    if error.kind == ErrorKind::Authentication && producer.uses_tokens() =>
+                    if error.kind == ErrorKind::Authentication && producer.tokens().is_some() =>
                 {
                     rejection = Some(error);
                 }
@@ -137,8 +137,12 @@ async fn fetch_metadata(
         Ok(Err(_)) => return Err("cannot fetch Kafka metadata: failed to spawn a thread".into()),
         Err(_) => "no response before the deadline".to_owned(),
     };
-    if producer.uses_tokens() {
-        // This producer would suppress repeated rejections, which are what triggers a new token.
+    if let Some(tokens) = producer.tokens() {
+        // librdkafka suppresses repeated rejections. Assume that the latest token has failed too, and use a
+        // new producer next time.
+        if rejection.is_some() {
+            tokens.rejected();
+        }
         producer.retire();
     }
     Err(rejection.unwrap_or_else(|| no_broker_error(producer, &error).into()))

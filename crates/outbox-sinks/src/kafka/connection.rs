@@ -134,7 +134,7 @@ impl ProducerContext for Listener {
 /// A producer that handles one batch at a time.
 pub(super) struct Producer {
     client: ThreadedProducer<Listener>,
-    subscription: Option<Subscription>,
+    _subscription: Option<Subscription>,
     /// The configuration that this producer was created with. librdkafka never reloads credentials, so the
     /// producer is replaced when they change.
     config: Arc<ClientConfig>,
@@ -169,7 +169,7 @@ impl Producer {
         let subscriber = client.clone();
         Ok(Self {
             client,
-            subscription: tokens
+            _subscription: tokens
                 .map(|tokens| tokens.subscribe(move |token| token.apply(subscriber.client()))),
             config,
             events,
@@ -185,8 +185,8 @@ impl Producer {
             && self.client.client().fatal_error().is_none()
     }
 
-    pub(super) fn uses_tokens(&self) -> bool {
-        self.subscription.is_some()
+    pub(super) fn tokens(&self) -> Option<&Tokens> {
+        self.client.client().context().tokens.as_deref()
     }
 
     /// Returns the number of messages awaiting a delivery report.
@@ -214,6 +214,7 @@ impl Producer {
     pub(super) fn connect_failed_since(&self, since: Instant) -> bool {
         let reported_at = *self.client.client().context().connect_failed_at.lock();
         reported_at.is_some_and(|at| at + REPEATED_ERROR_INTERVAL >= since)
+            || self.tokens().is_some_and(|tokens| !tokens.is_valid())
     }
 
     /// Describes the producer's fatal error.

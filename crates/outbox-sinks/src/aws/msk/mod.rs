@@ -21,7 +21,7 @@ const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The Kafka sink's `msk_iam` table. The relay resolves `*_file` options only at the top level of a sink.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table such as {{ region = \"eu-west-1\" }}")]
+#[serde(deny_unknown_fields, expecting = "a table such as { region = \"eu-west-1\" }")]
 pub(crate) struct MskOptions {
     region: Option<String>,
     role_arn: Option<String>,

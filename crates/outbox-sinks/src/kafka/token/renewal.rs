@@ -57,13 +57,18 @@ impl Tokens {
         Self { shared: Arc::new(shared), task: Mutex::default() }
     }
 
+    /// Returns whether there is a token that has not expired.
+    pub(in crate::kafka) fn is_valid(&self) -> bool {
+        self.shared.state.borrow().has_valid_token()
+    }
+
     /// Waits for a valid token. A fetch continues after `deadline`, so that a slow source serves a later call.
     pub(in crate::kafka) async fn wait(&self, deadline: Instant) -> Result<(), Unreachable> {
-        let mut state = self.shared.state.subscribe();
-        if state.borrow().has_valid_token() {
+        if self.is_valid() {
             return Ok(());
         }
         self.request_token();
+        let mut state = self.shared.state.subscribe();
         let is_decided = |state: &State| state.has_valid_token() || state.failures > MAX_TOLERATED_FAILURES;
         let _ = timeout_at(deadline, state.wait_for(is_decided)).await;
         let state = state.borrow();
