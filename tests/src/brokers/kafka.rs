@@ -17,6 +17,12 @@ const CLUSTER_ID: &str = "b3V0Ym94LXRlc3RzLTAwMQ";
 /// The message that a node logs when it is ready to serve requests.
 const READY_MESSAGE: &str = "Kafka Server started";
 
+/// Enables OAUTHBEARER on the listener `TOKEN`.
+const TOKEN_PROPERTIES: &str = "listener.name.token.sasl.enabled.mechanisms=OAUTHBEARER\n\
+    listener.name.token.oauthbearer.sasl.jaas.config=\
+    org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+    unsecuredLoginStringClaim_sub=\"broker\";\n";
+
 /// A temporary Kafka cluster. Dropping it kills its nodes.
 #[derive(Debug)]
 pub struct Kafka {
@@ -93,10 +99,6 @@ impl Kafka {
             file("server.pem"),
             file("clients.pem")
         );
-        let token = "listener.name.token.sasl.enabled.mechanisms=OAUTHBEARER\n\
-                     listener.name.token.oauthbearer.sasl.jaas.config=\
-                     org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
-                     unsecuredLoginStringClaim_sub=\"broker\";\n";
         let extra_listeners = vec![
             Listener { name: "SSL", protocol: "SSL", host: "localhost", port: free_port()?, properties: tls },
             Listener {
@@ -104,10 +106,46 @@ impl Kafka {
                 protocol: "SASL_PLAINTEXT",
                 host: "127.0.0.1",
                 port: free_port()?,
-                properties: token.to_owned(),
+                properties: TOKEN_PROPERTIES.to_owned(),
             },
         ];
         Self::launch(1, extra_listeners, &[], &[])
+    }
+
+    /// Starts one node with an additional listener that requires TLS and a token that `TokenValidator.java`
+    /// accepts. A session ends with its token, or after three seconds. `files` is the directory that
+    /// `make_certificates` wrote to.
+    ///
+    /// # Errors
+    /// Returns an error if the validator does not compile without warnings, or the node does not start.
+    pub fn start_with_tokens(files: &Path) -> Result<Self> {
+        let class_path = format!("{}/*:{}", libs()?.display(), files.display());
+        let mut javac = child_command("javac");
+        javac.args([
+            "-J-XX:TieredStopAtLevel=1",
+            "-Xlint:all,-path",
+            "-Werror",
+            "-proc:none",
+            "-cp",
+            &class_path,
+        ]);
+        javac.arg("-d").arg(files).arg(concat!(env!("CARGO_MANIFEST_DIR"), "/kafka/TokenValidator.java"));
+        let output = javac.output().context("cannot start javac: install default-jdk-headless")?;
+        ensure!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
+        let properties = format!(
+            "{TOKEN_PROPERTIES}ssl.keystore.type=PEM\nssl.keystore.location={}\n\
+             listener.name.token.oauthbearer.sasl.server.callback.handler.class=TokenValidator\n\
+             connections.max.reauth.ms=3000\n",
+            files.join("server.pem").display()
+        );
+        let listener = Listener {
+            name: "TOKEN",
+            protocol: "SASL_SSL",
+            host: "localhost",
+            port: free_port()?,
+            properties,
+        };
+        Self::launch(1, vec![listener], &["-cp".to_owned(), class_path], &[])
     }
 
     /// Starts one node with an additional listener for Kerberos (GSSAPI) authentication.
@@ -226,6 +264,12 @@ impl Kafka {
     fn listener_address(&self, name: &str) -> Option<String> {
         let listener = self.extra_listeners.iter().find(|listener| listener.name == name);
         listener.map(|Listener { host, port, .. }| format!("{host}:{port}"))
+    }
+
+    /// Returns the output of the node at this index.
+    #[must_use]
+    pub fn log(&self, node: usize) -> String {
+        fs::read_to_string(self.nodes[node].log()).unwrap_or_default()
     }
 
     /// Returns the number of nodes.
