@@ -114,7 +114,7 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
     let (title, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
         true => (
             format!("Queue {name:?}: authentication to sink {sink:?} failed"),
-            "Update the credentials. The relay reloads secret files automatically. If the credentials are not in a secret file, restart the relay.",
+            "Update the credentials. The relay reloads secret files and tokens automatically. If the credentials are in the configuration or the environment, restart the relay.",
         ),
         false if report.kind == SinkReport::FAN_OUT => {
             (format!("Queue {name:?}: fan-out has stopped"), DATABASE_ADVICE)

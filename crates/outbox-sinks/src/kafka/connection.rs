@@ -214,7 +214,7 @@ impl Producer {
     pub(super) fn connect_failed_since(&self, since: Instant) -> bool {
         let reported_at = *self.client.client().context().connect_failed_at.lock();
         reported_at.is_some_and(|at| at + REPEATED_ERROR_INTERVAL >= since)
-            || self.tokens().is_some_and(|tokens| !tokens.is_valid())
+            || self.tokens().is_some_and(|tokens| !tokens.is_valid_since(since))
     }
 
     /// Describes the producer's fatal error.

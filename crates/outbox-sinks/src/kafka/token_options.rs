@@ -1,10 +1,11 @@
 //! Validates the options that select a source of tokens.
 
+#[cfg(not(feature = "kafka-aws"))]
+use serde::de::IgnoredAny as MskOptions;
+
 use super::Config;
 use super::properties::KERBEROS;
 use super::token::{CommandSource, Extensions, Source, Tokens};
-#[cfg(not(feature = "kafka-aws"))]
-use crate::NotInThisBuild as MskOptions;
 use crate::SecretCommand;
 #[cfg(feature = "kafka-aws")]
 use crate::aws::msk::MskOptions;

@@ -11,8 +11,7 @@ use tokio::time::timeout;
 
 use self::credentials::CredentialSource;
 use super::config::Options;
-use crate::error::OptionError;
-use crate::error::read_error;
+use crate::error::{OptionError, read_error};
 use crate::reload::Reloading;
 use crate::secret::{self, Secret};
 

@@ -38,6 +38,8 @@ struct Shared {
 struct State {
     /// The latest token. It stays in use after a failed fetch, until it expires.
     token: Option<Token>,
+    /// When the last period without a valid token ended.
+    valid_since: Option<Instant>,
     /// The error of the latest fetch, and the number of consecutive failures.
     error: Option<String>,
     failures: u32,
@@ -57,14 +59,15 @@ impl Tokens {
         Self { shared: Arc::new(shared), task: Mutex::default() }
     }
 
-    /// Returns whether there is a token that has not expired.
-    pub(in crate::kafka) fn is_valid(&self) -> bool {
-        self.shared.state.borrow().has_valid_token()
+    /// Returns whether there has been a valid token all the time from `since` until now.
+    pub(in crate::kafka) fn is_valid_since(&self, since: Instant) -> bool {
+        let state = self.shared.state.borrow();
+        state.has_valid_token() && state.valid_since <= Some(since)
     }
 
     /// Waits for a valid token. A fetch continues after `deadline`, so that a slow source serves a later call.
     pub(in crate::kafka) async fn wait(&self, deadline: Instant) -> Result<(), Unreachable> {
-        if self.is_valid() {
+        if self.shared.state.borrow().has_valid_token() {
             return Ok(());
         }
         self.request_token();
@@ -160,6 +163,9 @@ impl Shared {
     fn record(&self, fetched: Result<Token, String>) {
         self.state.send_modify(|state| match fetched {
             Ok(token) => {
+                if !state.has_valid_token() {
+                    state.valid_since = Some(Instant::now());
+                }
                 for callback in &state.callbacks {
                     callback(&token);
                 }

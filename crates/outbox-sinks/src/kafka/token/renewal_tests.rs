@@ -103,10 +103,12 @@ async fn an_expired_token_is_an_error_only_if_it_repeats() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_fetch_outlives_its_caller() {
     let (tokens, fetches) = scripted(&[Reply::Slow]);
+    let began = Instant::now();
     assert_eq!(wait(&tokens).await.unwrap_err().kind, ErrorKind::Authentication);
     wait(&tokens).await.unwrap();
     sleep(Duration::from_secs(100)).await;
     assert_eq!(*fetches.lock(), [0]);
+    assert!(!tokens.is_valid_since(began) && tokens.is_valid_since(Instant::now()));
 }
 
 #[tokio::test(start_paused = true)]

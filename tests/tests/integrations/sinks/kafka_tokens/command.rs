@@ -38,10 +38,11 @@ async fn events_arrive_in_order_across_two_token_expiries() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_relay_renews_its_token_and_a_new_principal_is_no_outage() -> Result<()> {
-    let issuer = "if mkdir used; then token old $((now + 20)); else token new $((now + 3600)); fi";
-    let mut scenario = scenario("principal", issuer).await?;
+    let mut scenario = scenario("principal", "token old $((now + 20))").await?;
     let relay = scenario.relay()?;
     scenario.enqueue().await?;
+    scenario.until_delivered(&relay).await?;
+    scenario.write("issuer", "token new $((now + 3600))")?;
     // Only a connection that has got the new token from the running producer causes this error.
     relay.wait_for_log("Cannot change principals", TIMEOUT).await?;
     scenario.enqueue().await?;
