@@ -29,7 +29,8 @@ impl Program {
     /// because a relay has to start during an outage.
     ///
     /// # Panics
-    /// Panics if `name` was already added or is reserved, or if an option is named `type` or `envelope`.
+    /// Panics if `name` was already added or is reserved. Also panics if an option's name is `type` or
+    /// `envelope`, or is not in `snake_case`.
     pub fn sink<O, S, E>(mut self, name: &'static str, create: fn(O) -> Result<S, E>) -> Self
     where
         O: DeserializeOwned + 'static,

@@ -9,11 +9,11 @@ use super::line::{CommandLine, GLOBAL_OPTIONS};
 
 /// Records the `--config` and `--set` options for use in suggested commands. Call this once at startup.
 /// `is_custom_secret` selects the paths of secret settings that their names do not reveal.
-pub fn init(config: Option<PathBuf>, sets: &[String], is_custom_secret: fn(&[&str]) -> bool) {
+pub fn init(config: Option<PathBuf>, sets: &[String], is_custom_secret: impl Fn(&[&str]) -> bool) {
     GLOBAL_OPTIONS.get_or_init(|| {
         let config = config.map(|path| std::path::absolute(&path).unwrap_or(path));
         let command = CommandLine::new("").options("config", config);
-        command.options("set", sets.iter().filter_map(|set| repeated(set, is_custom_secret))).options
+        command.options("set", sets.iter().filter_map(|set| repeated(set, &is_custom_secret))).options
     });
 }
 
@@ -22,7 +22,7 @@ pub fn init(config: Option<PathBuf>, sets: &[String], is_custom_secret: fn(&[&st
 ///
 /// An assignment that contains a secret is redacted rather than omitted. Without the assignment, the
 /// suggested command could silently use a different database or sink.
-fn repeated(assignment: &str, is_custom_secret: fn(&[&str]) -> bool) -> Option<String> {
+fn repeated(assignment: &str, is_custom_secret: impl Fn(&[&str]) -> bool) -> Option<String> {
     let (key, value) = assignment.split_once('=')?;
     let value = match key.trim().split('.').collect::<Vec<_>>()[..] {
         ["console" | "http" | "relay", ..] => return None,

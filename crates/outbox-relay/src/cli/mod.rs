@@ -45,6 +45,7 @@ mod why;
 mod work;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use outbox_admin::command_line::context;
 use outbox_runtime::jobs::dispatch::RETRY_LOG_TARGET;
@@ -57,6 +58,9 @@ use crate::logging::{self, BackgroundLog, LogFormat};
 use args::{Cli, Command};
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use out::Format;
+
+/// How long an exit waits for abandoned blocking tasks. One that a sink has started may never end.
+const BLOCKING_TASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses the command line, runs the command and returns its exit code.
 #[must_use]
@@ -80,7 +84,9 @@ pub fn main() -> ExitCode {
         Err(error) => return report(cli.log, &Failure::Runtime(error.into())),
     };
     let (log, format) = (cli.log, cli.command.format());
-    match runtime.block_on(execute(cli)) {
+    let result = runtime.block_on(execute(cli));
+    runtime.shutdown_timeout(BLOCKING_TASK_TIMEOUT);
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if let (Format::Json, Some(error)) = (format, failure.to_json()) {
@@ -139,8 +145,10 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Init(args) => return init::init(&args, cli.config.as_deref(), &cli.set),
         _ => {}
     }
-    context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set, sink_types::may_be_secret);
     let mut loaded = load(&cli)?;
+    context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set, |path| {
+        sink_types::may_be_secret(&loaded.config.sinks, path)
+    });
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
         return config_show::show(&loaded, format);
     }

@@ -42,7 +42,11 @@ impl LoadedConfig {
             match value {
                 _ if self.is_unused_default(path) => {}
                 serde_json::Value::Object(inner) => self.flatten(inner, path, entries),
-                _ if sink_types::may_be_secret(&Vec::from_iter(path.iter().map(String::as_str))) => {
+                _ if sink_types::may_be_secret(
+                    &self.config.sinks,
+                    &Vec::from_iter(path.iter().map(String::as_str)),
+                ) =>
+                {
                     entries.push(self.entry(path, secret::HIDDEN.to_owned()));
                 }
                 // Redact all of a sink's headers, because any of them may contain credentials.
@@ -51,6 +55,9 @@ impl LoadedConfig {
                 }
                 serde_json::Value::String(text) => {
                     entries.push(self.entry(path, secret::redact(name, text)));
+                }
+                serde_json::Value::Array(_) if secret::is_secret_key(name) => {
+                    entries.push(self.entry(path, secret::HIDDEN.to_owned()));
                 }
                 other => entries.push(self.entry(path, other.to_string())),
             }

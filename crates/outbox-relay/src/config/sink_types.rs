@@ -1,5 +1,6 @@
 //! The sink types of this program: the built-in ones, and the custom ones that its `main` has registered.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::OnceLock;
 
@@ -20,7 +21,7 @@ pub(crate) struct CustomType {
 }
 
 impl CustomType {
-    /// Panics if `O` has an option that the relay would never pass to it.
+    /// Panics if `O` has an option that users could not set.
     pub(crate) fn new<O: DeserializeOwned + 'static, S: CustomSink, E: Display + 'static>(
         name: &'static str,
         create: fn(O) -> Result<S, E>,
@@ -30,9 +31,11 @@ impl CustomType {
             _ => None,
         };
         for field in fields.unwrap_or_default() {
+            // An environment variable cannot express other names.
+            let is_snake_case = field.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'));
             assert!(
-                !is_reserved(field),
-                "the option {field:?} of the sink type {name:?} is reserved: rename it"
+                is_snake_case && !is_reserved(field),
+                "the option {field:?} of the sink type {name:?} is reserved or not in snake_case: rename it"
             );
         }
         let parse = move |mut table: Dict| -> Parsed<SinkSpec> {
@@ -90,15 +93,26 @@ pub(super) fn parse(table: Dict) -> Parsed<SinkSpec> {
     }
 }
 
-/// Returns whether a custom type can have a secret in the setting at `path`.
-///
-/// This ignores the sink's own `type`, which may be misspelled or not loaded.
-pub(crate) fn may_be_secret(path: &[&str]) -> bool {
-    let ["sinks", _, option, nested @ ..] = path else { return false };
-    custom_types().any(|custom| match custom.option_kind(option) {
+/// Returns whether the setting at `path` can be a secret of a custom sink.
+pub(crate) fn may_be_secret(sinks: &BTreeMap<String, Dict>, path: &[&str]) -> bool {
+    let ["sinks", sink, option, nested @ ..] = path else { return false };
+    let is_secret_of = |custom: &CustomType| match custom.option_kind(option) {
         OptionKind::Secret | OptionKind::Struct(_) | OptionKind::Other => true,
         // A variant of an enum can have fields.
         OptionKind::Plain => !nested.is_empty(),
         OptionKind::Unknown => false,
-    })
+    };
+    // `outbox work` does not load the sinks.
+    let Some(kind) = sinks.get(*sink).and_then(|table| table.get("type")) else {
+        return custom_types().any(is_secret_of);
+    };
+    // An unknown type may belong to another program.
+    CustomType::find(kind).map_or_else(|| !is_reserved(option) && !is_built_in(kind), is_secret_of)
+}
+
+/// Unlike [`SinkSpec::TYPES`], this includes the types whose feature is disabled.
+fn is_built_in(kind: &Value) -> bool {
+    let kind = kind.as_str().unwrap_or_default().trim().to_lowercase();
+    let parsed = deserialize::<SinkSpec>(Dict::from([("type".to_owned(), kind.into())]));
+    !parsed.is_err_and(|error| matches!(error.kind, figment::error::Kind::UnknownVariant(..)))
 }

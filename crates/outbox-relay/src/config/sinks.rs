@@ -96,7 +96,9 @@ impl LoadedConfig {
             if error.path.is_empty() {
                 error.path = locate(&error.kind, &table, parse);
             }
-            if spelling::respell_option(&mut table, &error) || convert_text(&mut table, &error) {
+            let is_typed = self.is_from_file(&[sink_path(name, &[]), error.path.clone()].concat());
+            if spelling::respell_option(&mut table, &error) || (!is_typed && convert_text(&mut table, &error))
+            {
                 continue;
             }
             match &error.kind {
@@ -140,6 +142,10 @@ impl LoadedConfig {
         self.layers.iter().rev().find(|layer| layer.get(path).is_some()).map(|layer| &layer.origin)
     }
 
+    fn is_from_file(&self, path: &[String]) -> bool {
+        matches!(self.source(path), Some(Origin::File(_)))
+    }
+
     fn is_from_environment(&self, sink: &str, field: &str) -> bool {
         self.source(&sink_path(sink, &[field])) == Some(&Origin::Environment)
     }
@@ -177,8 +183,11 @@ impl LoadedConfig {
             }
             ErrorKind::MissingField(field) => format!("{key} has no {field}: add {field} = …"),
             ErrorKind::InvalidType(actual, expected) | ErrorKind::InvalidValue(actual, expected) => {
-                let origin = origin_of(&self.layers, &path);
-                let expected = read::allowed(expected, matches!(self.source(&path), Some(Origin::File(_))));
+                // The path can end with an index into a list.
+                let mut parents = (1..=path.len()).rev().map(|length| &path[..length]);
+                let path = parents.find(|path| self.is_set(path)).unwrap_or(&path);
+                let origin = origin_of(&self.layers, path);
+                let expected = read::allowed(expected, self.is_from_file(path));
                 format!("{key} ({origin}) is set to {}, but it must be {expected}", type_of(actual))
             }
             other => format!("{key}: {other}"),
@@ -189,18 +198,28 @@ impl LoadedConfig {
 /// Returns the path of the option that caused an error, which Serde omits for a tagged enum such as [`SinkSpec`].
 /// That option also causes the error when it is the only one.
 fn locate<T>(error: &ErrorKind, table: &Dict, parse: fn(Dict) -> Parsed<T>) -> Vec<String> {
-    let fails_with_only = |option: &str| {
-        let mut table = table.clone();
-        table.retain(|key, _| key == option || key == "type");
-        parse(table).is_err_and(|found| found.kind == *error)
+    let fails_with_only = |path: &[String], value: Value| {
+        let mut only = Dict::from_iter(table.get("type").map(|kind| ("type".to_owned(), kind.clone())));
+        layers::insert(&mut only, path, value);
+        parse(only).is_err_and(|found| found.kind == *error)
     };
-    let option = table.keys().find(|option| fails_with_only(option)).filter(|_| !fails_with_only("type"));
-    let mut path = Vec::from_iter(option.cloned());
-    match error {
-        ErrorKind::UnknownField(field, _) if option != Some(field) => path.push(field.clone()),
-        // Leaving out options can cause this error.
-        ErrorKind::MissingField(_) => path.clear(),
-        _ => {}
+    let (mut path, mut inner) = (Vec::new(), Some(table));
+    // Leaving out options can itself cause a missing field.
+    while let Some(options) = inner.filter(|_| !matches!(error, ErrorKind::MissingField(_)))
+        && !fails_with_only(&path, Dict::new().into())
+    {
+        let mut options =
+            options.iter().map(|(key, value)| ([path.clone(), vec![key.clone()]].concat(), value));
+        let Some((found, value)) = options.find(|(path, value)| fails_with_only(path, (*value).clone()))
+        else {
+            break;
+        };
+        (path, inner) = (found, value.as_dict());
+    }
+    if let ErrorKind::UnknownField(field, _) = error
+        && path.last() != Some(field)
+    {
+        path.push(field.clone());
     }
     path
 }
@@ -211,6 +230,8 @@ fn convert_text(table: &mut Dict, error: &figment::Error) -> bool {
     let ErrorKind::InvalidType(Actual::Str(_), _) = error.kind else { return false };
     let text = layers::get(table, &error.path).and_then(Value::as_str);
     let value = text.and_then(|text| spelling::respell(text, error).or_else(|| read::typed(text)));
+    // A table in one string would bypass the rules that hide its secrets.
+    let value = value.filter(|value| value.as_dict().is_none());
     value.map(|value| layers::insert(table, &error.path, value)).is_some()
 }
 

@@ -167,6 +167,20 @@ fn type_errors_describe_the_allowed_values() {
 }
 
 #[test]
+#[cfg(feature = "http")]
+fn a_sink_option_of_the_wrong_type_is_named() {
+    let sink = "[sinks.out]\ntype = 'http'\nurl = 'https://example.com'\n";
+    for (option, words) in [
+        ("request_timeout = 5", ["sinks.out.request_timeout (", "\"20s\""]),
+        ("headers = { a = 'b', x = 1 }", ["sinks.out.headers.x (", "text in quotes"]),
+    ] {
+        assert_contains(&problem(&format!("{sink}{option}")), &words);
+    }
+    let error = loaded(sink, &[], &["sinks.out.headers={a=b}"]).unwrap().validate().unwrap_err();
+    assert_contains(&error.problems[0], &["sinks.out.headers (--set)", "a table"]);
+}
+
+#[test]
 fn a_syntax_error_names_the_line_and_shows_no_text() {
     let problem = problem("[store]\nurl = \"postgres://u:hunter2@h/db\n");
     assert_contains(&problem, &["line 2", "not valid TOML"]);
@@ -245,7 +259,7 @@ fn sink_options_are_validated_for_the_sink_type() {
     );
     assert_contains(
         &problem("[sinks.x]\ntype = \"file\"\npath = 3"),
-        &["sinks.x", "a number", "path string"],
+        &["sinks.x", "a number", "sinks.x.path", "text in quotes"],
     );
 }
 

@@ -128,3 +128,11 @@ async fn a_wrong_option_is_a_configuration_error_that_names_it() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn config_show_hides_options_by_the_type_of_their_own_sink() -> Result<()> {
+    let sinks = "[sinks.foreign]\ntype = 'mqtt'\npin = 'hunter2'\n[sinks.built_in]\ntype = 'null'\naccess_key = 'visible'";
+    let output = example(Engine::Sqlite, 1, sinks).await?.outbox(&["config", "show"])?;
+    ensure!(output.contains("mqtt") && output.contains("visible") && !output.contains("hunter2"), "{output}");
+    Ok(())
+}

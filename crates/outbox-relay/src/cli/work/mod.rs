@@ -4,6 +4,7 @@
 
 mod args;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -43,12 +44,10 @@ pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<()
     database::check_files(&settings.store)?;
     let program = Program::new(&args.command).map_err(ConfigError::from)?;
     let outage_timeout = if args.once { ONCE_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
-    let secrets = secrets::collect(
-        settings.store.url.expose(),
-        std::env::vars_os(),
-        args.hide_secrets,
-        sink_types::may_be_secret,
-    );
+    let secrets =
+        secrets::collect(settings.store.url.expose(), std::env::vars_os(), args.hide_secrets, |path| {
+            sink_types::may_be_secret(&BTreeMap::new(), path)
+        });
     let executor = CommandExecutor::new(program, secrets, args.timeout, outage_timeout);
     let executor = Arc::new(executor.context("cannot start the threads that serve commands")?);
     let shutdown = signals::shutdown_with(kill_commands(Arc::clone(&executor)))?;
