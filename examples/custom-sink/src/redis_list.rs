@@ -71,6 +71,7 @@ fn classify(error: &RedisError, otherwise: ErrorKind) -> SendError {
     let kind = match (error.kind(), error.code()) {
         (redis::ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH")) => ErrorKind::Authentication,
         (_, Some("WRONGTYPE" | "NOPERM")) => ErrorKind::Place,
+        (_, Some("LOADING" | "OOM" | "READONLY")) => ErrorKind::Sink,
         _ => otherwise,
     };
     SendError::new(kind, error.to_string())

@@ -15,6 +15,7 @@ use crate::requests::{self, ConcurrencyLimiter, Requests};
 use crate::secret::{HIDDEN, MIN_SECRET_BYTES, Secret};
 use crate::{Answer, ErrorKind, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink};
 
+pub(super) const PANIC_ERROR: &str = "the sink panicked; the relay's log has the details";
 const CREDENTIALS_TIMEOUT_ERROR: &str =
     "timed out while fetching credentials; check the service that issues them";
 
@@ -45,12 +46,21 @@ impl<S: CustomSink> Instance<S> {
         Ok(Self { sink, secrets })
     }
 
-    async fn authenticate(&self) -> Result<(), SendError> {
-        let failure = |problem: String| SendError::new(ErrorKind::Authentication, problem);
-        self.call(async { self.sink.authenticate().await.map_err(failure) }).await
+    async fn authenticate(&self, deadline: Instant) -> Result<(), SendError> {
+        self.call(async {
+            let result = timeout_at(deadline, self.sink.authenticate()).await;
+            let result = result.unwrap_or_else(|_| Err(CREDENTIALS_TIMEOUT_ERROR.to_owned()));
+            result.map_err(|problem| SendError::new(ErrorKind::Authentication, problem))
+        })
+        .await
     }
 
-    async fn send(&self, message: &Message<'_>) -> SendResult {
+    async fn send(&self, message: &Message<'_>, requests: &Requests<'_>) -> SendResult {
+        // Late credentials must leave time for the send, because its timeout can use an attempt.
+        let now = Instant::now();
+        if let Err(error) = self.authenticate(now + (requests.progress.deadline() - now) / 2).await {
+            return SendResult::Refused(error);
+        }
         let send = async {
             if let Some(destination) = &message.destination {
                 let checked = self.sink.validate_destination(destination);
@@ -58,26 +68,29 @@ impl<S: CustomSink> Instance<S> {
             }
             self.sink.send(message).await
         };
-        match self.call(send).await {
-            Ok(receipt) => SendResult::Accepted { receipt },
-            Err(error) => SendResult::Refused(error),
+        match requests.with_timeout(self.call(send)).await {
+            Ok(Ok(receipt)) => SendResult::Accepted { receipt },
+            Ok(Err(error)) => SendResult::Refused(error),
+            Err(timeout) => timeout,
         }
     }
 
     /// Runs the sink's code. A panic counts as a server error, so a poison event cannot stop the relay, and a
     /// panic for every event is an outage that makes no dead letters.
     async fn call<T>(&self, call: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
-        let result = AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|_| {
-            Err(SendError::new(ErrorKind::Server, "the sink panicked; the relay's log has the details"))
-        });
+        let result = AssertUnwindSafe(call)
+            .catch_unwind()
+            .await
+            .unwrap_or_else(|_| Err(SendError::new(ErrorKind::Server, PANIC_ERROR)));
         result.map_err(|error| SendError { error: printable(&error.error, &self.secrets), ..error })
     }
 
-    async fn call_until<T>(
+    async fn run_check<T>(
         &self,
         deadline: Instant,
         call: impl Future<Output = Result<T, SendError>>,
     ) -> Result<T, SendError> {
+        self.authenticate(deadline).await?;
         let result = timeout_at(deadline, self.call(call)).await;
         result.unwrap_or_else(|_| Err(SendError::new(ErrorKind::Sink, TIMEOUT_ERROR)))
     }
@@ -87,7 +100,9 @@ impl<S: CustomSink> Instance<S> {
 pub(super) fn printable(text: &str, secrets: &[Secret]) -> String {
     let secrets = secrets.iter().map(Secret::expose).filter(|secret| secret.len() >= MIN_SECRET_BYTES);
     secrets
-        .fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
+        .fold(text.to_owned(), |text, secret| {
+            text.replace(&format!("{secret:?}"), HIDDEN).replace(secret, HIDDEN)
+        })
         .trim()
         .replace(char::is_control, " ")
 }
@@ -114,18 +129,9 @@ impl<S: CustomSink> Sink for Adapter<S> {
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-        let instance = &self.instance.get();
-        let requests = &Requests::new(&self.limiter, progress, instance.sink.request_timeout());
-        let send = |message| async move {
-            match requests.with_timeout(instance.authenticate()).await {
-                Ok(Ok(())) => {
-                    requests.with_timeout(instance.send(message)).await.unwrap_or_else(|timeout| timeout)
-                }
-                Ok(Err(error)) => SendResult::Refused(error),
-                Err(_) => SendResult::refused(ErrorKind::Authentication, CREDENTIALS_TIMEOUT_ERROR),
-            }
-        };
-        requests.send_all(batch, send).await
+        let instance = self.instance.get();
+        let requests = Requests::new(&self.limiter, progress, instance.sink.request_timeout());
+        requests.send_all(batch, |message| instance.send(message, &requests)).await
     }
 
     fn place(&self, message: &Message<'_>) -> Scope {
@@ -156,7 +162,7 @@ impl<S: CustomSink> Sink for Adapter<S> {
 
     async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
         let instance = self.instance.get();
-        let summary = instance.call_until(deadline, async { instance.sink.check().await }).await?;
+        let summary = instance.run_check(deadline, async { instance.sink.check().await }).await?;
         Ok(printable(&summary.0, &instance.secrets))
     }
 
@@ -174,7 +180,7 @@ impl<S: CustomSink> Sink for Adapter<S> {
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
         let instance = self.instance.get();
-        let found = instance.call_until(deadline, async { instance.sink.look_up(destination).await }).await;
+        let found = instance.run_check(deadline, async { instance.sink.look_up(destination).await }).await;
         Ok(found.map_err(|error| error.error)?.map(|summary| printable(&summary.0, &instance.secrets)))
     }
 

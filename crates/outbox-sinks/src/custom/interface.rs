@@ -31,8 +31,8 @@ pub trait CustomSink: Send + Sync + 'static {
     /// [`ErrorKind::Sink`](crate::ErrorKind::Sink) or [`ErrorKind::Authentication`](crate::ErrorKind::Authentication).
     fn check(&self) -> impl Future<Output = Result<CheckSummary, SendError>> + Send;
 
-    /// Waits until the sink has credentials, such as an access token. The relay calls this before each send,
-    /// so cache them. Unlike in [`Self::send`], a timeout here never counts against the event.
+    /// Waits until the sink has credentials, such as an access token. The relay calls this before each send
+    /// and check, so cache them. Unlike in [`Self::send`], a timeout here never counts against the event.
     ///
     /// # Errors
     /// Returns the problem and its fix, which the relay reports as an authentication failure.

@@ -6,6 +6,7 @@ pub(crate) mod spec;
 
 pub use adapter::into_sink;
 pub use interface::{CheckSummary, CustomSink};
+pub use outbox_store::Event;
 
 pub use crate::secret::Secret;
 pub use crate::{ErrorKind, Header, Message, SendError};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::panic::RefUnwindSafe;
+use std::panic::{RefUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::adapter::{Instance, adapt, printable};
+use super::adapter::{Instance, PANIC_ERROR, adapt, printable};
 use super::interface::CustomSink;
 use crate::Sink;
 use crate::reload::{ReloadableConfig, Reloading};
@@ -46,7 +46,9 @@ impl CustomSpec {
         let build = move |name: &str| {
             crate::install_crypto_provider();
             let instance = Reloading::new(name, &table, move |table: &Table, name: &str| {
-                table.instance(create).map_err(|error| format!("sinks.{name}: {error}").into())
+                catch_unwind(|| table.instance(create))
+                    .unwrap_or_else(|_| Err(PANIC_ERROR.to_owned()))
+                    .map_err(|error| format!("sinks.{name}: {error}").into())
             })?;
             Ok(adapt(kind, instance))
         };

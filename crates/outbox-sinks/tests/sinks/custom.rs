@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outbox_sinks::custom::{CheckSummary, CustomSink, ErrorKind, Message, Secret, SendError};
 use outbox_sinks::{Progress, SendResult, Sink, SinkSpec};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -46,7 +46,13 @@ impl CustomSink for Puppet {
     }
 
     async fn check(&self) -> Result<CheckSummary, SendError> {
-        self.perform(self.options.check.as_bytes()).await.map(|()| CheckSummary::new("responds"))
+        self.perform(self.options.check.as_bytes())
+            .await
+            .map(|()| CheckSummary::new(self.options.pin.expose()))
+    }
+
+    async fn authenticate(&self) -> Result<(), String> {
+        if self.options.check == "no token" { std::future::pending().await } else { Ok(()) }
     }
 
     fn concurrency(&self) -> u32 {
@@ -62,12 +68,17 @@ impl CustomSink for Puppet {
     }
 }
 
+fn create(options: Options) -> Result<Puppet, Infallible> {
+    options.pin.expose().parse::<u32>().unwrap();
+    Ok(Puppet { slots: Semaphore::new(options.concurrency as usize), options })
+}
+
+fn build(table: &Value) -> Result<Arc<dyn Sink>, String> {
+    SinkSpec::custom("puppet", create, table, |option| option == "pin")?.build("mine")
+}
+
 fn puppet(concurrency: u32, check: &str) -> Result<Arc<dyn Sink>, String> {
-    let create = |options: Options| {
-        Ok::<_, Infallible>(Puppet { slots: Semaphore::new(options.concurrency as usize), options })
-    };
-    let table = json!({ "concurrency": concurrency, "check": check, "pin": "314159" });
-    SinkSpec::custom("puppet", create, &table, |option| option == "pin")?.build("mine")
+    build(&json!({ "concurrency": concurrency, "check": check, "pin": "314159" }))
 }
 
 async fn deliver(sink: &dyn Sink, batch: &[Message<'_>]) -> Vec<SendResult> {
@@ -112,4 +123,24 @@ async fn a_check_that_is_denied_or_panics_does_not_prolong_an_outage() {
         assert!(sink.check(soon()).await.is_err(), "{check}");
         assert_eq!(sink.reach(soon()).await.is_ok(), is_reachable, "{check}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rotated_secret_replaces_the_sink_unless_that_panics() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "1").unwrap();
+    let sink = build(&json!({ "concurrency": 1, "check": "", "pin": { "text": "1", "file": file.path() } }))
+        .unwrap();
+    for (written, used) in [("22", "22"), ("invalid", "22"), ("333", "333")] {
+        std::fs::write(&file, written).unwrap();
+        assert_eq!(sink.check(soon()).await.unwrap(), used);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_credentials_fail_sends_and_checks_as_an_authentication_error() {
+    let sink = puppet(1, "no token").unwrap();
+    let error = sink.reach_with_kind(soon()).await.unwrap_err();
+    assert_eq!(error.about, ErrorKind::Authentication);
+    assert_eq!(deliver(&*sink, &messages(&[event(1, "a", "accept")])).await, [SendResult::Refused(error)]);
 }

@@ -143,7 +143,7 @@ async fn a_token_fetch_that_outlasts_the_publish_timeout_uses_no_attempt() -> Re
     // An ordinary timeout would count against a single event that has failed before.
     account.fixture.execute("UPDATE outbox_tasks SET retry_count = 1").await?;
     let relay = account.relay(&["--set=queues.default.publish_timeout=1s"])?;
-    relay.wait_for_log("timed out while fetching credentials", HANG_TIMEOUT).await?;
+    relay.wait_for_log("sink unavailable", HANG_TIMEOUT).await?;
     let is_requeued = "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND retry_count = 1";
     account.fixture.until(is_requeued, 1, HANG_TIMEOUT).await.with_context(|| relay.log())
 }
