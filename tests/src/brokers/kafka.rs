@@ -129,12 +129,16 @@ impl Kafka {
             "-cp",
             &class_path,
         ]);
-        javac.arg("-d").arg(files).arg(concat!(env!("CARGO_MANIFEST_DIR"), "/kafka/TokenValidator.java"));
+        javac.arg("-d").arg(files).args(
+            ["NameAuthorizer", "TokenValidator"]
+                .map(|class| format!("{}/kafka/{class}.java", env!("CARGO_MANIFEST_DIR"))),
+        );
         let output = javac.output().context("cannot start javac: install default-jdk-headless")?;
         ensure!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
         let properties = format!(
             "{TOKEN_PROPERTIES}ssl.keystore.type=PEM\nssl.keystore.location={}\n\
              listener.name.token.oauthbearer.sasl.server.callback.handler.class=TokenValidator\n\
+             authorizer.class.name=NameAuthorizer\n\
              connections.max.reauth.ms=3000\n",
             files.join("server.pem").display()
         );

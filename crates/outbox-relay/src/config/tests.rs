@@ -259,7 +259,7 @@ fn sink_options_are_validated_for_the_sink_type() {
     );
     assert_contains(
         &problem("[sinks.x]\ntype = \"file\"\npath = 3"),
-        &["sinks.x", "a number", "sinks.x.path", "text in quotes"],
+        &["sinks.x.path", "a number", "text in quotes"],
     );
 }
 

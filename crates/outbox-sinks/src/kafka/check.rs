@@ -66,6 +66,9 @@ pub(super) async fn look_up_topic(
             Some(found) => found.error().map(Code::from),
             None => Some(Code::UnknownTopicOrPartition),
         };
+        if error == Some(Code::TopicAuthorizationFailed) {
+            producer.renew_login();
+        }
         match (error, creation) {
             (None, _) => return Ok(partitions),
             (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), _) if Instant::now() < retry_until => {
@@ -73,7 +76,7 @@ pub(super) async fn look_up_topic(
             }
             (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), Some(creation)) => {
                 if !created {
-                    create(pool, creation, topic, end).await?;
+                    create(pool, creation, topic, end).await.inspect_err(|_| producer.renew_login())?;
                     created = true;
                 }
                 sleep(NEW_TOPIC_POLL_INTERVAL).await;
@@ -137,14 +140,8 @@ async fn fetch_metadata(
         Ok(Err(_)) => return Err("cannot fetch Kafka metadata: failed to spawn a thread".into()),
         Err(_) => "no response before the deadline".to_owned(),
     };
-    if let Some(tokens) = producer.tokens() {
-        // librdkafka suppresses repeated rejections. Assume that the latest token has failed too, and use a
-        // new producer next time.
-        if rejection.is_some() {
-            tokens.rejected();
-        }
-        producer.retire();
-    }
+    // librdkafka suppresses repeated rejections, so the latest token may have failed too.
+    producer.renew_login();
     Err(rejection.unwrap_or_else(|| no_broker_error(producer, &error).into()))
 }
 

@@ -147,6 +147,8 @@ pub(super) struct Producer {
     earlier_error: Option<String>,
     /// Whether the producer must be closed instead of reused.
     retired: bool,
+    /// Whether the next batch needs new connections, which log in with the latest token.
+    needs_new_login: bool,
 }
 
 impl Producer {
@@ -177,16 +179,26 @@ impl Producer {
             outstanding: 0,
             earlier_error: None,
             retired: false,
+            needs_new_login: false,
         })
     }
 
     fn is_usable_for(&self, left: Duration) -> bool {
         self.delivery_timeout >= left + left / (2 * TIMEOUT_MARGIN_DIVISOR)
             && self.client.client().fatal_error().is_none()
+            && !self.needs_new_login
     }
 
     pub(super) fn tokens(&self) -> Option<&Tokens> {
         self.client.client().context().tokens.as_deref()
+    }
+
+    /// Requests a new token and new connections, because a connection keeps the permissions of its token.
+    pub(super) fn renew_login(&mut self) {
+        if let Some(tokens) = self.tokens() {
+            tokens.rejected();
+            self.needs_new_login = true;
+        }
     }
 
     /// Returns the number of messages awaiting a delivery report.
@@ -265,6 +277,13 @@ impl Producer {
         if matches!(event, Some(Event::Report(_))) {
             self.outstanding -= 1;
         }
+        // A missing permission for the cluster is a fatal error.
+        if let Some(
+            Event::Report(Delivery { outcome: Err(Code::TopicAuthorizationFailed), .. }) | Event::Fatal(_),
+        ) = event
+        {
+            self.renew_login();
+        }
         event
     }
 
@@ -283,7 +302,7 @@ impl Producer {
     ) -> oneshot::Receiver<KafkaResult<Metadata>> {
         let (sender, receiver) = oneshot::channel();
         let (client, topic) = (self.client.clone(), topic.map(str::to_owned));
-        // Use a dedicated thread, because runtime shutdown waits indefinitely for `spawn_blocking` tasks.
+        // Use a dedicated thread, because runtime shutdown waits for `spawn_blocking` tasks.
         let fetch = move || {
             let metadata = client.client().fetch_metadata(topic.as_deref(), timeout);
             // Ignore a send error, which only means that the caller has stopped waiting.

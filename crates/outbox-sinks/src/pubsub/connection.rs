@@ -67,25 +67,32 @@ impl Connection {
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.call(self.client.get(self.url(path))).await
+        self.call(self.client.get(self.url(path)), &["UNAUTHENTICATED"]).await
     }
 
     pub(super) async fn post<T: DeserializeOwned>(&self, path: &str, json: Vec<u8>) -> Result<T, Failure> {
-        self.call(self.client.post(self.url(path)).header(CONTENT_TYPE, "application/json").body(json)).await
+        let request = self.client.post(self.url(path)).header(CONTENT_TYPE, "application/json").body(json);
+        // The fix for a denial may be another account. Denied reads are normal for a publisher.
+        self.call(request, &["UNAUTHENTICATED", "PERMISSION_DENIED"]).await
     }
 
     fn url(&self, path: &str) -> String {
         format!("{}/v1/{path}", self.origin)
     }
 
-    async fn call<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Failure> {
+    /// Sends a request. A response with one of `reloading_statuses` replaces the credentials.
+    async fn call<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+        reloading_statuses: &[&str],
+    ) -> Result<T, Failure> {
         let Some(tokens) = &self.tokens else { return self.execute(request).await };
         let (headers, session) = tokens
             .headers()
             .await
             .map_err(|problem| Failure::Other(SendError::new(ErrorKind::Authentication, problem)))?;
         let result = self.execute(request.headers(headers)).await;
-        if matches!(&result, Err(Failure::Status(status)) if status.kind() == ErrorKind::Authentication) {
+        if matches!(&result, Err(Failure::Status(error)) if reloading_statuses.contains(&&*error.status)) {
             session.discard();
         }
         result

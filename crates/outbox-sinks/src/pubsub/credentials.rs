@@ -83,9 +83,10 @@ impl Source {
                 "Application Default Credentials",
                 "check the attached service account or GOOGLE_APPLICATION_CREDENTIALS, or set `credentials_file`",
             ),
-            Self::File { .. } => {
-                ("`credentials_file`", "check the file, and that its token server is reachable")
-            }
+            Self::File { .. } => (
+                "`credentials_file`",
+                "check the file and any file that it names, and that its token server is reachable",
+            ),
         };
         format!("cannot obtain a Google access token from {source}: {cause}; {fix}")
     }

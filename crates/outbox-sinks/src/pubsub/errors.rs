@@ -13,11 +13,12 @@ use crate::custom::{ErrorKind, SendError};
 const MAX_QUOTED_CHARS: usize = 400;
 
 /// The reasons for `PERMISSION_DENIED` that apply to every method, whatever the caller's roles.
-const BLANKET_DENIALS: [&str; 6] = [
+const BLANKET_DENIALS: [&str; 7] = [
     "ACCESS_TOKEN_SCOPE_INSUFFICIENT",
     "BILLING_DISABLED",
     "CONSUMER_INVALID",
     "CONSUMER_SUSPENDED",
+    "SECURITY_POLICY_VIOLATED",
     "SERVICE_DISABLED",
     "USER_PROJECT_DENIED",
 ];
@@ -36,7 +37,7 @@ struct ErrorResponse {
 
 #[derive(Deserialize)]
 pub(super) struct Status {
-    status: String,
+    pub(super) status: String,
     #[serde(default)]
     message: String,
     #[serde(default)]
@@ -51,7 +52,7 @@ struct Detail {
 
 impl Status {
     /// Ignores the HTTP status, because 400 stands for both an invalid message and disabled billing.
-    pub(super) fn kind(&self) -> ErrorKind {
+    fn kind(&self) -> ErrorKind {
         match &*self.status {
             "INVALID_ARGUMENT" => ErrorKind::Content,
             "NOT_FOUND" | "PERMISSION_DENIED" | "FAILED_PRECONDITION" => ErrorKind::Place,

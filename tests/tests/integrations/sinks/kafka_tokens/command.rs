@@ -52,6 +52,16 @@ async fn an_idle_relay_renews_its_token_and_a_new_principal_is_no_outage() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_without_permissions_is_replaced_before_it_expires() -> Result<()> {
+    let mut scenario = scenario("permissions", "token denied $((now + 3600))").await?;
+    let relay = scenario.relay()?;
+    scenario.enqueue().await?;
+    relay.wait_for_log("uthorization failed", TIMEOUT).await?;
+    scenario.write("issuer", "token allowed $((now + 3600))")?;
+    scenario.verify(&relay).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_replaces_a_rejected_token_and_its_admin_client_logs_in() -> Result<()> {
     // The broker rejects a token without a principal.
     let scenario = scenario("check", r#"mkdir used || name=check; token "$name" $((now + 3600))"#).await?;

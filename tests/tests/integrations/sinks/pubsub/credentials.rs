@@ -123,6 +123,18 @@ async fn revoked_default_credentials_use_no_attempt_and_work_again_when_restored
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_credentials_are_loaded_again_after_a_denied_publish() -> Result<()> {
+    let mut account = Account::start().await?;
+    let relay = account.relay(&[])?;
+    account.expect_delivery(&relay).await?;
+    // The cached token stays valid, so only a reload can notice that the token server fails.
+    let behavior =
+        json!({"token": "confidential-1", "publishStatus": "PERMISSION_DENIED", "tokenFault": "reject"});
+    account.server.set_behavior(behavior).await?;
+    account.expect_outage(&relay, "cannot obtain a Google access token").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_token_fetch_is_named_and_replaced_and_uses_no_attempt() -> Result<()> {
     let mut account = Account::start().await?;
     account.server.set_behavior(json!({"tokenFault": "hang"})).await?;
