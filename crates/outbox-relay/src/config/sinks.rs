@@ -150,17 +150,6 @@ impl LoadedConfig {
         self.source(&sink_path(sink, &[field])) == Some(&Origin::Environment)
     }
 
-    /// Returns the full name of the sink option that is set to `word`. Serde's error reports the invalid
-    /// value but not the option's name.
-    fn option_with(&self, name: &str, word: &str) -> String {
-        let options = self.config.sinks.get(name).into_iter().flatten();
-        let option = options
-            .filter(|(_, value)| value.as_str() == Some(word))
-            .map(|(option, _)| option.as_str())
-            .next();
-        format!("sinks.{name}.{}", option.unwrap_or("type"))
-    }
-
     /// Formats a deserialization error in a sink's table as one line.
     fn sink_problem(&self, name: &str, inner: &[&str], error: &figment::Error) -> String {
         let at: Vec<&str> = inner.iter().copied().chain(error.path.iter().map(String::as_str)).collect();
@@ -172,7 +161,6 @@ impl LoadedConfig {
                 format!("unknown key \"{key}\" in {origin}: {}", suggestion(field, allowed))
             }
             ErrorKind::UnknownVariant(word, allowed) => {
-                let key = if at.is_empty() { self.option_with(name, word) } else { key };
                 let allowed = &if at == ["type"] { sink_types::names(allowed) } else { allowed.to_vec() };
                 let hint = closest(word, allowed).map(|guess| format!("; did you mean {guess:?}?"));
                 format!("{key} = {word:?}: it must be one of {}{}", quoted(allowed), hint.unwrap_or_default())
