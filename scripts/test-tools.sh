@@ -4,6 +4,7 @@
 readonly postgres13_version=13.23
 readonly litestream_version=0.5.10
 readonly mdbook_version=0.5.2
+readonly actionlint_version=1.7.12
 readonly postgres18_version=18.4.0-beta.17
 readonly go_version=1.26.8
 readonly node_version=20.20.2
@@ -172,6 +173,28 @@ install_mdbook() {
     rm -rf "$home"
     { command -v micromamba >/dev/null && micromamba create -q -y -p "$home" --override-channels -c conda-forge "mdbook=$mdbook_version"; } ||
       cargo install "mdbook@$mdbook_version" --locked --debug --no-default-features --features search --root "$home"
+  fi
+  PATH=$home/bin:$PATH
+}
+
+# Without micromamba, this compiles actionlint with Go.
+install_actionlint() {
+  local home=$tools/actionlint-$actionlint_version
+  if [ ! -x "$home/bin/actionlint" ]; then
+    rm -rf "$home"
+    { command -v micromamba >/dev/null && micromamba create -q -y -p "$home" --override-channels -c conda-forge "actionlint=$actionlint_version"; } ||
+      GOBIN=$home/bin go install "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint_version"
+  fi
+  PATH=$home/bin:$PATH
+}
+
+# The programs of scripts/publish, except skopeo. Trusted publishing needs npm 11.5.1 or later, which this Node includes.
+install_publish_tools() {
+  local home=$tools/publish wanted=(gh=2.102.0 kubernetes-helm=4.2.0 nodejs=24.16.0 uv=0.12.21)
+  if [ "${wanted[*]}" != "$(cat "$home/complete" 2>/dev/null)" ]; then
+    rm -rf "$home"
+    micromamba create -q -y -p "$home" --override-channels -c conda-forge "${wanted[@]}"
+    echo "${wanted[*]}" >"$home/complete"
   fi
   PATH=$home/bin:$PATH
 }

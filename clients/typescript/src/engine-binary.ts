@@ -13,8 +13,8 @@ const PLATFORM = `${process.platform}-${process.arch}`;
 
 const PACKAGE = `outbox-engine-${PLATFORM}`;
 
-/** Releases have an engine only for this platform, with glibc 2.28 or newer. */
-const RELEASED_PLATFORM = "linux-x64";
+/** Releases have an engine only for these platforms. On Linux, it needs glibc 2.28 or newer. */
+const RELEASED_PLATFORMS = ["linux-x64", "linux-arm64", "darwin-arm64"];
 const MIN_GLIBC_MINOR = 28;
 
 const PROBE_TIMEOUT_MS = 10_000;
@@ -68,7 +68,8 @@ function explain(packageFailure: string | undefined): string {
   if (packageFailure) {
     return `the binary of ${PACKAGE} cannot run on ${system} (${packageFailure}), and PATH has no other; ${fix}`;
   }
-  if (PLATFORM !== RELEASED_PLATFORM || Number(glibc?.split(".")[1] ?? 0) < MIN_GLIBC_MINOR) {
+  const lacksGlibc = process.platform === "linux" && Number(glibc?.split(".")[1] ?? 0) < MIN_GLIBC_MINOR;
+  if (!RELEASED_PLATFORMS.includes(PLATFORM) || lacksGlibc) {
     return `the outbox binary was not found, and releases have none for ${system}; ${fix}`;
   }
   return (

@@ -242,9 +242,10 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
     const [packaged, built] = [join(cwd, `node_modules/outbox-engine-${process.platform}-${process.arch}/bin`), join(cwd, "bin")];
     for (const directory of [packaged, built]) mkdirSync(directory, { recursive: true });
     writeExecutable(join(built, "outbox"), `#!/bin/sh\nexec '${env.OUTBOX_BIN}' "$@"`);
-    const run = (PATH, platform = process.platform) => {
+    const run = (PATH, platform = process.platform, arch = process.arch) => {
       const source = `
         Object.defineProperty(process, "platform", { value: "${platform}" });
+        Object.defineProperty(process, "arch", { value: "${arch}" });
         const { Worker } = await import("outbox-client");
         const worker = new Worker({ database: ${JSON.stringify(site.config.database)}, queue: "mail", onLog() {} });
         console.log(await worker.handler("a", String).run({ once: true }).then(() => "done", String));`;
@@ -254,7 +255,8 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
     assert.equal(await run(`${packaged}:${built}`), "done\n");
     writeExecutable(join(packaged, "outbox"), "#!/bin/sh\necho GLIBC_2.28 not found >&2; exit 1");
     assert.match(await run(packaged), /cannot run on linux-.* \(GLIBC_2.28 not found\).*build outbox from source/);
-    assert.match(await run("", "darwin"), /releases have none for darwin-\w+; build outbox from source/);
+    assert.match(await run("", "darwin", "x64"), /releases have none for darwin-x64; build outbox from source/);
+    assert.match(await run("", "darwin", "arm64"), /install the file outbox-engine-darwin-arm64-VERSION.tgz/);
     assert.match(await run("", "win32"), /releases have none for win32-\w+; run the worker in WSL/);
     rmSync(join(client, "dist/thread"), { recursive: true });
     assert.match(await run(built), /WorkerError: .*mark outbox-client as external/);

@@ -1,7 +1,7 @@
 # docs/reference/helm.md in the repository explains these values.
 
 image:
-  # Required. No image is published, so build one and push it to your registry.
+  # Required. If this is empty, build an image, push it to your registry, and set its name here.
   repository: ""
   # The default is the chart's appVersion.
   tag: ""

@@ -1,0 +1,1 @@
+"""The modules of the scripts that package and publish a release."""
