@@ -9,7 +9,8 @@ from contextlib import suppress
 from ._api import WorkerError
 
 INSTALL_FIX = (
-    'install the release files with pip install --no-index --find-links dist "outbox-client[engine]", '
+    "install the release files with pip install --no-index --find-links dist "
+    '"./dist/outbox_client-VERSION-py3-none-any.whl[engine]", '
     "put outbox on PATH, or pass its path as engine"
 )
 
