@@ -8,7 +8,7 @@ import socket
 import struct
 import tempfile
 import threading
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import ThreadingUnixStreamServer
 from urllib.request import Request, urlopen
@@ -119,7 +119,9 @@ class Mock:
 class Handler(BaseHTTPRequestHandler):
     def handle_request(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.send(*self.server.mock.respond(self.command, self.path, self.headers, body))
+        # gh sends two lookups at once, and cancels the slower one.
+        with suppress(BrokenPipeError):
+            self.send(*self.server.mock.respond(self.command, self.path, self.headers, body))
 
     def send(self, status, content, headers=None):
         body = content if isinstance(content, bytes) else json.dumps(content).encode()

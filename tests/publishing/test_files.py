@@ -71,9 +71,17 @@ def test_a_build_from_another_source_is_rejected(clone, own_dist):
     assert "scripts/release --public" in rejection(clone, own_dist)
 
 
-def test_no_package_of_the_repository_can_be_published_directly(clone):
+def test_the_crates_that_need_a_taken_name_can_be_packaged_but_not_published_directly(clone):
     metadata = json.loads(output_of("cargo", "metadata", "--no-deps", "--format-version=1", cwd=clone))
-    assert [package["name"] for package in metadata["packages"] if package["publish"] != []] == []
+    packages = metadata["packages"]
+    private = {package["name"] for package in packages if package["publish"] == []}
+    for package in packages:
+        # Packages omit the path dependencies that have no version.
+        needed = {each["name"] for each in package["dependencies"] if each["req"] != "*"}
+        if needed & {"outbox-postgres", "outbox-relay"}:
+            assert package["name"] in private
+        if (clone / "crates" / package["name"]).exists():
+            assert not needed & private
 
 
 def test_the_crates_depend_only_on_each_other_and_on_the_locked_packages(clone, dist):

@@ -24,7 +24,7 @@ NODE_WORKER = """
 import { Worker } from "outbox-client";
 
 const worker = new Worker({ database: "outbox.db", queue: "mail" });
-await worker.handler("welcome", (job) => console.log("Welcome,", job.payload.to)).run({ once: true });
+await worker.handler("welcome", (job) => console.log("Welcome,", job.payload)).run({ once: true });
 """
 
 
@@ -48,13 +48,13 @@ def user(published, tmp_path, tmp_path_factory):
     for name in ["helm", "node", "npm", "sha256sum", "skopeo"]:
         (programs / name).symlink_to(shutil.which(name))
     pip = {"PIP_CONFIG_FILE": "/dev/null", "PIP_INDEX_URL": f"{published.url}/simple"}
-    environment = {"PATH": programs, "HOME": published.home, **pip}
+    environment = {"PATH": str(programs), "HOME": published.home, **pip}
     return lambda *command: output_of(*command, cwd=tmp_path, env=environment, timeout=TIMEOUT)
 
 
 def run_job(user, outbox, *worker):
     user(outbox, "migrate", "up")
-    user(outbox, "enqueue", "--queue=mail", "--type=welcome", '--payload={"to": "a@example.org"}')
+    user(outbox, "enqueue", "--queue=mail", "--type=welcome", '--payload="a@example.org"')
     assert "Welcome, a@example.org" in user(*worker)
     assert user(outbox, "list", "--status=delivered", "--format=json").count('"id"') == 1
 
