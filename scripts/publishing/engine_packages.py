@@ -109,10 +109,14 @@ def wheel_digest(content: bytes) -> str:
 def write_tarball(out: Path, engine: Engine, options: Options) -> None:
     name, version = f"outbox-engine-{engine.npm_os}-{engine.npm_cpu}", options.version
     manifest = {"name": name, "version": version, "description": SUMMARY, "license": LICENSE}
-    origin = {"repository": npm_repository(options.repository)} if options.repository else {"private": True}
-    fields = {"os": [engine.npm_os], "cpu": [engine.npm_cpu], "bin": {"outbox": "bin/outbox"}}
+    fields: dict[str, object] = {"os": [engine.npm_os], "cpu": [engine.npm_cpu]}
+    if options.repository:
+        # The public client provides the command. Yarn must unpack this package to run its binary.
+        fields |= {"repository": npm_repository(options.repository), "preferUnplugged": True}
+    else:
+        fields |= {"private": True, "bin": {"outbox": "bin/outbox"}}
     files = {
-        "package.json": json.dumps(manifest | origin | fields, indent=2).encode(),
+        "package.json": json.dumps(manifest | fields, indent=2).encode(),
         "bin/outbox": engine.binary,
         **options.licenses,
     }

@@ -1,6 +1,6 @@
 // Finds the `outbox` binary that a worker starts as its engine.
 
-import { spawnSync } from "node:child_process";
+import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { accessSync, constants, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { delimiter, resolve } from "node:path";
@@ -19,6 +19,10 @@ const MIN_GLIBC_MINOR = 28;
 
 const PROBE_TIMEOUT_MS = 10_000;
 
+/** The launcher is on PATH as `outbox` too. It fails a probe with this message, so that it never starts itself. */
+export const LAUNCHER_FAILURE = "this is only the launcher of outbox-client";
+export const PROBE_VARIABLE = "NODE_OUTBOX_PROBE";
+
 export function findBinary(option: string | null): string {
   if (option !== null) {
     if (isExecutable(option)) return resolve(option);
@@ -27,8 +31,8 @@ export function findBinary(option: string | null): string {
   const packaged = inPackage();
   const failure = packaged && failureOf(packaged);
   if (packaged && !failure) return packaged;
-  // Under `npm run`, PATH begins with a link to the packaged binary.
-  const binary = onPath().find((path) => !failure || !failureOf(path));
+  // Under `npm run`, PATH begins with a link to the packaged binary or to the launcher.
+  const binary = onPath().find((path) => (failure ? !failureOf(path) : !isLauncher(path)));
   if (binary) return binary;
   throw new WorkerError(`cannot start the engine: ${explain(failure)}`);
 }
@@ -50,9 +54,17 @@ function onPath(): string[] {
   return directories.map((path) => resolve(path, "outbox")).filter(isExecutable);
 }
 
+function probe(binary: string): SpawnSyncReturns<Buffer> {
+  return spawnSync(binary, ["--version"], { timeout: PROBE_TIMEOUT_MS, env: { ...process.env, [PROBE_VARIABLE]: "1" } });
+}
+
+function isLauncher(path: string): boolean {
+  return String(probe(path).stderr).includes(LAUNCHER_FAILURE);
+}
+
 /** Returns why this system cannot run the binary. npm installs it regardless of the C library. */
 function failureOf(binary: string): string | undefined {
-  const { status, signal, error, stderr } = spawnSync(binary, ["--version"], { timeout: PROBE_TIMEOUT_MS });
+  const { status, signal, error, stderr } = probe(binary);
   // A shutdown or the timeout has interrupted the probe.
   if (status === 0 || SIGNALS.some((name) => name === signal)) return undefined;
   if (error && "code" in error && error.code === "ENOENT") return "its dynamic loader is missing";
