@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import os
+import re
 import struct
 import time
 from collections.abc import Iterator
@@ -13,7 +14,7 @@ from graphlib import TopologicalSorter
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
+from urllib.error import HTTPError, URLError
 from urllib.request import Request, urlopen
 
 from .commands import ReleaseError, look_up, run
@@ -23,6 +24,8 @@ from .release import Release, sha256
 from .uploads import Registries, Upload, upload_once
 
 TIMEOUT_SECONDS = 120
+# The delays between these attempts outlast the ten minutes of the rate limit for new crates.
+MAX_CRATE_ATTEMPTS = 15
 # The default limits of the public registries.
 MAX_CRATE_MIB, MAX_WHEEL_MIB = 10, 100
 
@@ -42,6 +45,8 @@ class PackageRegistries:
             return
         if not os.environ.get("UV_PUBLISH_TOKEN"):
             raise ReleaseError(f"UV_PUBLISH_TOKEN is not set: set it to a token of {self.registries.python}")
+        if conflicting := {"UV_PUBLISH_USERNAME", "UV_PUBLISH_PASSWORD"} & os.environ.keys():
+            raise ReleaseError(f"uv accepts only one login: unset {' and '.join(conflicting)}")
         if not look_up("npm", "whoami", "--registry", self.registries.npm, missing=["ENEEDAUTH", "E401"]):
             raise ReleaseError(f"npm is not logged in: run npm login --registry {self.registries.npm}")
 
@@ -90,6 +95,8 @@ class PackageRegistries:
                     f"the npm package {name}", link.get("url") if isinstance(link, dict) else link
                 )
             published = versions[version]["dist"]["integrity"] if version in versions else None
+            if not published:
+                check_npm_version(name, package, version)
             checksum = f"sha512-{base64.b64encode(hashlib.sha512(file.read_bytes()).digest()).decode()}"
             npm = ["npm", "publish", "--registry", registry, "--access=public", "--dry-run=false", "--quiet"]
             yield upload_once(file.name, checksum, published, partial(run, *npm, file, interactive=True))
@@ -119,26 +126,40 @@ class PackageRegistries:
         token = os.environ["CARGO_REGISTRY_TOKEN"].strip()
         headers = self.headers | {"Authorization": token, "Content-Type": "application/octet-stream"}
         request = Request(f"{self.registries.cargo}/api/v1/crates/new", body, headers, method="PUT")
-        while True:
+        for attempt in range(1, MAX_CRATE_ATTEMPTS + 1):
             try:
                 with urlopen(request, timeout=TIMEOUT_SECONDS) as response:
                     # The API also allows an error with the status 200.
                     if errors := json.load(response).get("errors"):
                         raise ReleaseError(f"the registry rejected {file.name}: {errors}")
                     return
-            except HTTPError as error:
-                if error.code != HTTPStatus.TOO_MANY_REQUESTS or "Retry-After" not in error.headers:
-                    raise ReleaseError(
-                        f"the registry rejected {file.name}: {error}: {error.read()!r}"
-                    ) from None
-                wait_for_rate_limit(error.headers["Retry-After"])
+            except URLError as error:
+                cause = f"{error}: {error.read()!r}" if isinstance(error, HTTPError) else error.reason
+                seconds = retry_delay(error, attempt)
+                if seconds is None or attempt == MAX_CRATE_ATTEMPTS:
+                    raise ReleaseError(f"cannot upload {file.name}: {cause}") from None
+                print(f"retrying in {seconds} s: {cause}", flush=True)
+                time.sleep(seconds)
 
 
-def wait_for_rate_limit(after: str) -> None:
+def retry_delay(error: URLError, attempt: int) -> int | None:
+    if not isinstance(error, HTTPError):
+        # At its rate limit, the registry may close the connection before it has read the crate.
+        return attempt**2
+    if (after := error.headers.get("Retry-After")) is None:
+        return None
     remaining = int(after) if after.isdigit() else parsedate_to_datetime(after).timestamp() - time.time()
-    seconds = max(round(remaining), 0) + 1
-    print(f"waiting {seconds} s for the registry's rate limit", flush=True)
-    time.sleep(seconds)
+    return max(round(remaining), 0) + attempt
+
+
+def check_npm_version(name: str, package: Any, version: str) -> None:
+    def numbers(text: str) -> list[int]:
+        return [int(part) for part in re.findall(r"\d+", text)]
+
+    # `time` also lists the versions that were unpublished.
+    latest = package.get("dist-tags", {}).get("latest", "")
+    if version in package.get("time", {}) or numbers(latest) > numbers(version):
+        raise ReleaseError(f"npm has had {name} {version} or a later version: release a new version")
 
 
 def check_size(file: Path, max_mib: int) -> None:

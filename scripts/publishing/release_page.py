@@ -28,6 +28,8 @@ def release_page(release: Release, work: Path) -> Iterator[Upload]:
     checksums.write_text("".join(f"{sha256(file)}  {file.name}\n" for file in files))
     # An interrupted upload can leave an incomplete asset, which --clobber replaces.
     published = {each["name"]: each["digest"] for each in page["assets"] if each["state"] == "uploaded"}
+    if not page["isDraft"] and checksums.name not in published:
+        raise ReleaseError(f"the page of {release.tag} is published without its files: make it a draft again")
     for file in [*files, checksums]:
         name, send = f"{file.name} on the release page", partial(run, *gh("upload", "--clobber", file))
         yield upload_once(name, f"sha256:{sha256(file)}", published.get(file.name), send)

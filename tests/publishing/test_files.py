@@ -7,10 +7,12 @@ import shutil
 import tarfile
 import tomllib
 import zipfile
+from contextlib import closing
 
 import pytest
 
 from builds import REPOSITORY, TAG, VERSION, commit_and_tag, edit, git, output_of, run_script, write_checksums
+from processes import Process
 from publishing.crates import read_file
 from publishing.platforms import PLATFORMS
 
@@ -95,9 +97,11 @@ def test_the_crates_depend_only_on_each_other_and_on_the_locked_packages(clone, 
     for crate in crates:
         lock = read_file(crate, "Cargo.lock")
         assert checksums(lock) <= allowed
-        assert not re.search('"outbox-(postgres|relay)"', lock)
+        manifest = tomllib.loads(read_file(crate, "Cargo.toml"))
+        for text in [lock, manifest["package"]["description"], read_file(crate, "src/lib.rs")]:
+            assert not re.search("outbox-(postgres|relay)", text)
         assert '"sha1"' in read_file(crate, ".cargo_vcs_info.json")
-        libraries.add(tomllib.loads(read_file(crate, "Cargo.toml"))["lib"]["name"])
+        libraries.add(manifest["lib"]["name"])
     assert libraries == {directory.name.replace("-", "_") for directory in (clone / "crates").iterdir()}
 
 
@@ -121,6 +125,7 @@ def test_registries_accept_the_clients_and_their_links_lead_into_the_repository(
         with tarfile.open(path) as tarball:
             manifest = json.load(tarball.extractfile("package/package.json"))
             assert (manifest.get("private"), manifest["repository"]["url"]) == (None, f"git+{REPOSITORY}.git")
+            assert ("bin" in manifest) == (manifest["name"] == "outbox-client")
             if manifest["name"] == "outbox-client":
                 wanted = manifest["optionalDependencies"]
                 pages.append(tarball.extractfile("package/README.md").read().decode())
@@ -131,3 +136,27 @@ def test_registries_accept_the_clients_and_their_links_lead_into_the_repository(
     assert links
     for link in links:
         assert (clone / re.fullmatch(f"{REPOSITORY}/(?:blob|raw)/{TAG}/(.*)", link)[1]).is_file()
+
+
+@pytest.mark.parametrize("directory", ["bin", "node_modules/outbox-engine-linux-x64/bin"])
+def test_the_npm_command_passes_arguments_signals_and_the_exit_code(dist, tmp_path, directory):
+    client = dist / f"x86_64-linux/outbox-client-{VERSION}.tgz"
+    output_of("tar", "-xf", client, cwd=tmp_path)
+    launcher = (
+        tmp_path / "package" / json.loads((tmp_path / "package/package.json").read_text())["bin"]["outbox"]
+    )
+    launcher.chmod(0o755)
+    (tmp_path / "outbox").symlink_to(launcher)
+    (tmp_path / "node").symlink_to(shutil.which("node"))
+    environment = {"PATH": f"{tmp_path}:{tmp_path}/bin"}
+    with closing(Process(["outbox"], env=environment)) as command:
+        assert (command.wait(), "the outbox binary was not found" in command.output) == (1, True)
+    binary = tmp_path / directory.replace("x64", output_of("node", "-p", "process.arch")) / "outbox"
+    binary.parent.mkdir(parents=True)
+    binary.write_text(
+        '#!/bin/sh\ntrap "exit 7" TERM\necho "[$2]"\nwhile [ $1 = run ]; do /bin/sleep 0.1; done'
+    )
+    binary.chmod(0o755)
+    with closing(Process(["outbox", "run", "a b"], env=environment)) as command:
+        command.wait_for("[a b]")
+        assert command.stop() == 7

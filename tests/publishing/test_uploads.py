@@ -145,16 +145,22 @@ def test_a_dry_run_and_a_failed_check_upload_nothing(registries, dist):
     assert (code, registries.is_empty(), "would publish: the release page" in output) == (0, True, True)
     for token in ["CARGO_REGISTRY_TOKEN", "GH_TOKEN", "UV_PUBLISH_TOKEN"]:
         assert token in rejection(without=token)
+    registries.mock.page = {"draft": False}
+    assert "make it a draft again" in registries.publish(dist, "--upload")[1]
+    registries.mock.page = None
     # Each of these faults is found before the previous one.
     registries.mock.commit = "0" * 40
     assert "push the tag" in rejection()
     registries.environment["GH_TOKEN"] = "expired"
     assert "unauthorized" in rejection()
     (registries.home / "other").mkdir()
-    (registries.home / "other/package.json").write_text('{"name": "outbox-client", "version": "0.0.1"}')
+    (registries.home / "other/package.json").write_text('{"name": "outbox-client", "version": "9.0.0"}')
     output_of("npm", "publish", cwd=registries.home / "other", env=registries.environment)
-    (registries.home / "npm/outbox-client/outbox-client-0.0.1.tgz").unlink()
+    (registries.home / "npm/outbox-client/outbox-client-9.0.0.tgz").unlink()
     assert "the npm package outbox-client belongs to another project" in rejection()
+    edit(registries.home / "registries.toml", r"\[\]", '[""]')
+    assert "or a later version" in rejection()
+    edit(registries.home / "registries.toml", '""', "")
     registries.mock.wheels["other.whl"] = {
         "name": b"outbox-engine",
         "project_urls": b"Home, /",
