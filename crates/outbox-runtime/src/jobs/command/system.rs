@@ -57,25 +57,34 @@ pub(super) fn spawn_session(
     }
     let mut id = [0; size_of::<i32>()];
     let received = receiver.read_exact(&mut id);
-    child.wait()?;
     let command = received.ok().and_then(|()| Pid::from_raw(i32::from_ne_bytes(id)));
+    if command != Some(session) {
+        child.wait()?;
+    }
     Ok(Spawned { command: command.ok_or(rustix::io::Errno::INTR)?, session })
 }
 
 /// Creates a session, and returns in a new process of that session. The calling process writes that one's id to
 /// `report`, and exits.
+///
+/// QEMU, which runs containers of another architecture, rejects `CLONE_PARENT`. The calling process then reports its
+/// own id and returns, so the command leads the session.
 #[cfg(target_os = "linux")]
 fn enter_session(report: RawFd) -> io::Result<()> {
-    rustix::process::setsid()?;
+    let leader = rustix::process::setsid()?;
     let (flags, unused) = (libc::c_long::from(libc::CLONE_PARENT | libc::SIGCHLD), 0_usize);
     // SAFETY: Without a stack or shared memory, this is a fork. Both processes then only make system calls.
     unsafe {
+        let report_id = |id: i32| libc::write(report, id.to_ne_bytes().as_ptr().cast(), size_of::<i32>());
         match libc::syscall(libc::SYS_clone, flags, unused, unused, unused, unused) {
+            -1 if io::Error::last_os_error().raw_os_error() == Some(libc::EINVAL) => {
+                report_id(leader.as_raw_pid());
+                Ok(())
+            }
             -1 => Err(io::Error::last_os_error()),
             0 => Ok(rustix::process::setpgid(None, None)?),
             id => {
-                let id = (id as i32).to_ne_bytes();
-                libc::write(report, id.as_ptr().cast(), id.len());
+                report_id(id as i32);
                 libc::_exit(0)
             }
         }
