@@ -8,6 +8,7 @@ mod languages;
 mod litestream;
 mod oldest_postgres;
 mod orders;
+mod platform;
 mod poolers;
 mod schedules;
 mod sinks;

@@ -20,7 +20,7 @@ mod nats;
 mod outage;
 mod pubsub;
 mod rabbitmq;
-mod redis;
+pub(crate) mod redis;
 mod shards;
 mod tls;
 

@@ -20,14 +20,14 @@ use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, 
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Server {
+pub(crate) struct Server {
     redis: Redis,
     /// Extra settings for `[sinks.broker]`.
     options: String,
 }
 
 impl Server {
-    fn start(settings: &[&str]) -> Result<Self> {
+    pub(crate) fn start(settings: &[&str]) -> Result<Self> {
         Ok(Self { redis: Redis::start(settings)?, options: String::new() })
     }
 }
