@@ -66,13 +66,12 @@ def check_versions(source: Path, version: str) -> None:
         return (source / path).read_text("utf-8")
 
     python = tomllib.loads(read("clients/python/pyproject.toml"))["project"]
+    (engine,) = python["optional-dependencies"]["engine"]
     chart = dict(re.findall(r'^(\w+): "?([^"\n]*)', read("deploy/helm/outbox/Chart.yaml"), re.M))
     versions = {
         "Cargo.toml": tomllib.loads(read("Cargo.toml"))["workspace"]["package"]["version"],
         "pyproject.toml": python["version"],
-        "the Python client's engine extra": re.split(r"==|\+", python["optional-dependencies"]["engine"][0])[
-            1
-        ],
+        "the Python client's engine extra": engine.removeprefix("outbox-engine==").removesuffix("+bundled"),
         "package.json": json.loads(read("clients/typescript/package.json"))["version"],
         "the chart's version": chart["version"],
         "the chart's appVersion": chart["appVersion"],
