@@ -19,8 +19,8 @@ use crate::{Answer, ErrorKind, Message, Progress, Report, SendResult, Sink};
 /// How often a blocked writer checks whether its batch was cancelled.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF` on Linux).
-const CHUNK_BYTES: usize = 4096;
+/// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF`). POSIX guarantees only 512.
+const CHUNK_BYTES: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
 
 /// The configuration of the stdout sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
