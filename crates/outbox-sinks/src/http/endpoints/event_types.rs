@@ -24,7 +24,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the whole line is read. That finds the old deliveries that a relay has added before it stopped.
 const FULL_READ_INTERVAL: Duration = Duration::from_mins(5);
 
-/// A delivery that is on its way into or out of the line holds back the probes of failing types for this long.
+/// A delivery that is on its way into or out of the line, or from its key's backlog, holds back failing types for this long.
 const TRANSIT_TIME: Duration = Duration::from_secs(2);
 
 /// How often the failing types of a healthy endpoint get a turn while other types wait.
@@ -89,6 +89,8 @@ pub(super) struct EventTypes {
     types: HashMap<EventType, TypeState>,
     turns: u64,
     last_accepted: Option<EventType>,
+    /// The type and the arrival time of the latest delivery from a key's backlog. That backlog is not in the line.
+    key_backlog: Option<(EventType, Instant)>,
     /// When a request last failed, or a failing type last had its turn.
     failing_turn_at: Option<Instant>,
     /// Where the reading of the line continues, and whether deliveries are known to wait there.
@@ -152,6 +154,13 @@ impl EventTypes {
         state.note_move(seq);
     }
 
+    /// Notes that a delivery has arrived from its key's backlog, so that more are likely to follow.
+    pub(super) fn note_key_backlog(&mut self, event_type: EventType) {
+        if !self.is_failing(event_type) {
+            self.key_backlog = Some((event_type, Instant::now()));
+        }
+    }
+
     /// Notes where the line starts in the database.
     pub(super) fn found_line(&mut self, first_seq: i64) {
         self.has_unread |= self.types.is_empty();
@@ -170,6 +179,12 @@ impl EventTypes {
         self.types.values().any(|state| state.is_failing == is_failing && state.is_waiting())
     }
 
+    /// Returns whether a type that is not failing has a backlog, in the line or behind a key.
+    fn has_acceptable_backlog(&self) -> bool {
+        self.has_waiting(false)
+            || self.key_backlog.is_some_and(|(key, at)| !self.is_failing(key) && at.elapsed() < TRANSIT_TIME)
+    }
+
     /// Returns whether all types in the line are failing, so that the others need not join it.
     pub(super) fn has_only_failing_in_line(&self) -> bool {
         self.has_waiting(true) && !self.has_waiting(false)
@@ -178,9 +193,8 @@ impl EventTypes {
     /// Returns whether a type that has not failed may be waiting. Failures then say too little about the endpoint
     /// to pause or disable it.
     pub(super) fn may_have_acceptable(&self) -> bool {
-        let is_expected =
-            |state: &TypeState| state.is_waiting() || !has_elapsed(state.moved_at, TRANSIT_TIME);
-        self.has_unread || self.types.values().any(|state| !state.is_failing && is_expected(state))
+        let is_expected = |state: &TypeState| !state.is_failing && !has_elapsed(state.moved_at, TRANSIT_TIME);
+        self.has_unread || self.has_acceptable_backlog() || self.types.values().any(is_expected)
     }
 
     /// Returns whether failing types must leave the endpoint to the others. They need turns while it is healthy,
@@ -188,7 +202,7 @@ impl EventTypes {
     pub(super) fn holds_back_failing(&self, health: &Health) -> bool {
         match health.needs_probe() {
             true => self.may_have_acceptable(),
-            false => health.is_failing() && self.has_waiting(false),
+            false => health.is_failing() && self.has_acceptable_backlog(),
         }
     }
 
@@ -211,11 +225,12 @@ impl EventTypes {
             };
             return Step::Read(Search { page, wanted: None });
         }
-        let (has_others, is_held_back) = (self.has_waiting(false), self.holds_back_failing(health));
-        if is_held_back && !has_others {
+        let (has_others, is_held_back) = (self.has_acceptable_backlog(), self.holds_back_failing(health));
+        let is_failing_turn = !is_held_back && has_elapsed(self.failing_turn_at, FAILING_TURN_INTERVAL);
+        let others_are_elsewhere = (has_others || is_held_back) && !self.has_waiting(false);
+        if others_are_elsewhere && !is_failing_turn {
             return Step::Wait;
         }
-        let is_failing_turn = !is_held_back && has_elapsed(self.failing_turn_at, FAILING_TURN_INTERVAL);
         let waiting = self.types.iter().filter_map(|(key, state)| Some((*key, state, state.waiting.0?)));
         let next = if health.needs_probe() && !has_others && self.turns.is_multiple_of(2) {
             // An outage fails the accepted types too, which must not wait for a pause per rejected type.
@@ -223,7 +238,8 @@ impl EventTypes {
         } else {
             waiting.clone().min_by_key(|(_, state, _)| (state.is_failing != is_failing_turn, state.turn))
         };
-        let Some((key, state, (first_seq, last_seq))) = next.filter(|_| waiting.count() > 1) else {
+        let has_choice = others_are_elsewhere || waiting.count() > 1;
+        let Some((key, state, (first_seq, last_seq))) = next.filter(|_| has_choice) else {
             return Step::WakeLine;
         };
         let page = LinePage {

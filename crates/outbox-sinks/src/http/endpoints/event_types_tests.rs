@@ -115,6 +115,24 @@ async fn a_failing_type_gets_turns_during_the_backlog_of_another() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failing_types_get_one_turn_per_interval_until_the_backlog_of_a_key_ends() {
+    for names in [["Viewed", "Viewed"], ["Viewed", "Shared"]] {
+        let mut receiver = Receiver::with_line(names.repeat(20)).await;
+        receiver.send_many(2);
+        for _ in 0..3 {
+            advance(FAILING_TURN_INTERVAL).await;
+            receiver.types.note_key_backlog(EventType::of(Some("Paid")));
+            receiver.health.succeed();
+            assert_eq!(receiver.send_many(3).len(), 1);
+            receiver.health.succeed();
+            assert_eq!(receiver.send(), None);
+        }
+        advance(TRANSIT_TIME).await;
+        assert_eq!(receiver.send_many(3).len(), 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn deliveries_are_found_if_they_are_settled_late_or_by_another_relay() {
     for (seq, is_own, delay) in
         [(5, true, REFRESH_INTERVAL), (11, false, REFRESH_INTERVAL), (5, false, FULL_READ_INTERVAL)]

@@ -24,6 +24,9 @@ const MAX_WAIT: Duration = Duration::from_millis(250);
 /// would send every backlog through the lines, which triples its writes.
 const MAX_PROMPT_WAIT: Duration = Duration::from_secs(1);
 
+/// Several deliveries of one key that are this old show a backlog. Younger ones were merely written together.
+const KEY_BACKLOG_AGE: Duration = Duration::from_secs(2);
+
 pub(super) struct Limiter {
     state: Mutex<State>,
     freed: Notify,
@@ -50,6 +53,8 @@ pub(super) struct Delivery {
     pub(super) seq: i64,
     pub(super) event_type: EventType,
     pub(super) turn: Turn,
+    /// The time from the delivery's creation to its claim.
+    pub(super) age: Duration,
 }
 
 enum Admission {
@@ -137,8 +142,11 @@ impl Limiter {
         if is_arrival && delivery.turn != Turn::Woken {
             connections.shares.pace_lines(&endpoint.queue);
         }
-        let traffic = connections.get(endpoint);
-        let (Delivery { seq, event_type, turn }, Traffic { types, health, .. }) = (delivery, &*traffic);
+        let (Delivery { seq, event_type, turn, age }, traffic) = (delivery, connections.get(endpoint));
+        if turn == Turn::InRun && age >= KEY_BACKLOG_AGE {
+            traffic.types.note_key_backlog(event_type);
+        }
+        let Traffic { types, health, .. } = &*traffic;
         let is_behind = is_arrival && lines.starts_before(&endpoint.id, seq) && !turn.may_pass_line(traffic);
         let must_yield = if types.is_failing(event_type) {
             // The retries of a frequent type would otherwise take every probe.

@@ -51,7 +51,7 @@ fn read(limiter: &Limiter, id: &str, tenant: &str, failing_for: Option<Duration>
 }
 
 fn delivery(seq: i64, turn: Turn) -> Delivery {
-    Delivery { seq, event_type: EventType::of(None), turn }
+    Delivery { seq, event_type: EventType::of(None), turn, age: Duration::ZERO }
 }
 
 fn take<'l>(limiter: &'l Limiter, endpoint: &'l EndpointHealth) -> Option<Slot<'l>> {
@@ -90,6 +90,21 @@ fn wake(limiter: &Limiter) -> Vec<(String, u32)> {
         (endpoint, wake.limit)
     };
     chosen.into_iter().map(wake).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_type_yields_to_a_key_only_if_that_has_a_backlog() {
+    let old = KEY_BACKLOG_AGE;
+    for (turn, age, yields) in
+        [(Turn::InRun, old, true), (Turn::InRun, old / 2, false), (Turn::New, old, false)]
+    {
+        let limiter = new_limiter(256);
+        let endpoint = read(&limiter, "a", "acme", None);
+        let paid = Delivery { seq: 2, event_type: EventType::of(Some("Paid")), turn, age };
+        limiter.slot(&endpoint, paid).await.unwrap().finish(&ACCEPTED, version("old"));
+        take(&limiter, &endpoint).unwrap().finish(&failure(None), version("old"));
+        assert_eq!(take(&limiter, &endpoint).is_none(), yields, "{turn:?} after {age:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -139,7 +139,8 @@ impl Endpoints {
             false => Turn::New,
         };
         let event_type = EventType::of(message.event.event_type.as_deref());
-        let delivery = Delivery { seq: message.event.seq, event_type, turn };
+        let age = (batch.claimed_at - message.event.created_at).try_into().unwrap_or_default();
+        let delivery = Delivery { seq: message.event.seq, event_type, turn, age };
         let slot = tokio::select! {
             biased;
             () = batch.progress.stopped() => return Report::new(SendResult::Unsent, Instant::now()),
