@@ -24,8 +24,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the whole line is read. That finds the old deliveries that a relay has added before it stopped.
 const FULL_READ_INTERVAL: Duration = Duration::from_mins(5);
 
-/// A delivery that is on its way into or out of the line, or from its key's backlog, holds back failing types for this long.
+/// A delivery that is on its way into or out of the line holds back the probes of failing types for this long.
 const TRANSIT_TIME: Duration = Duration::from_secs(2);
+
+/// The time for a busy key's next batch to arrive. The endpoint can be idle for this long after the key's last one.
+const KEY_BACKLOG_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How often the failing types of a healthy endpoint get a turn while other types wait.
 const FAILING_TURN_INTERVAL: Duration = Duration::from_secs(1);
@@ -154,11 +157,9 @@ impl EventTypes {
         state.note_move(seq);
     }
 
-    /// Notes that a delivery has arrived from its key's backlog, so that more are likely to follow.
+    /// Notes that a delivery has arrived from its key's backlog, so that more will follow unless its type is failing.
     pub(super) fn note_key_backlog(&mut self, event_type: EventType) {
-        if !self.is_failing(event_type) {
-            self.key_backlog = Some((event_type, Instant::now()));
-        }
+        self.key_backlog = Some((event_type, Instant::now()));
     }
 
     /// Notes where the line starts in the database.
@@ -182,7 +183,9 @@ impl EventTypes {
     /// Returns whether a type that is not failing has a backlog, in the line or behind a key.
     fn has_acceptable_backlog(&self) -> bool {
         self.has_waiting(false)
-            || self.key_backlog.is_some_and(|(key, at)| !self.is_failing(key) && at.elapsed() < TRANSIT_TIME)
+            || self
+                .key_backlog
+                .is_some_and(|(key, at)| !self.is_failing(key) && at.elapsed() < KEY_BACKLOG_TIMEOUT)
     }
 
     /// Returns whether all types in the line are failing, so that the others need not join it.

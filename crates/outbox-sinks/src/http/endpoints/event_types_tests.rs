@@ -127,9 +127,19 @@ async fn failing_types_get_one_turn_per_interval_until_the_backlog_of_a_key_ends
             receiver.health.succeed();
             assert_eq!(receiver.send(), None);
         }
-        advance(TRANSIT_TIME).await;
+        advance(KEY_BACKLOG_TIMEOUT).await;
         assert_eq!(receiver.send_many(3).len(), 3);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_waits_for_a_failing_type_does_not_hold_it_back() {
+    let mut receiver = Receiver::with_line(["Viewed"; 4]).await;
+    receiver.send();
+    for name in ["Paid", "Viewed"] {
+        receiver.types.note_key_backlog(EventType::of(Some(name)));
+    }
+    assert_eq!(receiver.send_many(3), ["Viewed"; 3]);
 }
 
 #[tokio::test(start_paused = true)]
