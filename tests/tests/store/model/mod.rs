@@ -29,7 +29,7 @@ const RELAYS: usize = 3;
 const DATABASES: u64 = 4;
 const DEFAULT_CASES: u64 = 100;
 /// The seeds that have found a fault. Add each new one.
-const REGRESSION_SEEDS: &[u64] = &[665_126_378];
+const REGRESSION_SEEDS: &[u64] = &[665_126_378, 3_648_907_074];
 /// A case uses job queues if its seed is a multiple of this number.
 const JOB_SEED_DIVISOR: u64 = 3;
 

@@ -68,6 +68,9 @@ impl Progress {
         case.refill_bucket().await;
         let is_first_claim = self.rows.is_empty();
         self.rows = case.h.rows().await;
+        if case.policy.ordering == Ordering::None {
+            self.count_unparking_as_turn();
+        }
         let first_rows = self.first_rows(case);
         let undelivered: Vec<_> =
             first_rows.iter().filter(|row| !row.key.starts_with(FAILING_PREFIX)).collect();
@@ -84,6 +87,18 @@ impl Progress {
         self.waits = claimable.into_iter().filter(|_| !is_first_claim).map(wait).collect();
         self.claims_left -= 1;
         true
+    }
+
+    /// Once a queue has neither ordering nor a limit per key, SQLite's claims unpark rows, which then take the
+    /// turns of their new kind.
+    fn count_unparking_as_turn(&mut self) {
+        let was_unparked = |row: &Row| {
+            row.available != Available::Parked
+                && matches!(self.waits.get(&row.seq), Some((Available::Parked, _)))
+        };
+        if self.rows.iter().any(was_unparked) {
+            self.waits.retain(|_, (kind, _)| *kind != Available::Parked);
+        }
     }
 
     /// Records the rows of a claim, and asserts that no kind of row has missed its turn.
