@@ -78,7 +78,7 @@ async fn postgres_reads_few_pages_for_each_further_row() {
         pages.push(counter.take_count().await);
     }
     // 6,000 rows fill 1,000 pages of the table.
-    assert!(pages[1] - pages[0] <= 50, "{pages:?}");
+    assert!((1..=50).contains(&(pages[1] - pages[0])), "{pages:?}");
 }
 
 #[tokio::test]

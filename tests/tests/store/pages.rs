@@ -15,6 +15,10 @@ const COUNT_PAGE_ACCESSES: &str = "SELECT sum(heap_blks_read + heap_blks_hit + i
 const COUNT_OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
     WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
 
+/// Before version 15, PostgreSQL reads statistics from a file, which it refreshes only once the file has
+/// this age (`PGSTAT_STAT_INTERVAL`).
+const STATISTICS_FILE_MAX_AGE: Duration = Duration::from_millis(500);
+
 /// Returns a server that no other test uses until the guard is dropped.
 ///
 /// When a long transaction ends, claims in every database on that server rescan older rows. Transactions of
@@ -59,6 +63,9 @@ impl PageCounter {
         tokio::time::timeout(Duration::from_secs(30), ended)
             .await
             .expect("the measured sessions did not exit");
+        if self.observer.server_version_num().expect("server version") < 150_000 {
+            tokio::time::sleep(STATISTICS_FILE_MAX_AGE).await;
+        }
         let query = sqlx::query_scalar(COUNT_PAGE_ACCESSES).bind(self.tables);
         let counted: i64 = query.fetch_one(&mut self.observer).await.expect("pages");
         counted - std::mem::replace(&mut self.counted, counted)
