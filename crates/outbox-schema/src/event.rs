@@ -33,11 +33,16 @@ use crate::generated_id::GeneratedId;
 ///
 /// An [`id`](Self::id) or [`idempotency_key`](Self::idempotency_key) that you set is never replaced, so set none
 /// on a template.
+///
+/// If you change a [keyless](Self::keyless) event that is or has a clone, it gets a new random aggregate id. Setting
+/// its id or idempotency key counts as a change.
 #[derive(Clone)]
 pub struct NewEvent {
     pub(crate) identity: Identity,
     pub(crate) aggregate_type: String,
     pub(crate) aggregate_id: String,
+    /// The source of `aggregate_id`, unless the caller chose an aggregate or a unique key.
+    pub(crate) generated_aggregate_id: Option<GeneratedId>,
     pub(crate) event_type: Option<String>,
     pub(crate) payload: Payload,
     pub(crate) content_type: Option<String>,
@@ -50,7 +55,7 @@ pub struct NewEvent {
     pub(crate) unique_key: Option<String>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) enum Identity {
     Generated(GeneratedId),
     Explicit(Uuid),
@@ -75,9 +80,10 @@ impl NewEvent {
     #[must_use]
     pub fn new(aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
         Self {
-            identity: Identity::Generated(GeneratedId::new()),
+            identity: Identity::Generated(GeneratedId::new(Uuid::now_v7)),
             aggregate_type: aggregate_type.into(),
             aggregate_id: aggregate_id.into(),
+            generated_aggregate_id: None,
             event_type: None,
             payload: Payload::Tombstone,
             content_type: None,
@@ -94,9 +100,8 @@ impl NewEvent {
     /// Sets the event's id, replacing any idempotency key. If the id already exists in the outbox, the event
     /// is reported as a duplicate.
     #[must_use]
-    pub fn id(mut self, id: Uuid) -> Self {
-        self.identity = Identity::Explicit(id);
-        self
+    pub fn id(self, id: Uuid) -> Self {
+        self.set(|event| &mut event.identity, Identity::Explicit(id))
     }
 
     /// Derives the event's id from the queue and `key`, replacing any explicit id.
@@ -105,9 +110,8 @@ impl NewEvent {
     /// outbox. Start the key with your service's name, because consumers also skip another service's event with the
     /// same id. See [`idempotent_id`] and the [crate documentation](crate).
     #[must_use]
-    pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
-        self.identity = Identity::Key(key.into());
-        self
+    pub fn idempotency_key(self, key: impl Into<String>) -> Self {
+        self.set(|event| &mut event.identity, Identity::Key(key.into()))
     }
 
     /// Sets the event type, such as `OrderCreated`.
@@ -247,6 +251,10 @@ impl NewEvent {
     fn record_change(&mut self) {
         if let Identity::Generated(id) = &mut self.identity {
             id.record_change();
+        }
+        // Jobs with the same aggregate id would wait for each other's retries.
+        if let Some(id) = self.generated_aggregate_id.as_mut().and_then(GeneratedId::record_change) {
+            self.aggregate_id = id.to_string();
         }
     }
 }

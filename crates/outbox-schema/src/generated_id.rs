@@ -1,14 +1,15 @@
-//! Keeps different events from being taken for duplicates because one was cloned from the other.
+//! Keeps different events from sharing an id or an aggregate id because one was cloned from the other.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use uuid::Uuid;
 
-/// The id of an event for which the caller chose neither an id nor a key. [`NewEvent`](crate::NewEvent) documents the rules.
+/// An event id or aggregate id that the caller did not choose. [`NewEvent`](crate::NewEvent) documents the rules.
 pub(crate) struct GeneratedId {
     pub(crate) value: Uuid,
     /// Whether this id had been enqueued before this event was, so that its row may exist.
     pub(crate) is_repeat: bool,
+    generate: fn() -> Uuid,
     is_clone: bool,
     /// Counts the changes of the original. Events with the same id and revision are the same event.
     revision: u64,
@@ -25,8 +26,15 @@ struct Usage {
 }
 
 impl GeneratedId {
-    pub(crate) fn new() -> Self {
-        Self { value: Uuid::now_v7(), is_repeat: false, is_clone: false, revision: 0, usage: Arc::default() }
+    pub(crate) fn new(generate: fn() -> Uuid) -> Self {
+        Self {
+            value: generate(),
+            is_repeat: false,
+            generate,
+            is_clone: false,
+            revision: 0,
+            usage: Arc::default(),
+        }
     }
 
     /// Records that the caller knows the id, and may have stored it.
@@ -35,12 +43,15 @@ impl GeneratedId {
     }
 
     /// Records that a field of the event changed, and replaces the id if it belongs to another event.
-    pub(crate) fn record_change(&mut self) {
+    /// Returns the new id in that case.
+    pub(crate) fn record_change(&mut self) -> Option<Uuid> {
         let Usage { was_cloned, was_read, .. } = *self.usage();
         if self.is_clone || (was_cloned && !was_read) {
-            *self = Self::new();
+            *self = Self::new(self.generate);
+            Some(self.value)
         } else {
             self.revision += 1;
+            None
         }
     }
 
@@ -67,5 +78,11 @@ impl Clone for GeneratedId {
     fn clone(&self) -> Self {
         self.usage().was_cloned = true;
         Self { is_clone: true, usage: Arc::clone(&self.usage), ..*self }
+    }
+}
+
+impl PartialEq for GeneratedId {
+    fn eq(&self, other: &Self) -> bool {
+        self.value == other.value
     }
 }

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::generated_id::GeneratedId;
 use crate::{EnqueueError, NewEvent};
 
 /// The `aggregate_type` of a job that has no ordering key.
@@ -62,14 +63,17 @@ impl NewEvent {
     /// [`new`](Self::new).
     #[must_use]
     pub fn keyless() -> Self {
-        Self::new(KEYLESS_JOB_TYPE, Uuid::new_v4())
+        let id = GeneratedId::new(Uuid::new_v4);
+        let event = Self::new(KEYLESS_JOB_TYPE, id.value);
+        Self { generated_aggregate_id: Some(id), ..event }
     }
 
     /// Sets the aggregate, such as `("Account", "7")`. The two values form the ordering key.
     ///
     /// In a queue with `ordering = "key"`, jobs with the same key run one at a time, in insertion order.
     #[must_use]
-    pub fn aggregate(self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
+    pub fn aggregate(mut self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
+        self.generated_aggregate_id = None;
         self.set(|event| &mut event.aggregate_type, aggregate_type.into())
             .set(|event| &mut event.aggregate_id, aggregate_id.into())
     }
