@@ -47,6 +47,6 @@ pub fn migrate(url: &str, arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn variable(name: &str) -> Result<String> {
+pub fn variable(name: &str) -> Result<String> {
     env::var(name).with_context(|| format!("{name} is not set: run these tests with scripts/check-drivers"))
 }

@@ -3,9 +3,11 @@
 mod contract;
 mod database;
 
+use std::process::Command;
+
 use anyhow::Result;
 use contract::{Driver, End, check};
-use database::{Database, migrate};
+use database::{Database, migrate, variable};
 use diesel::connection::{AnsiTransactionManager, TransactionManager};
 use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
 use processed_events::{Engine, Outcome};
@@ -107,6 +109,45 @@ async fn a_redelivered_order_is_counted_once() -> Result<()> {
     orders::count_order(&pool, &event_id).await?;
     orders::count_order(&pool, &event_id).await?;
     assert_eq!(database.count("totals WHERE orders = 1").await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_test_in_the_guide_passes() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "enqueued").await?;
+    database.connection.execute_unprepared("CREATE TABLE orders (id text PRIMARY KEY)").await?;
+    placing_an_order_enqueues_one_event(sqlx::PgPool::connect(&database.url).await?).await
+}
+
+// docs: begin
+async fn placing_an_order_enqueues_one_event(pool: sqlx::PgPool) -> Result<()> {
+    orders::place_order(&pool, "101").await?;
+
+    let sql = "SELECT aggregate_id, event_type, CAST(payload AS text) FROM outbox_tasks ORDER BY seq";
+    let events: Vec<(String, String, String)> = sqlx::query_as(sql).fetch_all(&pool).await?;
+    assert_eq!(events, [("101".into(), "OrderCreated".into(), "{}".into())]);
+    Ok(())
+}
+// docs: end
+
+#[tokio::test]
+async fn a_job_command_that_runs_twice_books_once() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "ledger").await?;
+    let table = "CREATE TABLE balances AS SELECT 7 AS account, 2000 AS cents";
+    database.connection.execute_unprepared(table).await?;
+    let job =
+        NewEvent::keyless().queue("ledger").event_type("book").json_text(r#"{"account":7,"cents":500}"#);
+    sqlx::PgPool::connect(&database.url).await?.enqueue(job, End::Commit).await?;
+
+    let run_twice = r#"payload=$(cat); echo "$payload" | "$0"; echo "$payload" | "$0""#;
+    let output = Command::new(variable("OUTBOX_BIN")?)
+        .env_clear()
+        .env("DATABASE_URL", &database.url)
+        .env("OUTBOX_STORE__URL", &database.url)
+        .args(["work", "ledger", "--once", "--", "/bin/sh", "-c", run_twice, env!("CARGO_BIN_EXE_book")])
+        .output()?;
+    assert_eq!(database.count("balances WHERE cents = 1500").await?, 1, "{output:?}");
+    assert_eq!(database.count("outbox_tasks WHERE status = 'PUBLISHED'").await?, 1, "{output:?}");
     Ok(())
 }
 
