@@ -12,6 +12,7 @@ from email.utils import parsedate_to_datetime
 from functools import partial
 from graphlib import TopologicalSorter
 from http import HTTPStatus
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError, URLError
@@ -28,6 +29,9 @@ TIMEOUT_SECONDS = 120
 MAX_CRATE_ATTEMPTS = 15
 # The default limits of the public registries.
 MAX_CRATE_MIB, MAX_WHEEL_MIB = 10, 100
+# npm scans a new version before it serves it. The wait must fit in the 60 minutes of the workflow's job.
+MAX_SCAN_MINUTES = 40
+SCAN_INTERVAL_SECONDS = 10
 
 
 class PackageRegistries:
@@ -85,7 +89,6 @@ class PackageRegistries:
 
     def npm_packages(self) -> Iterator[Upload]:
         version, registry = self.release.version, self.registries.npm
-        # npm skips an optional dependency that is not published yet, and records that in the lock file.
         for file in self.release.find("outbox-engine-*.tgz", "outbox-client-*.tgz"):
             name = file.name.removesuffix(f"-{version}.tgz")
             package = self.get(f"{registry}/{name}")
@@ -98,8 +101,37 @@ class PackageRegistries:
             if not published:
                 check_npm_version(name, package, version)
             checksum = f"sha512-{base64.b64encode(hashlib.sha512(file.read_bytes()).digest()).decode()}"
-            npm = ["npm", "publish", "--registry", registry, "--access=public", "--dry-run=false", "--quiet"]
-            yield upload_once(file.name, checksum, published, partial(run, *npm, file, interactive=True))
+            yield upload_once(file.name, checksum, published, partial(self.send_npm_package, name, file))
+
+    def send_npm_package(self, name: str, file: Path) -> None:
+        # npm skips an optional dependency that it cannot download, and records that in the lock file.
+        if name == "outbox-client":
+            self.wait_for_npm_engines()
+        options = ["--registry", self.registries.npm, "--access=public", "--dry-run=false", "--quiet"]
+        run("npm", "publish", *options, file, interactive=True)
+
+    def wait_for_npm_engines(self) -> None:
+        version, deadline = self.release.version, time.monotonic() + MAX_SCAN_MINUTES * 60
+        for file in self.release.find("outbox-engine-*.tgz"):
+            name = file.name.removesuffix(f"-{version}.tgz")
+            while cause := self.npm_download_error(name):
+                if time.monotonic() >= deadline:
+                    raise ReleaseError(
+                        f"npm does not serve {name} {version} after {MAX_SCAN_MINUTES} minutes ({cause}): "
+                        "wait until npm has scanned and listed every engine"
+                    )
+                print(f"waiting for npm to serve {name}: {cause}", flush=True)
+                time.sleep(SCAN_INTERVAL_SECONDS)
+
+    def npm_download_error(self, name: str) -> str | None:
+        try:
+            versions = self.get(f"{self.registries.npm}/{name}").get("versions", {})
+            if not (listed := versions.get(self.release.version)):
+                return "the version is not listed"
+            with urlopen(Request(listed["dist"]["tarball"], headers=self.headers), timeout=TIMEOUT_SECONDS):
+                return None
+        except (ReleaseError, OSError, HTTPException) as error:
+            return str(error)
 
     def check_owner(self, package: str, link: str | None) -> None:
         repository = (link or "").removeprefix("git+").removesuffix(".git")
