@@ -30,6 +30,9 @@ class Manifests(unittest.TestCase):
             path = ROOT / "deploy/kubernetes" / name
             subprocess.run(["kubernetes-validate", "--strict", "--quiet", path], check=True)
 
+    def test_the_condition_of_a_parent_chart_is_accepted(self) -> None:
+        self.assertEqual(render("minimal.yaml", "enabled=true"), render("minimal.yaml"))
+
     def test_alert_rules_are_unchanged_and_valid(self) -> None:
         rules = only(render("full.yaml"), "PrometheusRule")["spec"]
         self.assertEqual(rules, yaml.safe_load((ROOT / "deploy/prometheus/rules.yaml").read_text()))
