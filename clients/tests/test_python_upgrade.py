@@ -43,8 +43,9 @@ else:
 """
 
 
+@pytest.mark.parametrize(("producer", "worker"), [("c840a1a1", "current"), ("current", "c840a1a1")])
 @pytest.mark.parametrize("engine", ["sqlite", "postgres"])
-def test_jobs_run_across_releases_and_after_a_replay(engine, create_outbox, start):
+def test_jobs_run_across_releases_and_after_a_replay(engine, producer, worker, create_outbox, start):
     outbox = create_outbox(engine, schema=None)
 
     def run(release, action, currency):
@@ -59,7 +60,7 @@ def test_jobs_run_across_releases_and_after_a_replay(engine, create_outbox, star
 
     run("5e9f2d13", "enqueue", "USD")
     run("d180041f", "enqueue", "USD")
-    run("current", "enqueue-with-omitted", "USD")
+    run(producer, "enqueue-with-omitted", "USD")
     payloads = outbox.payloads("mail")
     assert payloads[2:4] == payloads[4:6]
     whole, partial = ["USD", ["cents", "currency", "kind", "tags"]], ["EUR", ["cents", "kind", "tags"]]
@@ -70,5 +71,5 @@ def test_jobs_run_across_releases_and_after_a_replay(engine, create_outbox, star
 
     outbox.run("replay", "--queue", "mail", "--since", "1d", "--new-ids", "--yes")
     outbox.run("replay", "--queue", "mail", "--since", "1d", "--yes")
-    run("current", "work", "EUR")
+    run(worker, "work", "EUR")
     assert (results("charge"), results("purge")) == ([whole, partial, ["USD", ["cents"]]] * 2, purges * 2)

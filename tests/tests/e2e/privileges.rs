@@ -73,6 +73,11 @@ impl Installation {
         let as_released = "revoke all on all functions in schema public from public; \
                            grant execute on function outbox_enqueue to public";
         sql(&mut this.admin, as_released).await?;
+        let for_the_view = "select 'grant execute on function outbox_is_visible to public' \
+                            from pg_proc where proname = 'outbox_is_visible'";
+        for grant in texts(&mut this.admin, for_the_view).await? {
+            sql(&mut this.admin, &grant).await?;
+        }
         Ok(this)
     }
 

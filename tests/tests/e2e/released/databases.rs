@@ -79,9 +79,9 @@ pub(super) const ROUTED_QUEUES: [&str; 4] = ["customers", "invoices", "orders", 
 /// The job queues that 5e9f2d13 added to [`JOB_QUEUES`].
 pub(super) const LATER_JOB_QUEUES: [&str; 5] = ["bulk", "exports", "receipts", "reports", "search"];
 
-/// The job queues that d180041f added. Each test configures those that it needs.
-pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 5] =
-    ["interrupted", "ordering-off", "ordering-on", "rounds", "unlimited"];
+/// The job queues that later releases added. Each test configures those that it needs.
+pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 6] =
+    ["ages", "interrupted", "ordering-off", "ordering-on", "rounds", "unlimited"];
 
 /// A release whose databases have [`JOB_QUEUES`] and an adopted table, and the numbers of its recorded actions.
 #[derive(Clone, Copy)]
@@ -94,10 +94,11 @@ pub(super) struct JobRelease {
     pub(super) replay: &'static str,
 }
 
-pub(super) const JOB_RELEASES: [JobRelease; 3] = [
+pub(super) const JOB_RELEASES: [JobRelease; 4] = [
     JobRelease { name: "722e7b8", discard: "8", cancels: ["9", "10"], replay: "12" },
     JobRelease { name: "5e9f2d13", discard: "17", cancels: ["18", "19"], replay: "21" },
     JobRelease { name: "d180041f", discard: "27", cancels: ["28", "29"], replay: "31" },
+    JobRelease { name: "c840a1a1", discard: "28", cancels: ["29", "30"], replay: "32" },
 ];
 
 /// The job queues in the databases since 722e7b8, including those that only `outbox work` served.
@@ -105,7 +106,7 @@ pub(super) const JOB_QUEUES: [&str; 7] =
     ["cron", "limited", "lost", "mail", "ranked", "scripts", "unstarted"];
 
 /// The data that an upgrade must preserve. Each entry is a query without its `SELECT` keyword.
-const PRESERVED: [&str; 29] = [
+const PRESERVED: [&str; 30] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
      priority, last_error, receipt, created_at, settled_at, failed_at FROM outbox_tasks",
@@ -137,10 +138,11 @@ const PRESERVED: [&str; 29] = [
     "queue, aggregate_type, aggregate_id, round_from, round_to FROM outbox_blocked_keys",
     "token, slot_key_type, slot_key_id FROM outbox_claims",
     "seq, at, worker FROM outbox_tries",
+    "seq, kind, queue, first_at, last_at, is_current FROM outbox_ages",
 ];
 
 /// How many of the first entries of `PRESERVED` apply to each release.
-const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29];
+const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29, 30];
 
 /// Copies the database saved from `release` and returns the copy's URL. The copy is not upgraded. A SQLite
 /// file is placed in `directory`.
@@ -240,16 +242,38 @@ pub(super) async fn upgraded_with(
     age: Duration,
     tables: &str,
 ) -> Result<Fixture> {
+    let url = restore_with_age(release, engine, directory, age).await?;
+    upgrade(release, engine, directory, url, tables).await
+}
+
+/// Works like [`restore`], but the copy was last written `age` ago.
+pub(super) async fn restore_with_age(
+    release: &str,
+    engine: Engine,
+    directory: &TempDir,
+    age: Duration,
+) -> Result<String> {
     let url = restore(release, engine, directory.path()).await?;
     let mut database = Database::connect(engine, &url).await?;
     let saved_at = last_change(&mut database, engine).await?;
     set_age(engine, &url, age)?;
-    let index = position(release);
-    if index >= position("5e9f2d13") {
+    if position(release) >= position("5e9f2d13") {
         let shift = last_change(&mut database, engine).await? - saved_at;
         shift_schedule_states(&mut database, engine, shift).await?;
     }
-    let preserved = &PRESERVED[..PRESERVED_COUNTS[index]];
+    Ok(url)
+}
+
+/// Works like [`upgraded_with`] on the existing copy at `url`.
+pub(super) async fn upgrade(
+    release: &str,
+    engine: Engine,
+    directory: &TempDir,
+    url: String,
+    tables: &str,
+) -> Result<Fixture> {
+    let mut database = Database::connect(engine, &url).await?;
+    let preserved = &PRESERVED[..PRESERVED_COUNTS[position(release)]];
     // SQLite has a single payload column, and the value's type distinguishes text from bytes.
     let binary = if engine == Engine::Sqlite { "typeof(payload)" } else { "payload_bytes" };
     let preserved: Vec<String> = preserved.iter().map(|rows| rows.replace("payload_bytes", binary)).collect();

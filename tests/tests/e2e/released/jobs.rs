@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::databases::{
     JOB_QUEUES, JOB_RELEASES, JobRelease, LEASES_EXPIRED, LEASES_HELD, id_of, token_of, upgraded,
+    upgraded_with,
 };
 use super::routes::Listeners;
 use super::{ENGINES, check_sequences, databases_since, json_of};
@@ -160,7 +161,7 @@ async fn jobs_keep_their_interruptions_and_the_workers_of_their_attempts() -> Re
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_wait_during_the_upgrade_keep_their_ages() -> Result<()> {
-    for (release, engine) in super::databases_since("d180041f") {
+    for (release, engine) in ENGINES.map(|engine| ("d180041f", engine)) {
         let directory = tempfile::tempdir()?;
         let mut fixture = upgraded(release, engine, &directory, LEASES_HELD).await?;
         // A process of the earlier release may lose a lease before the first sweep.
@@ -183,6 +184,42 @@ async fn rows_that_wait_during_the_upgrade_keep_their_ages() -> Result<()> {
             let (waiting, stored) = (fixture.number(&waiting).await?, fixture.number(&stored).await?);
             ensure!(waiting > 0 && stored == waiting, "{engine:?}: {stored} of {waiting} rows of {history}");
         }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_ages_continue_until_their_jobs_complete() -> Result<()> {
+    let queue = "[queues.ages]\nworkers = true\nlease = \"1h\"\n";
+    let ages =
+        "SELECT seq || ' ' || kind || ' ' || first_at FROM outbox_ages WHERE queue = 'ages' ORDER BY 1";
+    let current = "SELECT event_type || ': ' || kind FROM outbox_ages JOIN outbox_tasks USING (seq, queue)
+                   WHERE queue = 'ages' AND is_current ORDER BY seq";
+    for (release, engine) in databases_since("c840a1a1") {
+        let directory = TempDir::new()?;
+        let mut fixture = upgraded_with(release, engine, &directory, LEASES_HELD, queue).await?;
+        let stored = fixture.texts(ages).await?;
+        assert_eq!(stored.len(), 6, "{release}, {engine:?}");
+
+        fixture.outbox(&["sweep"])?;
+        let relay = Listeners::start(&mut fixture)?;
+        let token = token_of(&mut fixture, "failed-then-running").await?;
+        let failure = json!({ "token": token, "error": "again", "delay_seconds": 3600 });
+        assert_eq!(relay.report("nack", &failure)?, "ok", "{release}, {engine:?}");
+        assert_eq!(fixture.texts(ages).await?, stored, "{release}, {engine:?}");
+        let expected = [
+            "failed-twice: failed",
+            "failed-then-snoozed: snoozed",
+            "snoozed-then-failed: failed",
+            "failed-then-running: failed",
+        ];
+        assert_eq!(fixture.texts(current).await?, expected, "{release}, {engine:?}");
+
+        fixture.outbox(&["retry-now", "--queue", "ages"])?;
+        fixture.outbox(&["work", "ages", "--once", "--lease", "1h", "--", "true"])?;
+        let left = fixture.texts(ages).await?;
+        assert!(left.is_empty(), "{release}, {engine:?}: {left:?}");
+        fixture.check_invariants().await?;
     }
     Ok(())
 }

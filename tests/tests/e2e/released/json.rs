@@ -80,7 +80,7 @@ async fn prepare(fixture: &mut Fixture, engine: Engine, command: &str) -> Result
         "forget" => "INSERT INTO outbox_queues (queue) VALUES ('unused')",
         "relays" => {
             r#"UPDATE outbox_relays
-               SET report = replace(report, '"error":null', '"error":"late","error_kind":"timeout"')"#
+               SET report = replace(report, '"error":null', '"error":"late","error_kind":"timeout","pause_seconds":60')"#
         }
         "why" => {
             // The problem of a stalled relay has the key `relay`.

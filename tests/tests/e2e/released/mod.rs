@@ -6,6 +6,7 @@
 mod databases;
 mod events;
 mod fan_out;
+mod held_rows;
 mod interfaces;
 mod jobs;
 mod json;
@@ -28,7 +29,7 @@ pub(crate) use self::databases::restore;
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];
 
 /// The folders of `tests/released/`, oldest first.
-pub(crate) const RELEASES: [&str; 5] = ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13", "d180041f"];
+pub(crate) const RELEASES: [&str; 6] = ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13", "d180041f", "c840a1a1"];
 
 /// Returns the index of `release` in [`RELEASES`].
 fn position(release: &str) -> usize {
