@@ -79,10 +79,10 @@ fn custom_types() -> impl Iterator<Item = &'static CustomType> {
     CUSTOM_TYPES.get().into_iter().flatten()
 }
 
-/// Returns `built_in` and the names of the custom types.
-pub(super) fn names(built_in: &[&'static str]) -> Vec<&'static str> {
-    let custom = custom_types().map(|custom| custom.name).filter(|name| !built_in.contains(name));
-    built_in.iter().copied().chain(custom).collect()
+/// Returns the types that this program can build.
+pub(super) fn names() -> Vec<&'static str> {
+    let custom = custom_types().map(|custom| custom.name).filter(|name| !SinkSpec::TYPES.contains(name));
+    SinkSpec::TYPES.iter().copied().chain(custom).collect()
 }
 
 /// Parses a sink's table, without the options of its envelope.

@@ -6,7 +6,6 @@ use std::mem;
 use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Value};
 use outbox_runtime::hints::{closest, quoted, suggestion};
-use outbox_sinks::SinkSpec;
 #[cfg(feature = "http")]
 use outbox_sinks::http::EndpointOptions;
 use serde::de::DeserializeOwned;
@@ -161,12 +160,12 @@ impl LoadedConfig {
                 format!("unknown key \"{key}\" in {origin}: {}", suggestion(field, allowed))
             }
             ErrorKind::UnknownVariant(word, allowed) => {
-                let allowed = &if at == ["type"] { sink_types::names(allowed) } else { allowed.to_vec() };
+                let allowed = &if at == ["type"] { sink_types::names() } else { allowed.to_vec() };
                 let hint = closest(word, allowed).map(|guess| format!("; did you mean {guess:?}?"));
                 format!("{key} = {word:?}: it must be one of {}{}", quoted(allowed), hint.unwrap_or_default())
             }
             ErrorKind::MissingField(field) if field == "type" && at.is_empty() => {
-                let types = quoted(&sink_types::names(SinkSpec::TYPES));
+                let types = quoted(&sink_types::names());
                 format!("sinks.{name} has no type: add type = …, one of {types}")
             }
             ErrorKind::MissingField(field) => format!("{key} has no {field}: add {field} = …"),
@@ -183,7 +182,7 @@ impl LoadedConfig {
     }
 }
 
-/// Returns the path of the option that caused an error, which Serde omits for a tagged enum such as [`SinkSpec`].
+/// Returns the path of the option that caused an error, which Serde omits for a tagged enum such as `SinkSpec`.
 /// That option also causes the error when it is the only one.
 fn locate<T>(error: &ErrorKind, table: &Dict, parse: fn(Dict) -> Parsed<T>) -> Vec<String> {
     let fails_with_only = |path: &[String], value: Value| {

@@ -1,7 +1,6 @@
 //! Suggests the right name for an environment variable that has one underscore where two are needed.
 
 use figment::value::{Dict, Value};
-use outbox_sinks::SinkSpec;
 
 use super::envelope::EnvelopeOptions;
 use super::layers::{Layer, Origin};
@@ -42,7 +41,7 @@ fn keys(table: &[String]) -> Vec<&'static str> {
     if !matches!(table, [sinks, _] if sinks == "sinks") {
         return keys_in(table).to_vec();
     }
-    let options = sink_types::names(SinkSpec::TYPES).into_iter().flat_map(|kind| {
+    let options = sink_types::names().into_iter().flat_map(|kind| {
         keys_of(sink_types::parse, Dict::from([("type".to_owned(), Value::from(kind))]), &[])
     });
     options.copied().chain(["type"]).chain(EnvelopeOptions::NAMES).collect()
