@@ -50,6 +50,7 @@ impl Program {
     /// Parses the command line, runs the command and returns its exit code.
     ///
     /// Call this once, from a `main` that is not `async`. It starts its own runtime and sets up logging.
+    /// It also installs *ring* as the cryptography provider of rustls, unless `main` has already installed one.
     #[must_use]
     pub fn run(self) -> ExitCode {
         #[cfg(all(target_os = "linux", target_env = "gnu"))]

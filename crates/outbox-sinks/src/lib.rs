@@ -89,6 +89,6 @@ pub use warnings::split_warnings;
 /// Call this at the start of `main`, before you build a sink that uses TLS.
 pub fn install_crypto_provider() {
     // This fails only if a provider is already installed.
-    #[cfg(feature = "_network")]
+    #[cfg(feature = "_crypto-provider")]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -129,6 +129,37 @@ async fn a_wrong_option_is_a_configuration_error_that_names_it() -> Result<()> {
     Ok(())
 }
 
+/// The lists can differ only if the example is built on its own, because the workspace enables every sink.
+#[tokio::test]
+async fn an_unknown_and_a_missing_type_list_the_same_types() -> Result<()> {
+    let fixture = example(Engine::Sqlite, 1, "").await?;
+    let listed = |flag: &str| -> Result<String> {
+        let mut command = fixture.start(&[flag, "run", "--once"])?;
+        command.wait(HANG_TIMEOUT)?;
+        let output = command.log();
+        let list = output.lines().find_map(|line| line.split_once("one of "));
+        Ok(list.with_context(|| output.clone())?.1.to_owned())
+    };
+    assert_eq!(listed("--set=sinks.other.type=carrier-pigeon")?, listed("--set=sinks.other.port=1")?);
+    Ok(())
+}
+
+/// This reads the dependency graph, because the workspace's own build always has network sinks.
+#[test]
+fn only_the_relay_enables_the_tls_provider_without_network_sinks() -> Result<()> {
+    for (package, text, is_expected) in
+        [("outbox-relay", "_crypto-provider", true), ("outbox-sinks", "rustls", false)]
+    {
+        let output = Command::new(env!("CARGO"))
+            .args(["tree", "--frozen", "--no-default-features", "--edges=normal", "--format={lib} {f}"])
+            .args(["--package", package])
+            .output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(String::from_utf8(output.stdout)?.contains(text), is_expected, "{package}");
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn config_show_hides_options_by_the_type_of_their_own_sink() -> Result<()> {
     let sinks = "[sinks.foreign]\ntype = 'mqtt'\npin = 'hunter2'\n[sinks.built_in]\ntype = 'null'\naccess_key = 'visible'";
