@@ -16,6 +16,7 @@ type topicSpec struct {
 	Name string
 	// Ordered has one entry per subscription, which is whether it has message ordering.
 	Ordered []bool
+	Policy  *pb.MessageStoragePolicy
 }
 
 func (t topicSpec) subscription(index int) string {
@@ -32,7 +33,7 @@ func controlAPI(g *gateway, subscriber *pubsub.SubscriptionAdminClient) http.Han
 		return nil, nil
 	}))
 	mux.Handle("POST /create", command(g, func(ctx context.Context, topic topicSpec) (any, error) {
-		_, err := g.fake.CreateTopic(ctx, &pb.Topic{Name: topic.Name})
+		_, err := g.fake.CreateTopic(ctx, &pb.Topic{Name: topic.Name, MessageStoragePolicy: topic.Policy})
 		for i := 0; err == nil && i < len(topic.Ordered); i++ {
 			_, err = subscriber.CreateSubscription(ctx, &pb.Subscription{
 				Name:                  topic.subscription(i),

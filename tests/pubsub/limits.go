@@ -49,7 +49,9 @@ func checkMessage(message *pb.PubsubMessage) error {
 		return fmt.Errorf("an ordering key has %d bytes", len(message.OrderingKey))
 	}
 	for name, value := range message.Attributes {
-		if name == "" || len(name) > 256 || strings.HasPrefix(strings.ToLower(name), "goog") {
+		// The exception is not among the documented limits, but Google's own publishers rely on it.
+		isReserved := strings.HasPrefix(strings.ToLower(name), "goog") && !strings.HasPrefix(name, "googclient_")
+		if name == "" || len(name) > 256 || isReserved {
 			return fmt.Errorf("the attribute name %q is invalid", name)
 		}
 		if len(value) > 1024 {

@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 use serde::Deserialize;
 
+use super::config::Options;
 use super::connection::Connection;
 use super::errors::Failure;
 use super::names::{Topic, path};
@@ -13,6 +14,19 @@ const MAX_SUBSCRIPTIONS: usize = 100;
 
 #[derive(Deserialize)]
 struct AnyObject {}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TopicSettings {
+    message_storage_policy: Option<StoragePolicy>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct StoragePolicy {
+    allowed_persistence_regions: Vec<String>,
+    enforce_in_transit: bool,
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -31,9 +45,9 @@ struct Subscription {
 pub(super) async fn health(connection: &Connection, project: &str) -> Result<CheckSummary, SendError> {
     let project = format!("projects/{project}");
     match connection.get::<AnyObject>(&format!("{}/topics?pageSize=1", path(&project))).await {
-        // The request has no message that could have caused the lost connection.
-        Err(Failure::Other(lost)) if lost.about == ErrorKind::Server => {
-            Err(SendError::new(ErrorKind::Sink, lost.error))
+        // The request has no message that could have caused the failure.
+        Err(Failure::Other(error)) if matches!(error.about, ErrorKind::Server | ErrorKind::Throttled) => {
+            Err(SendError::new(ErrorKind::Sink, error.error))
         }
         Err(failure) if !failure.may_affect_only_reads() => Err(failure.into_error(project)),
         _ => Ok(CheckSummary::new(format!("{} responds", connection.origin))),
@@ -43,11 +57,12 @@ pub(super) async fn health(connection: &Connection, project: &str) -> Result<Che
 pub(super) async fn look_up(
     connection: &Connection,
     topic: &Topic<'_>,
-    needs_order: bool,
+    options: &Options,
 ) -> Result<CheckSummary, SendError> {
-    match connection.get::<AnyObject>(&topic.path()).await {
-        Ok(_) => {
-            let warnings = subscription_warnings(connection, topic, needs_order).await;
+    match connection.get(&topic.path()).await {
+        Ok(TopicSettings { message_storage_policy }) => {
+            let mut warnings = subscription_warnings(connection, topic, options.ordering_keys).await;
+            warnings.extend(message_storage_policy.and_then(|policy| region_warning(&policy, options)));
             Ok(warnings.iter().fold(CheckSummary::new(format!("{topic} exists")), CheckSummary::with_warning))
         }
         Err(failure) if failure.may_affect_only_reads() => {
@@ -56,6 +71,20 @@ pub(super) async fn look_up(
         }
         Err(failure) => Err(failure.into_error(topic)),
     }
+}
+
+/// This does not fail the check, because `endpoint` may lead to another region than `region`.
+fn region_warning(policy: &StoragePolicy, options: &Options) -> Option<String> {
+    let (region, allowed) = (options.region.as_ref()?, &policy.allowed_persistence_regions);
+    // Pub/Sub forwards other messages to an allowed region.
+    let is_enforced = options.ordering_keys || policy.enforce_in_transit;
+    (is_enforced && !allowed.is_empty() && !allowed.contains(region)).then(|| {
+        format!(
+            "the topic's `messageStoragePolicy` excludes {region}, so Pub/Sub rejects the events that are \
+             published there: set `region` to an allowed one ({})",
+            allowed.join(", ")
+        )
+    })
 }
 
 async fn subscription_warnings(connection: &Connection, topic: &Topic<'_>, needs_order: bool) -> Vec<String> {

@@ -15,7 +15,7 @@ use crate::custom::duration;
 pub(crate) struct Options {
     pub(super) project: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    region: Option<String>,
+    pub(super) region: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     endpoint: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

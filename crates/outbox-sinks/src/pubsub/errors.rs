@@ -86,8 +86,14 @@ impl Failure {
         if let Ok(ErrorResponse { error }) = serde_json::from_slice(body) {
             return Self::Status(error);
         }
-        // A proxy may have a lower size limit than Pub/Sub. One large event must not look like an outage.
-        let kind = if code == StatusCode::PAYLOAD_TOO_LARGE { ErrorKind::Content } else { ErrorKind::Sink };
+        // Google's front end or a proxy can fail a single request, which must not look like an outage.
+        let kind = match code.as_u16() {
+            413 => ErrorKind::Content,
+            // Google's gRPC clients treat these as `UNAVAILABLE`.
+            429 | 502 | 503 => ErrorKind::Throttled,
+            408 | 500.. => ErrorKind::Server,
+            _ => ErrorKind::Sink,
+        };
         let text = format!(
             "{origin} responded with HTTP {code}, but without a Pub/Sub result or error; if this persists, check \
              `region` and `endpoint`"

@@ -97,7 +97,10 @@ fn validate_attribute(name: &str, value: &str) -> Result<(), String> {
             name.len()
         ));
     }
-    if name.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("goog")) {
+    // Google's own publishers send attributes such as `googclient_traceparent`.
+    if name.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("goog"))
+        && !name.starts_with("googclient_")
+    {
         return Err(format!(
             "the header name {name:?} starts with `goog`, which Pub/Sub reserves; rename it"
         ));

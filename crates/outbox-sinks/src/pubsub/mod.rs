@@ -81,9 +81,7 @@ impl CustomSink for PubSub {
     }
 
     async fn look_up(&self, destination: &str) -> Result<Option<CheckSummary>, SendError> {
-        check::look_up(&self.connection, &self.topic(destination)?, self.options.ordering_keys)
-            .await
-            .map(Some)
+        check::look_up(&self.connection, &self.topic(destination)?, &self.options).await.map(Some)
     }
 
     fn order_warning(&self, _destination: &str) -> Option<String> {

@@ -50,7 +50,11 @@ async fn nothing_counts_as_delivered_without_a_message_id() -> Result<()> {
     for (behavior, expected, fragment) in [
         (json!({"bareCode": 200}), "sink", "HTTP 200"),
         (json!({"bareCode": 404}), "sink", "HTTP 404"),
-        (json!({"bareCode": 502}), "sink", "HTTP 502"),
+        (json!({"bareCode": 408}), "timeout", "HTTP 408"),
+        (json!({"bareCode": 504}), "timeout", "HTTP 504"),
+        (json!({"bareCode": 502}), "throttled", "HTTP 502"),
+        (json!({"bareCode": 503}), "throttled", "HTTP 503"),
+        (json!({"bareCode": 429}), "throttled", "HTTP 429"),
         (json!({"bareCode": 413}), "content", "HTTP 413"),
         (json!({"lostResponses": 1}), "timeout", "connection lost"),
     ] {

@@ -60,6 +60,7 @@ async fn attributes_arrive_up_to_each_limit_and_are_not_sent_beyond_it() -> Resu
         (one(&multibyte(256), "v"), one(&multibyte(257), "v"), "limit of 256 bytes"),
         (many(100), many(101), "limit of 100 attributes"),
         (one("gooä", "v"), one("Google-Id", "v"), "starts with `goog`"),
+        (one("googclient_traceparent", "v"), one("goog_traceparent", "v"), "starts with `goog`"),
         (one("a", "\"\\\t"), [one("a", "1"), one("a", "2")].concat(), "occurs twice"),
     ] {
         assert_unsendable(server.send(with(&invalid)).await?, error);

@@ -5,7 +5,7 @@ use outbox_sinks::SinkSpec;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::Server;
+use super::{Server, full_name};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_reports_missing_unsubscribed_and_unordered_topics() -> Result<()> {
@@ -45,6 +45,30 @@ async fn check_passes_for_a_publish_only_role_but_not_for_a_disabled_api() -> Re
         server.set_behavior(json!({"readStatus": status, "reason": reason})).await?;
         let output = fixture.outbox_fails(&["check"])?;
         ensure!(output.contains(&format!("projects/shop: {status}")), "{output}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_passes_with_a_note_if_the_storage_policy_rejects_the_region() -> Result<()> {
+    let server = Server::start().await?;
+    let fixture = server.fixture().await?;
+    for (topic, regions, has_ordering_keys, is_enforced, has_note) in [
+        ("ordered", &["us-east1"][..], true, false, true),
+        ("enforced", &["us-east1"], false, true, true),
+        ("forwarded", &["us-east1"], false, false, false),
+        ("allowed", &["us-east1", "europe-west1"], true, true, false),
+        ("unrestricted", &[], true, false, false),
+    ] {
+        let policy = json!({"allowed_persistence_regions": regions, "enforce_in_transit": is_enforced});
+        server.command("create", json!({"name": full_name(topic), "policy": policy})).await?;
+        let output = fixture.outbox(&[
+            "check",
+            "--set=sinks.broker.region=europe-west1",
+            &format!("--set=sinks.broker.ordering_keys={has_ordering_keys}"),
+            &format!("--set=queues.default.destination={topic}"),
+        ])?;
+        assert_eq!(output.contains("`messageStoragePolicy` excludes europe-west1"), has_note, "{output}");
     }
     Ok(())
 }
