@@ -122,7 +122,7 @@ impl Failure {
             Self::Status(status) if is_overload(*status) => ErrorKind::Throttled,
             Self::Status(413) => ErrorKind::Message,
             // A success that cannot be parsed may have been cut short.
-            Self::Status(200..=299 | 500..) | Self::Timeout => ErrorKind::Server,
+            Self::Status(200..=299 | 408 | 500..) | Self::Timeout => ErrorKind::Server,
             Self::Status(_) | Self::Connection(_) | Self::NoRegion => ErrorKind::Sink,
             Self::Credentials(_) => ErrorKind::Authentication,
             Self::OtherRegion(_) => ErrorKind::Place,

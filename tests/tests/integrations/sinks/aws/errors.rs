@@ -123,6 +123,7 @@ async fn classifies_failed_requests(service: Service) -> Result<()> {
     let others = [
         (Place, Fault::Request(400, "InvalidParameter", "Invalid parameter: TopicArn")),
         (Throttled, Fault::Status(429)),
+        (Server, Fault::Status(408)),
         (Server, Fault::Status(502)),
         (ErrorKind::Sink, Fault::Status(404)),
     ];
