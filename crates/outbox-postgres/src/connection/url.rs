@@ -38,6 +38,10 @@ const IMPLIED_PARAMETERS: [(&str, &[&str]); 1] =
 const MULTIPLE_HOSTS_ERROR: &str =
     "several hosts are given, but only one is supported: use a host name that always points to the primary";
 
+/// Unlike libpq, sqlx always adds `sslrootcert` to the system's CAs, so only the host name identifies a server.
+const VERIFICATION_ADVICE: &str = "use verify-full, or, if the certificate has no usable host name, a proxy that \
+                                   verifies the server, such as the Cloud SQL Auth Proxy";
+
 /// Parses a URL, and returns warnings about ignored parameters and weak TLS modes.
 ///
 /// # Errors
@@ -80,23 +84,27 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
                 kept.push(*pair);
             }
         } else if !IMPLIED_PARAMETERS.iter().any(|(name, values)| *name == key && values.contains(&value)) {
-            let advice =
-                if key == "channel_binding" { ": only sslmode=verify-full verifies the server" } else { "" };
+            let advice = match key {
+                "channel_binding" => ": only sslmode=verify-full verifies the server",
+                // These are the spellings of Prisma, JDBC and Go's drivers.
+                "schema" | "currentSchema" | "search_path" => {
+                    ": if the outbox is in that schema, set store.postgres.schema"
+                }
+                _ => "",
+            };
             warnings.push(format!("{key} in the URL has no effect on the relay{advice}"));
         }
     }
     let has_root = ["sslrootcert", "ssl-root-cert", "ssl-ca"].into_iter().any(|key| value(key).is_some());
     match value("sslmode").or(value("ssl-mode")) {
-        Some("verify-ca") => warnings.push(
+        Some("verify-ca") => warnings.push(format!(
             "sslmode=verify-ca accepts a certificate for any host name from any CA that the system trusts: \
-             use verify-full"
-                .to_owned(),
-        ),
-        Some("require") if has_root => warnings.push(
-            "sslmode=require does not verify the server's certificate, even with sslrootcert: use \
-             verify-full"
-                .to_owned(),
-        ),
+             {VERIFICATION_ADVICE}"
+        )),
+        Some("require") if has_root => warnings.push(format!(
+            "sslmode=require does not verify the server's certificate, even with sslrootcert: \
+             {VERIFICATION_ADVICE}"
+        )),
         Some("allow") => {
             warnings.push("sslmode=allow disables TLS in the relay: use prefer or verify-full".to_owned());
         }
@@ -233,6 +241,20 @@ mod tests {
             "{warnings:?}"
         );
         assert!(!warnings.concat().contains("hunter2"));
+    }
+
+    #[test]
+    fn warnings_name_the_alternative() {
+        for (query, advice) in [
+            ("schema=jobs", "set store.postgres.schema"),
+            ("currentSchema=jobs", "set store.postgres.schema"),
+            ("search_path=jobs", "set store.postgres.schema"),
+            ("sslmode=verify-ca&sslrootcert=/ca.crt", "Cloud SQL Auth Proxy"),
+            ("sslmode=require&sslrootcert=/ca.crt", "Cloud SQL Auth Proxy"),
+        ] {
+            let (_, warnings) = read(&format!("postgres://u@db/shop?{query}")).unwrap();
+            assert!(warnings.concat().ends_with(advice), "{query}: {warnings:?}");
+        }
     }
 
     #[test]
