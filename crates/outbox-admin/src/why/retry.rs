@@ -223,14 +223,30 @@ fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Rea
         if totals.destinations.len() > 1 { "are" } else { "is" }
     );
     let text = format!(
-        "{} snoozed. {}{} The relay keeps retrying, and delivery resumes automatically once the destination is available.",
+        "{} snoozed. {}{} The relay keeps retrying, and delivery resumes automatically once the destination is available.{}",
         capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
         cause.describe(),
-        totals.describe_behind("event")
+        totals.describe_behind("event"),
+        poison_advice(view, queue, &totals).unwrap_or_default()
     );
     let command = CommandLine::new("list").option("queue", queue).option("status", "waiting");
     let reason = Reason::new(ReasonCode::Destination, Severity::NeedsAttention, title, text);
     with_pause(view, queue, reason.holding(queue, totals.events + totals.behind).command(&command))
+}
+
+/// Returns advice, with a leading space, if each event may be the only one that is sent to its destination. The
+/// relay then cannot tell a poison event from an outage.
+fn poison_advice(view: &View, queue: &str, totals: &Totals<'_>) -> Option<String> {
+    let has_template = totals.destinations.is_empty() && view.configured.destinations.contains_key(queue);
+    if totals.events > totals.destinations.len().max(1) as u64 && !has_template {
+        return None;
+    }
+    let head = totals.key.and_then(|key| key.head.as_ref()).filter(|_| totals.events == 1);
+    let id = head.map_or_else(|| "ID".to_owned(), |(id, ..)| id.to_string());
+    let cancel = CommandLine::new("cancel").option("id", id);
+    Some(format!(
+        " If an event keeps failing although its destination works, the event itself may be the cause. It uses no attempts until the same destination accepts another event. To give up on it, run `{cancel}`."
+    ))
 }
 
 /// Reports the events that wait for a corrected configuration. They get one reason, although each error may name

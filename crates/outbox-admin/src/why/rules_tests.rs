@@ -578,6 +578,28 @@ fn a_failing_destination_is_named() {
 }
 
 #[test]
+fn cancelling_is_suggested_only_if_an_event_may_be_alone_at_its_destination() {
+    let template = Some("orders/{{ aggregate_id }}");
+    for (destination, events, is_suggested) in [
+        (template, 1, true),
+        (template, 2, true),
+        (Some("orders"), 1, true),
+        (Some("orders"), 2, false),
+        (None, 2, false),
+    ] {
+        let mut view = view(vec![queue("orders", 6, 1)], vec![busy_relay(3)]);
+        view.configured.destinations.extend(destination.map(|name| ("orders".to_owned(), name.to_owned())));
+        view.postponed = vec![postponed("HTTP 503", events, true)];
+        view.blocked = (0..events).map(|id| blocked_key(id, EventState::Waiting, "HTTP 503")).collect();
+        let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
+        assert_eq!(reason.text.contains("`outbox cancel --id "), is_suggested, "{reason:?}");
+        let id = view.blocked[0].head.as_ref().unwrap().0.to_string();
+        assert_eq!(reason.text.contains(&id), events == 1, "{reason:?}");
+        assert_eq!(reason.command.as_deref(), Some("outbox list --queue orders --status waiting"));
+    }
+}
+
+#[test]
 fn one_server_error_is_not_an_outage_of_the_sinks_other_queues() {
     let mut relay = relay(3, Some("HTTP 500"));
     relay.report.sinks.get_mut("kafka").unwrap().error_kind = Some("timeout".to_owned());
