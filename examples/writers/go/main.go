@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -24,11 +25,16 @@ func placeOrder(ctx context.Context, tx pgx.Tx, orderID string, totalCents int64
 }
 
 func tell(ctx context.Context, tx pgx.Tx, orderID string, totalCents int64) (*string, error) {
+	payload, err := json.Marshal(map[string]int64{"total_cents": totalCents})
+	if err != nil {
+		return nil, err
+	}
 	var id *string
-	err := tx.QueryRow(ctx,
+	// Pass the JSON as a string. A map or []byte fails in the query modes that pgx needs behind a pooler.
+	err = tx.QueryRow(ctx,
 		`SELECT outbox_enqueue('Order', $1, $2,
 		    event_type => 'OrderCreated', idempotency_key => $3)::text`,
-		orderID, map[string]int64{"total_cents": totalCents}, "shop:order:"+orderID+":created",
+		orderID, string(payload), "shop:order:"+orderID+":created",
 	).Scan(&id)
 	return id, err
 }

@@ -117,16 +117,14 @@ async fn node_better_sqlite3() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_pgx() -> Result<()> {
     let Some(build_dir) = build_dir("go") else { return Ok(()) };
-    let command = vec![build_dir.join("writer")];
-    Writer {
-        engine: Engine::Postgres,
-        command,
-        null_literal: Some("nil"),
-        url: unchanged,
-        privileges: INSERT,
+    let urls: [fn(&str) -> String; 2] = [unchanged, |url| format!("{url}?default_query_exec_mode=exec")];
+    for url in urls {
+        let command = vec![build_dir.join("writer")];
+        Writer { engine: Engine::Postgres, command, null_literal: Some("nil"), url, privileges: INSERT }
+            .run()
+            .await?;
     }
-    .run()
-    .await
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
