@@ -117,5 +117,5 @@ def read(path):
 
 
 def is_running(pid):
-    # A zombie has no command line.
-    return bool(read(Path(f"/proc/{pid}/cmdline")))
+    status = read(Path(f"/proc/{pid}/status"))
+    return bool(status) and not any(state in status for state in ["State:\tZ", "State:\tX"])
