@@ -58,6 +58,14 @@ def cursor(outbox, autocommit):
 
 
 @contextmanager
+def raw_cursor(outbox, autocommit):
+    with closing(
+        psycopg.connect(outbox.url, autocommit=autocommit, cursor_factory=psycopg.RawCursor)
+    ) as conn:
+        yield conn.cursor(), conn
+
+
+@contextmanager
 def psycopg2_cursor(outbox, autocommit):
     with closing(psycopg2.connect(outbox.url, cursor_factory=psycopg2.extras.RealDictCursor)) as conn:
         conn.autocommit = autocommit
@@ -102,7 +110,11 @@ def django_connection(outbox, autocommit):
 PORTABLE_DRIVERS = [plain, cursor, sqlalchemy_connection, sqlalchemy_session, django_connection]
 each_driver = pytest.mark.parametrize(
     ("engine", "open_"),
-    [*itertools.product(["sqlite", "postgres"], PORTABLE_DRIVERS), ("postgres", psycopg2_cursor)],
+    [
+        *itertools.product(["sqlite", "postgres"], PORTABLE_DRIVERS),
+        ("postgres", psycopg2_cursor),
+        ("postgres", raw_cursor),
+    ],
 )
 
 
@@ -329,3 +341,31 @@ def test_a_wrong_kind_of_connection_is_rejected(create_outbox):
             asyncio.run(once_async(conn, "a"))
         with conn.pipeline(), pytest.raises(ValueError, match="pipeline mode"):
             once(conn, "a")
+
+
+def test_an_async_connection_with_raw_cursors_can_enqueue(create_outbox):
+    outbox = create_outbox("postgres")
+
+    async def main():
+        conn = await psycopg.AsyncConnection.connect(outbox.url, cursor_factory=psycopg.AsyncRawCursor)
+        async with conn:
+            await enqueue_job_async(conn, "mail", "welcome", schema=outbox.schema)
+
+    asyncio.run(main())
+    assert outbox.count() == 1
+
+
+def test_a_forgotten_connection_is_not_reported_as_another_argument():
+    @Outbox().job(queue="mail")
+    def welcome(address: str): ...
+
+    for call in [
+        lambda: welcome.enqueue("a@example.org"),
+        lambda: enqueue("Order", "101", {}),
+        lambda: enqueue_job("mail", "welcome", {}),
+        lambda: asyncio.run(welcome.enqueue_async("a@example.org")),
+        lambda: asyncio.run(enqueue_async("Order", "101", {})),
+        lambda: asyncio.run(enqueue_job_async("mail", "welcome", {})),
+    ]:
+        with pytest.raises(TypeError, match="conn: cannot use"):
+            call()

@@ -247,3 +247,34 @@ async def main(conn: object) -> None:
     # In strict mode, an unused `type: ignore` is an error.
     command = [sys.executable, "-m", "mypy", "--strict", "-c", program]
     subprocess.run(command, cwd=tmp_path, check=True)
+
+
+@pytest.mark.parametrize(
+    ("option", "key"), [("serialization_alias", "userId"), ("validation_alias", "user_id")]
+)
+def test_the_error_for_a_one_way_alias_gives_a_fix_that_works(option, key):
+    def user(**options):
+        kind = pydantic.create_model("User", user_id=(int, pydantic.Field(**options)))
+        return kind(user_id=1, userId=1)
+
+    broken = user(**{option: "userId"})
+    nested = pydantic.create_model("Team", users=(list[type(broken)], ...))(users=[broken])
+    for value in [broken, nested]:
+        with pytest.raises(
+            ValueError, match=f"Field required; User.user_id .* add '{key}' to its validation_alias"
+        ):
+            encode(value, type(value))
+    fixed = user(**{option: "userId", "validation_alias": pydantic.AliasChoices("user_id", "userId")})
+    assert decode(encode(fixed, type(fixed)), type(fixed)) == fixed
+
+
+def test_the_error_for_binary_data_in_a_model_gives_a_fix_that_works():
+    class File(pydantic.BaseModel):
+        data: bytes
+
+    class Fixed(File):
+        model_config = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
+
+    with pytest.raises(UnicodeDecodeError, match=r"payload has a bytes field .* ser_json_bytes"):
+        encode(File(data=b"\xff"), File)
+    assert decode(encode(Fixed(data=b"\xff"), Fixed), Fixed).data == b"\xff"

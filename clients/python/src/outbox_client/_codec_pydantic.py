@@ -26,7 +26,14 @@ def encode(model: Any, path: str, *, arrives_as_model: bool, omits_defaults: boo
     results, errors = [], []
     # With fewer fields, a union can choose another member or none. The whole model is then the better form.
     for exclude in [unset, None] if unset else [None]:
-        data = _dump(model, exclude=exclude)
+        try:
+            data = _dump(model, exclude=exclude)
+        except UnicodeDecodeError as error:
+            error.reason = (
+                f"{path} has a bytes field that is not UTF-8; "
+                'set ser_json_bytes="base64" and val_json_bytes="base64" in the model_config'
+            )
+            raise
         # A model can become invalid after it was created, and its aliases can differ between the directions.
         try:
             decoded = decode(data, type(model), path)
@@ -38,7 +45,7 @@ def encode(model: Any, path: str, *, arrives_as_model: bool, omits_defaults: boo
         if not changed:
             break
     if not results:
-        raise errors[0]
+        raise ValueError(f"{errors[0]}{_alias_fix(model)}")
     changed, data, decoded = min(results, key=lambda result: len(result[0]))
     for name in changed:
         if _MASK in model.model_dump_json(include={name}, warnings=False):
@@ -49,6 +56,22 @@ def encode(model: Any, path: str, *, arrives_as_model: bool, omits_defaults: boo
                 warn_changed(f"{path}.{name}", _CAUSES)
         _warn_if_private_state_is_lost(model, decoded, data, path)
     return data
+
+
+def _alias_fix(model: Any) -> str:
+    """Describes the first required field, at any depth, that is not read from the key that stores it."""
+    for each in descendants(model):
+        if not is_model(kind := type(each)):
+            continue
+        reads_names = kind.model_config.get("populate_by_name") or kind.model_config.get("validate_by_name")
+        for key, name in field_names(each).items():
+            is_read = key in input_keys(each, key) or (reads_names and key == name)
+            if not is_read and kind.model_fields[name].is_required():
+                return (
+                    f"; {kind.__name__}.{name} is stored as {key!r} but read from another key, "
+                    f"so use alias, or add {key!r} to its validation_alias with AliasChoices"
+                )
+    return ""
 
 
 def _warn_if_private_state_is_lost(model: Any, decoded: Any, data: object, path: str) -> None:

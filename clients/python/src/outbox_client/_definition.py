@@ -16,7 +16,7 @@ from . import _signature as signature
 from . import _unset_header as unset_header
 from . import _validate as validate
 from ._codec_pydantic import is_same
-from ._drivers import execute, execute_async
+from ._drivers import dialect, dialect_async, execute, execute_async
 from ._enqueue import CommonOptions, SharedOptions
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_all, insert_event, insert_job
 from ._job import Job
@@ -116,6 +116,9 @@ class JobDefinition(Generic[Payload, Result]):
         Returns the job's id, or `None` if a job with the same queue and `idempotency_key` exists.
         An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable.
         """
+        if payload is _OMITTED:
+            # If the connection is what is missing, the error must not be about the payload.
+            dialect(conn)
         job_id, statement = self._insert(payload, options)
         return job_id if execute(conn, statement) else None
 
@@ -131,6 +134,8 @@ class JobDefinition(Generic[Payload, Result]):
         self, conn: object, payload: Any = _OMITTED, **options: Unpack[DefinitionOptions]
     ) -> str | None:
         """Like `enqueue`, for an async connection or session."""
+        if payload is _OMITTED:
+            await dialect_async(conn)
         job_id, statement = self._insert(payload, options)
         return job_id if await execute_async(conn, statement) else None
 

@@ -58,7 +58,16 @@ class Sqlite(Driver):
             return _run_on_cursor(cursor, sql, parameters or [])
 
 
-class Psycopg(Driver):
+class _PsycopgAdapter(_Adapter):
+    def __init__(self, conn: Any) -> None:
+        super().__init__(conn)
+        # psycopg has these classes since 3.2.
+        raw = tuple(getattr(sys.modules["psycopg"], name, ()) for name in ("RawCursor", "AsyncRawCursor"))
+        if isinstance(factory := getattr(conn, "cursor_factory", None), type) and issubclass(factory, raw):
+            self.style = "$1"
+
+
+class Psycopg(_PsycopgAdapter, Driver):
     def has_transaction(self) -> bool:
         return _psycopg_has_transaction(self.conn)
 
@@ -67,7 +76,7 @@ class Psycopg(Driver):
             return _run_on_cursor(cursor, sql, parameters)
 
 
-class AsyncPsycopg(AsyncDriver):
+class AsyncPsycopg(_PsycopgAdapter, AsyncDriver):
     async def has_transaction(self) -> bool:
         return _psycopg_has_transaction(self.conn)
 

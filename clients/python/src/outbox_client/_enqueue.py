@@ -54,6 +54,7 @@ def enqueue(
     Returns the event's id, or `None` if an event with the same queue and `idempotency_key` exists.
     An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable.
     """
+    _require_connection(conn)
     event_id, statement = insert_event(aggregate_type, aggregate_id, payload, **options)
     return event_id if execute(conn, statement) else None
 
@@ -66,6 +67,7 @@ async def enqueue_async(
     **options: Unpack[EventOptions],
 ) -> str | None:
     """Like `enqueue`, for an async connection or session."""
+    _require_connection(conn)
     event_id, statement = insert_event(aggregate_type, aggregate_id, payload, **options)
     return event_id if await execute_async(conn, statement) else None
 
@@ -78,6 +80,7 @@ def enqueue_job(
     The options are `headers`, `delay`, `run_at`, `priority`, `max_retries`, `idempotency_key`, `unique_key`
     and `schema`. When a job starts, it absorbs the waiting jobs with the same queue, type and `unique_key`.
     """
+    _require_connection(conn)
     job_id, statement = insert_job(queue, job_type, payload, **options)
     return job_id if execute(conn, statement) else None
 
@@ -86,5 +89,12 @@ async def enqueue_job_async(
     conn: object, queue: str, job_type: str, payload: object = None, **options: Unpack[JobOptions]
 ) -> str | None:
     """Like `enqueue_job`, for an async connection or session."""
+    _require_connection(conn)
     job_id, statement = insert_job(queue, job_type, payload, **options)
     return job_id if await execute_async(conn, statement) else None
+
+
+def _require_connection(conn: object) -> None:
+    """Without the connection, every argument moves, and the error would be about another one."""
+    if isinstance(conn, str):
+        raise TypeError("conn: cannot use builtins.str: pass your connection as the first argument")
