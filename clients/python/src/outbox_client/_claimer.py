@@ -12,6 +12,7 @@ from ._api import CLAIM_WAIT, MAX_JOBS_PER_CLAIM, Api, Unavailable
 from ._claimed import ClaimedJob, log
 from ._connection import Relay
 from ._execution import Executor
+from ._outage import Outage
 from ._outcome import REQUEUE, snooze
 from ._settings import Settings
 from ._slots import Slots, suspect_permit
@@ -30,6 +31,7 @@ class Claimer:
         settings: Settings,
         relay: Relay,
         slots: Slots,
+        outage: Outage,
         executor: Executor,
         on_outcome: Callable[[ClaimedJob], None],
         on_idle: Callable[[int], None],
@@ -39,6 +41,7 @@ class Claimer:
         self._queue, self._settings, self._relay, self._slots = queue, settings, relay, slots
         self._api, self._executor, self._on_outcome = Api(relay), executor, on_outcome
         self._on_idle, self._is_stopping, self._spawn = on_idle, is_stopping, spawn
+        self._outage, self._waits_for_engine = outage, True
         self.is_paused = False
         # Held while claimed jobs wait for a renewed lease or for the snooze of a surplus suspect.
         self._delayed_start = threading.Lock()
@@ -47,6 +50,8 @@ class Claimer:
         queue, is_failing, wait = self._queue, False, 0 if self._settings.once else CLAIM_WAIT
         with closing(self._api):
             while free_slots := self._wait_for_slots():
+                # With `once`, the claims that fail while the engine restarts count as an outage.
+                self._waits_for_engine = not self._settings.once
                 requested_at, address, changes = time.monotonic(), self._relay.address, self._slots.changes
                 try:
                     claimed, is_held_back = self._api.claim(queue, self._claim_fields(free_slots), wait)
@@ -54,8 +59,10 @@ class Claimer:
                     if not is_failing and not self._is_stopping():
                         log.warning("cannot claim jobs; retrying: queue=%r cause=%r", queue, str(error))
                     is_failing = True
+                    self._outage.note_failure(error, requested_at)
                     self._back_off(address)
                     continue
+                self._outage.note_success()
                 if is_failing:
                     log.info("claiming jobs again: queue=%r", queue)
                 is_failing = False
@@ -107,9 +114,10 @@ class Claimer:
         def free() -> int:
             return self._settings.slots(self._queue) - self._slots.used(self._queue)
 
-        self._slots.wait_for(
-            lambda: self._is_stopping() or (free() and self._relay.address and not self.is_paused)
-        )
+        def may_claim() -> bool:
+            return not self.is_paused and (self._relay.address is not None or not self._waits_for_engine)
+
+        self._slots.wait_for(lambda: self._is_stopping() or (free() and may_claim()))
         return 0 if self._is_stopping() else free()
 
     def _note_claim(self, empty_since: int | None) -> None:

@@ -12,6 +12,7 @@ from ._api import MAX_ITEMS_PER_REPORT, Api, Unavailable, WorkerError
 from ._claimed import ClaimedJob, log
 from ._claimer import Claimer
 from ._connection import Relay
+from ._outage import Outage
 from ._outcome import ACKED_IN_SQL, INTERRUPTED, REQUEUE
 from ._slots import Slots
 
@@ -30,8 +31,10 @@ class Reporter:
     A batch of acks also claims the jobs that take over its slots.
     """
 
-    def __init__(self, relay: Relay, slots: Slots, on_error: Callable[[WorkerError], None]) -> None:
-        self._api, self._slots, self._on_error = Api(relay), slots, on_error
+    def __init__(
+        self, relay: Relay, slots: Slots, outage: Outage, on_error: Callable[[WorkerError], None]
+    ) -> None:
+        self._api, self._slots, self._outage, self._on_error = Api(relay), slots, outage, on_error
         self._finished: SimpleQueue[ClaimedJob | None] = SimpleQueue()
         self._warned: set[ClaimedJob] = set()
         self._is_closed = False
@@ -74,10 +77,10 @@ class Reporter:
         # A request can claim from only one queue. The claimers of the other queues fill their slots.
         queue, items = next(iter(batch)).queue, list(batch.values())
         claimer, successors = claimers.get(queue), []
+        requested_at = time.monotonic()
         try:
             # Only a handler that has ended can have the outcome `ack`, so an ack always frees a slot.
             if claimer and (claim := claimer.claim_for_ack(sum(job.queue == queue for job in batch))):
-                requested_at = time.monotonic()
                 statuses, claimed = self._api.ack_and_claim(items, claim)
                 successors = claimer.create_jobs(claimed, requested_at)
             else:
@@ -86,11 +89,13 @@ class Reporter:
             for job in batch.keys() - self._warned:
                 job.warn("cannot record a job's outcome; retrying", error)
             self._warned.update(batch)
+            self._outage.note_failure(error, requested_at)
             return
         except WorkerError as error:
             self._on_error(error)
             settled = list(batch)
         else:
+            self._outage.note_success()
             settled = [job for job in batch if statuses.get(job.token, "busy") != "busy"]
             for job in settled:
                 _log(job, statuses[job.token])

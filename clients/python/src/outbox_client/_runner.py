@@ -15,6 +15,7 @@ from ._engine import Engine
 from ._engine_options import EngineOptions
 from ._execution import Executor
 from ._lease import renew_leases
+from ._outage import Outage
 from ._reporter import Reporter
 from ._settings import Settings
 from ._signals import interrupt_task
@@ -67,7 +68,8 @@ class Runner:
 
     def _work(self, slots: Slots, on_idle: Callable[[int], None], loop: asyncio.AbstractEventLoop) -> None:
         settings, relay = self._settings, self._relay
-        reporter = Reporter(relay, slots, self._fail)
+        outage = Outage(slots, settings.once, self._fail)
+        reporter = Reporter(relay, slots, outage, self._fail)
 
         def is_stopping() -> bool:
             return self._is_stopping
@@ -75,7 +77,16 @@ class Runner:
         executors = {queue: Executor(queue, settings, loop, is_stopping) for queue in settings.handlers}
         claimers = {
             queue: Claimer(
-                queue, settings, relay, slots, executor, reporter.add, on_idle, is_stopping, self._spawn
+                queue,
+                settings,
+                relay,
+                slots,
+                outage,
+                executor,
+                reporter.add,
+                on_idle,
+                is_stopping,
+                self._spawn,
             )
             for queue, executor in executors.items()
         }

@@ -5,6 +5,7 @@ import type { FromThread, Settings } from "../messages.js";
 import type { Api } from "./api.js";
 import type { Completion } from "./completion.js";
 import type { Latch } from "./latch.js";
+import type { Outage } from "./outage.js";
 import type { Reporter } from "./reporter.js";
 
 export interface Context {
@@ -15,6 +16,8 @@ export interface Context {
   stopping: Latch;
   /** Only a worker that runs with `once` has it. */
   completion: Completion | undefined;
+  /** Only a worker that runs with `once` has it. */
+  outage: Outage | undefined;
   send: (message: FromThread) => void;
   log: Log;
   /** Shuts the worker down with this error. */

@@ -192,12 +192,15 @@ export class Lease {
     // Only a handler that has ended can have the outcome `ack`, so an ack always frees a slot.
     let mayRefill = outcome.action === "ack";
     for (let delayMs = 50, hasFailed = false; ; delayMs = Math.min(delayMs * 2, RETRY_INTERVAL_MS)) {
+      const requestedAt = performance.now();
       try {
         status = await this.#report(outcome, hasFailed, mayRefill);
+        this.context.outage?.noteSuccess();
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         if (!hasFailed) this.#log("cannot record a job's outcome; retrying", error.message);
         hasFailed = true;
+        this.context.outage?.noteFailure(error, requestedAt);
       }
       if (status !== "busy") break;
       // If responses are being lost, each further claim would leave more jobs waiting for their leases to expire.

@@ -56,7 +56,7 @@ export class Queue implements SlotOwner {
   }
 
   async claimJobs(withdrawn: AbortSignal): Promise<void> {
-    const { stopping, completion } = this.context;
+    const { stopping, completion, outage } = this.context;
     const { name: queue, concurrency } = this.settings;
     let [isFailing, wasHeldBack] = [false, false];
     while (!stopping.isSet) {
@@ -65,12 +65,14 @@ export class Queue implements SlotOwner {
         await (this.#wakeUp = new Latch()).wait();
         continue;
       }
+      const requestedAt = performance.now();
       try {
         const wait = completion && { wait_seconds: wasHeldBack ? EMPTY_QUEUE_INTERVAL_MS / 1000 : 0 };
         const request = { ...this.#claimFields(freeSlots), ...wait };
         const onEmpty = completion?.beginClaim(queue);
         const { isHeldBack, ...claimed } = await this.context.api().claim(queue, request, withdrawn);
         [isFailing, wasHeldBack] = [false, isHeldBack];
+        outage?.noteSuccess();
         if (claimed.jobs.length > 0) await this.start(claimed);
         else if (!isHeldBack && onEmpty?.() && !stopping.isSet) {
           await (this.#wakeUp = new Latch()).wait(EMPTY_QUEUE_INTERVAL_MS);
@@ -81,6 +83,7 @@ export class Queue implements SlotOwner {
           this.context.log("warn", "cannot claim jobs; retrying", { queue, cause: error.message });
         }
         isFailing = true;
+        outage?.noteFailure(error, requestedAt);
         await stopping.wait(1000 * (1 + Math.random()));
       }
     }

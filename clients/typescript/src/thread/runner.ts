@@ -12,6 +12,7 @@ import type { Context } from "./context.js";
 import { Engine } from "./engine.js";
 import { Latch } from "./latch.js";
 import { type Lease, STOP_TIMEOUT_MS } from "./lease.js";
+import { Outage } from "./outage.js";
 import { Queue } from "./queue.js";
 import { Reporter } from "./reporter.js";
 
@@ -56,7 +57,10 @@ export class Runner {
     const requestDrain = (request: number) => relay instanceof Engine && relay.requestDrain(request);
     const onDone = (error?: string) => (error === undefined ? stopping.set() : fail(new WorkerError(error)));
     const completion = settings.once ? new Completion(settings.queues.length, requestDrain, wakeQueues, onDone) : undefined;
-    this.#context = { settings, api, reporter: new Reporter(api, fail), stopping, completion, send, log, fail };
+    // A running job may outlast an outage for as long as it has its lease.
+    const isRunningJobs = () => this.#leases().some((lease) => !lease.hasEnded && !lease.hasExpired);
+    const outage = settings.once ? new Outage(isRunningJobs, fail) : undefined;
+    this.#context = { settings, api, reporter: new Reporter(api, fail), stopping, completion, outage, send, log, fail };
     const keepChecking = () => (this.#checkTimer ??= setInterval(() => this.#onTimer(), CHECK_INTERVAL_MS));
     this.#queues = settings.queues.map((queue) => new Queue(this.#context, queue, keepChecking));
   }

@@ -27,6 +27,26 @@ const CONNECT_BACKOFF: ExponentialBackoff =
 /// waiting forever would let processes pile up.
 const MAX_DRAIN_CONNECT_ATTEMPTS: u32 = 5;
 
+/// How long the engine of a worker with `once` waits for a database that may be starting. The clients replace an
+/// engine that is not ready after 60 seconds.
+const ENGINE_CONNECT_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// How long a process waits for an unreachable database at startup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WaitLimit {
+    Unlimited,
+    /// [`MAX_DRAIN_CONNECT_ATTEMPTS`], for a command with `--once`.
+    Attempts,
+    /// [`ENGINE_CONNECT_TIMEOUT`].
+    Timeout,
+}
+
+impl WaitLimit {
+    pub(super) fn of_command(once: bool) -> Self {
+        if once { Self::Attempts } else { Self::Unlimited }
+    }
+}
+
 /// Creates the store without contacting the server, so that the relay can start before the database is up. A
 /// SQLite file is opened immediately.
 pub(super) async fn open_lazily(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
@@ -108,31 +128,34 @@ fn require_usable(settings: &ResolvedConfig, state: Result<SchemaState, StoreErr
 
 /// Waits for the database and verifies its schema. Returns false if shutdown is requested first.
 ///
-/// Retries while the server is unreachable (a limited number of times with `--once`). Other errors, such as
+/// Retries while the server is unreachable, up to the limit. Other errors, such as
 /// an authentication failure, are returned immediately because waiting would not fix them.
 pub(super) async fn wait_until_ready(
     settings: &ResolvedConfig,
     store: &Arc<dyn Store>,
-    once: bool,
+    limit: WaitLimit,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<bool> {
     let url = &settings.store.url;
-    let max_attempts = match settings.store.database.may_come_up() {
-        true if once => MAX_DRAIN_CONNECT_ATTEMPTS,
-        true => u32::MAX,
-        false => 1,
+    let (max_attempts, timeout) = match limit {
+        _ if !settings.store.database.may_come_up() => (1, Duration::MAX),
+        WaitLimit::Unlimited => (u32::MAX, Duration::MAX),
+        WaitLimit::Attempts => (MAX_DRAIN_CONNECT_ATTEMPTS, Duration::MAX),
+        WaitLimit::Timeout => (u32::MAX, ENGINE_CONNECT_TIMEOUT),
     };
-    let mut failures = 0;
+    // With `--once`, only the final error is reported.
+    let logs_progress = limit != WaitLimit::Attempts;
+    let (mut failures, mut last_error) = (0, None);
     let connecting = async {
         loop {
             match store.schema_state().await {
                 Err(StoreError::Unavailable(error))
                     if failures + 1 < max_attempts && !error.is::<Refused>() =>
                 {
-                    // With `--once`, only the final error is reported.
-                    if failures == 0 && !once {
+                    if failures == 0 && logs_progress {
                         tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
                     }
+                    last_error = Some(error);
                 }
                 state => return state,
             }
@@ -140,8 +163,13 @@ pub(super) async fn wait_until_ready(
             tokio::time::sleep(CONNECT_BACKOFF.pause(failures, rand::random())).await;
         }
     };
+    let connecting = tokio::time::timeout(timeout, connecting);
     let Some(state) = shutdown.run_until_cancelled(connecting).await else { return Ok(false) };
-    if failures > 0 && !once && state.is_ok() {
+    let state = state.unwrap_or_else(|_| {
+        let cause = last_error.unwrap_or_else(|| "the server does not respond".into());
+        Err(StoreError::Unavailable(format!("gave up after {} seconds: {cause}", timeout.as_secs()).into()))
+    });
+    if failures > 0 && logs_progress && state.is_ok() {
         tracing::info!(store = %url, "connected to the database");
     }
     require_usable(settings, state).map(|()| true)

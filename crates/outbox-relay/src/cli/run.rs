@@ -13,6 +13,7 @@ use outbox_worker_api::{BearerTokens, WorkerApi};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use super::database::WaitLimit;
 use super::failure::Failure;
 use super::sinks::PreparedSink;
 use super::{database, health_server, outage, signals};
@@ -95,7 +96,8 @@ pub(super) async fn run(
             on_ready(address);
         });
     }
-    let ended = match database::wait_until_ready(&settings, &store, once, &shutdown).await {
+    let limit = if relay.drains.is_some() { WaitLimit::Timeout } else { WaitLimit::of_command(once) };
+    let ended = match database::wait_until_ready(&settings, &store, limit, &shutdown).await {
         Ok(true) => {
             announce(&settings, listening);
             let health = relay.health();

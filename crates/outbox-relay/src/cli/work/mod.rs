@@ -113,7 +113,8 @@ async fn run_jobs(
     runner: Runner,
     shutdown: &CancellationToken,
 ) -> Result<(), Failure> {
-    if !database::wait_until_ready(settings, store, args.once, shutdown).await? {
+    let limit = database::WaitLimit::of_command(args.once);
+    if !database::wait_until_ready(settings, store, limit, shutdown).await? {
         return Ok(());
     }
     let queue = args.queue.as_str();

@@ -1,7 +1,9 @@
 import itertools
 import sys
+import threading
 import time
 from argparse import ArgumentParser
+from concurrent import futures
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -17,6 +19,7 @@ from ...._app import Connection
 from ...._claimed import log
 from ...._cli import add_worker_arguments, configure_logging, create_worker
 from ...._engine_options import Database
+from ...._outage import MAX_OUTAGE
 from ...._reload import run_with_reload
 from ..._database import engine_database
 from ..._outbox import outbox
@@ -54,7 +57,8 @@ class Command(BaseCommand):
                 "or deliver only events with manage.py outbox run"
             )
         try:
-            app = outbox._for_worker(settings.SETTINGS_MODULE, _connection(database), task_queues)
+            connection = _connection(database, options["once"])
+            app = outbox._for_worker(settings.SETTINGS_MODULE, connection, task_queues)
             worker = create_worker(app, options)
         except (ImproperlyConfigured, TypeError, ValueError) as error:
             raise CommandError(error) from None
@@ -69,30 +73,32 @@ class Command(BaseCommand):
             raise CommandError(f"{error}{fix}") from None
 
 
-def _connection(alias: str) -> Connection:
+def _connection(alias: str, once: bool) -> Connection:
     require_outbox(alias)
     options = getattr(settings, "OUTBOX", {})
     url = options.get("URL") or None
-    database, schema = (None, None) if url else _wait_for_database(alias)
+    database, schema = (None, None) if url else _wait_for_database(alias, once)
     return Connection(
         database, url, options.get("TOKEN"), schema, options.get("CONFIG"), options.get("ENGINE")
     )
 
 
-def _wait_for_database(alias: str) -> tuple[Database, str | None]:
+def _wait_for_database(alias: str, once: bool) -> tuple[Database, str | None]:
     """Returns a function for the URL, which changes with a failover or a new password, and the schema."""
+    deadline, cause = time.monotonic() + MAX_OUTAGE, "the server does not respond"
     for attempt in itertools.count(1):
         try:
-            database, schema = engine_database(alias)
+            database, schema = _engine_database_before(alias, deadline) if once else engine_database(alias)
             break
+        except futures.TimeoutError:
+            raise CommandError(f"cannot connect to the database {alias!r}: {cause}") from None
         except OperationalError as error:
+            cause = str(error)
             # Django's errors do not tell an outage from a wrong password, so the wait has a limit.
             if attempt == _MAX_CONNECT_ATTEMPTS:
                 raise CommandError(f"cannot connect to the database {alias!r}: {error}") from None
             if attempt == 1:
-                log.warning(
-                    "cannot connect to the database; retrying: database=%r cause=%r", alias, str(error)
-                )
+                log.warning("cannot connect to the database; retrying: database=%r cause=%r", alias, cause)
             time.sleep(_CONNECT_INTERVAL)
 
     def current() -> str | Path:
@@ -103,6 +109,21 @@ def _wait_for_database(alias: str) -> tuple[Database, str | None]:
         return database
 
     return current, schema
+
+
+def _engine_database_before(alias: str, deadline: float) -> tuple[str | Path, str | None]:
+    """Connects on another thread, because a driver can wait forever for a server that does not respond."""
+    result: futures.Future[tuple[str | Path, str | None]] = futures.Future()
+
+    def connect() -> None:
+        try:
+            result.set_result(engine_database(alias))
+        except Exception as error:
+            result.set_exception(error)
+
+    if time.monotonic() < deadline:
+        threading.Thread(target=connect, daemon=True).start()
+    return result.result(deadline - time.monotonic())
 
 
 def _task_queues(database: str) -> list[str]:
