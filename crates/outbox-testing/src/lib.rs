@@ -29,12 +29,13 @@ use sqlx::{Acquire, Pool};
 
 pub use engine::Database;
 
-/// Creates the outbox tables in a database that has none, with the migrations of `outbox migrate up`.
+/// Creates the outbox tables with the migrations of `outbox migrate up`.
 ///
 /// On PostgreSQL, they go into the first schema of the `search_path`. A SQLite file is switched to WAL mode.
 ///
 /// # Errors
-/// Returns the database's error, for example if the tables exist.
+/// Returns the database's error, for example if a SQLite database already has the tables. On PostgreSQL,
+/// applied migrations are skipped.
 pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
     DB::create_tables(pool).await
 }

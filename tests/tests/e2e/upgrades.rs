@@ -30,10 +30,11 @@ impl BusyDatabase {
         let (mut admin, mut application) = (connect(&url).await?, connect(&url).await?);
         let owner = format!("owner_{}", rand::random::<u32>());
         let script = migrations_sql("public")?;
-        let (first_release, _) =
-            script.split_once("\n-- 0009_").context("migration 9 is missing from the script")?;
+        // Limit the script's list of migrations.
+        let (start, end) = script.split_once("version is not null and").context("the script has changed")?;
+        let first_release = format!("{start}version <= 8 and{end}");
         sql(&mut admin, &format!("create role {owner} login; grant all on schema public to {owner}")).await?;
-        sql(&mut admin, &format!("set role {owner}; {first_release} commit; reset role")).await?;
+        sql(&mut admin, &format!("set role {owner}; {first_release} reset role")).await?;
         sql(&mut admin, "set lock_timeout = '20s'").await?;
         let application_pid =
             sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut application).await?;

@@ -12,8 +12,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 async fn check_round_trip<DB: Database<Connection: Connection>>(pool: &Pool<DB>) -> Result<()> {
     create_tables(pool).await?;
-    // The failure must leave no connection in a transaction.
-    assert!(create_tables(pool).await.is_err());
+    // Only PostgreSQL's script can skip migrations. SQLite's failure must leave no connection in a transaction.
+    assert_eq!(create_tables(pool).await.is_ok(), DB::NAME == "PostgreSQL");
     let written = vec![
         NewEvent::new("Order", "101")
             .event_type("OrderPaid")

@@ -3,12 +3,13 @@
 mod infer_applied;
 mod list;
 mod migrator;
+mod portable_script;
 mod script;
 mod state;
 
 pub(crate) use list::{TABLES, TRIGGERS, WEBHOOK_RELATIONS};
 pub(crate) use migrator::Migrator;
-pub use script::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
+pub use portable_script::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub(crate) use state::state;
 
 #[cfg(test)]

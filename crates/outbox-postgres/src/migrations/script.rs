@@ -1,71 +1,14 @@
-//! Assembles the SQL that `migrate up` runs and `migrate sql` prints. The schema placeholders are filled in
-//! last.
+//! Assembles the SQL that `migrate up` runs. The schema placeholders are filled in last.
 
 use std::fmt::Write as _;
 
-use outbox_store::StoreError;
-
-use super::list::{
-    Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS, function_names, newest,
-};
-use crate::sql::Schema;
+use super::list::{Change, FUNCTIONS, Index, Migration, TABLES, WEBHOOK_RELATIONS, function_names};
 
 /// Creates the schema and the `outbox_migrations` table, unless they exist.
 pub(super) const CREATE_MIGRATIONS_TABLE: &str = include_str!("../sql/migrations/migrations_table.sql");
 
 /// Selects the newest migration that has run on the schema, whatever `outbox_migrations` records.
 pub(super) const SCHEMA_VERSION: &str = include_str!("../sql/migrations/schema_version.sql");
-
-/// Returns all migrations as one SQL script for use with other migration tools.
-///
-/// Run it once, on a database without outbox tables. The script records the applied versions, so the relay
-/// recognises the schema as up to date.
-///
-/// # Errors
-/// Returns [`StoreError::Unfit`] if the schema name is invalid.
-pub fn migrations_sql(schema: &str) -> Result<String, StoreError> {
-    migrations_sql_after(schema, 0)
-}
-
-/// Returns a script like [`migrations_sql`] that contains only the migrations newer than `version`.
-///
-/// # Errors
-/// Returns [`StoreError::Unfit`] if the schema name is invalid.
-pub fn migrations_sql_after(schema: &str, version: i64) -> Result<String, StoreError> {
-    print(schema, version, standalone)
-}
-
-/// Returns the script of [`migrations_sql_after`] without `begin` and `commit`, for tools that open their own
-/// transaction.
-///
-/// # Errors
-/// Returns [`StoreError::Unfit`] if the schema name is invalid.
-pub fn migrations_sql_in_transaction(schema: &str, version: i64) -> Result<String, StoreError> {
-    print(schema, version, transaction_body)
-}
-
-fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Result<String, StoreError> {
-    let schema = Schema::new(schema)?;
-    let pending: Vec<_> = MIGRATIONS.iter().filter(|migration| migration.version > after).collect();
-    if pending.is_empty() {
-        return Ok(format!("-- Nothing to do: the newest migration is {}.\n", newest()));
-    }
-    Ok(schema.render(&assemble(&pending)))
-}
-
-/// Returns a script that applies the migrations in one transaction and then builds their indexes
-/// concurrently.
-pub(super) fn standalone(pending: &[&Migration]) -> String {
-    let (transactional, indexes) = split(pending);
-    let mut script = format!("begin;\n{}\ncommit;\n", transaction(pending, &transactional));
-    for (migration, index) in indexes {
-        let record = index
-            .fill(include_str!("../sql/migrations/index_record.sql"))
-            .replace("{record}", &record_index(migration));
-        let _ = write!(script, "\n-- {}\n{}{}\n{record}", migration.name, index.drop_sql(), index.sql);
-    }
-    script
-}
 
 /// Separates the migrations that share one transaction from the indexes that are built after that transaction
 /// commits.
@@ -86,19 +29,12 @@ fn is_installation(pending: &[&Migration]) -> bool {
     pending.iter().any(|migration| migration.version == 1)
 }
 
-/// Returns the SQL that locks the tables, applies these migrations and records them.
-pub(super) fn transaction_body(pending: &[&Migration]) -> String {
-    transaction(pending, pending)
-}
-
-/// Works like [`transaction_body`] for `pending`, which is the part of `upgrade` that shares a transaction.
+/// Returns the SQL that applies and records `pending`, which is the part of `upgrade` that shares a transaction.
 /// The schema's version covers the whole upgrade, because each index is checked separately.
 pub(super) fn transaction(upgrade: &[&Migration], pending: &[&Migration]) -> String {
-    let (Some(first), Some(last)) = (upgrade.first(), upgrade.last()) else { return String::new() };
+    let Some(last) = upgrade.last() else { return String::new() };
     let with_versions = |sql: &str| {
-        sql.replace("{first}", &first.version.to_string())
-            .replace("{last}", &last.version.to_string())
-            .replace("{schema_version}", SCHEMA_VERSION)
+        sql.replace("{last}", &last.version.to_string()).replace("{schema_version}", SCHEMA_VERSION)
     };
     let has_functions = pending.iter().any(|migration| matches!(migration.change, Change::Functions));
     let mut script = String::new();
@@ -176,6 +112,11 @@ impl Index {
     pub(super) fn in_transaction_sql(&self) -> String {
         let create = self.sql.replace("index concurrently", "index");
         self.fill(include_str!("../sql/migrations/index_in_transaction.sql")).replace("{create}", &create)
+    }
+
+    pub(super) fn after_commit_sql(&self) -> String {
+        let create = self.sql.replace("index concurrently", "index concurrently if not exists");
+        self.fill(include_str!("../sql/migrations/index_after_commit.sql")).replace("{create}", &create)
     }
 
     fn fill(&self, sql: &str) -> String {

@@ -13,6 +13,7 @@ use super::relay_options::RelayOptions;
 use super::{announce, database, signals};
 use crate::config::ResolvedConfig;
 use crate::config::console::ConsoleConfig;
+use crate::stores::URLS;
 
 /// Runs `outbox migrate`.
 pub(super) async fn migrate(
@@ -30,7 +31,11 @@ pub(super) async fn migrate(
         MigrateCommand::Status { format } => status(settings, format).await,
         MigrateCommand::Sql { after, no_transaction } => {
             let sql = settings.store.database.migrations_sql(after, !no_transaction)?;
-            out::line(sql.trim_end())
+            let dialect = settings.store.engine;
+            out::note(format_args!(
+                "SQL dialect: {dialect}. To change it, pass --set store.url=URL, with {URLS}."
+            ));
+            out::line(format_args!("-- SQL dialect: {dialect}\n{}", sql.trim_end()))
         }
     }
 }

@@ -102,6 +102,15 @@ fn migrations_for_postgres_are_printed_without_a_server() {
 }
 
 #[test]
+fn the_script_and_standard_error_name_the_dialect() {
+    for (flags, dialect) in [(&[][..], "sqlite"), (&["--set", "store.url=postgres:///app"], "postgres")] {
+        let outcome = Sandbox::new().run(&[&["migrate", "sql"], flags].concat());
+        assert!(outcome.stderr.starts_with(&format!("SQL dialect: {dialect}.")), "{}", outcome.stderr);
+        assert!(outcome.success().starts_with(&format!("-- SQL dialect: {dialect}\n")));
+    }
+}
+
+#[test]
 fn migrations_are_printed_for_a_tool_with_its_own_transaction() {
     let sandbox = Sandbox::new();
     let ends = |sql: String| sql.lines().filter(|line| line.eq_ignore_ascii_case("commit;")).count();

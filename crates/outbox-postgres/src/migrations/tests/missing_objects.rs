@@ -5,7 +5,7 @@ use outbox_tests::postgres::shared;
 
 use super::{Database, INDEX_IS_DONE, WITH_INDEX};
 use crate::migrations::list::{Change, MIGRATIONS, Migration, newest};
-use crate::migrations::{script, state};
+use crate::migrations::{portable_script, script, state};
 use crate::sql::Schema;
 
 fn later_functions(steps: i64) -> Migration {
@@ -21,8 +21,8 @@ async fn a_copied_row_does_not_count_as_installed_functions() {
     let mut database = Database::with(shared(), MIGRATIONS).await;
     let copied = [later_functions(1)];
     database.run(&script::record(&copied[0])).await.unwrap();
-    let error = database.run(&script::transaction_body(&[&later_functions(2)])).await.unwrap_err();
-    assert!(error.to_string().contains(&format!("--after {}`", newest())), "{error}");
+    let error = database.run(&portable_script::in_transaction(&[&later_functions(2)])).await.unwrap_err();
+    assert!(error.to_string().contains(&format!("starts after migration {},", newest() + 1)), "{error}");
     assert_eq!(database.migrator(60).apply(&copied).await.unwrap(), [newest() + 1]);
     assert_eq!(database.migrator(60).apply(&copied).await.unwrap(), [0; 0]);
 

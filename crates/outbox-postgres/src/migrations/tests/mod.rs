@@ -1,6 +1,7 @@
 //! Tests the migration list, table locking and concurrent index builds against real servers.
 
 mod missing_objects;
+mod printed_script;
 mod reference;
 
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use super::infer_applied;
 use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS};
 use super::migrator::Migrator;
-use super::script;
+use super::portable_script;
 use crate::PostgresOptions;
 use crate::connection::server::Server;
 use crate::sql::Schema;
@@ -273,11 +274,11 @@ async fn printed_scripts_build_an_index_in_a_transaction_only_on_a_tiny_table() 
 
     let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
     database.run(&format!("{INSERT} from generate_series(1, 10000)")).await.unwrap();
-    let in_transaction = script::transaction_body(&[&WITH_INDEX[1]]);
+    let in_transaction = portable_script::in_transaction(&[&WITH_INDEX[1]]);
     let error = database.run(&in_transaction).await.unwrap_err();
     assert!(error.to_string().contains("CONCURRENTLY"), "{error}");
 
-    let standalone = Schema::new("public").unwrap().render(&script::standalone(&[&WITH_INDEX[1]]));
+    let standalone = Schema::new("public").unwrap().render(&portable_script::standalone(&[&WITH_INDEX[1]]));
     outbox_tests::postgres::psql(&database.url, &standalone).unwrap();
     database.until(INDEX_IS_DONE).await;
 

@@ -1,4 +1,4 @@
--- Prepares for the migrations {first} to {last}. The tables that they change are already locked.
+-- Prepares for the migrations up to {last}. The tables that they change are already locked.
 do $outbox$
 declare
   v_version bigint := ({schema_version});
@@ -24,11 +24,6 @@ begin
     alter table {schema}.outbox_migrations enable replica trigger outbox_skip_recorded;
   end if;
 
-  if exists (select from {schema}.outbox_migrations where version > v_version and version < {first}) then
-    raise exception 'cannot migrate: this script starts at migration {first}, but the schema % is at '
-      'migration %. The later rows of outbox_migrations were copied without their changes. Run `outbox '
-      'migrate up`, or use `outbox migrate sql --after %`', {schema_literal}, v_version, v_version;
-  end if;
   delete from {schema}.outbox_migrations where version > v_version and version <= {last};
 
   if v_subscribed = '{}' or v_version = 0 then return; end if;
