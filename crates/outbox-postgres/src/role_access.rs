@@ -1,4 +1,4 @@
-//! Reports which roles can use the outbox, and warns if they include `PUBLIC` or the roles of a data API.
+//! Reports which roles can use the outbox, and warns about roles with too much or too little access.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,15 +20,24 @@ const EXCEPTIONS: &[&str] =
 /// One way in which a role can use an object. All names except `name` are quoted for SQL.
 struct Access {
     role: String,
-    is_current: bool,
+    /// Whether the role has this access without `SET ROLE`.
+    is_inherited: bool,
+    /// Whether this is the connection's role, or a login that may claim events.
+    may_run_relay: bool,
+    /// Whether the role has the table privileges that `outbox_in_flight` requires.
+    can_read_in_flight: bool,
     is_api: bool,
-    /// `TABLE`, `FUNCTION` or `ADOPTED`.
+    /// `TABLE`, `FUNCTION`, `ADOPTED`, or `VIEW` for `outbox_in_flight` and the views that read it.
     kind: String,
     name: String,
     object: String,
     privilege: String,
-    /// Whether row-level security allows only some rows.
+    /// Whether row-level security may deny some rows.
     is_limited: bool,
+    /// Whether row-level security denies all rows.
+    has_no_rows: bool,
+    /// The policies that apply.
+    policies: Vec<String>,
     grantee: String,
     /// The role's direct memberships that lead to `grantee`.
     memberships: Vec<String>,
@@ -38,13 +47,17 @@ impl Access {
     fn from_row(row: &PgRow) -> Result<Self, sqlx::Error> {
         Ok(Self {
             role: row.try_get("role")?,
-            is_current: row.try_get("is_current")?,
+            is_inherited: row.try_get("is_inherited")?,
+            may_run_relay: row.try_get("may_run_relay")?,
+            can_read_in_flight: row.try_get("can_read_in_flight")?,
             is_api: row.try_get("is_api")?,
             kind: row.try_get("kind")?,
             name: row.try_get("name")?,
             object: row.try_get("object")?,
             privilege: row.try_get("privilege")?,
             is_limited: row.try_get("is_limited")?,
+            has_no_rows: row.try_get("has_no_rows")?,
+            policies: row.try_get("policies")?,
             grantee: row.try_get("grantee")?,
             memberships: row.try_get("memberships")?,
         })
@@ -54,13 +67,16 @@ impl Access {
         self.kind == "ADOPTED"
     }
 
-    fn is_on(&self, name: &str) -> bool {
-        self.name == name && !self.is_adopted()
+    /// Returns whether the privilege reaches any row by itself.
+    fn is_effective(&self) -> bool {
+        !self.has_no_rows && self.kind != "VIEW"
     }
 
     /// Row-level security does not stop `TRUNCATE`, but a data API cannot send that statement.
     fn is_exposure(&self) -> bool {
-        !self.is_adopted() && (self.role == PUBLIC || (self.is_api && self.privilege != "TRUNCATE"))
+        self.is_effective()
+            && !self.is_adopted()
+            && (self.role == PUBLIC || (self.is_api && self.privilege != "TRUNCATE"))
     }
 }
 
@@ -75,7 +91,7 @@ async fn load(shared: &Shared) -> Result<Vec<Access>, StoreError> {
 pub(crate) async fn summary(shared: &Shared) -> Result<Vec<String>, StoreError> {
     let all = load(shared).await?;
     let mut abilities: BTreeMap<String, Vec<&Access>> = BTreeMap::new();
-    for access in &all {
+    for access in all.iter().filter(|access| access.is_effective()) {
         let ability = match access.privilege.as_str() {
             _ if access.is_adopted() => format!("write events through {}", access.object),
             _ if EXCEPTIONS.contains(&access.name.as_str()) => format!("use {}", access.name),
@@ -115,15 +131,8 @@ fn role_list(accesses: &[&Access]) -> String {
 pub(crate) async fn warnings(shared: &Shared) -> Result<Vec<String>, StoreError> {
     let all = load(shared).await?;
     let mut warnings: Vec<String> = exposure(&all).into_iter().collect();
-    if let Some(access) =
-        all.iter().find(|access| access.is_current && access.is_limited && access.is_on(TASKS))
-    {
-        warnings.push(format!(
-            "Row-level security limits the role {} to some rows of {TASKS}, but relays, workers and operator \
-             commands need all rows. Give it BYPASSRLS, or a policy with USING (true) and no restrictive policy.",
-            access.role
-        ));
-    }
+    warnings.extend(limiting_policies(&all, TASKS, "relays, workers and operator commands"));
+    warnings.extend(in_flight_readers(&all, &shared.schema.render("{schema}")));
     let query = shared.query(&shared.statements.has_unrestricted_view).bind(shared.schema.name().to_owned());
     if shared.boolean(&shared.slow, query).await? {
         warnings.push(shared.schema.render(
@@ -132,6 +141,57 @@ pub(crate) async fn warnings(shared: &Shared) -> Result<Vec<String>, StoreError>
         ));
     }
     Ok(warnings)
+}
+
+/// Returns the warnings that apply only with a sink for customers' endpoints.
+pub(crate) async fn endpoint_warnings(shared: &Shared) -> Result<Vec<String>, StoreError> {
+    Ok(limiting_policies(&load(shared).await?, "outbox_endpoints", "relays that deliver to endpoints"))
+}
+
+/// Names the roles that may update `table`, but that `outbox_require_all_rows` rejects.
+fn limiting_policies(all: &[Access], table: &str, processes: &str) -> Vec<String> {
+    let mut by_role: BTreeMap<&str, Vec<&Access>> = BTreeMap::new();
+    for access in all.iter().filter(|access| access.may_run_relay && access.is_inherited) {
+        // No function requires all rows for a DELETE, or for an INSERT of an endpoint.
+        let is_checked =
+            matches!((access.privilege.as_str(), table), ("SELECT" | "UPDATE", _) | ("INSERT", TASKS));
+        if is_checked && access.kind == "TABLE" && access.name == table {
+            by_role.entry(&access.role).or_default().push(access);
+        }
+    }
+    by_role.retain(|_, accesses| {
+        accesses.iter().any(|access| access.privilege == "UPDATE")
+            && accesses.iter().any(|access| access.is_limited)
+    });
+    let describe = |(role, accesses): (&str, Vec<&Access>)| {
+        let policies =
+            list(accesses.iter().flat_map(|access| &access.policies).map(String::as_str).collect());
+        format!(
+            "Row-level security limits the role {role} to some rows of {table} (policies: {}), but {processes} \
+             need all rows. If they use this role, give it BYPASSRLS, or a policy for all commands with USING (true) \
+             and no restrictive policy.",
+            if policies.is_empty() { "none" } else { &policies }
+        )
+    };
+    by_role.into_iter().map(describe).collect()
+}
+
+/// Names the roles that may select from `outbox_in_flight`, but not from its tables. `PUBLIC` and the roles of a
+/// data API are left out, because the grant would expose the outbox.
+fn in_flight_readers<'a>(all: &'a [Access], schema: &'a str) -> impl Iterator<Item = String> {
+    let roles: BTreeSet<&str> = all
+        .iter()
+        .filter(|access| access.kind == "VIEW" && access.is_inherited && !access.can_read_in_flight)
+        .filter(|access| access.role != PUBLIC && !access.is_api)
+        .map(|access| access.role.as_str())
+        .collect();
+    roles.into_iter().map(move |role| {
+        format!(
+            "The role {role} may read outbox_in_flight or a view on it, but that also needs SELECT on its tables. \
+             If the role may see all payloads, run as the owner: GRANT USAGE ON SCHEMA {schema} TO {role}; \
+             GRANT SELECT ON {schema}.outbox_tasks, {schema}.outbox_claims TO {role};"
+        )
+    })
 }
 
 fn exposure(all: &[Access]) -> Option<String> {

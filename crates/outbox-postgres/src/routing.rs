@@ -99,6 +99,10 @@ impl RoutingStore for Shared {
         Ok(recorded?.pop().unwrap_or_default())
     }
 
+    async fn policy_warnings(&self) -> Result<Vec<String>, StoreError> {
+        crate::role_access::endpoint_warnings(self).await
+    }
+
     async fn resume_repaired_endpoints(&self) -> Result<u32, StoreError> {
         let query = self.query(&self.statements.endpoints_resume).bind(ENDPOINT_IS_FAILING);
         let rows = self.endpoint_rows(query.bind(MAX_RESUMED_ENDPOINTS.cast_signed())).await?;
@@ -218,7 +222,10 @@ impl Shared {
     /// Runs a query on `outbox_endpoints`, and adds the fix to the errors of a missing table or privilege.
     async fn endpoint_rows(&self, query: PgQuery) -> Result<Vec<PgRow>, StoreError> {
         let problem = match self.rows(&self.quick, query).await {
-            Err(StoreError::Unfit(error)) if error.contains("outbox_endpoints") => {
+            // The error of `outbox_require_all_rows` has its own fix, but no SQLSTATE of its own.
+            Err(StoreError::Unfit(error))
+                if error.contains("outbox_endpoints") && !error.contains("row-level security") =>
+            {
                 match self.can_read_health().await? {
                     None => MISSING_TABLE,
                     Some(_) => {

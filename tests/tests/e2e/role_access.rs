@@ -263,7 +263,7 @@ async fn an_upgrade_does_not_lock_out_a_running_relay() -> Result<()> {
     sql(&mut db, &setup).await?;
     let _relay = connect(&format!("{url}?user={role}&application_name=outbox")).await?;
     let owner = Cli::new(&format!("url = \"{url}\""))?;
-    owner.fails(&["migrate", "up"], &[&role, "BYPASSRLS"])?;
+    owner.fails(&["migrate", "up"], &[&role, "(policies:", "BYPASSRLS"])?;
     sql(&mut db, &format!("alter policy p on outbox_tasks to {role} using (true)")).await?;
     ensure!(owner.succeeds(&["migrate", "up"])?.contains("applied"));
     Ok(())

@@ -8,7 +8,7 @@ use outbox_admin::format::sentence;
 use outbox_admin::status::view::{View, with_timeout};
 use outbox_runtime::process::schema::require_current;
 use outbox_sinks::{Sink, split_warnings};
-use outbox_store::{Ordering, SchemaState, Store};
+use outbox_store::{AdminStore, Ordering, SchemaState, Store, StoreError};
 use outbox_tracing::{Tracer, unused_endpoint_notice};
 use tokio::time::Instant;
 
@@ -113,7 +113,7 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
         findings.push(Finding::note("privileges", detail));
     }
     if let Some(admin) = store.operate() {
-        let warnings = with_timeout(admin.setup_warnings())
+        let warnings = with_timeout(setup_warnings(&*store, admin, settings))
             .await
             .unwrap_or_else(|error| vec![format!("cannot check for unsafe grants and settings: {error}")]);
         findings.extend(warnings.into_iter().map(|warning| Finding::note("database setup", warning)));
@@ -143,6 +143,18 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     }
     store.close().await;
     (findings, view)
+}
+
+async fn setup_warnings(
+    store: &dyn Store,
+    admin: &dyn AdminStore,
+    settings: &ResolvedConfig,
+) -> Result<Vec<String>, StoreError> {
+    let mut warnings = admin.setup_warnings().await?;
+    if settings.sinks.values().any(|sink| sink.kind.tenant_header().is_some()) {
+        warnings.extend(store.routing()?.policy_warnings().await?);
+    }
+    Ok(warnings)
 }
 
 async fn is_read_only(store: &dyn Store) -> bool {

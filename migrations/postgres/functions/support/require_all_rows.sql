@@ -5,7 +5,8 @@ as $outbox$
 begin
   if not {schema}.outbox_has_all_rows(p_role, p_table, p_privilege) then
     raise exception using errcode = 'insufficient_privilege', message = format(
-      'permission denied: the role %I needs %s on all rows of %s, but row-level security limits it. Give it BYPASSRLS, '
-      'or a policy with USING (true) and no restrictive policy', p_role, p_privilege, p_table);
+      'permission denied: the role %I needs %s on all rows of %s, but row-level security limits it (policies: %s). Give it '
+      'BYPASSRLS, or a policy with USING (true) and no restrictive policy', p_role, p_privilege, p_table,
+      {schema}.outbox_policy_names(p_role, p_table));
   end if;
 end $outbox$;

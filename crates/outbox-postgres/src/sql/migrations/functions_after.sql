@@ -55,7 +55,8 @@ begin
     and exists (select from pg_catalog.pg_proc
       where pronamespace = v_schema and proname = 'outbox_has_all_rows' and v_before ->> oid::text is null)
   then
-    select string_agg(distinct quote_ident(usename), ', ') into v_limited_roles from pg_catalog.pg_stat_activity
+    select string_agg(distinct format('%I (policies: %s)', usename, {schema}.outbox_policy_names(usename, v_tasks)), ', ')
+    into v_limited_roles from pg_catalog.pg_stat_activity
     where datname = current_database() and application_name = 'outbox' and usename <> session_user
       and usesysid <> v_owner and has_any_column_privilege(usesysid, v_tasks, 'UPDATE')
       and not {schema}.outbox_has_all_rows(usename, v_tasks, 'UPDATE');
