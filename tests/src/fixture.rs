@@ -28,6 +28,16 @@ pub enum Engine {
     Sqlite,
 }
 
+impl Engine {
+    /// Returns the SQL literal for an infinite `available_at`.
+    pub fn infinity(self) -> &'static str {
+        match self {
+            Self::Postgres => "'infinity'",
+            Self::Sqlite => "9223372036854775807",
+        }
+    }
+}
+
 /// Runs a test that mostly waits on both engines at once.
 pub async fn on_both_engines(test: impl AsyncFn(Engine) -> Result<()>) -> Result<()> {
     let run = async |engine| test(engine).await.with_context(|| format!("{engine:?}"));

@@ -56,7 +56,7 @@ impl ActionKind {
         match self {
             Self::Change(Discard | Cancel | CancelRunning) => Some(Restore),
             Self::Change(Move) => Some(Move),
-            Self::Change(Retry | RetryNow | Restore | Replay | Copy)
+            Self::Change(Retry | RetryNow | Release | Restore | Replay | Copy)
             | Self::Pause
             | Self::Resume
             | Self::Forget
@@ -105,7 +105,7 @@ pub(crate) fn eligible_states(change: ChangeKind) -> &'static [EventState] {
         ChangeKind::Retry | ChangeKind::Discard => &[EventState::Failed],
         // An event that cannot be cancelled in flight returns to the queue if its delivery fails.
         ChangeKind::Cancel | ChangeKind::CancelRunning => &[EventState::Waiting, EventState::InFlight],
-        ChangeKind::RetryNow => &[EventState::Waiting],
+        ChangeKind::RetryNow | ChangeKind::Release => &[EventState::Waiting],
         ChangeKind::Restore => &[EventState::Discarded],
         ChangeKind::Replay | ChangeKind::Copy => &[EventState::Delivered],
         ChangeKind::Move => &[EventState::Waiting, EventState::Failed],

@@ -299,6 +299,7 @@ pub(super) fn effect(change: ChangeKind, count: u64) -> &'static str {
         (ChangeKind::Copy, _) => "Copies of these events will be queued with new ids, oldest first.",
         (ChangeKind::RetryNow, 1) => "This event will be retried without waiting for its backoff to end.",
         (ChangeKind::RetryNow, _) => "These events will be retried without waiting for their backoff to end.",
+        (ChangeKind::Release, _) => "A held event is queued for delivery. You cannot undo this.",
         (ChangeKind::Move, 1) => {
             "This event will move to the target queue. Until it is delivered, you can undo the move in the audit log."
         }

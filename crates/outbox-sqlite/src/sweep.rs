@@ -206,8 +206,7 @@ fn dead_letter(
     Ok(())
 }
 
-/// A row in an inconsistent state: PROCESSING without a claim, PUBLISHED or FAILED without `settled_at`, or
-/// parked without a block.
+/// A row in an inconsistent state: PROCESSING without a claim, or PUBLISHED or FAILED without `settled_at`.
 #[derive(Clone)]
 pub(crate) struct Orphan {
     seq: i64,
@@ -268,7 +267,6 @@ pub(crate) fn recover_orphans(
     for Orphan { seq, token } in orphans {
         conn.prepare_cached(include_str!("sql/sweep/orphan_settle.sql"))?.execute([seq])?;
         recovered += statement.execute(params![seq, token, now, untouched_since])? as u64;
-        conn.prepare_cached(include_str!("sql/sweep/orphan_block.sql"))?.execute([seq])?;
     }
     Ok(recovered)
 }

@@ -57,7 +57,7 @@ pub use admin::history::{Delivery, EventHistory, EventTry};
 pub use admin::job_search::{find_job_ids, find_jobs};
 pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
 #[doc(hidden)]
-pub use admin::outstanding::{OutstandingRow, OutstandingWork};
+pub use admin::outstanding::{HeldEvent, OutstandingRow, OutstandingWork};
 #[doc(hidden)]
 pub use admin::phase::{Phase, PhaseCount};
 #[doc(hidden)]

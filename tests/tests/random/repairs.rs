@@ -22,8 +22,8 @@ const KEYS: u32 = 300;
 const EVENTS_PER_ROUND: u32 = 300;
 
 /// The repair scenarios. Each step is either a CLI command or the SET and WHERE clauses of an update. The
-/// special step `undo` reverts the latest action that is still in effect.
-const REPAIRS: [&[&str]; 10] = [
+/// special step `undo` reverts the latest action that is still in effect, and `hold` holds the keys that have no block.
+const REPAIRS: [&[&str]; 11] = [
     &["cancel --type a", "cancel --type b", "undo", "undo"],
     &["cancel --all", "failed restore --type b", "failed restore --all"],
     &["move --queue default --type a --to aside", "undo"],
@@ -41,6 +41,7 @@ const REPAIRS: [&[&str]; 10] = [
     &["replay --type a"],
     &["replay --type c", "cancel --type c", "failed restore --all"],
     &["replay --type b --new-ids"],
+    &["hold", "sweep", "release --all"],
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,7 +75,10 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
         fixture.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
         for step in steps {
             perform(&mut fixture, step).await?;
-            fixture.check_invariants().await.context(*step)?;
+            // The relay itself never leaves a row at infinity without a block.
+            if !["hold", "sweep"].contains(step) {
+                fixture.check_invariants().await.context(*step)?;
+            }
         }
         fixture.outbox(&["resume", "default"])?;
         fixture.outbox(&["failed", "retry", "--all"])?;
@@ -142,6 +146,14 @@ async fn write(fixture: &mut Fixture, rng: &mut StdRng, attempts: &mut Vec<Attem
 async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     if step.starts_with("SET") {
         return fixture.execute(&format!("UPDATE outbox_tasks {step}")).await;
+    }
+    if step == "hold" {
+        let hold = format!(
+            "UPDATE outbox_tasks SET available_at = {} WHERE status = 'PENDING' AND available_at IS NULL
+             AND aggregate_id NOT IN (SELECT aggregate_id FROM outbox_blocked_keys)",
+            fixture.engine().infinity()
+        );
+        return fixture.execute(&hold).await;
     }
     let mut command = step.to_owned();
     if step == "undo" {

@@ -165,7 +165,7 @@ impl System {
         // The relay's first sweep repairs this row. Once it is delivered, a stranded row stays stranded.
         self.insert("events", "", None, 1).await?;
         for statement in [
-            format!("UPDATE outbox_tasks SET available_at = {} WHERE queue = 'events'", self.infinity()),
+            format!("UPDATE outbox_tasks SET status = 'PROCESSING', updated_at = updated_at - {hours} WHERE queue = 'events'"),
             "UPDATE outbox_tasks SET priority = 1 WHERE queue = 'starved' AND aggregate_id NOT LIKE '%-1'".to_owned(),
             format!("UPDATE outbox_tasks SET available_at = created_at + {hours} WHERE queue = 'delayed'"),
             format!("UPDATE outbox_tasks SET created_at = created_at - {hours} WHERE queue <> 'failing'"),
@@ -178,10 +178,6 @@ impl System {
         self.fixture.outbox(&["adopt", "app", "--preset", "textbook"])?;
         // The trigger is intact, so only a count of the pending rows can find this one.
         self.fixture.execute("UPDATE app SET status = 'PENDING'").await
-    }
-
-    fn infinity(&self) -> &'static str {
-        if self.engine == Engine::Postgres { "'infinity'" } else { "9223372036854775807" }
     }
 
     fn repair_adopted_table(&self) -> Result<()> {
@@ -250,7 +246,7 @@ impl System {
                 return self.insert("jobs", "", None, 1).await;
             }
             Stall::ProcessingWithoutClaim => ("status", "'PROCESSING'"),
-            Stall::ParkedBehindNothing => ("available_at", self.infinity()),
+            Stall::ParkedBehindNothing => ("available_at", self.engine.infinity()),
         };
         self.fixture.outbox(&["pause", "events"])?;
         self.insert("events", "stranded", None, 1).await?;

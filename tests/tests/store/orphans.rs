@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::contract::{Harness, Relay, When, insert, row};
-use outbox_store::{Ordering, OrphansFrom, QueuePolicy};
+use outbox_store::{Change, Ordering, OrphansFrom, QueuePolicy};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
@@ -71,7 +71,7 @@ async fn bounded_batches_recover_every_orphan() {
 }
 
 #[tokio::test]
-async fn parked_rows_without_a_block_are_delivered_after_a_sweep() {
+async fn parked_rows_without_a_block_are_delivered_only_after_a_release() {
     const HOUR: Duration = Duration::from_secs(3600);
     on_each_engine(async |h| {
         for (ordering, before_retry, after_retry) in
@@ -86,6 +86,11 @@ async fn parked_rows_without_a_block_are_delivered_after_a_sweep() {
             }
             relay.expect_nothing().await;
             relay.store.recover_orphans(&relay.policy).await.expect("recover");
+            relay.expect_nothing().await;
+            let admin = relay.store.operate().expect("operate");
+            let held = admin.held_events(&relay.policy.name, u32::MAX).await.expect("held events");
+            let ids = Vec::from_iter(held.iter().map(|event| event.id));
+            assert_eq!(admin.change(&Change::Release, &ids, None).await.expect("release"), 2);
             h.assert_invariants().await;
             let mut delivered = relay.drain().await;
             delivered.sort();
@@ -94,6 +99,30 @@ async fn parked_rows_without_a_block_are_delivered_after_a_sweep() {
             // Forget the scan cursor, which has passed that time.
             relay.crash();
             assert_eq!(relay.drain().await, after_retry);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn parked_orphans_are_recovered_in_order_without_the_held_rows_of_their_key() {
+    on_each_engine(async |h| {
+        for ordering in [Ordering::Key, Ordering::None] {
+            let mut relay = Relay::with(h, |policy| (policy.ordering, policy.batch) = (ordering, 1)).await;
+            relay.expect_nothing().await;
+            let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "held")]).await;
+            let long_ago = if h.concurrent_writers() { "'epoch'" } else { "0" };
+            h.park(seqs[2], When::Parked, None).await;
+            for seq in [seqs[1], seqs[0]] {
+                h.park(seq, When::Parked, None).await;
+                h.sql(&format!(
+                    "UPDATE outbox_tasks SET status = 'PROCESSING', updated_at = {long_ago} WHERE seq = {seq}"
+                ))
+                .await;
+            }
+            relay.store.recover_orphans(&relay.policy).await.expect("recover");
+            assert_eq!(relay.drain().await, ["A1", "A2"]);
+            h.sql("DELETE FROM outbox_tasks").await;
         }
     })
     .await;

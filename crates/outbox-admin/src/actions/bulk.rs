@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::backfill::Backfill;
 use super::runner::{PAGE_SIZE, Plan, action_store};
-use super::{endpoints, moves, queues, restore, retention};
+use super::{endpoints, moves, queues, release, restore, retention};
 use crate::access::admin;
 use crate::action_kind::{ActionKind, eligible_states};
 use crate::command_line::CommandLine;
@@ -46,7 +46,10 @@ pub async fn select(
         queues::require_known_queue(store, configured, queue).await?;
     }
     let (admin, mut endpoint_warning) = (admin(store)?, None);
-    let ids = matching_ids(admin, change, filter, group).await?;
+    let mut ids = matching_ids(admin, change, filter, group).await?;
+    if *change == Change::Release {
+        release::retain_held(store, filter, &mut ids).await?;
+    }
     if ids.is_empty() {
         endpoints::require_known(store, filter).await?;
     } else {

@@ -43,6 +43,7 @@ fn completed_change(change: ChangeKind, count: u64) -> String {
         ChangeKind::Copy if count == 1 => "Queued 1 event for replay with a new id".to_owned(),
         ChangeKind::Copy => format!("Queued {events} for replay with new ids"),
         ChangeKind::RetryNow => format!("Ended the backoff of {events}"),
+        ChangeKind::Release => format!("Released {events}"),
         ChangeKind::Discard => format!("Discarded {events}"),
         ChangeKind::Cancel | ChangeKind::CancelRunning => format!("Cancelled {events}"),
         ChangeKind::Restore => format!("Restored {events}"),
@@ -124,8 +125,8 @@ pub fn skipped(action: &Action) -> Option<String> {
         _ if undone_action(action).is_some() => {
             "had been delivered, deleted or changed again since the original action"
         }
-        // An event whose backoff has ended by itself needs nothing more.
-        ActionKind::Change(ChangeKind::RetryNow) => return None,
+        // An event whose backoff has ended by itself, or that was released with its key, needs nothing more.
+        ActionKind::Change(ChangeKind::RetryNow | ChangeKind::Release) => return None,
         ActionKind::CANCEL => "were already delivered or in flight, or had been changed by another action",
         ActionKind::MOVE => "were in flight, or had been delivered, deleted or changed by another action",
         _ => "had been deleted, or changed by another action",
@@ -144,6 +145,7 @@ pub fn required_state(change: ChangeKind) -> &'static str {
         ChangeKind::Cancel => "waiting",
         ChangeKind::CancelRunning => "waiting or running",
         ChangeKind::RetryNow => "waiting for a retry",
+        ChangeKind::Release => "held",
         ChangeKind::Restore => "discarded or cancelled",
         ChangeKind::Replay | ChangeKind::Copy => "delivered",
         ChangeKind::Move => "waiting or failed",

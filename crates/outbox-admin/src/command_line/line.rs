@@ -46,7 +46,7 @@ impl CommandLine {
             Retry | Discard | Restore => Self::new(&format!("failed {}", change.name())),
             Copy => Self::new("replay --new-ids"),
             CancelRunning => Self::new("cancel").flag("running", true),
-            Cancel | Replay | Move | RetryNow => Self::new(change.name()),
+            Cancel | Replay | Move | RetryNow | Release => Self::new(change.name()),
         }
     }
 

@@ -9,8 +9,8 @@ use outbox_runtime::stalls::{Caller, MAX_COUNTED_DELIVERIES, Subjects, Survey, S
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
-    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, JobQueueStats, OpenClaims,
-    PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
+    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, HeldEvent, JobQueueStats,
+    OpenClaims, PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
 };
 use time::OffsetDateTime;
 
@@ -40,6 +40,9 @@ pub(crate) const MAX_BLOCKED_KEYS: u32 = 2000;
 
 /// Maximum number of snoozed events, and of events with a due time, that are scanned per queue.
 const POSTPONED_WINDOW: u32 = 5_000;
+
+/// Maximum number of rows that are scanned for held events per queue.
+const HELD_WINDOW: u32 = 10_000;
 
 /// Maximum number of failing endpoints, and of disabled ones, that are read per queue.
 const MAX_ENDPOINTS: u32 = 2000;
@@ -76,6 +79,8 @@ pub struct View {
     pub claims: Vec<OpenClaims>,
     pub postponed: Vec<PostponedEvents>,
     pub blocked: Vec<BlockedKey>,
+    /// The held events of each queue, in `seq` order.
+    pub(crate) held_events: BTreeMap<String, Vec<HeldEvent>>,
     /// The failing and the disabled endpoints of the queues that deliver to endpoints.
     pub(crate) unhealthy_endpoints: Vec<EndpointHealth>,
     /// The queue and id of each endpoint that has postponed deliveries, but was deleted or has left that queue.
@@ -115,6 +120,7 @@ impl View {
             claims: Vec::new(),
             postponed: Vec::new(),
             blocked: Vec::new(),
+            held_events: BTreeMap::new(),
             unhealthy_endpoints: Vec::new(),
             removed_endpoints: BTreeSet::new(),
             rejected_types: BTreeMap::new(),
@@ -189,6 +195,9 @@ impl View {
         self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
             self.postponed = admin.postponed(POSTPONED_WINDOW).await?;
+        }
+        for QueueStats { queue, .. } in self.queues.iter().filter(|queue| queue.pending > 0) {
+            self.held_events.insert(queue.clone(), admin.held_events(queue, HELD_WINDOW).await?);
         }
         if self.queues.iter().any(|queue| self.is_held_up(queue)) {
             self.row_locks = admin.row_locks().await?;

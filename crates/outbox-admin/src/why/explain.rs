@@ -8,6 +8,7 @@ use outbox_store::{
 
 use super::endpoint::{mention_endpoint, why_in_line};
 use super::fan_out::describe_copies;
+use super::held::why_held;
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
 use super::limit::queue_limit;
 use super::lock::unlock_advice;
@@ -290,7 +291,7 @@ impl EventDetails {
             });
         }
         if event.is_behind {
-            let parked = self.job(view).and_then(|job| job.why_parked(name));
+            let parked = why_held(view, event, name).or_else(|| self.job(view)?.why_parked(name));
             return Some(parked.unwrap_or_else(|| self.why_behind(view, name)));
         }
         if let Some(due) = due {

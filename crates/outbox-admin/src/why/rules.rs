@@ -12,6 +12,7 @@ use super::backlog::backlog_notice;
 use super::code::ReasonCode;
 use super::endpoint::{endpoint_reasons, failed_deliveries, is_oldest_in_line, unserved_endpoints};
 use super::fan_out::{missing_tenants, mixed_sinks};
+use super::held::held_events;
 use super::job::{job_reasons, long_running};
 use super::key::key_reasons;
 use super::limit::limited;
@@ -36,6 +37,7 @@ pub fn reasons(view: &View) -> Vec<Reason> {
     reasons.extend(stalled(view));
     report_stalls(view, &mut reasons);
     view.queues.iter().for_each(|queue| add_notices(view, queue, &mut reasons));
+    reasons.extend(view.queues.iter().filter_map(|queue| held_events(view, &queue.queue)));
     advise_move_before_resume(&mut reasons);
     reasons.extend(view.broken_tables.iter().map(|(table, text, command)| {
         let title = format!("Rows of table {table} do not reach the outbox");

@@ -6,6 +6,7 @@ use outbox_store::{ChangeKind, QueueStats};
 
 use super::backlog::{describe_backlog, describe_time_to_drain};
 use super::code::ReasonCode;
+use super::held::is_about_held_event;
 use super::job::long_run_advice;
 use super::reason::{Reason, Severity};
 use super::retry::{failing_advice, is_about_retries};
@@ -15,8 +16,13 @@ use crate::status::view::View;
 
 /// Changes `reasons` so that each stall has one that needs attention: its cause, or else a description of the symptom.
 pub(super) fn report_stalls(view: &View, reasons: &mut Vec<Reason>) {
-    // The rules for schedules report every stall of a schedule themselves.
-    for stall in view.survey.stalls.iter().filter(|stall| stall.schedule.is_none()) {
+    // The rules for schedules and held events report their stalls themselves.
+    for stall in view
+        .survey
+        .stalls
+        .iter()
+        .filter(|stall| stall.schedule.is_none() && !is_about_held_event(view, stall))
+    {
         let severity =
             if stall.symptom == Symptom::Waiting { Severity::Stopped } else { Severity::NeedsAttention };
         let mut is_explained = false;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use outbox_store::jobs::{INTERRUPTED, NO_HANDLER};
 use outbox_store::{
-    BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock, Session,
-    StoreError,
+    BlockedKey, EventState, HeldEvent, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock,
+    Session, StoreError,
 };
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Row, raw_sql};
@@ -122,6 +122,19 @@ pub(super) async fn open_claims(shared: &Shared, overdue: Duration) -> Result<Ve
 pub(super) async fn held_queues(shared: &Shared) -> Result<Vec<String>, StoreError> {
     read(&shared.rows(&shared.slow, shared.query(&shared.statements.held_queues)).await?, |row| {
         row.try_get(0)
+    })
+}
+
+pub(super) async fn held_events(
+    shared: &Shared,
+    queue: &str,
+    window: u32,
+) -> Result<Vec<HeldEvent>, StoreError> {
+    let query = shared.query(&shared.statements.held_events).bind(queue).bind(i64::from(window));
+    read(&shared.rows(&shared.slow, query).await?, |row| {
+        let key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
+        let is_ordered: bool = row.try_get("is_ordered")?;
+        Ok(HeldEvent { id: row.try_get("id")?, ordering_key: is_ordered.then_some(key) })
     })
 }
 

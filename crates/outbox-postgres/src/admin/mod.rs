@@ -14,9 +14,9 @@ use outbox_store::jobs::SNOOZED;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
-    EventTry, FoundEvents, JobQueueStats, OpenClaims, OutstandingWork, Payload, PhaseCount, PostponedEvents,
-    RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent, StoredPayload,
-    find_job_ids, find_jobs, turn_of_claims,
+    EventTry, FoundEvents, HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, Payload, PhaseCount,
+    PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent,
+    StoredPayload, find_job_ids, find_jobs, turn_of_claims,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -280,6 +280,10 @@ impl AdminStore for PostgresStore {
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
         diagnosis::open_claims(&self.shared, overdue).await
+    }
+
+    async fn held_events(&self, queue: &str, window: u32) -> Result<Vec<HeldEvent>, StoreError> {
+        diagnosis::held_events(&self.shared, queue, window).await
     }
 
     async fn held_queues(&self) -> Result<Vec<String>, StoreError> {

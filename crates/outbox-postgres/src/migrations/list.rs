@@ -164,6 +164,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 55, name: "0055_functions", breaking: false, change: Change::Functions },
     migration!(56, "0056_ages", breaking: false, marker: "table outbox_ages"),
     Migration { version: 57, name: "0057_functions", breaking: false, change: Change::Functions },
+    Migration { version: 58, name: "0058_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -256,6 +256,17 @@ Examples:
     /// End the backoff of events and jobs that wait for a retry. `outbox retry` also retries dead letters
     #[command(hide = true)]
     RetryNow(ChangeArgs),
+    /// Queue events or jobs that are held with an infinite available_at
+    #[command(
+        mut_arg("status", hide_status),
+        after_help = "\
+In an ordered queue, you must select all held events of a key. A release cannot be undone.
+
+Examples:
+  outbox release --all --dry-run
+  outbox release --queue payouts --key Account/7"
+    )]
+    Release(ChangeArgs),
     /// Queue delivered events or completed jobs again, oldest first
     #[command(
         mut_arg("status", hide_status),
@@ -340,6 +351,7 @@ impl Command {
             | Self::Move(MoveArgs { change, .. })
             | Self::Retry(change)
             | Self::RetryNow(change)
+            | Self::Release(change)
             | Self::Cancel(CancelArgs { change, .. }) => change.format,
             Self::Pause(args) | Self::Resume(args) | Self::Forget(args) => args.format,
             Self::Failed(command) => match command {
@@ -444,7 +456,7 @@ pub(super) enum MigrateCommand {
     },
     /// Print the migration SQL for your own migration tool, without connecting to the database
     #[command(
-        after_help = "store.url selects the SQL dialect, and store.postgres.schema selects the PostgreSQL schema.\nFor an upgrade, pass the version shown by `outbox migrate status` to --after.\n\nExamples:\n  outbox migrate sql --set store.url=postgres:///app > V7__outbox.sql\n  outbox migrate sql --after 8 > V12__outbox.sql"
+        after_help = "store.url selects the SQL dialect, and store.postgres.schema selects the PostgreSQL schema.\nPostgreSQL's script skips the migrations that the database has. SQLite's cannot, so an upgrade needs --after with the version that `outbox migrate status` shows.\n\nExamples:\n  outbox migrate sql --set store.url=postgres:///app > V7__outbox.sql\n  outbox migrate sql --set store.url=postgres:///app --after 8 > V12__outbox.sql"
     )]
     Sql {
         /// Print only the migrations after this version

@@ -178,6 +178,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Replay(args) => replay::replay(&settings, &args).await,
         Command::Retry(args) => change::retry(&settings, &args).await,
         Command::RetryNow(args) => change::change(&settings, Change::RetryNow, &args, None).await,
+        Command::Release(args) => change::change(&settings, Change::Release, &args, None).await,
         Command::Cancel(args) => {
             let kind = if args.running { Change::CancelRunning } else { Change::Cancel };
             change::change(&settings, kind, &args.change, None).await

@@ -20,6 +20,7 @@ struct Target {
     is_cancelled: bool,
     is_in_backoff: bool,
     is_running_job: bool,
+    is_parked: bool,
 }
 
 /// Applies `change` to the given events and returns how many were changed. Skips events whose state does not
@@ -40,7 +41,7 @@ pub(crate) fn change_events(
     }
     let (mut changed, replay_id) = (0, action.unwrap_or(now));
     for id in ids {
-        let Some(Target { seq, queue, state, is_cancelled, is_in_backoff, is_running_job }) =
+        let Some(Target { seq, queue, state, is_cancelled, is_in_backoff, is_running_job, is_parked }) =
             target(conn, id, now)?
         else {
             continue;
@@ -61,6 +62,11 @@ pub(crate) fn change_events(
                     "UPDATE outbox_tasks SET available_at = ?2, updated_at = ?2 WHERE seq = ?1",
                     params![seq, now],
                 )
+            }
+            (Change::Release, EventState::Waiting) if is_parked => {
+                conn.prepare_cached(include_str!("../sql/actions/change_release_key.sql"))?
+                    .execute([seq, now])?;
+                (include_str!("../sql/actions/change_release.sql"), params![seq, now])
             }
             (Change::Replay, EventState::Delivered) => {
                 (include_str!("../sql/actions/change_replay.sql"), params![seq, replay_id])
@@ -120,5 +126,6 @@ fn target(conn: &Connection, id: &Uuid, now: i64) -> Result<Option<Target>, Erro
         is_cancelled: rows::optional_text(row, 4)?.as_deref() == Some(CANCELLED),
         is_in_backoff: row.get(5)?,
         is_running_job: row.get(6)?,
+        is_parked: row.get("is_parked")?,
     }))
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use outbox_store::jobs::{INTERRUPTED, NO_HANDLER};
-use outbox_store::{BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents};
+use outbox_store::{
+    BlockedKey, EventState, HeldEvent, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents,
+};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 
@@ -112,6 +114,14 @@ pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<Op
 pub(crate) fn held_queues(conn: &Connection) -> Result<Vec<String>, Error> {
     query_all(conn, "SELECT queue FROM outbox_queues WHERE held_until > ?1", [rows::now(conn)?], |row| {
         rows::text(row, 0)
+    })
+}
+
+pub(crate) fn held_events(conn: &Connection, queue: &str, window: u32) -> Result<Vec<HeldEvent>, Error> {
+    query_all(conn, include_str!("../sql/status/held_events.sql"), params![queue, window], |row| {
+        let (key, is_ordered): (_, bool) =
+            ((rows::text(row, 1)?, rows::text(row, 2)?), row.get("is_ordered")?);
+        Ok(HeldEvent { id: rows::id(row, 0)?, ordering_key: is_ordered.then_some(key) })
     })
 }
 

@@ -23,10 +23,10 @@ use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
-    EventFilter, EventHistory, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction, OpenClaims,
-    OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch, PurgeCursor, QueueAlarm,
-    QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, SeqAdvance, Session, Settled, Store, StoreError,
-    StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
+    EventFilter, EventHistory, FoundEvents, HEADLESS_KEYS, HeldEvent, JobPolicy, JobQueueStats, NewAction,
+    OpenClaims, OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch, PurgeCursor,
+    QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, SeqAdvance, Session, Settled, Store,
+    StoreError, StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -504,6 +504,11 @@ impl AdminStore for SqliteStore {
         let queue = queue.to_owned();
         let count = self.read(move |conn| diagnosis::backlog_size(conn, &queue, min_age));
         timeout(time_limit, count).await.ok().transpose()
+    }
+
+    async fn held_events(&self, queue: &str, window: u32) -> Result<Vec<HeldEvent>, StoreError> {
+        let queue = queue.to_owned();
+        self.read(move |conn| diagnosis::held_events(conn, &queue, window)).await
     }
 
     async fn held_queues(&self) -> Result<Vec<String>, StoreError> {

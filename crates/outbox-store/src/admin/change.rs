@@ -31,6 +31,9 @@ pub enum Change {
     /// Like `Cancel`, but also cancels running jobs. Such a job keeps blocking its key until its worker has reported or
     /// its lease has expired. A job that an open transaction has acked is skipped.
     CancelRunning,
+    /// Queues held events. In an ordered queue, this releases all held events of their keys.
+    #[doc(hidden)]
+    Release,
 }
 
 /// A [`Change`] without its data. It is exhaustive, so that the other crates of this project cannot overlook a new kind.
@@ -47,6 +50,7 @@ pub enum ChangeKind {
     Move,
     RetryNow,
     CancelRunning,
+    Release,
 }
 
 impl ChangeKind {
@@ -63,6 +67,7 @@ impl ChangeKind {
             Self::Move => "move",
             Self::RetryNow => "retry-now",
             Self::CancelRunning => "cancel-running",
+            Self::Release => "release",
         }
     }
 
@@ -94,6 +99,7 @@ impl Change {
             Self::Move { .. } => ChangeKind::Move,
             Self::RetryNow => ChangeKind::RetryNow,
             Self::CancelRunning => ChangeKind::CancelRunning,
+            Self::Release => ChangeKind::Release,
         }
     }
 
@@ -117,6 +123,7 @@ impl Change {
             Self::Copy,
             Self::RetryNow,
             Self::CancelRunning,
+            Self::Release,
         ];
         all.into_iter()
             .chain(to.map(|to| Self::Move { to: to.to_owned() }))

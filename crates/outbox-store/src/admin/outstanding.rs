@@ -20,6 +20,16 @@ pub struct OutstandingRow {
     pub count: u64,
 }
 
+/// A PENDING row whose `available_at` is infinity, although its key has no block. No claim or sweep releases it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::exhaustive_structs, reason = "not part of the public API")]
+pub struct HeldEvent {
+    /// The row's id.
+    pub id: Uuid,
+    /// The aggregate type and the aggregate id, or `None` in an unordered queue.
+    pub ordering_key: Option<(String, String)>,
+}
+
 /// A queue's oldest work of each kind, whether or not a claim would find it. Delayed rows count once they are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

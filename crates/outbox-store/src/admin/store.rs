@@ -8,9 +8,9 @@ use uuid::Uuid;
 
 use crate::limits::LimitedQueue;
 use crate::{
-    Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats,
-    OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session,
-    StoreError, StoredPayload,
+    Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, HeldEvent,
+    JobQueueStats, OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat, RowLock,
+    SeqAdvance, Session, StoreError, StoredPayload,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -143,6 +143,13 @@ pub trait AdminStore: Send + Sync {
         _successes: &[(String, Duration)],
     ) -> Result<OutstandingWork, StoreError> {
         Ok(OutstandingWork::default())
+    }
+
+    /// Returns the held events of a queue in `seq` order, after reading at most `window` rows. The default
+    /// implementation finds none.
+    #[doc(hidden)]
+    async fn held_events(&self, _queue: &str, _window: u32) -> Result<Vec<HeldEvent>, StoreError> {
+        Ok(Vec::new())
     }
 
     /// Counts the ready, due, parked and snoozed rows of a queue that have been waiting for at least `min_age`. Deliveries that

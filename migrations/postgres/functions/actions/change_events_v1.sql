@@ -10,6 +10,7 @@
 --   copy            Inserts copies of PUBLISHED events as new events.
 --   move            Moves PENDING events and dead letters to the queue p_to.
 --   retry-now       Ends the backoff of events that wait for another attempt.
+--   release         Queues held events. In an ordered queue, this releases all held events of their keys.
 --
 -- p_action is the number of the audit log entry under which the events are recorded, or NULL to record nothing.
 create or replace function {schema}.outbox_change_events_v1(p_what text, p_ids uuid[], p_to text, p_action bigint)
@@ -39,6 +40,7 @@ begin
       when 'replay' then status = 'PUBLISHED'
       when 'copy' then status = 'PUBLISHED'
       when 'retry-now' then status = 'PENDING' and last_error is not null and available_at > now() and isfinite(available_at)
+      when 'release' then status = 'PENDING' and available_at = 'infinity'
       when 'move' then queue <> p_to and (status = 'PENDING' or failed_at is not null) end);
   -- Claims of an unordered queue do not take the queue lock. Skip the rows that such a claim has taken in the meantime.
   v_rows := array(select ctid from {schema}.outbox_tasks where ctid = any(v_rows) and status <> 'PROCESSING' for update)
@@ -65,6 +67,19 @@ begin
     -- Use the clock instead of now(), which is the start of the transaction. A time that is read after taking the queue lock is
     -- beyond the position that any relay's scan for due rows has reached, so no relay skips the row.
     update {schema}.outbox_tasks set available_at = clock_timestamp(), updated_at = now() where ctid = any(v_rows);
+    return cardinality(v_rows);
+  elsif p_what = 'release' then
+    with released as (
+      update {schema}.outbox_tasks t set updated_at = now(), available_at = case
+        when (select ordered from {schema}.outbox_queues q where q.queue = t.queue) then available_at else clock_timestamp() end
+      where ctid = any(v_rows) and (select no from {schema}.outbox_blocked_keys b
+        where b.queue = t.queue and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id
+        order by no desc limit 1) is null
+      returning queue, aggregate_type, aggregate_id, available_at)
+    -- Claims find parked rows through blocks. With seq 0, the new block also covers an earlier retry or dead letter of the key.
+    select array_agg((queue, aggregate_type, aggregate_id, 0, null)::{schema}.outbox_changed_keys) into v_changed_keys
+    from released where available_at = 'infinity';
+    perform {schema}.outbox_rebuild_blocks_v1(v_changed_keys);
     return cardinality(v_rows);
   elsif p_what = 'replay' then
     if p_action is not null then

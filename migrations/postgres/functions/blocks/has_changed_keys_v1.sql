@@ -1,5 +1,5 @@
--- Internal. Returns whether outbox_changed_keys has entries for the queue from p_since on. These are keys that plain SQL has
--- changed and that no claim has processed yet. Claims, outbox_idle_queues_v1 and outbox_look_back_v1 call this function.
+-- Returns whether outbox_changed_keys has entries for the queue from p_since on. These are keys that plain SQL has
+-- changed and that no claim has processed yet. Claims, sweeps and the search for held events call this function.
 --
 -- Claims pass the time at which their scan of due rows starts, and so skip the dead index entries of earlier changes. The
 -- function runs as the owner, because the documented roles have no privileges on the table.

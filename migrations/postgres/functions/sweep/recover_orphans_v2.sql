@@ -1,15 +1,15 @@
 -- Runs one batch of the search for rows that no relay would ever deliver. The sweep calls this repeatedly, at startup and then
--- periodically. The search makes four repairs:
+-- periodically. The search makes three repairs:
 --
 -- - An orphan is a PROCESSING row whose claim does not exist, for example after a restore or a plain SQL change. It returns to
 --   PENDING once it has not been updated for p_lease_ms. Neither an attempt nor a lost claim is counted, because no relay is known
 --   to have crashed with the row. `recovered` is the number of these rows.
 -- - A row that became PUBLISHED or FAILED without the trigger has no settled_at, and is settled.
--- - A key that has parked rows but no block gets one, because claims find parked rows only through blocks.
 -- - A key is unblocked if its blocking event no longer exists, or is a dead letter while p_failed_blocks is false. p_failed_blocks
 --   is true under on_failed = "block".
 --
--- It also passes the rows that have been tried to outbox_backfill_ages_v1.
+-- It also passes the rows that have been tried to outbox_backfill_ages_v1. It leaves held rows alone, but warns about them,
+-- because delayed rows can hide them from the bounded reads of `outbox why`.
 --
 -- Each call reads at most p_limit rows after the position (p_step, p_type, p_id, p_seq), which is (0, '', '', 0) for the first
 -- call. The next_ columns are the position for the next call, and are NULL when the search is complete. The steps are:
@@ -27,7 +27,7 @@ create or replace function {schema}.outbox_recover_orphans_v2(
 as $outbox$
 declare
   v_stale_before timestamptz := now() - p_lease_ms * interval '1 ms'; v_rows tid[]; v_last_block_no bigint;
-  v_stranded_keys {schema}.outbox_changed_keys[]; v_tried_ids uuid[];
+  v_has_held_rows boolean; v_tried_ids uuid[]; v_now timestamptz;
 begin
   -- Parked rows come first, and each step goes in seq order, so that no row is requeued before an earlier row of its key.
   if p_step = 0 then
@@ -41,24 +41,16 @@ begin
       order by aggregate_type, aggregate_id, seq limit p_limit)
     select event_key_type, event_key_id, seq, array(
       select row_location from page where status in ('PUBLISHED', 'FAILED')
-        or is_stale and not exists (select from {schema}.outbox_claims where token = claim_token)), array(
-      -- With seq 0, the new block also covers an earlier retry or dead letter of the key.
-      select (p_queue, event_key_type, event_key_id, 0, null)::{schema}.outbox_changed_keys
-      from (select distinct event_key_type, event_key_id from page where is_parked and (status = 'PENDING' or is_stale)) parked
+        or is_stale and not exists (select from {schema}.outbox_claims where token = claim_token)), exists (
+      select from (select distinct event_key_type, event_key_id from page where is_parked and status = 'PENDING') parked
       where (select no from {schema}.outbox_blocked_keys
         where queue = p_queue and aggregate_type = event_key_type and aggregate_id = event_key_id order by no desc limit 1) is null),
       array(select id from page where is_tried)
-    into next_type, next_id, next_seq, v_rows, v_stranded_keys, v_tried_ids
+    into next_type, next_id, next_seq, v_rows, v_has_held_rows, v_tried_ids
     from (select) one_row left join (select * from page offset p_limit - 1) last_row on true;
     -- The rows of a manual change have no blocks until a claim or outbox_tidy_v1 processes that change.
-    if v_stranded_keys <> '{}' and not {schema}.outbox_has_changed_keys_v1(p_queue, '-infinity') then
-      perform from {schema}.outbox_queues where queue = p_queue for update;
-      -- Check the keys again, because the previous holder of the lock may have created their blocks.
-      perform {schema}.outbox_rebuild_blocks_v1(array(
-        select stranded from unnest(v_stranded_keys) stranded
-        where found and (select no from {schema}.outbox_blocked_keys
-          where queue = p_queue and aggregate_type = stranded.aggregate_type and aggregate_id = stranded.aggregate_id
-          order by no desc limit 1) is null));
+    if v_has_held_rows and not {schema}.outbox_has_changed_keys_v1(p_queue, '-infinity') then
+      raise warning 'rows with an infinite available_at are held until you run `outbox release`, in queue %', to_json(p_queue);
     end if;
     if v_tried_ids <> '{}' then perform {schema}.outbox_backfill_ages_v1(v_tried_ids); end if;
   elsif p_step = 1 then
@@ -102,6 +94,7 @@ begin
   -- Get a transaction id before setting any available_at from the clock. A relay's scan cursor tracks only transactions that have
   -- an id, and could otherwise move past that time before this transaction commits.
   perform pg_current_xact_id();
+  v_now := clock_timestamp();
   -- Check the rows again while locking them, because a row that was claimed in the meantime has a recent updated_at. Rows that
   -- another transaction has locked are left for the next search.
   v_rows := array(select ctid from {schema}.outbox_tasks
@@ -110,8 +103,14 @@ begin
   begin
     -- This update fires the trigger outbox_put_back, which settles the rows.
     update {schema}.outbox_tasks set status = status where ctid = any(v_rows) and status <> 'PROCESSING';
-    update {schema}.outbox_tasks set status = 'PENDING', claim_token = null, updated_at = now(),
-      available_at = case when isfinite(available_at) then clock_timestamp() else available_at end
+    -- A parked row becomes due if its key has no block, because no claim would find it. A new block would also release the key's
+    -- held rows. All rows get the same time, so that they are due in seq order.
+    update {schema}.outbox_tasks t set status = 'PENDING', claim_token = null, updated_at = now(),
+      available_at = case when available_at is null or available_at = 'infinity' and (
+          select no from {schema}.outbox_blocked_keys b
+          where b.queue = p_queue and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id
+          order by no desc limit 1) is not null
+        then available_at else v_now end
     where ctid = any(v_rows) and status = 'PROCESSING';
     get diagnostics recovered = row_count;
   exception

@@ -216,6 +216,14 @@ impl<'a> Case<'a> {
                 assert_eq!(operate.change(change, &ids, None).await.expect("change"), rows.len() as u64);
             }
         }
+        // Only applications hold rows. Releasing other rows must change neither their order nor their times.
+        let operate = self.relays[0].store.operate().expect("operate");
+        for queue in QUEUES {
+            assert_eq!(operate.held_events(queue, u32::MAX).await.expect("held events"), []);
+        }
+        if matches!(manual, ManualChange::Command(Change::RetryNow)) {
+            operate.change(&Change::Release, &ids, None).await.expect("release");
+        }
         if copies {
             for (original, copy) in rows.into_iter().rev().zip(self.h.rows().await.into_iter().rev()) {
                 self.model.commit(&original.queue, vec![(copy.seq, original.key, false)]);

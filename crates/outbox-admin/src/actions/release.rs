@@ -1,0 +1,47 @@
+//! Selects the held events for `outbox release`.
+
+use std::collections::HashSet;
+
+use anyhow::bail;
+use outbox_store::{ChangeKind, EventFilter, Store};
+use uuid::Uuid;
+
+use crate::access::admin;
+use crate::command_line::CommandLine;
+use crate::input::filter::key_text;
+
+/// Removes the events that are not held from `ids`. Fails if releasing the rest would release other events too.
+pub(super) async fn retain_held(
+    store: &dyn Store,
+    filter: &EventFilter,
+    ids: &mut Vec<Uuid>,
+) -> anyhow::Result<()> {
+    let queues = match &filter.queue {
+        Some(queue) => vec![queue.clone()],
+        None => store.stats().await?.into_iter().map(|stats| stats.queue).collect(),
+    };
+    let matching: HashSet<Uuid> = ids.iter().copied().collect();
+    let mut held_ids = HashSet::new();
+    for queue in queues {
+        let held = admin(store)?.held_events(&queue, u32::MAX).await?;
+        let (selected, others): (Vec<_>, Vec<_>) =
+            held.iter().partition(|event| matching.contains(&event.id));
+        let keys: HashSet<_> = selected.iter().flat_map(|event| &event.ordering_key).collect();
+        if let Some(key) = others.iter().flat_map(|event| &event.ordering_key).find(|key| keys.contains(key))
+        {
+            bail!(
+                "cannot release only some held events of key {}, because queue {queue:?} is ordered. Release them all with `{}`, or first give the others a finite available_at",
+                key_text(key),
+                key_command(&queue, key)
+            );
+        }
+        held_ids.extend(selected.iter().map(|event| event.id));
+    }
+    ids.retain(|id| held_ids.contains(id));
+    Ok(())
+}
+
+/// Returns the command that releases all held events of a key.
+pub(crate) fn key_command(queue: &str, key: &(String, String)) -> CommandLine {
+    CommandLine::for_change(ChangeKind::Release).option("queue", queue).option("key", key_text(key))
+}
