@@ -2,9 +2,7 @@
 do $outbox_script$
 declare
   -- The tables that relays use, in locking order.
-  v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries '
-    'outbox_snoozes outbox_ages outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits '
-    'outbox_schedules outbox_schedule_definitions outbox_schedule_runs';
+  v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries outbox_snoozes outbox_ages outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits outbox_schedules outbox_schedule_definitions outbox_schedule_runs';
   -- The relations for customers' webhooks, which are locked after those tables.
   v_webhook_relations text := 'outbox_deliveries outbox_endpoints';
   -- A migration without SQL installs the functions.
@@ -67,77 +65,17 @@ declare
     , (55, '0055_functions', false, '', null)
     , (56, '0056_ages', false, v_tables, $outbox_sql${include migrations/postgres/0056_ages.sql}$outbox_sql$)
     , (57, '0057_functions', false, '', null)
+    , (58, '0058_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
-  v_functions text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
-  v_select_version text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;
-
-  v_version bigint; v_first bigint; v_last bigint;
-  v_give_up_at timestamptz := clock_timestamp() + interval '2 minutes';
-  v_check_function_bodies text := current_setting('check_function_bodies');
-  v_has_lock boolean; v_existing name[]; v_applied bigint[] := '{}'; v_locks text[]; v_has_functions boolean; v_names text;
+  v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
+  v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;
+  v_migrations_lock_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock.sql}$outbox_sql$;
+  v_functions_before_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_before.sql}$outbox_sql$;
+  v_migrations_table_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_table.sql}$outbox_sql$;
+  v_migrations_lock_tables_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock_tables.sql}$outbox_sql$;
+  v_migrations_before_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_before.sql}$outbox_sql$;
+  v_functions_after_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_after.sql}$outbox_sql$;
+  v_migrations_after_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_after.sql}$outbox_sql$;
 begin
-  loop
-    execute $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock.sql}$outbox_sql$ into v_has_lock;
-    v_existing := array(select relname from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-      where nspname = {schema_literal} and relname in ('outbox_migrations', 'outbox_tasks'));
-    if 'outbox_migrations' = any(v_existing) then
-      execute v_select_version into v_version;
-      v_applied := array(select version from {schema}.outbox_migrations where version <= v_version);
-    end if;
-    if v_applied = '{}' and 'outbox_tasks' = any(v_existing) then
-      raise exception 'cannot migrate: the schema % has a table outbox_tasks, but no migrations are recorded. If the schema was '
-        'copied without its data, run `outbox migrate up`. If the table is your own, use another schema', {schema_literal};
-    end if;
-    if {after} > all(v_applied || 0::bigint) then
-      raise exception 'cannot migrate: this script starts after migration {after}, which the schema % does not have. '
-        'Create the script without `after`', {schema_literal};
-    end if;
-
-    v_first := null;
-    v_locks := null;
-    v_has_functions := false;
-    for migration in v_migrations(v_applied) loop
-      v_first := coalesce(v_first, migration.version);
-      v_last := migration.version;
-      v_locks := v_locks || string_to_array(migration.locks, ' ');
-      v_has_functions := v_has_functions or migration.sql is null;
-    end loop;
-    if not found then return; end if;
-    exit when v_has_lock;
-    if clock_timestamp() > v_give_up_at then
-      raise exception 'cannot migrate: another process has been migrating the schema % for 2 minutes. Migrate again when it has '
-        'finished', {schema_literal} using errcode = 'lock_not_available';
-    end if;
-    perform pg_sleep(0.1);
-  end loop;
-
-  if v_has_functions then
-    select string_agg(substring(definition from '[.](outbox_[a-z0-9_]+)[(]'), ' ') into v_names
-    from unnest((string_to_array(v_functions, 'create or replace function '))[2 :]) definition;
-    execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_before.sql}$outbox_sql$, '{functions}', v_names);
-  end if;
-  if v_applied = '{}' then
-    execute $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_table.sql}$outbox_sql$;
-  elsif v_locks <> '{}' then
-    execute replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock_tables.sql}$outbox_sql$, '{tables}', (
-      select string_agg(relname, ' ' order by place)
-      from unnest(string_to_array(v_tables || ' ' || v_webhook_relations, ' ')) with ordinality as listed (relname, place)
-      where relname = any(v_locks)));
-  end if;
-  execute replace(replace(replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_before.sql}$outbox_sql$,
-    '{first}', v_first::text), '{last}', v_last::text), '{schema_version}', v_select_version);
-  for migration in v_migrations(v_applied) loop
-    if migration.sql is not null then execute migration.sql; end if;
-    insert into {schema}.outbox_migrations (version, name, breaking) values (migration.version, migration.name, migration.breaking);
-  end loop;
-  if v_has_functions then
-    -- The functions are in alphabetical order, so one can call another that does not exist yet.
-    perform set_config('check_function_bodies', 'off', true);
-    execute v_functions;
-    execute replace(replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_after.sql}$outbox_sql$,
-      '{functions}', v_names), '{tables}', v_tables);
-  end if;
-  execute replace(replace($outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_after.sql}$outbox_sql$,
-    '{last}', v_last::text), '{schema_version}', v_select_version);
-  perform set_config('check_function_bodies', v_check_function_bodies, true);
+{include crates/outbox-postgres/src/sql/migrations/apply_missing.sql}
 end $outbox_script$;
