@@ -96,3 +96,38 @@ async fn held_events_are_reported_behind_many_delayed_ones() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn held_jobs_are_released_together_while_a_later_job_of_their_key_runs() -> Result<()> {
+    on_both_engines(async |engine| {
+        for policy in ["ordering = 'key'", "ordering = 'none'\nmax_in_flight_per_key = 1"] {
+            let config = format!("[queues.default]\nworkers = true\nlease = '1h'\n{policy}\n");
+            let mut fixture = Fixture::new(engine, config).await?;
+            fixture.outbox(&["work", "default", "--once", "--", "true"])?;
+            fixture.insert("a", 2).await?;
+            fixture.execute(&format!("UPDATE outbox_tasks SET available_at = {}", engine.infinity())).await?;
+            let ids = fixture.texts("SELECT CAST(id AS TEXT) FROM outbox_tasks ORDER BY seq").await?;
+            fixture.insert("a", 1).await?;
+            let (gate, wait) =
+                (fixture.path("gate").display().to_string(), r#"until [ -e "$0" ]; do sleep 0.1; done"#);
+            let worker =
+                fixture.start(&["work", "default", "--concurrency", "3", "--", "sh", "-c", wait, &gate])?;
+            fixture.until("SELECT count(*) FROM outbox_claims", 1, HANG_TIMEOUT).await?;
+
+            let error = fixture.outbox_fails(&["release", &ids[0]])?;
+            ensure!(error.contains("Order/a"), "{policy}: {error}");
+            let output = fixture.outbox(&["release", "--all"])?;
+            ensure!(output.contains("Released 2 jobs"), "{policy}: {output}");
+            // The claim of another key's job must not start the released ones.
+            fixture.insert("b", 1).await?;
+            let running = "SELECT count(*) FROM outbox_tasks WHERE status = 'PROCESSING' AND aggregate_id =";
+            fixture.until(&format!("{running} 'b'"), 1, HANG_TIMEOUT).await?;
+            assert_eq!(fixture.number(&format!("{running} 'a'")).await?, 1, "{policy}");
+            std::fs::write(gate, "")?;
+            fixture.until(PUBLISHED, 4, HANG_TIMEOUT).await.with_context(|| worker.log())?;
+            fixture.check_invariants().await?;
+        }
+        Ok(())
+    })
+    .await
+}

@@ -55,6 +55,10 @@ fn completed_change(change: ChangeKind, count: u64) -> String {
 pub fn summary(action: &Action) -> String {
     let count = events(action.events);
     let change = match ActionKind::of(action) {
+        // A key is released whole, so a relay can claim some of its events before their batch.
+        ActionKind::Change(change @ ChangeKind::Release) => {
+            return completed_change(change, action.events + action.skipped);
+        }
         ActionKind::Change(change) => change,
         ActionKind::Pause => return format!("Paused {}", action.filter),
         ActionKind::Resume => return format!("Resumed {}", action.filter),

@@ -30,7 +30,7 @@ pub(super) async fn retain_held(
         if let Some(key) = others.iter().flat_map(|event| &event.ordering_key).find(|key| keys.contains(key))
         {
             bail!(
-                "cannot release only some held events of key {}, because queue {queue:?} is ordered. Release them all with `{}`, or first give the others a finite available_at",
+                "cannot release only some held events of key {}, because queue {queue:?} is ordered or has a limit per key. Release them all with `{}`, or first give the others a finite available_at",
                 key_text(key),
                 key_command(&queue, key)
             );

@@ -133,8 +133,8 @@ pub(super) async fn held_events(
     let query = shared.query(&shared.statements.held_events).bind(queue).bind(i64::from(window));
     read(&shared.rows(&shared.slow, query).await?, |row| {
         let key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
-        let is_ordered: bool = row.try_get("is_ordered")?;
-        Ok(HeldEvent { id: row.try_get("id")?, ordering_key: is_ordered.then_some(key) })
+        let has_blocks: bool = row.try_get("has_blocks")?;
+        Ok(HeldEvent { id: row.try_get("id")?, ordering_key: has_blocks.then_some(key) })
     })
 }
 

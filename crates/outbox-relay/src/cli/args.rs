@@ -260,7 +260,7 @@ Examples:
     #[command(
         mut_arg("status", hide_status),
         after_help = "\
-In an ordered queue, you must select all held events of a key. A release cannot be undone.
+With ordering or a limit per key, you must select all held events of a key. A release cannot be undone.
 
 Examples:
   outbox release --all --dry-run

@@ -64,8 +64,7 @@ pub(crate) fn change_events(
                 )
             }
             (Change::Release, EventState::Waiting) if is_parked => {
-                conn.prepare_cached(include_str!("../sql/actions/change_release_key.sql"))?
-                    .execute([seq, now])?;
+                conn.prepare_cached(include_str!("../sql/actions/change_release_key.sql"))?.execute([seq])?;
                 (include_str!("../sql/actions/change_release.sql"), params![seq, now])
             }
             (Change::Replay, EventState::Delivered) => {

@@ -119,9 +119,9 @@ pub(crate) fn held_queues(conn: &Connection) -> Result<Vec<String>, Error> {
 
 pub(crate) fn held_events(conn: &Connection, queue: &str, window: u32) -> Result<Vec<HeldEvent>, Error> {
     query_all(conn, include_str!("../sql/status/held_events.sql"), params![queue, window], |row| {
-        let (key, is_ordered): (_, bool) =
-            ((rows::text(row, 1)?, rows::text(row, 2)?), row.get("is_ordered")?);
-        Ok(HeldEvent { id: rows::id(row, 0)?, ordering_key: is_ordered.then_some(key) })
+        let (key, has_blocks): (_, bool) =
+            ((rows::text(row, 1)?, rows::text(row, 2)?), row.get("has_blocks")?);
+        Ok(HeldEvent { id: rows::id(row, 0)?, ordering_key: has_blocks.then_some(key) })
     })
 }
 

@@ -20,13 +20,13 @@ pub struct OutstandingRow {
     pub count: u64,
 }
 
-/// A PENDING row whose `available_at` is infinity, although its key has no block. No claim or sweep releases it.
+/// A PENDING row whose `available_at` is infinity, although no block covers it. No claim or sweep releases it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::exhaustive_structs, reason = "not part of the public API")]
 pub struct HeldEvent {
     /// The row's id.
     pub id: Uuid,
-    /// The aggregate type and the aggregate id, or `None` in an unordered queue.
+    /// The aggregate type and the aggregate id, or `None` in an unordered queue without a limit per key.
     pub ordering_key: Option<(String, String)>,
 }
 

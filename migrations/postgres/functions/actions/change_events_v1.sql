@@ -72,11 +72,11 @@ begin
     with released as (
       update {schema}.outbox_tasks t set updated_at = now(), available_at = case
         when (select ordered from {schema}.outbox_queues q where q.queue = t.queue) then available_at else clock_timestamp() end
-      where ctid = any(v_rows) and (select no from {schema}.outbox_blocked_keys b
+      where ctid = any(v_rows) and (select follow_from <= t.seq from {schema}.outbox_blocked_keys b
         where b.queue = t.queue and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id
-        order by no desc limit 1) is null
+        order by no desc limit 1) is not true
       returning queue, aggregate_type, aggregate_id, available_at)
-    -- Claims find parked rows through blocks. With seq 0, the new block also covers an earlier retry or dead letter of the key.
+    -- Claims find parked rows through blocks. With seq 0, the block also covers an earlier retry or dead letter of the key.
     select array_agg((queue, aggregate_type, aggregate_id, 0, null)::{schema}.outbox_changed_keys) into v_changed_keys
     from released where available_at = 'infinity';
     perform {schema}.outbox_rebuild_blocks_v1(v_changed_keys);

@@ -103,13 +103,13 @@ begin
   begin
     -- This update fires the trigger outbox_put_back, which settles the rows.
     update {schema}.outbox_tasks set status = status where ctid = any(v_rows) and status <> 'PROCESSING';
-    -- A parked row becomes due if its key has no block, because no claim would find it. A new block would also release the key's
+    -- A parked row becomes due if no block covers it, because no claim would find it. A new block would also release the key's
     -- held rows. All rows get the same time, so that they are due in seq order.
     update {schema}.outbox_tasks t set status = 'PENDING', claim_token = null, updated_at = now(),
       available_at = case when available_at is null or available_at = 'infinity' and (
-          select no from {schema}.outbox_blocked_keys b
+          select follow_from <= t.seq from {schema}.outbox_blocked_keys b
           where b.queue = p_queue and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id
-          order by no desc limit 1) is not null
+          order by no desc limit 1)
         then available_at else v_now end
     where ctid = any(v_rows) and status = 'PROCESSING';
     get diagnostics recovered = row_count;
