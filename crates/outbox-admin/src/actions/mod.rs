@@ -6,7 +6,7 @@ pub mod endpoints;
 mod moves;
 pub mod outcome;
 pub mod queues;
-pub(crate) mod release;
+mod release;
 mod restore;
 mod retention;
 pub mod runner;

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 
 use anyhow::bail;
-use outbox_store::{ChangeKind, EventFilter, Store};
+use outbox_store::{EventFilter, Store};
 use uuid::Uuid;
 
 use crate::access::admin;
-use crate::command_line::CommandLine;
 use crate::input::filter::key_text;
+use crate::why::held::key_command;
 
 /// Removes the events that are not held from `ids`. Fails if releasing the rest would release other events too.
 pub(super) async fn retain_held(
@@ -39,9 +39,4 @@ pub(super) async fn retain_held(
     }
     ids.retain(|id| held_ids.contains(id));
     Ok(())
-}
-
-/// Returns the command that releases all held events of a key.
-pub(crate) fn key_command(queue: &str, key: &(String, String)) -> CommandLine {
-    CommandLine::for_change(ChangeKind::Release).option("queue", queue).option("key", key_text(key))
 }

@@ -6,9 +6,9 @@ use uuid::Uuid;
 
 use super::code::ReasonCode;
 use super::reason::{Explanation, Reason, Severity};
-use crate::actions::release::key_command;
 use crate::command_line::CommandLine;
 use crate::format::counted_are;
+use crate::input::filter::key_text;
 use crate::status::view::View;
 
 const CAUSE: &str = "available_at is infinity, because an application has set that value, or after a partial restore. To hold work without this report, set a distant time before the year 9000.";
@@ -54,4 +54,9 @@ fn release_command(view: &View, queue: &str, id: Uuid) -> Option<CommandLine> {
         Some(key) if is_shared => key_command(queue, key),
         _ => CommandLine::for_change(ChangeKind::Release).option("id", id),
     })
+}
+
+/// Returns the command that releases all held events of a key.
+pub(crate) fn key_command(queue: &str, key: &(String, String)) -> CommandLine {
+    CommandLine::for_change(ChangeKind::Release).option("queue", queue).option("key", key_text(key))
 }

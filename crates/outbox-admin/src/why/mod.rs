@@ -12,7 +12,7 @@ pub mod endpoint;
 pub mod event_output;
 pub mod explain;
 mod fan_out;
-mod held;
+pub(crate) mod held;
 #[cfg(test)]
 mod history_tests;
 pub mod job;
