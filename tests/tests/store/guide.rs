@@ -117,8 +117,11 @@ async fn producer_sql() {
     let reference = include_str!("../../../docs/reference/events.md");
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
         sql_blocks(guide).chain(sql_blocks(reference)).partition(|block| block.starts_with("-- SQLite"));
-    assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 5));
+    assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 6));
     let mut db = database(shared(), "public").await;
+    let grant = "GRANT SELECT (id, status), UPDATE (available_at) ON outbox_tasks";
+    assert!(reference.contains(grant));
+    sqlx::raw_sql(AssertSqlSafe(format!("{grant} TO PUBLIC"))).execute(&mut db.owner).await.unwrap();
     for block in &on_postgres {
         sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(&mut db.producer).await.expect(block);
     }
