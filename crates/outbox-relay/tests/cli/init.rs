@@ -45,7 +45,8 @@ fn the_file_is_valid_for_every_sink_type() {
             sandbox.write("outbox.toml", &text);
             // This command validates the whole configuration, and contacts no sink.
             let outcome = sandbox.run(&["migrate", "sql"]);
-            assert_eq!((outcome.code, outcome.stderr.as_str()), (0, ""), "{text}");
+            let warning = outcome.stderr.lines().find(|line| !line.starts_with("SQL dialect: sqlite."));
+            assert_eq!((outcome.code, warning), (0, None), "{text}");
         }
     }
 }
