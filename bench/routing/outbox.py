@@ -104,7 +104,7 @@ class Relay:
 
     def cpu(self) -> float:
         """Returns the CPU time in microseconds of the relay and of PostgreSQL."""
-        database = own_cpu(self.server.pid) + children_cpu(self.server.pid) if self.server else 0
+        database = own_cpu(self.server.pid) + children_cpu([self.server.pid]) if self.server else 0
         return own_cpu(self.pid) + database
 
     def peak_mebibytes(self) -> float:
