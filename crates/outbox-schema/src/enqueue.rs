@@ -144,6 +144,7 @@ pub async fn enqueue<C: Connection + ?Sized>(
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
 /// 1,000 events or 32 MiB of payload. An unchanged clone of an event that was already enqueued can need its own statement.
+/// On SQLite, batches keep up to 10 statements in the connection's statement cache.
 ///
 /// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids. The
 /// PostgreSQL role then needs `SELECT (id)` in addition to `INSERT`.

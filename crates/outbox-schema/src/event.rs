@@ -32,7 +32,7 @@ use crate::generated_id::GeneratedId;
 /// with [`EnqueueError::AmbiguousId`].
 ///
 /// An [`id`](Self::id) or [`idempotency_key`](Self::idempotency_key) that you set is never replaced, so set none
-/// on a template.
+/// on a template. Leave the fields that vary unset too, because a clone that gets the template's value is unchanged.
 ///
 /// If you change a [keyless](Self::keyless) event that is or has a clone, it gets a new random aggregate id. Setting
 /// its id or idempotency key counts as a change.

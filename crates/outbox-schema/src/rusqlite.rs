@@ -15,6 +15,17 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # rusqlite versions
+//!
+//! Cargo allows only one version of `libsqlite3-sys` in an application, so it normally selects your version
+//! of rusqlite for this crate too. There are three exceptions:
+//!
+//! * If you also use sqlx 0.9, even for PostgreSQL only, you need rusqlite 0.32 to 0.43.
+//! * rusqlite 0.42 and 0.43 use the same `libsqlite3-sys`. If you use 0.42, Cargo can add 0.43 as well, and
+//!   the compiler reports mismatched `Connection` types. To fix this, run
+//!   `cargo update rusqlite@0.43 --precise 0.42.0`.
+//! * The SQLite support in `outbox-worker` requires rusqlite 0.39.
 
 use std::collections::HashSet;
 

@@ -20,6 +20,18 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! On SQLite, omit `create_tables` if your own migrations already create the outbox.
+//!
+//! On PostgreSQL, both functions follow the `search_path`. For an outbox in a separate schema, create that
+//! schema, and connect with `PgConnectOptions::options([("search_path", "messaging,public")])`.
+//!
+//! # Without sqlx 0.9
+//!
+//! Run the script from `outbox_postgres::migrations_sql("public")` or `outbox_sqlite::migrations_sql()` on
+//! each new test database. Use `batch_execute` in tokio-postgres, and `execute_batch` in rusqlite.
+//! `outbox-sqlite` requires rusqlite 0.39. If either crate conflicts with your driver, use the script of
+//! `outbox migrate sql`.
 
 mod engine;
 mod row;
