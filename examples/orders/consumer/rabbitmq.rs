@@ -1,6 +1,5 @@
 //! A complete consumer with an inbox, for RabbitMQ and PostgreSQL.
 
-// docs: begin
 mod inbox;
 mod worker;
 
@@ -62,4 +61,3 @@ async fn subscribe(channel: &Channel) -> lapin::Result<Consumer> {
     channel.basic_qos(20, Default::default()).await?;
     channel.basic_consume(queue.into(), "".into(), Default::default(), none()).await
 }
-// docs: end

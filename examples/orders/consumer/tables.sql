@@ -1,5 +1,4 @@
 -- The consumer's own tables, for PostgreSQL and SQLite.
--- docs: begin
 CREATE TABLE balances (account_id TEXT PRIMARY KEY, cents BIGINT NOT NULL CHECK (cents >= 0));
 CREATE TABLE rejected_messages (
     rejected_at TIMESTAMPTZ NOT NULL DEFAULT CURRENT_TIMESTAMP,
@@ -7,4 +6,3 @@ CREATE TABLE rejected_messages (
     envelope    TEXT        NOT NULL,
     body        BYTEA       NOT NULL
 );
--- docs: end

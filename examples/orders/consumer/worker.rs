@@ -1,6 +1,5 @@
 //! Runs the inbox's jobs, which add each order to its account's balance.
 
-// docs: begin
 use std::time::Duration;
 
 use anyhow::Result;
@@ -49,4 +48,3 @@ pub(crate) async fn run_during(
     worker.run(shutdown).await?;
     outcome
 }
-// docs: end

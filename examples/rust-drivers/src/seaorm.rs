@@ -1,6 +1,5 @@
 //! SeaORM 1.1 with PostgreSQL or SQLite.
 
-// docs: begin
 use anyhow::{Result, bail};
 use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
@@ -35,4 +34,3 @@ fn engine(tx: &DatabaseTransaction) -> Result<Engine> {
         other => bail!("cannot use the outbox with {other:?}: connect to PostgreSQL or SQLite"),
     }
 }
-// docs: end

@@ -4,10 +4,10 @@
 use anyhow::Result;
 use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
-use sqlx::PgTransaction;
+use sqlx::{Postgres, Transaction};
 
 /// Enqueues an event or job in the caller's transaction.
-pub async fn enqueue(tx: &mut PgTransaction<'_>, event: NewEvent) -> Result<Enqueued> {
+pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, event: NewEvent) -> Result<Enqueued> {
     let statement = EnqueueStatement::postgres(event)?;
     let mut query = sqlx::query(statement.sql());
     for text in statement.text_parameters() {
@@ -18,7 +18,7 @@ pub async fn enqueue(tx: &mut PgTransaction<'_>, event: NewEvent) -> Result<Enqu
 }
 
 /// Marks an event as processed in the caller's transaction.
-pub async fn once(tx: &mut PgTransaction<'_>, event_id: &str) -> Result<Outcome> {
+pub async fn once(tx: &mut Transaction<'_, Postgres>, event_id: &str) -> Result<Outcome> {
     let statement = ProcessedEvents::default().once_statement(Engine::Postgres, event_id)?;
     let result = sqlx::query(statement.sql()).bind(statement.parameter()).execute(&mut **tx).await?;
     Ok(statement.outcome(result.rows_affected()))

@@ -3,10 +3,10 @@
 use anyhow::Result;
 use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
-use sqlx::SqliteTransaction;
+use sqlx::{Sqlite, Transaction};
 
 /// Enqueues an event or job in the caller's transaction.
-pub async fn enqueue(tx: &mut SqliteTransaction<'_>, event: NewEvent) -> Result<Enqueued> {
+pub async fn enqueue(tx: &mut Transaction<'_, Sqlite>, event: NewEvent) -> Result<Enqueued> {
     let statement = EnqueueStatement::sqlite(event)?;
     let mut query = sqlx::query(statement.sql());
     for text in statement.text_parameters() {
@@ -17,7 +17,7 @@ pub async fn enqueue(tx: &mut SqliteTransaction<'_>, event: NewEvent) -> Result<
 }
 
 /// Marks an event as processed in the caller's transaction.
-pub async fn once(tx: &mut SqliteTransaction<'_>, event_id: &str) -> Result<Outcome> {
+pub async fn once(tx: &mut Transaction<'_, Sqlite>, event_id: &str) -> Result<Outcome> {
     let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, event_id)?;
     let result = sqlx::query(statement.sql()).bind(statement.parameter()).execute(&mut **tx).await?;
     Ok(statement.outcome(result.rows_affected()))

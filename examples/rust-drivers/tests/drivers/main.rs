@@ -119,7 +119,6 @@ async fn the_test_in_the_guide_passes() -> Result<()> {
     placing_an_order_enqueues_one_event(sqlx::PgPool::connect(&database.url).await?).await
 }
 
-// docs: begin
 async fn placing_an_order_enqueues_one_event(pool: sqlx::PgPool) -> Result<()> {
     orders::place_order(&pool, "101").await?;
 
@@ -128,7 +127,6 @@ async fn placing_an_order_enqueues_one_event(pool: sqlx::PgPool) -> Result<()> {
     assert_eq!(events, [("101".into(), "OrderCreated".into(), "{}".into())]);
     Ok(())
 }
-// docs: end
 
 #[tokio::test]
 async fn a_job_command_that_runs_twice_books_once() -> Result<()> {

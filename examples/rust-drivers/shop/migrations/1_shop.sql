@@ -1,0 +1,2 @@
+CREATE TABLE orders (id TEXT PRIMARY KEY, total_cents BIGINT NOT NULL);
+CREATE TABLE invoices (order_id TEXT NOT NULL, cents BIGINT NOT NULL);

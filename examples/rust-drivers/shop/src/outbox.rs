@@ -1,0 +1,2 @@
+pub use outbox_schema::enqueue;
+pub use processed_events::once;
