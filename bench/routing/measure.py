@@ -49,9 +49,9 @@ def drain(setup: Setup, queues: str, rows_per_event: int, events: int = 50_000) 
         return {"events/s": events / (outbox.number(f"SELECT {end} FROM outbox_tasks") / 1000 - start)}
 
 
-def isolation(setup: Setup, faults: Sequence[Behaviour], seconds: int = 40) -> Figures:
+def isolation(setup: Setup, faults: Sequence[Behaviour]) -> Figures:
     behaviours = one_in_ten(faults, 1000)
-    return steady(setup, behaviours, random.Random(0).choices(range(1000), k=seconds * EVENTS_PER_SECOND))
+    return steady(setup, behaviours, random.Random(0).choices(range(1000), k=40 * EVENTS_PER_SECOND))
 
 
 def tenants(setup: Setup, others: int) -> Figures:
