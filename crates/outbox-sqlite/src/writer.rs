@@ -1,6 +1,7 @@
 //! Runs write transactions on a single connection, and paces them so that applications can get the write
 //! lock.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -115,8 +116,11 @@ where
     T: Send + 'static,
     F: FnOnce() -> Result<T, Error> + Send + 'static,
 {
+    // Erase the types, or Tokio's task code would be compiled again for each caller.
+    type Output = Result<Box<dyn Any + Send>, Error>;
+    let work: Box<dyn FnOnce() -> Output + Send> = Box::new(|| Ok(Box::new(work()?)));
     match tokio::task::spawn_blocking(work).await {
-        Ok(result) => Ok(result?),
+        Ok(result) => Ok(*result?.downcast().expect("the closure returns a `T`")),
         Err(error) => Err(StoreError::Failed(error.into())),
     }
 }
