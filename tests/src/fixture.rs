@@ -119,11 +119,16 @@ impl Fixture {
     /// `[http]`. The placeholder `RELAY` in the template is replaced with the relay's name.
     pub async fn new(engine: Engine, template: String) -> Result<Self> {
         let directory = TempDir::new()?;
-        let url = match engine {
-            Engine::Postgres => postgres::shared().create_migrated_database().await?,
-            Engine::Sqlite => format!("sqlite://{}", directory.path().join("outbox.db").display()),
-        };
-        Self::build(engine, directory, url, template).await
+        match engine {
+            Engine::Postgres => {
+                let url = postgres::shared().create_migrated_database().await?;
+                Self::open(engine, directory, url, template).await
+            }
+            Engine::Sqlite => {
+                let url = format!("sqlite://{}", directory.path().join("outbox.db").display());
+                Self::build(engine, directory, url, template).await
+            }
+        }
     }
 
     /// Works like [`Self::new`], but migrates and uses the database at `url`.

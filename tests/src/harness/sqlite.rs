@@ -11,7 +11,7 @@ use outbox_store::{Payload, Store};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 use sqlx::{ConnectOptions, Row as _, SqliteExecutor};
 use tempfile::TempDir;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use uuid::Uuid;
 
 use super::{RESET_QUEUES, SqlHarness, available, delay_ms};
@@ -39,15 +39,25 @@ async fn run(db: impl SqliteExecutor<'_>, sql: String) {
     sqlx::query(sqlx::AssertSqlSafe(sql)).execute(db).await.expect("execute statement");
 }
 
+/// Returns the contents of a newly migrated database file.
+async fn migrated_file() -> Vec<u8> {
+    let dir = TempDir::new().expect("directory");
+    let path = dir.path().join("outbox.db");
+    let mut store_options = SqliteOptions::new(&path, "migrate");
+    store_options.create = true;
+    let store = SqliteStore::open(store_options).await.expect("open");
+    store.migrate().await.expect("migrate");
+    store.close().await;
+    std::fs::read(path).expect("read the database")
+}
+
 impl SqliteHarness {
     /// Creates a migrated database.
     pub async fn new() -> Self {
+        static MIGRATED: OnceCell<Vec<u8>> = OnceCell::const_new();
         let dir = TempDir::new().expect("directory");
-        let mut store_options = SqliteOptions::new(dir.path().join("outbox.db"), "migrate");
-        store_options.create = true;
-        let store = SqliteStore::open(store_options).await.expect("open");
-        store.migrate().await.expect("migrate");
-        store.close().await;
+        let migrated = MIGRATED.get_or_init(migrated_file).await;
+        std::fs::write(dir.path().join("outbox.db"), migrated).expect("copy the database");
         let admin = Mutex::new(options(&dir, "outbox.db").connect().await.expect("connect"));
         Self { dir, admin, writers: IdleConnections::default(), relays: AtomicU32::new(0) }
     }

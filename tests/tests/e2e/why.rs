@@ -436,8 +436,7 @@ async fn busy(engine: Engine) -> Result<()> {
 async fn status_keeps_watching_through_a_database_outage() -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
     let mut fixture = with_two_queues(Engine::Postgres, &sink).await?;
-    let watch =
-        Relay::start(&fixture.path("migrate.toml"), &["status", "--watch"], &fixture.path("watch.log"))?;
+    let watch = fixture.start(&["status", "--watch"])?;
     watch.wait_for_log("default", HANG_TIMEOUT).await?;
     let (server, name) = fixture.url.rsplit_once('/').context("the URL has no database")?;
     let mut admin = Database::connect(Engine::Postgres, &format!("{server}/postgres")).await?;
