@@ -1,4 +1,4 @@
-//! Checks that no crate has an import cycle between sibling modules.
+//! Checks the structure of the workspace, above all that no crate has an import cycle between sibling modules.
 //!
 //! A file depends on another if its non-test code names an item defined there, in a `use` item or a path.
 //! Re-exports are followed to the defining file. `mod` declarations, re-exports themselves and method calls
@@ -225,6 +225,32 @@ fn the_pubsub_sink_imports_only_the_interface_for_custom_sinks() {
             };
             assert!(is_allowed, "{} uses {}", module.file.display(), path.join("::"));
         }
+    }
+}
+
+/// These targets set `test = false`, which saves compiling them twice. A unit test in one of them would never run.
+#[test]
+fn targets_that_are_not_tested_contain_no_tests() {
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let sources = [
+        "crates/outbox-routing/src",
+        "crates/outbox-testing/src",
+        "crates/outbox-worker/src",
+        "examples/jobs/src",
+        "tests/src/bin",
+    ];
+    let mut pending = Vec::from(sources.map(|path| workspace.join(path)));
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let is_test = |line: &str| line == "#[test]" || (line.starts_with("#[") && line.contains("::test"));
+        let has_test = fs::read_to_string(&path).unwrap().lines().map(str::trim).any(is_test);
+        assert!(
+            !has_test,
+            "{path:?} has a test: remove `test = false` from its target, and its path from this list"
+        );
     }
 }
 

@@ -31,7 +31,7 @@ fn read(path: &Path) -> String {
 }
 
 fn sha256(text: &str) -> String {
-    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(text))
 }
 
 /// Parses `migrations/released.txt` into pairs of checksum and name.

@@ -171,7 +171,7 @@ fn fifo_id(text: String) -> String {
     if text.len() <= MAX_ID_BYTES && text.bytes().all(|c| c.is_ascii_graphic()) {
         return text;
     }
-    format!("{:x}", Sha256::digest(text))
+    hex::encode(Sha256::digest(text))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ fn only_fifo_destinations_get_a_group_and_unusable_keys_are_hashed() {
     assert_eq!(group("101", "orders.fifo").as_deref(), Some("Order/101"));
     assert_eq!(group(&"x".repeat(122), "orders.fifo").unwrap().len(), 128);
     for id in ["1 2", "ä", &"x".repeat(123)] {
-        assert_eq!(group(id, "orders.fifo"), Some(format!("{:x}", Sha256::digest(format!("Order/{id}")))));
+        assert_eq!(group(id, "orders.fifo"), Some(hex::encode(Sha256::digest(format!("Order/{id}")))));
     }
 }
 

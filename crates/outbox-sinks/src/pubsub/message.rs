@@ -65,7 +65,7 @@ fn to_json(request: &PublishRequest<'_>, capacity: usize) -> Result<Vec<u8>, Str
 fn ordering_key(message: &Message<'_>) -> String {
     let (aggregate_type, aggregate_id) = message.event.key();
     let key = format!("{aggregate_type}/{aggregate_id}");
-    if key.len() <= MAX_ORDERING_KEY_BYTES { key } else { format!("{:x}", Sha256::digest(key)) }
+    if key.len() <= MAX_ORDERING_KEY_BYTES { key } else { hex::encode(Sha256::digest(key)) }
 }
 
 fn attributes<'a>(message: &'a Message<'_>) -> Result<BTreeMap<&'a str, &'a str>, String> {

@@ -99,7 +99,7 @@ async fn an_ordering_key_is_hashed_only_above_the_limit() -> Result<()> {
         let id = multibyte(bytes - prefix.len());
         ensure!(server.send(message(&Event::bare(1, id.as_str()))).await?.is_accepted());
         let key = format!("{prefix}{id}");
-        let expected = if bytes == 1024 { key } else { format!("{:x}", Sha256::digest(key)) };
+        let expected = if bytes == 1024 { key } else { hex::encode(Sha256::digest(key)) };
         assert_eq!(server.pull(TOPIC).await?[0].key, Some(expected));
     }
     Ok(())
