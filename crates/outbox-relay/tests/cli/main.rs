@@ -24,6 +24,7 @@ mod logs;
 #[cfg(feature = "http")]
 mod misconfigured;
 mod operate;
+mod quickstart;
 mod retry;
 mod running;
 mod sandbox;
