@@ -22,7 +22,7 @@ GUIDES = re.findall(r"- \[.*\]\((.*)\)", (DOCS / "SUMMARY.md").read_text().split
 NOT_RUN = ["install.md", "kubernetes.md", "comparison.md"]
 # The other pages for languages have tests of their own.
 PAGES = [page for page in GUIDES if page not in NOT_RUN]
-PAGES += ["jobs/django.md", "jobs/http.md", "sinks/other.md"]
+PAGES += ["jobs/django.md", "jobs/http.md", "reference/security.md", "sinks/other.md"]
 
 PORT = re.compile(r"\b(6380|80\d\d|946[4-9])\b")
 STEP = re.compile(

@@ -1,6 +1,5 @@
-//! A minimal sqlx producer. docs/rust.md shows the code between the `docs:` markers.
+//! A minimal sqlx producer.
 
-// docs: begin
 use outbox_schema::{EnqueueError, Enqueued, NewEvent, enqueue};
 
 pub(crate) async fn place_order(
@@ -19,4 +18,3 @@ pub(crate) async fn place_order(
         .json(&serde_json::json!({ "total_cents": total_cents }))?;
     enqueue(tx, event).await // The event commits with the caller's transaction.
 }
-// docs: end

@@ -4,7 +4,6 @@ mod short;
 
 use short::place_order;
 
-// docs: begin
 #[sqlx::test]
 async fn placing_an_order_enqueues_one_event(pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
     outbox_testing::create_tables(&pool).await?;
@@ -19,4 +18,3 @@ async fn placing_an_order_enqueues_one_event(pool: sqlx::PgPool) -> Result<(), B
     assert_eq!(events[0].get_json::<serde_json::Value>()?["total_cents"], 4200);
     Ok(())
 }
-// docs: end

@@ -1,4 +1,4 @@
-//! Runs the Rust examples in `docs/rust.md`, and the SQL in the pages for producers and consumers.
+//! Runs the examples in `examples/writers/rust`, and the SQL in the pages for producers and consumers.
 
 use outbox_schema::{Enqueued, Outbox, idempotent_id};
 use outbox_tests::postgres::shared;
