@@ -22,6 +22,8 @@ pub mod http;
 pub mod invariants;
 pub mod job_queue;
 pub mod kerberos;
+#[cfg(feature = "mysql")]
+pub mod mysql;
 pub mod pgbouncer;
 pub mod postgres;
 pub mod process;
