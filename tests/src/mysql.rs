@@ -14,7 +14,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::Pid;
 use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
 
-use crate::brokers::free_port;
+use crate::brokers::{Directory, free_port};
 use crate::process::{STARTUP_TIMEOUT, child_command, cpu_time, spawn, wait_until};
 
 /// The kind of server that the tests run.
@@ -79,7 +79,7 @@ impl Flavor {
              set OUTBOX_TEST_MYSQL_BIN to the directory of MySQL's mysqld",
             self.server().display()
         );
-        let directory = Directory::new()?;
+        let directory = Directory::new("outbox-mysql")?;
         let (program, options): (PathBuf, &[&str]) = match self {
             Self::MariaDb => (
                 "mariadb-install-db".into(),
@@ -88,7 +88,7 @@ impl Flavor {
             Self::MySql(_) => (self.server(), &["--initialize-insecure"]),
         };
         let mut command = child_command(program);
-        command.args(self.storage_options(&directory.path)).args(options);
+        command.args(self.storage_options(directory.path())).args(options);
         run(command.arg("--innodb-flush-log-at-trx-commit=0"))?;
         Ok(directory)
     }
@@ -143,8 +143,8 @@ impl MySql {
         // Initializing a data directory takes seconds, so the servers get copies of one.
         static TEMPLATE: LazyLock<Result<Directory>> = LazyLock::new(|| Flavor::selected().initialize());
         let template = TEMPLATE.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        let directory = Directory::new()?;
-        run(Command::new("cp").arg("-a").arg(template.path.join("data")).arg(&directory.path))?;
+        let directory = Directory::new("outbox-mysql")?;
+        run(Command::new("cp").arg("-a").arg(template.path().join("data")).arg(directory.path()))?;
         let server = Self {
             flavor: Flavor::selected(),
             port: free_port()?,
@@ -165,7 +165,7 @@ impl MySql {
         let mut process = self.process();
         ensure!(process.is_none(), "the server is already running");
         let mut command = child_command(self.flavor.server());
-        command.args(self.flavor.storage_options(&self.directory.path));
+        command.args(self.flavor.storage_options(self.directory.path()));
         command.arg("--bind-address=127.0.0.1").arg(format!("--port={}", self.port));
         command.arg(format!("--socket={}", self.socket().display()));
         command.args(["--max-allowed-packet=64M", "--character-set-server=utf8mb4"]);
@@ -173,7 +173,7 @@ impl MySql {
             // The X Plugin would listen on a fixed port of every interface.
             command.args(["--mysqlx=OFF", "--collation-server=utf8mb4_0900_ai_ci"]);
         }
-        let log = File::create(self.directory.path.join("log"))?;
+        let log = File::create(self.directory.path().join("log"))?;
         command.args(&self.options).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = process.insert(spawn(command)?);
         let is_ready = || self.log().contains("ready for connections");
@@ -223,7 +223,7 @@ impl MySql {
     /// Returns the server's output since it last started.
     #[must_use]
     pub fn log(&self) -> String {
-        fs::read_to_string(self.directory.path.join("log")).unwrap_or_default()
+        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
     #[must_use]
@@ -240,7 +240,7 @@ impl MySql {
     /// Returns the path of the server's Unix socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
-        self.directory.path.join("socket")
+        self.directory.path().join("socket")
     }
 
     /// Returns the URL for connecting to `database` as `root` over TCP.
@@ -280,31 +280,6 @@ impl Drop for MySql {
     fn drop(&mut self) {
         // The test may already have killed the server.
         let _ = self.kill();
-    }
-}
-
-/// A temporary directory that is removed even if it is in a static, or the test process is killed.
-#[derive(Debug)]
-struct Directory {
-    path: PathBuf,
-    /// Removes the directory when its stdin closes.
-    cleaner: Child,
-}
-
-impl Directory {
-    fn new() -> Result<Self> {
-        let path = tempfile::Builder::new().prefix("outbox-mysql").tempdir()?.keep();
-        let mut cleaner = Command::new("sh");
-        cleaner.args(["-c", r#"trap '' INT TERM HUP; read -r _; rm -rf "$1""#, "sh"]).arg(&path);
-        cleaner.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Self { path, cleaner: spawn(cleaner)? })
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        // Waiting closes stdin.
-        let _ = self.cleaner.wait();
     }
 }
 
