@@ -2,7 +2,7 @@
 do $outbox_script$
 declare
   -- The tables that relays use, in locking order.
-  v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries outbox_snoozes outbox_ages outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits outbox_schedules outbox_schedule_definitions outbox_schedule_runs';
+  v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries outbox_snoozes outbox_ages outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits outbox_schedules outbox_schedule_definitions outbox_schedule_runs outbox_sources';
   -- The relations for customers' webhooks, which are locked after those tables.
   v_webhook_relations text := 'outbox_deliveries outbox_endpoints';
   -- A migration without SQL installs the functions.
@@ -66,6 +66,8 @@ declare
     , (56, '0056_ages', false, v_tables, $outbox_sql${include migrations/postgres/0056_ages.sql}$outbox_sql$)
     , (57, '0057_functions', false, '', null)
     , (58, '0058_functions', false, '', null)
+    , (59, '0059_sources', false, '', $outbox_sql${include migrations/postgres/0059_sources.sql}$outbox_sql$)
+    , (60, '0060_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

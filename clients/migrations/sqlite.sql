@@ -17,3 +17,4 @@
 {include migrations/sqlite/0016_endpoint_lines.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (16, 'endpoint_lines', 0);
 {include migrations/sqlite/0017_attempt_workers.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (17, 'attempt_workers', 0);
 {include migrations/sqlite/0018_ages.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (18, 'ages', 0);
+{include migrations/sqlite/0019_sources.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (19, 'sources', 0);

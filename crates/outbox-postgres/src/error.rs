@@ -17,6 +17,14 @@ const LOGIN_HINT: &str = "check the user and password in the database URL (store
 #[error("{0}")]
 pub(crate) struct ServerFault(String);
 
+/// Adapts the error of an insert whose caller takes [`StoreError::Failed`] to mean that a row was rejected.
+pub(crate) fn server_fault_as_outage(error: StoreError) -> StoreError {
+    match error {
+        StoreError::Failed(cause) if cause.is::<ServerFault>() => StoreError::Unavailable(cause),
+        other => other,
+    }
+}
+
 /// The state of a connection after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionState {

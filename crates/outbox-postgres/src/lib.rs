@@ -24,6 +24,7 @@ mod routing;
 mod schedules;
 mod settle;
 mod shared;
+mod sources;
 mod sql;
 mod stats;
 mod store;

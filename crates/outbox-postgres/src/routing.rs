@@ -13,9 +13,9 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use crate::error::ServerFault;
+use crate::error::server_fault_as_outage;
 use crate::shared::{PgQuery, Shared};
-use crate::wire::{big_count, bytes_at, count, millis, optional_time, read, time_at};
+use crate::wire::{big_count, bytes_at, column, count, millis, optional_time, read, time_at};
 
 /// Keeps a statement well within the timeout of the pool for short statements.
 const MAX_COPIES: usize = 2000;
@@ -35,12 +35,7 @@ impl RoutingStore for Shared {
             .bind(column(&copies, |copy| self.storable(&copy.headers)))
             .bind(column(&copies, |copy| copy.keeps_destination))
             .bind(column(&copies, |copy| copy.endpoint.as_deref()));
-        match self.rows(&self.quick, query).await {
-            Err(StoreError::Failed(error)) if error.is::<ServerFault>() => {
-                Err(StoreError::Unavailable(error))
-            }
-            result => result.map(drop),
-        }
+        self.rows(&self.quick, query).await.map(drop).map_err(server_fault_as_outage)
     }
 
     fn max_copies(&self) -> usize {
@@ -251,11 +246,6 @@ impl Shared {
             _ => Ok(Vec::new()),
         }
     }
-}
-
-/// Returns one field of each item, as an array parameter.
-fn column<'i, I, T>(items: &'i [I], value: impl Fn(&'i I) -> T) -> Vec<T> {
-    items.iter().map(value).collect()
 }
 
 fn source_event(row: &PgRow) -> Result<SourceEvent, sqlx::Error> {

@@ -10,6 +10,7 @@ use outbox_store::jobs::JobStore;
 use outbox_store::limits::QueueLimits;
 use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
+use outbox_store::sources::SourceStore;
 use outbox_store::{
     AdminStore, Claim, Claimer, OrphansFrom, PurgeBatch, PurgeCursor, QueueAlarm, QueuePolicy, QueueStats,
     ReadAgain, SchemaState, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
@@ -252,6 +253,10 @@ impl Store for PostgresStore {
     }
 
     fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
+        Ok(&*self.shared)
+    }
+
+    fn sources(&self) -> Result<&dyn SourceStore, StoreError> {
         Ok(&*self.shared)
     }
 

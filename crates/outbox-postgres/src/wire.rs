@@ -24,6 +24,11 @@ pub(crate) fn millis(duration: std::time::Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX / 1_000_000).min(i64::MAX / 1_000_000)
 }
 
+/// Returns one field of each item, as an array parameter.
+pub(crate) fn column<'i, I, T>(items: &'i [I], value: impl Fn(&'i I) -> T) -> Vec<T> {
+    items.iter().map(value).collect()
+}
+
 /// The physical location of a row (`ctid`): a block number and an offset, packed into a [`RowRef`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tid(pub(crate) RowRef);

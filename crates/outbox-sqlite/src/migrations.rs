@@ -119,6 +119,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0018_ages.sql"),
     },
+    Migration {
+        version: 19,
+        name: "sources",
+        breaking: false,
+        sql: include_str!("../migrations/0019_sources.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

@@ -38,6 +38,8 @@ mod retry;
 pub mod routing;
 #[doc(hidden)]
 pub mod schedules;
+#[doc(hidden)]
+pub mod sources;
 mod stats;
 mod store;
 mod sweep;

@@ -13,6 +13,7 @@ use crate::jobs::JobStore;
 use crate::limits::QueueLimits;
 use crate::routing::RoutingStore;
 use crate::schedules::ScheduleStore;
+use crate::sources::SourceStore;
 use crate::{
     AdminStore, Change, Claim, ClaimLimits, Claimed, FailedEvent, OrphansFrom, PurgeBatch, PurgeCursor,
     QueueAlarm, QueuePolicy, QueueStats, Remainder, SchemaState, Selection, Settled, StoreError, Swept,
@@ -274,6 +275,15 @@ pub trait Store: Send + Sync {
     #[doc(hidden)]
     fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
         Err(StoreError::Unfit("this store supports neither fan-out nor endpoints".to_owned()))
+    }
+
+    /// Returns the store's interface for copying events from a source.
+    ///
+    /// # Errors
+    /// The default implementation returns [`StoreError::Unfit`].
+    #[doc(hidden)]
+    fn sources(&self) -> Result<&dyn SourceStore, StoreError> {
+        Err(StoreError::Unfit("this store does not support sources".to_owned()))
     }
 
     /// Returns the store's interface for adopting an application's table, or `None` if it has none.

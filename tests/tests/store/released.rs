@@ -10,7 +10,8 @@ use outbox_postgres::migrations_sql_after;
 use outbox_tests::sql_files::sql_files;
 use sha2::{Digest, Sha256};
 
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
+    "migrations/mysql",
     "migrations/postgres",
     "migrations/sqlite",
     "crates/processed-events/migrations/postgres",

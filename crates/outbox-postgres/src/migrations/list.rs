@@ -67,6 +67,7 @@ pub(crate) const TABLES: &[&str] = &[
     "outbox_schedules",
     "outbox_schedule_definitions",
     "outbox_schedule_runs",
+    "outbox_sources",
 ];
 
 /// The relations for customers' webhooks, which are locked after [`TABLES`]. Locking the view also locks `outbox_tasks`.
@@ -165,6 +166,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(56, "0056_ages", breaking: false, marker: "table outbox_ages"),
     Migration { version: 57, name: "0057_functions", breaking: false, change: Change::Functions },
     Migration { version: 58, name: "0058_functions", breaking: false, change: Change::Functions },
+    migration!(59, "0059_sources", breaking: false, marker: "table outbox_sources", locks: &[]),
+    Migration { version: 60, name: "0060_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -5,6 +5,7 @@ mod interrupt;
 mod maintenance;
 mod routing_store;
 mod schedule_store;
+mod source_store;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use outbox_store::limits::{LimitedQueue, QueueLimits};
 use outbox_store::lines::LineId;
 use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
+use outbox_store::sources::SourceStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
     EventFilter, EventHistory, FoundEvents, HEADLESS_KEYS, HeldEvent, JobPolicy, JobQueueStats, NewAction,
@@ -317,6 +319,10 @@ impl Store for SqliteStore {
     }
 
     fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
+        Ok(self)
+    }
+
+    fn sources(&self) -> Result<&dyn SourceStore, StoreError> {
         Ok(self)
     }
 
