@@ -129,7 +129,7 @@ tests:
         alertname: OutboxTableStalled
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: 'Adopted tables whose rows do not reach the outbox: 1', description: 'outbox why' }
+            exp_annotations: { summary: 'Adopted tables and sources whose rows do not reach the outbox: 1', description: 'outbox why' }
       - { eval_time: 8m, alertname: OutboxTableStalled, exp_alerts: [] }
       - { eval_time: 7m, alertname: OutboxStallCheckFailing, exp_alerts: [] }
       - eval_time: 9m

@@ -50,6 +50,7 @@ impl Finding {
             (None, Some(relay)) => format!("relay {relay}"),
             (None, None) if reason.code == ReasonCode::UnfinishedAction => "actions".to_owned(),
             (None, None) if reason.code == ReasonCode::Misconfigured => "endpoints".to_owned(),
+            (None, None) if reason.code == ReasonCode::SourceStalled => "source".to_owned(),
             (None, None) => "database".to_owned(),
         };
         let command =

@@ -38,7 +38,12 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_stall_check_up",
         "1 if this process's last check for stalled work succeeded, otherwise 0.",
     ),
-    (Kind::Gauge, "outbox_stalled_tables", "Adopted tables whose rows do not reach the outbox."),
+    (Kind::Gauge, "outbox_stalled_tables", "Adopted tables and sources whose rows do not reach the outbox."),
+    (
+        Kind::Gauge,
+        "outbox_source_lag_seconds",
+        "Age of the first row that has not been copied from the source, or 0.",
+    ),
     (
         Kind::Gauge,
         "outbox_backlog_expected",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outbox_runtime::process::timeout_while_running;
 use outbox_runtime::schedule::ScheduleSummary;
-use outbox_runtime::stalls::{Caller, MAX_COUNTED_DELIVERIES, Subjects, Survey, Symptom};
+use outbox_runtime::stalls::{Caller, MAX_COUNTED_DELIVERIES, OwnSource, Subjects, Survey, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
@@ -64,6 +64,8 @@ pub struct Configured {
     pub destinations: BTreeMap<String, String>,
     pub schedules: BTreeMap<String, ScheduleSummary>,
     pub sweep_interval: Duration,
+    /// The URL of the source, without its secrets.
+    pub source: Option<String>,
 }
 
 /// A snapshot of the outbox's status.
@@ -176,6 +178,7 @@ impl View {
             jobs: &jobs,
             processes: &self.relays,
             schedules: &self.configured.schedules,
+            source: self.configured.source.as_deref().map_or(OwnSource::None, OwnSource::Configured),
         };
         self.survey = Survey::take(store, subjects, Caller::Operator).await?;
         self.survey.discount_endpoint_waits(&mut self.queues);

@@ -50,6 +50,7 @@ pub enum ReasonCode {
     SinkPartlyDown,
     SlowDatabase,
     Snoozed,
+    SourceStalled,
     Stalled,
     TableLock,
     UnfinishedAction,
@@ -93,8 +94,10 @@ impl ReasonCode {
     /// send heartbeats while SQLite is locked.
     pub(super) fn is_lock_symptom(self) -> bool {
         use ReasonCode::*;
-        let is_about_process =
-            matches!(self, NoRelay | NoWorker | UnresponsiveRelay | DatabaseError | Stalled | ScheduleLate);
+        let is_about_process = matches!(
+            self,
+            NoRelay | NoWorker | UnresponsiveRelay | DatabaseError | Stalled | ScheduleLate | SourceStalled
+        );
         is_about_process
             || matches!(
                 self,

@@ -26,6 +26,7 @@ mod retry;
 pub mod rules;
 pub mod schedule;
 pub mod sink;
+pub mod source;
 mod stall;
 pub mod verdict;
 mod worker;

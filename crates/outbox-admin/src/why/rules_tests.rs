@@ -42,6 +42,7 @@ fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
 
 fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
     let configured = Configured {
+        source: None,
         queues: vec!["orders".to_owned()],
         job_queues: Vec::new(),
         destinations: BTreeMap::new(),

@@ -133,7 +133,7 @@ impl QueueState {
             Destination | Misconfigured => Self::DestinationUnavailable,
             BlockedKey | HeadlessKey => Self::KeysBlocked,
             RetriedKey => Self::Retrying,
-            EndpointOutage => Self::Stalled,
+            EndpointOutage | SourceStalled => Self::Stalled,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
             | ScheduleNotStarted | BrokenAdoption | MissingTenant | RejectedTokens | UnfinishedAction

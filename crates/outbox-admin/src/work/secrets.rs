@@ -1,4 +1,4 @@
-//! Finds the secrets that a worker has from its environment and its database URL.
+//! Finds the secrets that a worker has from its environment and its database URLs.
 
 use std::ffi::OsString;
 
@@ -7,18 +7,20 @@ use outbox_sinks::secret::{HIDDEN, MIN_SECRET_BYTES, is_secret_key, redact_url};
 use outbox_store::percent_decoded;
 
 /// The variables that `--hide-secrets` removes, whatever their values. Even the path of a webhook's URL can be a secret.
-const PRIVATE_PREFIXES: [&str; 2] = ["OUTBOX_STORE__", "OUTBOX_SINKS__"];
+const PRIVATE_PREFIXES: [&str; 3] = ["OUTBOX_STORE__", "OUTBOX_SOURCE__", "OUTBOX_SINKS__"];
 
 /// Collects the secrets to redact and, if `hides_variables` is set, the variables to keep from commands.
 /// `is_custom_secret` selects the paths of secret settings that their names do not reveal.
 pub fn collect(
-    store_url: &str,
+    urls: &[&str],
     environment: impl Iterator<Item = (OsString, OsString)>,
     hides_variables: bool,
     is_custom_secret: fn(&[&str]) -> bool,
 ) -> Secrets {
     let mut secrets = Secrets::default();
-    add_url(&mut secrets, store_url);
+    for url in urls {
+        add_url(&mut secrets, url);
+    }
     // A framework's command passes the settings of its sinks in this variable, which is not meant for other programs.
     secrets.hide_variable("OUTBOX_CLIENT_CONFIG".into());
     for (variable, value) in environment {
@@ -83,7 +85,7 @@ mod tests {
         ];
         let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into()));
         let secrets =
-            collect("postgres://u:hun%40ter@h/db?password=second&a=b", environment, false, |path| {
+            collect(&["postgres://u:hun%40ter@h/db?password=second&a=b"], environment, false, |path| {
                 path == ["sinks", "b", "pin"]
             });
         assert_eq!(

@@ -467,6 +467,10 @@ pub(super) enum MigrateCommand {
         /// journal_mode = WAL` separately
         #[arg(long)]
         no_transaction: bool,
+
+        /// Print the script and the grants for the MySQL database in source.url instead
+        #[arg(long, conflicts_with_all = ["after", "no_transaction"])]
+        source: bool,
     },
 }
 

@@ -39,6 +39,7 @@ mod selection;
 mod shell;
 mod signals;
 mod sinks;
+mod source;
 mod status;
 mod sweep;
 mod why;

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::database::WaitLimit;
 use super::failure::Failure;
 use super::sinks::PreparedSink;
+use super::source::{SourceTask, beside, interrupted};
 use super::{database, health_server, outage, signals};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::{DrainReport, Drains};
@@ -72,6 +73,11 @@ pub(super) async fn run(
     relay.waits_for_jobs = worker_api.is_some() && owner.is_none();
     relay.client_worker = owner.as_ref().map(|owner| owner.client.clone());
     relay.drains = owner.as_ref().and_then(|owner| owner.drains.clone());
+    let source_task = SourceTask::of(&settings);
+    if let Some(task) = &source_task {
+        relay.source = Some(Arc::clone(&task.status));
+        relay.drain_gate = once.then(|| Arc::clone(&task.backlog_copied));
+    }
     let server = listener
         .map(|listener| {
             health_server::serve(listener, settings.store.name.as_deref(), relay.health(), &shutdown)
@@ -101,13 +107,14 @@ pub(super) async fn run(
         Ok(true) => {
             announce(&settings, listening);
             let health = relay.health();
+            let delivery = deliver(relay, &shutdown, once);
             tokio::select! {
-                ended = deliver(relay, &shutdown, once) => ended,
+                ended = beside(source_task.as_ref(), &*store, &settings.relay, once, &shutdown, delivery) => ended,
                 // A graceful shutdown could record nothing.
                 error = outage::lost_database(&*store, &health), if is_replaceable => return Err(error.into()),
             }
         }
-        Ok(false) => Ok(DrainReport::default()),
+        Ok(false) => interrupted(settings.source.as_ref(), once).map(|()| DrainReport::default()),
         Err(error) => Err(error),
     };
     shutdown.cancel();

@@ -14,6 +14,7 @@ use outbox_admin::vocabulary::Vocabulary;
 use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::endpoint::status_notes;
 use outbox_admin::why::rules::reasons;
+use outbox_admin::why::source;
 use outbox_admin::why::verdict::QueueState;
 use outbox_store::Store;
 use time::OffsetDateTime;
@@ -73,8 +74,11 @@ fn show(view: &View, only: Option<&str>, format: Format, watch: bool) -> Result<
         out::clear_screen()?;
         out::line(timestamp(view.now))?;
     }
-    for table in found.iter().filter(|reason| reason.code == ReasonCode::BrokenAdoption) {
-        out::warning(format_args!("{}. Run `{}`.", table.title, CommandLine::new("why")));
+    for reason in found
+        .iter()
+        .filter(|reason| matches!(reason.code, ReasonCode::BrokenAdoption | ReasonCode::SourceStalled))
+    {
+        out::warning(format_args!("{}. Run `{}`.", reason.title, CommandLine::new("why")));
     }
     match format {
         Format::Json => {
@@ -86,7 +90,7 @@ fn show(view: &View, only: Option<&str>, format: Format, watch: bool) -> Result<
             let (names, rows): (Vec<_>, Vec<_>) =
                 shown.map(|(stats, state)| (stats.queue.as_str(), row(view, stats, state))).unzip();
             out::table(headings(view, &names), &rows)?;
-            status_notes(&found).for_each(out::note);
+            source::status_note(view).into_iter().chain(status_notes(&found)).for_each(out::note);
             if names.iter().any(|name| view.jobs.contains_key(*name)) {
                 out::note(format_args!(
                     "{}: {COUNTS_NOTE}",

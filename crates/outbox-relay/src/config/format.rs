@@ -12,6 +12,7 @@ use outbox_tracing::TracingOptions;
 use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;
+use super::source::SourceOptions;
 use super::workers::WorkersConfig;
 use crate::settings::{Backoff, DEFAULT_CLAIM_INTERVAL, DEFAULT_SHUTDOWN_GRACE};
 use crate::stores::StoreOptions;
@@ -22,6 +23,9 @@ use crate::stores::StoreOptions;
 pub(crate) struct FileConfig {
     /// The database connection settings.
     pub(crate) store: StoreOptions,
+    /// The application's MySQL database, whose events are copied into the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<SourceOptions>,
     /// The queues that this relay serves, by name.
     pub(crate) queues: BTreeMap<String, QueueOptions>,
     /// The sinks by name. The options of each sink depend on its `type`.

@@ -22,8 +22,8 @@ pub(crate) const CLIENT_VARIABLE: &str = "OUTBOX_CLIENT_CONFIG";
 const FLAG_VARIABLES: [&str; 4] = [CLIENT_VARIABLE, "OUTBOX_CHECK_CONFIG", "OUTBOX_CONFIG", "OUTBOX_LOG"];
 
 /// Environment variables that are used even when their value is empty. An empty database URL must cause an
-/// error, because falling back to the default could create a new SQLite file.
-const KEPT_WHEN_EMPTY: [&str; 1] = ["STORE__URL"];
+/// error, because falling back to the default could create a new SQLite file, or leave a source unread.
+const KEPT_WHEN_EMPTY: [&str; 2] = ["STORE__URL", "SOURCE__URL"];
 
 /// The paths to try if `--config` is not given.
 const DEFAULT_FILES: [&str; 2] = ["outbox.toml", "/etc/outbox/outbox.toml"];
@@ -78,9 +78,9 @@ impl Layer {
     /// Stores `text` without parsing it, because a password may look like a number or start with a quote.
     /// Settings that are not strings are parsed later.
     ///
-    /// Quotes around `store.url` are removed, because a valid URL never starts with a quote.
+    /// Quotes around a database URL are removed, because a valid URL never starts with a quote.
     fn put_text(&mut self, path: &[String], text: &str) {
-        let is_url = path == ["store", "url"];
+        let is_url = path == ["store", "url"] || path == ["source", "url"];
         self.put(path, Value::from(if is_url { unquoted(text) } else { text }));
     }
 

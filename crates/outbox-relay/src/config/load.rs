@@ -13,7 +13,8 @@ use super::{read, spelling};
 
 /// Variables that earlier releases ignored, and that would now be taken for an invalid table. Each comes with the
 /// variable that the user may have meant.
-const IGNORED_VARIABLES: [(&str, &str); 2] = [
+const IGNORED_VARIABLES: [(&str, &str); 3] = [
+    ("OUTBOX_SOURCE", "OUTBOX_SOURCE__URL"),
     ("OUTBOX_WORKERS", "OUTBOX_QUEUES__NAME__WORKERS"),
     ("OUTBOX_SCHEDULES", "OUTBOX_SCHEDULES__NAME__CRON"),
 ];
@@ -74,6 +75,9 @@ impl LoadedConfig {
         let mut problems = Vec::new();
         if !loaded.is_set(&["store", "url"].map(str::to_owned)) {
             problems.push("store.url is missing: pass the database's URL to the worker".to_owned());
+        }
+        if loaded.config.source.is_some() {
+            problems.push("source: a worker's engine cannot read a source: run `outbox run` with [source] beside the worker".to_owned());
         }
         for (name, sink) in &loaded.config.sinks {
             if sink
@@ -148,6 +152,18 @@ impl LoadedConfig {
         let mut config: FileConfig = read::read(&mut found, &mut warnings)?;
         if let Some(file) = secret_files.get("store.url") {
             config.store.url = config.store.url.kept_in(file);
+        }
+        // An unknown `OUTBOX_SOURCE__*` variable is only a warning, but it leaves an empty table behind.
+        let sets_source = |layer: &Layer| {
+            layer
+                .dict
+                .get("source")
+                .and_then(Value::as_dict)
+                .is_some_and(|table| !table.is_empty() || layer.origin != Origin::Environment)
+        };
+        config.source.take_if(|_| !found.iter().any(sets_source));
+        if let (Some(source), Some(file)) = (&mut config.source, secret_files.get("source.url")) {
+            source.url = source.url.take().map(|url| url.kept_in(file));
         }
         Ok(Self {
             config,

@@ -24,6 +24,7 @@ use super::layers::origin_of;
 use super::load::{LoadedConfig, Sinks};
 use super::misplaced_database;
 use super::sink_kind::{ResolvedSink, SinkKind};
+use super::source::{NOT_A_STORE, ResolvedSource};
 use super::workers::WorkersConfig;
 use super::{fan_out, listen, spelling, tables};
 use crate::route::DestinationTemplate;
@@ -36,6 +37,7 @@ const MAX_BATCH: u32 = 50_000;
 /// A validated configuration.
 pub(crate) struct ResolvedConfig {
     pub(crate) store: ResolvedStore,
+    pub(crate) source: Option<ResolvedSource>,
     /// The queues that have a sink, sorted by name. The list may be empty.
     pub(crate) queues: Vec<ResolvedQueue>,
     /// The job queues by name, each with its declared policy. Those in `workers.queues` keep their stored policy.
@@ -87,6 +89,7 @@ impl ResolvedConfig {
             destinations: self.queues.iter().filter_map(destination).collect(),
             schedules: ScheduleSummary::by_name(&self.schedules),
             sweep_interval: self.sweep_interval,
+            source: self.source.as_ref().map(|source| source.url.to_string()),
         }
     }
 
@@ -118,6 +121,10 @@ impl LoadedConfig {
         let mut problems = Vec::new();
         let store = self.store().map_err(|error| problems.extend(error.problems));
         problems.extend(self.config.store.name_problem());
+        let source = self.config.source.as_ref().map(|source| source.resolve(&self.origin("source.url")));
+        let (source, remarks) =
+            source.and_then(|source| source.map_err(|problem| problems.push(problem)).ok()).unzip();
+        self.warnings.extend(remarks.into_iter().flatten());
         let mut sinks = self.sinks(&mut problems);
         fan_out::add_sinks(&self.config, &mut sinks, &mut problems);
         self.warnings.extend(spelling::months_warnings(
@@ -178,6 +185,7 @@ impl LoadedConfig {
         };
         Ok(ResolvedConfig {
             store,
+            source,
             queues,
             job_queues,
             schedules,
@@ -194,6 +202,9 @@ impl LoadedConfig {
 
     fn store(&mut self) -> Result<ResolvedStore, ConfigError> {
         let (store, origin) = (&self.config.store, self.origin("store.url"));
+        if outbox_sources::is_mysql_url(store.url.expose()) {
+            return Err(format!("store.url ({origin}): {NOT_A_STORE}").into());
+        }
         // A program that uses the public API may have replaced the default after loading.
         let is_default = origin == "default" && store.url == StoreOptions::default().url;
         if self.has_database_url && is_default {

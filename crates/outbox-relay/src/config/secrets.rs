@@ -25,8 +25,10 @@ pub(super) fn read_secret_files(
         .collect();
     let mut files = BTreeMap::new();
     for Layer { origin, dict } in layers {
-        if let Some(Value::Dict(_, store)) = dict.get_mut("store") {
-            read_secrets(store, &["store".to_owned()], None, origin, &mut files, problems);
+        for name in ["store", "source"] {
+            if let Some(Value::Dict(_, table)) = dict.get_mut(name) {
+                read_secrets(table, &[name.to_owned()], None, origin, &mut files, problems);
+            }
         }
         let Some(Value::Dict(_, sinks)) = dict.get_mut("sinks") else { continue };
         for (name, sink) in sinks {

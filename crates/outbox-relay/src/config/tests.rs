@@ -296,9 +296,40 @@ fn a_template_may_only_name_fields_of_the_event() {
     assert_contains(&problem(&text), &["queues.q.destination", "agregate_type", "aggregate_type"]);
 }
 
+/// Returns the source's poll interval, if the environment configures a source.
+fn source(environment: &[(&str, &str)]) -> Result<Option<Duration>, ConfigError> {
+    let environment = environment.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    let mut loaded = load::LoadedConfig::load(None, environment, &[])?;
+    Ok(loaded.resolve()?.source.map(|source| source.poll_interval))
+}
+
+#[test]
+fn only_known_variables_configure_a_source() {
+    const URL: (&str, &str) = ("OUTBOX_SOURCE__URL", "mysql://relay:hunter2@db/shop");
+    assert_eq!(source(&[("OUTBOX_SOURCE", "orders"), ("OUTBOX_SOURCE__NAME", "orders")]), Ok(None));
+    for (environment, expected) in [
+        (&[(URL.0, "")][..], "unknown scheme"),
+        (&[("OUTBOX_SOURCE__POLL_INTERVAL", "1s")], "source.url is missing"),
+        (&[URL, ("OUTBOX_SOURCE__POLL_INTERVAL", "1m")], "from 1ms to 10s"),
+    ] {
+        assert_contains(&source(environment).unwrap_err().to_string(), &[expected]);
+    }
+    match source(&[URL]) {
+        Ok(interval) => {
+            assert_eq!((interval, cfg!(feature = "mysql")), (Some(Duration::from_millis(100)), true))
+        }
+        Err(error) => assert_contains(&error.to_string(), &["feature `mysql`"]),
+    }
+    assert_contains(&loaded("", &[URL], &[]).unwrap_err().to_string(), &["source is not supported"]);
+}
+
 #[test]
 fn the_url_selects_the_engine() {
-    assert_contains(&problem("store.url = \"mysql://h/db\""), &["store.url", "sqlite://PATH", "postgres://"]);
+    assert_contains(
+        &problem("store.url = \"oracle://h/db\""),
+        &["store.url", "sqlite://PATH", "postgres://"],
+    );
+    assert_contains(&problem("store.url = \"mysql://h/db\""), &["store.url", "[source]", "[store]"]);
     assert_contains(&problem("store.url = \"hunter2\""), &["store.url"]);
     assert!(!problem("store.url = \"hunter2\"").contains("hunter2"));
     assert_contains(&problem("store.url = \"sqlite://x.db?cache=shared\""), &["store.url", "cache=shared"]);

@@ -82,7 +82,8 @@ fn invalid_arguments_write_nothing() {
     let sandbox = Sandbox::new();
     for (arguments, code) in [
         (["--database", ""], 78),
-        (["--database", "mysql://relay:hunter2@db.invalid/shop"], 78),
+        (["--database", "oracle://relay:hunter2@db.invalid/shop"], 78),
+        (["--database", "mysql://relay:hunter2@db.invalid/shop?sslaccept=strict"], 78),
         (["--database", "postgres://relay:hunter2@db.invalid:port/shop"], 78),
         (["--database", "sqlite::memory:"], 78),
         (["--set", "store.url=sqlite://other.db"], 78),

@@ -1,6 +1,7 @@
 //! The gauges that describe the whole outbox. `metrics.rs` in `outbox-relay` describes them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::{counter, gauge};
@@ -10,8 +11,8 @@ use tokio::time::{Instant, timeout};
 
 use super::queue_labels::{QueueLabels, REMOVED};
 use super::stall_gauges::StallGauges;
-use crate::stalls::{Caller, Subjects, Survey, TableCheck};
-use crate::status::{Observations, RelayView};
+use crate::stalls::{Caller, OwnSource, Subjects, Survey, TableCheck};
+use crate::status::{Observations, RelayView, SourceStatus};
 
 /// The time between polls. A metrics scrape returns the results of the last poll.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(15);
@@ -40,6 +41,7 @@ pub struct Gauges {
     endpoint_queues: BTreeSet<String>,
     stalls: StallGauges,
     table_check: Option<TableCheck>,
+    source: Option<Arc<SourceStatus>>,
     /// The observations of the last survey that succeeded.
     observations: Observations,
 }
@@ -56,6 +58,12 @@ impl Gauges {
     #[must_use]
     pub fn new(own_queues: BTreeSet<String>, table_check: Option<TableCheck>) -> Self {
         Self { own_queues, table_check, ..Self::default() }
+    }
+
+    /// Sets the source that this process reads.
+    #[must_use]
+    pub fn with_source(self, source: Option<Arc<SourceStatus>>) -> Self {
+        Self { source, ..self }
     }
 
     /// Reads the statistics, records them and returns them.
@@ -112,7 +120,10 @@ impl Gauges {
         let Some(admin) = store.operate() else { return Ok(Survey::default()) };
         let (jobs, processes) = (admin.job_stats().await?, RelayView::all(admin).await?);
         self.record_processes(&jobs, &processes);
-        let subjects = Subjects { queues, jobs: &jobs, processes: &processes, schedules: &BTreeMap::new() };
+        let report = self.source.as_deref().map(SourceStatus::report);
+        let source = report.as_ref().map_or(OwnSource::None, OwnSource::Reading);
+        let subjects =
+            Subjects { queues, jobs: &jobs, processes: &processes, schedules: &BTreeMap::new(), source };
         let caller = Caller::Process { queues: &self.own_queues, table_check: self.table_check };
         let survey = timeout(SURVEY_TIMEOUT, Survey::take(store, subjects, caller)).await;
         survey.map_err(|elapsed| StoreError::Unavailable(elapsed.into()))?

@@ -8,7 +8,7 @@ use outbox_store::{LogLimit, QueueStats, StoreError};
 use tracing::{info, warn};
 
 use super::queue_labels::{OTHER, REMOVED};
-use crate::stalls::Survey;
+use crate::stalls::{SourceProgress, Survey};
 
 /// The series of the previous survey.
 #[derive(Default)]
@@ -16,6 +16,7 @@ pub(super) struct StallGauges {
     /// The longest stall of each exported queue, or zero.
     queues: BTreeMap<String, Duration>,
     stalled_tables: BTreeSet<String>,
+    source: Option<SourceProgress>,
     failure_log: LogLimit,
 }
 
@@ -27,6 +28,7 @@ impl StallGauges {
             Ok(survey) => {
                 self.failure_log.reset();
                 self.record_queues(survey, exported);
+                self.record_source(survey);
                 self.record_tables(survey);
             }
             Err(error) if self.failure_log.is_due() => warn!(%error, "cannot check for stalled work"),
@@ -64,6 +66,20 @@ impl StallGauges {
         }
     }
 
+    fn record_source(&mut self, survey: &Survey) {
+        match (is_stalled(self.source.as_ref()), is_stalled(survey.source.as_ref())) {
+            (false, true) => warn!("rows of the source do not reach the store; run `outbox why`"),
+            (true, false) => info!("the source is no longer stalled"),
+            _ => {}
+        }
+        match (&survey.source, &self.source) {
+            (Some(source), _) => gauge!("outbox_source_lag_seconds").set(source.lag),
+            (None, Some(_)) => gauge!("outbox_source_lag_seconds").set(REMOVED),
+            (None, None) => {}
+        }
+        self.source.clone_from(&survey.source);
+    }
+
     fn record_tables(&mut self, survey: &Survey) {
         let tables: BTreeSet<String> = survey.tables.iter().map(|table| table.table.clone()).collect();
         for table in tables.difference(&self.stalled_tables) {
@@ -72,7 +88,12 @@ impl StallGauges {
         for table in self.stalled_tables.difference(&tables) {
             info!(table, "an adopted table is no longer stalled");
         }
-        gauge!("outbox_stalled_tables").set(tables.len() as f64);
+        gauge!("outbox_stalled_tables")
+            .set((tables.len() + usize::from(is_stalled(survey.source.as_ref()))) as f64);
         self.stalled_tables = tables;
     }
+}
+
+fn is_stalled(source: Option<&SourceProgress>) -> bool {
+    source.is_some_and(|source| source.stall.is_some())
 }

@@ -1,6 +1,7 @@
 //! The heartbeat and gauge loops of a worker process. A relay has its own, which also cover its sinks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::Store;
@@ -13,7 +14,7 @@ use super::gauges::{Gauges, POLL_INTERVAL, Polled, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use crate::schedule::{ScheduleSummary, ValidSchedule};
 use crate::stalls::TableCheck;
-use crate::status::{Activity, DatabaseErrorReport, RelayReport};
+use crate::status::{Activity, DatabaseErrorReport, RelayReport, SourceStatus};
 
 /// The delay of the first poll, which lets it see the first heartbeat and spares very short runs the queries.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
@@ -26,13 +27,14 @@ pub(crate) struct WorkerProcess<'a> {
     pub(crate) name: &'a str,
     pub(crate) schedules: &'a [ValidSchedule],
     pub(crate) table_check: Option<TableCheck>,
+    pub(crate) source: Option<Arc<SourceStatus>>,
 }
 
 /// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one. `on_heartbeat` gets the error
 /// of each regular heartbeat, or `None` if it was written.
 pub(crate) async fn run_worker_loops(
     store: &dyn Store,
-    WorkerProcess { name, schedules, table_check }: WorkerProcess<'_>,
+    WorkerProcess { name, schedules, table_check, source }: WorkerProcess<'_>,
     activity: &Activity,
     database_errors: impl Fn() -> Vec<DatabaseErrorReport>,
     on_heartbeat: impl Fn(Option<&str>),
@@ -48,6 +50,7 @@ pub(crate) async fn run_worker_loops(
         let polled = polled.lock();
         activity.report(&mut report.queues, &polled.stats);
         report.database_errors = database_errors();
+        report.source = source.as_deref().map(SourceStatus::report);
         report.observations.clone_from(&polled.observations);
     };
     let heartbeats = async {
@@ -59,7 +62,10 @@ pub(crate) async fn run_worker_loops(
             on_heartbeat(writer.error());
             writer.purge_history_if_due(store).await;
             let early = async {
-                activity.changed().await;
+                tokio::select! {
+                    () = activity.changed() => {}
+                    () = SourceStatus::changed(source.as_deref()) => {}
+                }
                 sleep(DEBOUNCE_DELAY).await;
             };
             if stop.run_until_cancelled(timeout(HEARTBEAT_INTERVAL, early)).await.is_none() {
@@ -67,15 +73,15 @@ pub(crate) async fn run_worker_loops(
             }
         }
     };
+    let gauges = Gauges::new(BTreeSet::new(), table_check).with_source(source.clone());
     // A heartbeat in progress is not cancelled, because it could still overwrite the final one.
-    tokio::join!(heartbeats, stop.run_until_cancelled(poll(store, table_check, &polled)));
+    tokio::join!(heartbeats, stop.run_until_cancelled(poll(store, gauges, &polled)));
     update(&mut report);
     writer.send_final(store, &report).await;
 }
 
 /// Updates the gauges and `latest` until the future is dropped.
-async fn poll(store: &dyn Store, table_check: Option<TableCheck>, latest: &Mutex<Polled>) {
-    let mut gauges = Gauges::new(BTreeSet::new(), table_check);
+async fn poll(store: &dyn Store, mut gauges: Gauges, latest: &Mutex<Polled>) {
     sleep(FIRST_POLL_DELAY).await;
     loop {
         let polled = gauges.poll(store).await;

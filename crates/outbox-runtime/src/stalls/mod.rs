@@ -8,6 +8,7 @@ mod progress;
 mod rules;
 #[cfg(test)]
 mod rules_tests;
+mod source;
 mod survey;
 mod tables;
 
@@ -15,5 +16,6 @@ pub use endpoints::EndpointProgress;
 pub use lines::{LineProgress, MAX_COUNTED_DELIVERIES};
 pub use progress::{AlertLimits, QueueProgress};
 pub use rules::{Stall, Symptom};
+pub use source::{OwnSource, SourceProgress, SourceStall};
 pub use survey::{Caller, Subjects, Survey};
 pub use tables::TableCheck;

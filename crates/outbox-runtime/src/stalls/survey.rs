@@ -14,6 +14,7 @@ use super::endpoints::{EndpointProgress, EndpointReader};
 use super::lines::LineProgress;
 use super::progress::{AlertLimits, QueueProgress};
 use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall, Symptom};
+use super::source::{OwnSource, SourceProgress};
 use super::tables::{self, COUNT_TIMEOUT, TableCheck};
 use crate::schedule::{ScheduleSummary, Snapshot};
 use crate::status::{
@@ -46,6 +47,7 @@ pub struct Subjects<'a> {
     pub processes: &'a [RelayView],
     /// The schedules of the caller's configuration. Stored schedules are always included.
     pub schedules: &'a BTreeMap<String, ScheduleSummary>,
+    pub source: OwnSource<'a>,
 }
 
 /// The progress of the whole outbox, and the work that has stalled.
@@ -60,6 +62,7 @@ pub struct Survey {
     pub endpoint_counts: Vec<EndpointCounts>,
     /// The adopted tables whose rows do not reach the outbox.
     pub tables: Vec<Adoption>,
+    pub source: Option<SourceProgress>,
     /// The part of the next heartbeat that later surveys build on.
     pub observations: Observations,
 }
@@ -77,7 +80,8 @@ impl Survey {
     ) -> Result<Self, StoreError> {
         let (mut survey, mut now) = (Self::default(), OffsetDateTime::now_utc());
         let Some(admin) = store.operate() else { return Ok(survey) };
-        let Subjects { queues, jobs, processes, schedules } = subjects;
+        let Subjects { queues, jobs, processes, schedules, source } = subjects;
+        survey.source = SourceProgress::of(source, processes);
         survey.limits = admin.limits().await?;
         if let Some(stored) = store.schedules() {
             let snapshot = Snapshot::read(stored).await?;

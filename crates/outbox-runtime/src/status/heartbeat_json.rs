@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::jobs_report::JobsReport;
 use super::observations::Observations;
 use super::rejected_tokens::Rejections;
+use super::source::SourceReport;
 use crate::schedule::ScheduleSummary;
 
 /// The number of minutes of history in a report.
@@ -48,6 +49,9 @@ pub struct RelayReport {
     /// The requests whose token the worker API has rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected_tokens: Option<Rejections>,
+    /// The source that the process reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<SourceReport>,
 }
 
 /// A Python or Node worker that has started an engine.

@@ -10,6 +10,7 @@ mod observations;
 pub mod rejected_tokens;
 mod relay_view;
 mod schedule_view;
+mod source;
 
 pub use activity::Activity;
 pub(crate) use backlog_trend::COUNT_INTERVAL_FACTOR;
@@ -24,3 +25,4 @@ pub use observations::{EndpointSummary, Observations};
 pub(crate) use observations::{FirstRow, PendingRows};
 pub use relay_view::{RelayState, RelayView};
 pub use schedule_view::{ScheduleProcess, ScheduleState, ScheduleView};
+pub use source::{SourceReport, SourceStatus};

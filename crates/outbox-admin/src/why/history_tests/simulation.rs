@@ -269,6 +269,7 @@ impl Simulation {
         self.trend = progress.backlog;
 
         let configured = Configured {
+            source: None,
             queues: Vec::new(),
             job_queues: Vec::new(),
             destinations: BTreeMap::new(),

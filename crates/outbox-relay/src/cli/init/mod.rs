@@ -23,6 +23,8 @@ use template::SinkTemplate;
 const LOCAL_FILE: &str = "outbox.toml";
 const SYSTEM_FILE: &str = "/etc/outbox/outbox.toml";
 
+const SOURCE_INSERT: &str = r#"mysql DATABASE -e "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) VALUES ('Order', '1', '{}')""#;
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Writes ./outbox.toml, or the file given by --config. An existing file is never overwritten.
@@ -30,9 +32,10 @@ If the URL contains a password, only you can read the file.
 
 Examples:
   outbox init
-  outbox init --database postgres://relay@db.example.com/shop --sink kafka")]
+  outbox init --database postgres://relay@db.example.com/shop --sink kafka
+  outbox init --database mysql://relay@db.example.com/shop")]
 pub(super) struct InitArgs {
-    /// URL of your application's PostgreSQL or SQLite database [default: sqlite://outbox.db]
+    /// URL of your application's PostgreSQL, MySQL or SQLite database [default: sqlite://outbox.db]
     #[arg(long, value_name = "URL")]
     database: Option<String>,
 
@@ -55,13 +58,20 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
     }
     context::init(config.map(crate::text::expand_home), &[], |_| false);
     let mut store = StoreOptions::default();
-    if let Some(url) = &args.database {
+    let source_url = args.database.as_deref().filter(|url| outbox_sources::is_mysql_url(url));
+    if let Some(url) = args.database.as_ref().filter(|_| source_url.is_none()) {
         store.url = SecretUrl::new(url);
     }
-    let remarks = check_url(&store).map_err(|problem| ConfigError::from(format!("--database: {problem}")))?;
+    let remarks = match source_url {
+        Some(url) => {
+            outbox_sources::open(url, None).map(|(_, remarks)| remarks).map_err(|error| error.to_string())
+        }
+        None => check_url(&store),
+    };
+    let remarks = remarks.map_err(|problem| ConfigError::from(format!("--database: {problem}")))?;
     let path = text::expand_home(config.unwrap_or(Path::new(LOCAL_FILE)));
-    let is_private = has_password(store.url.expose());
-    create(&path, &args.sink.render(store.url.expose()), is_private)?;
+    let is_private = args.database.as_deref().is_some_and(has_password);
+    create(&path, &args.sink.render(store.url.expose(), source_url), is_private)?;
 
     for remark in remarks {
         out::warning(format_args!("--database: {remark}"));
@@ -78,12 +88,14 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
             "The file contains a password, so only you can read it. If the relay runs as another user, give that user access.",
         )?;
     }
-    print_next_steps(args.sink)
+    print_next_steps(args.sink, source_url.is_some())
 }
 
 /// Validates the URL as loading the configuration would, and returns the warnings about it.
 fn check_url(store: &StoreOptions) -> Result<Vec<String>, String> {
-    let (_, database) = store.engine().map_err(|_| format!("the URL has an unknown scheme: use {URLS}"))?;
+    let (_, database) = store
+        .engine()
+        .map_err(|_| format!("the URL has an unknown scheme: use {URLS}, or mysql://USER@HOST/DATABASE"))?;
     database
         .understood(store.url.expose())
         .and_then(|url| database.check(&url))
@@ -133,7 +145,7 @@ fn warn_about_environment(args: &InitArgs) {
     }
 }
 
-fn print_next_steps(sink: SinkTemplate) -> Result<(), Failure> {
+fn print_next_steps(sink: SinkTemplate, has_source: bool) -> Result<(), Failure> {
     out::line("")?;
     if sink.has_address() {
         out::message("Set your sink's address or region under [sinks.events] in that file.")?;
@@ -145,13 +157,19 @@ fn print_next_steps(sink: SinkTemplate) -> Result<(), Failure> {
         ))?;
     }
     out::message("Next, create the tables and deliver a test event:")?;
+    let (migrate, run) =
+        (CommandLine::new("migrate up").to_string(), CommandLine::new("run --once").to_string());
     let enqueue = CommandLine::new("enqueue")
         .option("aggregate-type", "Order")
         .option("aggregate-id", 1)
         .option("payload", r#"{"total": 42}"#);
-    for command in
-        [CommandLine::new("migrate up"), CommandLine::new("check"), enqueue, CommandLine::new("run --once")]
-    {
+    let check = CommandLine::new("check").to_string();
+    // `check` reports a source that has not been read, and `enqueue` would bypass it.
+    let commands = match has_source {
+        true => [migrate, SOURCE_INSERT.to_owned(), run, check],
+        false => [migrate, check, enqueue.to_string(), run],
+    };
+    for command in commands {
         out::single_line(format_args!("  {command}"))?;
     }
     if sink.kind == "file" {

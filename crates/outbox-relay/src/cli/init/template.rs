@@ -114,9 +114,24 @@ impl SinkTemplate {
     }
 
     /// Returns the whole configuration file.
-    pub(super) fn render(self, url: &str) -> String {
+    pub(super) fn render(self, url: &str, source_url: Option<&str>) -> String {
         let Self { kind, destination, example, options } = self;
         let url = toml::Value::from(url);
+        let store = match source_url.map(toml::Value::from) {
+            Some(source_url) => format!(
+                "[source]
+# The database that your application writes events to. To read the URL from a file, use url_file instead.
+url = {source_url}
+
+[store]
+# The relay copies the events here. Keep it on a persistent disk. Relays on several hosts need postgres://USER@HOST/DATABASE.
+# A relative path starts at the working directory."
+            ),
+            None => "[store]
+# The database that your application writes events to: postgres://USER@HOST/DATABASE or sqlite://PATH.
+# A relative path starts at the working directory. To read the URL from a file, use url_file instead."
+                .to_owned(),
+        };
         let destination = destination.map_or_else(String::new, |name| {
             format!(
                 "# The {name}. An event with the aggregate type Order goes to {}.\ndestination = \"{}\"\n",
@@ -127,9 +142,7 @@ impl SinkTemplate {
         format!(
             "# Outbox configuration. To list every setting and its value, run `outbox config show`.
 
-[store]
-# The database that your application writes events to: postgres://USER@HOST/DATABASE or sqlite://PATH.
-# A relative path starts at the working directory. To read the URL from a file, use url_file instead.
+{store}
 url = {url}
 # If a consumer also receives events from another database, give each database its own name. Otherwise, events with
 # the same idempotency key look like duplicates.

@@ -23,6 +23,7 @@ use tracing::{info, warn};
 
 pub(super) use self::args::WorkArgs;
 use super::failure::Failure;
+use super::source::{SourceTask, beside, interrupted};
 use super::{database, health_server, signals};
 use crate::config::{ConfigError, ResolvedConfig, host_and_pid, sink_types};
 use crate::health::Health;
@@ -44,10 +45,13 @@ pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<()
     database::check_files(&settings.store)?;
     let program = Program::new(&args.command).map_err(ConfigError::from)?;
     let outage_timeout = if args.once { ONCE_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
-    let secrets =
-        secrets::collect(settings.store.url.expose(), std::env::vars_os(), args.hide_secrets, |path| {
-            sink_types::may_be_secret(&BTreeMap::new(), path)
-        });
+    let source_url = settings.source.as_ref().map_or("", |source| source.url.expose());
+    let secrets = secrets::collect(
+        &[settings.store.url.expose(), source_url],
+        std::env::vars_os(),
+        args.hide_secrets,
+        |path| sink_types::may_be_secret(&BTreeMap::new(), path),
+    );
     let executor = CommandExecutor::new(program, secrets, args.timeout, outage_timeout);
     let executor = Arc::new(executor.context("cannot start the threads that serve commands")?);
     let shutdown = signals::shutdown_with(kill_commands(Arc::clone(&executor)))?;
@@ -110,12 +114,12 @@ async fn run_jobs(
     settings: &ResolvedConfig,
     args: &WorkArgs,
     store: &Arc<dyn Store>,
-    runner: Runner,
+    mut runner: Runner,
     shutdown: &CancellationToken,
 ) -> Result<(), Failure> {
     let limit = database::WaitLimit::of_command(args.once);
     if !database::wait_until_ready(settings, store, limit, shutdown).await? {
-        return Ok(());
+        return Ok(interrupted(settings.source.as_ref(), args.once)?);
     }
     let queue = args.queue.as_str();
     match shutdown
@@ -130,15 +134,34 @@ async fn run_jobs(
         None => {}
     }
     // The runner opens connections of its own. A SQLite store stays open, to detect that its files are replaced.
-    if settings.store.engine == "postgres" {
+    if settings.store.engine == "postgres" && settings.source.is_none() {
         store.close().await;
     }
+    let (source_task, name) = (SourceTask::of(settings), runner.name.clone());
+    runner.source = source_task.as_ref().map(|task| Arc::clone(&task.status));
+    let jobs = async {
+        if let Some(task) = source_task.as_ref().filter(|_| args.once)
+            && shutdown.run_until_cancelled(task.backlog_copied.wait()).await.is_none()
+        {
+            return Ok(());
+        }
+        run_queue(&args.queue, store, runner, shutdown).await
+    };
+    beside(source_task.as_ref(), &**store, &name, args.once, shutdown, jobs).await
+}
+
+async fn run_queue(
+    queue: &str,
+    store: &Arc<dyn Store>,
+    runner: Runner,
+    shutdown: &CancellationToken,
+) -> Result<(), Failure> {
     match runner.run(Arc::clone(store), shutdown.clone()).await {
         // A restart fixes a replaced database file, but not a conflict over the queue's policy.
         Err(RunError::Store(StoreError::Unfit(conflict))) if store.in_place().is_ok() => {
             Err(ConfigError::from(conflict).into())
         }
-        result => Ok(result.with_context(|| format!("cannot work on queue {:?}", args.queue))?),
+        result => Ok(result.with_context(|| format!("cannot work on queue {queue:?}"))?),
     }
 }
 

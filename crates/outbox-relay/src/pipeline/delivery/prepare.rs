@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::{Message, Scope};
+use outbox_store::sources::placeholder_error;
 use outbox_store::{Claim, Event, Ordering};
 use tokio::time::Instant;
 
@@ -219,6 +220,9 @@ fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Mess
             "{column}: contains bytes that cannot be converted from the database's encoding to UTF-8; correct the column with \
              an UPDATE and retry the event, or discard it"
         )));
+    }
+    if let Some(error) = placeholder_error(event) {
+        return Err(Obstacle::Event(error));
     }
     let destination = queue.destination(event)?;
     let encoded =

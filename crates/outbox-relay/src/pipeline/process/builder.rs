@@ -150,6 +150,8 @@ impl RelayBuilder {
             waits_for_jobs: false,
             client_worker: None,
             drains: None,
+            source: None,
+            drain_gate: None,
             started: Arc::default(),
             sweeper,
             shutdown_grace,

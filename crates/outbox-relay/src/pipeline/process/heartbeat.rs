@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outbox_runtime::process::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use outbox_runtime::schedule::ScheduleSummary;
-use outbox_runtime::status::{ClientWorker, QueueReport, RelayReport, SinkReport};
+use outbox_runtime::status::{ClientWorker, QueueReport, RelayReport, SinkReport, SourceStatus};
 use outbox_sinks::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;
@@ -31,6 +31,7 @@ pub(super) struct Heartbeats {
     reports: BTreeMap<String, QueueReport>,
     schedules: BTreeMap<String, ScheduleSummary>,
     client_worker: Option<ClientWorker>,
+    source: Option<Arc<SourceStatus>>,
     /// The current minute since the Unix epoch, and the number of events delivered during that minute.
     delivered: (i64, u64),
 }
@@ -54,6 +55,7 @@ impl Heartbeats {
             reports,
             schedules: ScheduleSummary::by_name(&relay.schedules),
             client_worker: relay.client_worker.clone(),
+            source: relay.source.clone(),
             delivered: (0, 0),
         }
     }
@@ -70,6 +72,7 @@ impl Heartbeats {
                 () = self.shared.stop.cancelled() => return self.shared.health.remove_loop(NAME),
                 () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
                 () = self.shared.health.changed() => tokio::time::sleep(DEBOUNCE_DELAY).await,
+                () = SourceStatus::changed(self.source.as_deref()) => tokio::time::sleep(DEBOUNCE_DELAY).await,
                 () = self.job_activity_changed() => tokio::time::sleep(DEBOUNCE_DELAY).await,
             }
         }
@@ -142,6 +145,7 @@ impl Heartbeats {
         report.queues.clone_from(&self.reports);
         report.schedules.clone_from(&self.schedules);
         report.sinks = sinks.collect();
+        report.source = self.source.as_deref().map(SourceStatus::report);
         report.client_worker.clone_from(&self.client_worker);
         // An engine that also delivers to sinks is a relay to the readers that look for one.
         report.is_worker = self.client_worker.is_some() && self.queues.is_empty();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::process::{Gauges, POLL_INTERVAL};
-use outbox_runtime::status::SinkReport;
+use outbox_runtime::status::{SinkReport, SourceStatus};
 use outbox_store::{LogLimit, QueueStats};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
@@ -27,8 +27,8 @@ pub(super) const NAME: &str = "monitor";
 const COUNTING: &str = "counting rows";
 
 /// Polls the store and the sinks until the relay stops.
-pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
-    let mut gauges = Gauges::new(served.clone(), Some(outbox_admin::adoption::is_broken));
+pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>, source: Option<Arc<SourceStatus>>) {
+    let mut gauges = Gauges::new(served.clone(), Some(outbox_admin::adoption::is_broken)).with_source(source);
     let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
     let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 3 + CHECK_TIMEOUT * 2;
     while !shared.stop.is_cancelled() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::schedule::{Source, ValidSchedule};
-use outbox_runtime::status::ClientWorker;
+use outbox_runtime::status::{ClientWorker, SourceStatus};
 use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
 use tokio::sync::{SetOnce, watch};
@@ -63,6 +63,10 @@ pub struct Relay {
     pub(crate) client_worker: Option<ClientWorker>,
     /// Set if that worker runs with `once`.
     pub(crate) drains: Option<Drains>,
+    /// The status of the source, if the process also reads one.
+    pub(crate) source: Option<Arc<SourceStatus>>,
+    /// If present, a drain keeps delivering until this is set, because more events are on their way.
+    pub(crate) drain_gate: Option<Arc<SetOnce<()>>>,
     /// Set when the relay's tasks have started.
     pub(crate) started: Arc<SetOnce<()>>,
     pub(super) sweeper: SweeperSettings,

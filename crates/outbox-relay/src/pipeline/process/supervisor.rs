@@ -97,7 +97,8 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     // A drain must include the events of due ticks, but a schedule that fails must not hold up other events.
     let fired =
         shutdown.run_until_cancelled(fire_first_ticks(&relay, &mut scheduler, mode)).await.transpose();
-    let mut tasks = Tasks::start(&relay, mode, dispatch);
+    let mut tasks =
+        Tasks::start(&relay, if relay.drain_gate.is_some() { Mode::UntilDrain } else { mode }, dispatch);
     if mode == Mode::Forever {
         let stop = relay.shared.stop.clone();
         tasks.spawn(SCHEDULER.to_owned(), async move {
@@ -109,9 +110,15 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     info!(relay = relay.shared.name, queues = relay.queues.len() + relay.job_queues.len(), "relay started");
     let _ = relay.started.set(());
     let work = async {
-        match relay.drains.clone() {
-            Some(drains) => tasks.serve_drains(&relay, drains, fired.as_ref().err()).await?,
-            None => tasks.watch(mode).await?,
+        match (relay.drains.clone(), &relay.drain_gate) {
+            (Some(drains), _) => tasks.serve_drains(&relay, drains, fired.as_ref().err()).await?,
+            (None, Some(gate)) => {
+                tokio::select! {
+                    result = tasks.watch(Mode::UntilDrain) => result?,
+                    _ = gate.wait() => tasks.drain(&relay).await?,
+                }
+            }
+            (None, None) => tasks.watch(mode).await?,
         }
         jobs::sweep_once(&relay).await
     };
@@ -192,10 +199,10 @@ impl Tasks {
         let mut tasks = Self::default();
         tasks.start_queues(relay, mode);
         let served = relay.queues.iter().map(|queue| queue.name().to_owned()).collect();
-        let shared = Arc::clone(&relay.shared);
+        let (shared, source) = (Arc::clone(&relay.shared), relay.source.clone());
         tasks.spawn(monitor::NAME.to_owned(), async move {
             // A query on an unresponsive connection can take longer than the grace period.
-            shared.abort.run_until_cancelled(monitor::run(Arc::clone(&shared), served)).await;
+            shared.abort.run_until_cancelled(monitor::run(Arc::clone(&shared), served, source)).await;
             Ok(TaskEnd::Service)
         });
         tasks.spawn(SWEEPER.to_owned(), sweep(relay));
@@ -236,14 +243,19 @@ impl Tasks {
                 Ok(()) = drains.requests.changed() => {}
             }
             let Some(request) = *drains.requests.borrow_and_update() else { continue };
-            self.stop_queues.cancel();
-            self.watch(Mode::Once).await?;
-            self.start_queues(relay, Mode::Once);
-            self.watch(Mode::Once).await?;
+            self.drain(relay).await?;
             let report = std::mem::take(&mut self.report);
             (drains.on_drained)(request, schedule_error.map_or(Ok(report), |error| Err(anyhow!("{error}"))));
             self.start_queues(relay, Mode::UntilDrain);
         }
+    }
+
+    /// Replaces the running queue loops with ones that end when their queue is drained, and waits for those.
+    async fn drain(&mut self, relay: &Relay) -> anyhow::Result<()> {
+        self.stop_queues.cancel();
+        self.watch(Mode::Once).await?;
+        self.start_queues(relay, Mode::Once);
+        self.watch(Mode::Once).await
     }
 
     fn spawn(&mut self, name: String, task: impl Future<Output = anyhow::Result<TaskEnd>> + Send + 'static) {

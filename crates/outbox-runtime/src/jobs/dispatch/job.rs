@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use outbox_store::Event;
 use outbox_store::jobs::JobToken;
+use outbox_store::sources::placeholder_error;
 use tokio::time::Instant;
 
 use crate::trace_context::TraceContext;
@@ -55,6 +56,9 @@ pub fn unset_empty(event: &mut Event) {
 pub(super) fn read_headers(event: &Event) -> Result<BTreeMap<String, String>, String> {
     if let Some(column) = event.unreadable_column() {
         return Err(format!("{column}: cannot be converted from the database's encoding to UTF-8"));
+    }
+    if let Some(error) = placeholder_error(event) {
+        return Err(error);
     }
     let Some(json) = &event.headers else { return Ok(BTreeMap::new()) };
     // serde's message is left out because it may quote a header's value.

@@ -29,6 +29,7 @@ use crate::process::database_errors::{RETRY_BACKOFF, is_transient};
 use crate::process::{HEARTBEAT_INTERVAL, WorkerProcess, database_replaced, run_worker_loops, schema};
 use crate::schedule::{Scheduler, Source, ValidSchedule};
 use crate::stalls::TableCheck;
+use crate::status::SourceStatus;
 pub use context::{ACK_NOT_COMMITTED, Executor, HealthObserver, JobControl, QueueRunner, RunError};
 
 /// The default for [`Runner::grace`].
@@ -58,6 +59,8 @@ pub struct Runner {
     pub on_heartbeat: HealthObserver,
     /// Inspects adopted tables that have no pending rows.
     pub table_check: Option<TableCheck>,
+    /// The status of the source, if the process also reads one.
+    pub source: Option<Arc<SourceStatus>>,
 }
 
 impl Runner {
@@ -74,6 +77,7 @@ impl Runner {
             sweeper: SweeperSettings::default(),
             on_heartbeat: Box::new(|_, _| {}),
             table_check: None,
+            source: None,
         }
     }
 
@@ -161,8 +165,12 @@ impl Runner {
             let allowance = (HEARTBEAT_INTERVAL + store.longest_call()) * 2;
             (self.on_heartbeat)(allowance, error.map(str::to_owned).or_else(|| dispatcher.database_error()));
         };
-        let process =
-            WorkerProcess { name: &self.name, schedules: &self.schedules, table_check: self.table_check };
+        let process = WorkerProcess {
+            name: &self.name,
+            schedules: &self.schedules,
+            table_check: self.table_check,
+            source: self.source,
+        };
         let errors = || dispatcher.database_errors();
         let status = run_worker_loops(
             store.as_ref(),

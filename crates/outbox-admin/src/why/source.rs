@@ -1,0 +1,53 @@
+//! Explains why the rows of a source do not reach the store.
+
+use outbox_runtime::stalls::{SourceProgress, SourceStall};
+
+use super::code::ReasonCode;
+use super::reason::{Reason, Severity};
+use crate::command_line::CommandLine;
+use crate::format::{duration, sentence};
+use crate::status::view::View;
+
+pub(super) fn stalled_source(view: &View) -> Option<Reason> {
+    let SourceProgress { url, idle_for, lag, error, stall } = view.survey.source.as_ref()?;
+    let unread = match idle_for {
+        Some(time) => format!("The source {url} has not been read for {}", duration(*time)),
+        None => format!("The source {url} is not being read"),
+    };
+    let error = error.as_deref().map(|error| format!(" Last error: {}", sentence(error)));
+    let (severity, title, cause, command) = match stall.as_ref()? {
+        SourceStall::NoReader => {
+            let cause = "No running process has [source] in its configuration. Start `outbox run` or `outbox work` with it. \
+                         Rust, Python and Node workers do not read it.";
+            (Severity::Stopped, unread, format!("{cause}{}", error.unwrap_or_default()), "run")
+        }
+        SourceStall::Failing => {
+            let cause = error.unwrap_or_else(|| " The source or the store does not respond.".to_owned());
+            (Severity::Stopped, unread, format!("The processes that read it keep retrying.{cause}"), "check")
+        }
+        SourceStall::LeaseHeldBy(holder) => {
+            let cause = format!(
+                "The process {holder} has its lease, and copies nothing into this store. It probably uses another store. Stop that \
+                 process, or give all readers of the source the same store.url."
+            );
+            (Severity::Stopped, unread, cause, "relays")
+        }
+        SourceStall::Behind => {
+            let title = format!("Copying from the source {url} is {} behind", duration(*lag));
+            let cause = "The delay is not shrinking. Check the load of the source and of the store, and lower source.poll_interval if \
+                         you have raised it.";
+            (Severity::NeedsAttention, title, cause.to_owned(), "relays")
+        }
+    };
+    let text = format!("New events wait in the source. {cause}");
+    Some(Reason::new(ReasonCode::SourceStalled, severity, title, text).command(&CommandLine::new(command)))
+}
+
+/// Returns the line about the source that `outbox status` prints, if there is a source.
+pub fn status_note(view: &View) -> Option<String> {
+    let SourceProgress { url, idle_for, lag, error, .. } = view.survey.source.as_ref()?;
+    let read = idle_for
+        .map_or_else(|| "not read yet".to_owned(), |time| format!("last read {} ago", duration(time)));
+    let error = error.as_ref().map(|error| format!(", last error: {error}")).unwrap_or_default();
+    Some(format!("Source {url}: {read}, lag {}{error}", duration(*lag)))
+}

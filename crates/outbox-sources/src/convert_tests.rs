@@ -1,0 +1,112 @@
+use outbox_store::Event;
+use outbox_store::sources::placeholder_error;
+
+use super::*;
+use crate::source::Body;
+
+const GENERATED_ID: &str = "018bcfe5-687b-701e-aba9-bc2a3f2cfb4e";
+const OWN_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
+
+fn bytes(text: impl AsRef<[u8]>) -> Option<Vec<u8>> {
+    Some(text.as_ref().to_vec())
+}
+
+fn body(headers: &str, payload: &[u8]) -> Option<Body> {
+    Some(Body { headers: bytes(headers), payload: Some(Bytes::copy_from_slice(payload)) })
+}
+
+fn row(change: impl FnOnce(&mut SourceRow)) -> SourceRow {
+    let mut row =
+        SourceRow { aggregate_type: bytes("Order"), aggregate_id: bytes("1"), ..SourceRow::default() };
+    (row.identity.key, row.body) = (RowKey { seq: 7, inserted_us: 1_700_000_000_123_456 }, body("", b"{}"));
+    change(&mut row);
+    row
+}
+
+#[test]
+fn the_derivations_of_ids_do_not_change() {
+    let keyed = row(|row| row.identity.idempotency_key = bytes("invoice:123:send-email"));
+    for (row, id) in [
+        (row(|_| {}), GENERATED_ID),
+        (row(|row| (row.identity.id, row.identity.idempotency_key) = (bytes(""), bytes(""))), GENERATED_ID),
+        (row(|row| row.identity.id = bytes(OWN_ID.to_uppercase())), OWN_ID),
+        (row(|row| row.identity.id = bytes(OWN_ID.replace('-', ""))), OWN_ID),
+        (keyed, "16eaf48c-094e-86b1-943e-b7ee0b31fd8c"),
+    ] {
+        assert_eq!(to_event(&row).id.to_string(), id);
+        let ids: Vec<_> = event_ids(&row.identity).iter().map(Uuid::to_string).collect();
+        assert_eq!((&*ids[0], &**ids.last().unwrap()), (id, GENERATED_ID));
+    }
+}
+
+#[test]
+fn a_payload_is_json_only_if_it_parses() {
+    for (payload, is_json) in
+        [(&b" {\"b\":1, \"b\":1e999} "[..], true), (b"{not json", false), (b"\"\xff\"", false), (b"", false)]
+    {
+        let converted = to_event(&row(|row| row.body = body("", payload))).payload;
+        assert_eq!(
+            (&converted.bytes().unwrap()[..], matches!(converted, Payload::Json(_))),
+            (payload, is_json)
+        );
+    }
+    assert_eq!(to_event(&row(|row| row.body = Some(Body::default()))).payload, Payload::Tombstone);
+}
+
+#[test]
+fn the_header_with_the_seq_replaces_the_applications() {
+    let event = to_event(&row(|row| row.body = body(r#"{"a": "1", "X-Outbox-Original-Seq": "99"}"#, b"")));
+    assert_eq!(event.headers, r#"{"a":"1","x-outbox-original-seq":"7"}"#);
+}
+
+#[test]
+fn a_delay_counts_from_the_insert() {
+    for (kind, delay, expected) in
+        [("Order", 10, Some(6)), ("Order", 3, None), ("Order", -5, None), (UNIQUE_JOB_TYPE, 0, Some(0))]
+    {
+        let row = row(|row| {
+            (row.aggregate_type, row.delay_seconds, row.age) =
+                (bytes(kind), Some(delay), Duration::from_secs(4))
+        });
+        assert_eq!(to_event(&row).due_in, expected.map(Duration::from_secs), "{kind} {delay}");
+    }
+}
+
+#[test]
+fn an_invalid_row_becomes_a_storable_placeholder_that_names_the_column() {
+    let many_headers: BTreeMap<_, _> = (0..=MAX_HEADERS).map(|number| (number, "")).collect();
+    for (column, row) in [
+        ("payload", row(|row| (row.payload_bytes, row.body) = (MAX_PAYLOAD_BYTES + 1, None))),
+        ("headers", row(|row| (row.header_bytes, row.body) = (MAX_HEADERS_BYTES + 1, None))),
+        ("headers", row(|row| row.body = body("{", b""))),
+        ("headers", row(|row| row.body = body(r#"{"a": 1}"#, b""))),
+        ("headers", row(|row| row.body = body(r#"{"outbox-id": "1"}"#, b""))),
+        ("headers", row(|row| row.body = body(r#"{"a": "\u0000"}"#, b""))),
+        ("headers", row(|row| row.body = body(&serde_json::json!(many_headers).to_string(), b""))),
+        ("id", row(|row| row.identity.id = bytes("17"))),
+        ("id", row(|row| row.identity.id = bytes(Uuid::nil().to_string()))),
+        ("id", row(|row| (row.identity.id, row.identity.idempotency_key) = (bytes(OWN_ID), bytes("k")))),
+        ("idempotency_key", row(|row| row.identity.idempotency_key = bytes("k".repeat(1025)))),
+        ("queue", row(|row| row.identity.queue = bytes("ü".repeat(129)))),
+        ("aggregate_type", row(|row| row.aggregate_type = bytes(""))),
+        ("aggregate_id", row(|row| row.aggregate_id = bytes("a\0b"))),
+        ("aggregate_id", row(|row| row.aggregate_id = bytes(b"\xed\xa0\x80"))),
+        ("event_type", row(|row| row.event_type = bytes("a\nb"))),
+        ("content_type", row(|row| row.content_type = bytes("x".repeat(256)))),
+        ("destination", row(|row| row.destination = bytes("x".repeat(1025)))),
+        ("priority", row(|row| row.priority = Some(1 << 15))),
+        ("max_retries", row(|row| row.max_retries = Some(-1))),
+        ("delay_seconds", row(|row| row.delay_seconds = Some(i64::MAX))),
+        ("inserted_us", row(|row| row.identity.key.inserted_us = i64::MIN)),
+    ] {
+        let event = to_event(&row);
+        let error = placeholder_error(&Event { headers: Some(event.headers.clone()), ..Event::bare(1, "") });
+        assert!(
+            error.as_ref().is_some_and(|error| error.starts_with(&format!("source row 7: {column}: "))),
+            "{column}: {error:?}"
+        );
+        assert!(event_ids(&row.identity).contains(&event.id), "{column}");
+        assert_eq!((&event.payload, &event.event_type), (&Payload::Tombstone, &None), "{column}");
+        assert_eq!(check_limits(&event, None, &BTreeMap::new()), Ok(()), "{column}");
+    }
+}

@@ -1,0 +1,179 @@
+//! One connection with time limits, and the advice for its errors.
+
+use std::fmt::{self, Display};
+use std::time::Duration;
+
+use sqlx::mysql::{MySqlConnection, MySqlDatabaseError};
+use sqlx::{AssertSqlSafe, ConnectOptions};
+use tokio::time::timeout;
+
+use super::row::Row;
+use super::url::SourceUrl;
+use crate::source::SourceError;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// READ COMMITTED takes no gap locks, which would block inserts. With autocommit, a frozen relay holds no lock at all.
+/// A server's defaults can differ from these values. Some proxies accept only one assignment per statement.
+const SESSION_SETTINGS: [&str; 6] = [
+    "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+    "SET autocommit = 1",
+    "SET sql_safe_updates = 0",
+    "SET innodb_lock_wait_timeout = 2",
+    "SET lock_wait_timeout = 2",
+    "SET NAMES utf8mb4",
+];
+
+/// Fragments of the driver's errors, each with the suggested fix. It has no types for them.
+const DRIVER_HINTS: [(&str, &str); 7] = [
+    (
+        "server does not support TLS",
+        "enable TLS on the server, or remove the ssl parameters if the network is trusted",
+    ),
+    (
+        "UnknownIssuer",
+        "set ssl-ca=FILE in the URL to the certificate authority (CA) that signed the server's certificate",
+    ),
+    ("not valid for name", "connect with a name that the server's certificate has"),
+    (
+        "UnsupportedCertVersion",
+        "replace the server's X.509 version 1 certificate, or set ssl-mode=disabled if the network is trusted",
+    ),
+    (
+        "alert: HandshakeFailure",
+        "enable TLS 1.2 or 1.3 on the server, or set ssl-mode=disabled if the network is trusted",
+    ),
+    ("alert: ", "check the client certificate in ssl-cert and ssl-key"),
+    ("authentication plugin", "create the user with caching_sha2_password or mysql_native_password"),
+];
+
+/// The kinds of error that the relay can give advice for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ErrorKind {
+    Login,
+    UnknownDatabase,
+    MissingPrivilege,
+    MissingTable,
+    ChangedTable,
+    ReadOnly,
+    Locked,
+    Other,
+}
+
+/// A failed statement or connection attempt.
+#[derive(Debug)]
+pub(super) struct MySqlError {
+    pub(super) kind: ErrorKind,
+    pub(super) message: String,
+}
+
+impl MySqlError {
+    fn timed_out(what: &str, limit: Duration) -> Self {
+        Self {
+            kind: ErrorKind::Other,
+            message: format!("{what} timed out after {} seconds", limit.as_secs()),
+        }
+    }
+
+    fn hint(&self) -> Option<&'static str> {
+        Some(match self.kind {
+            ErrorKind::Login => "check the user, the password and the ssl parameters in source.url",
+            ErrorKind::UnknownDatabase => {
+                "check the database's name in source.url, and that its user has privileges there"
+            }
+            ErrorKind::MissingPrivilege => "grant the privileges that `outbox migrate sql --source` lists",
+            ErrorKind::MissingTable => "run `outbox migrate up`",
+            ErrorKind::ChangedTable => {
+                "restore the columns and the index that `outbox migrate sql --source` prints"
+            }
+            ErrorKind::ReadOnly => "point source.url at the primary server",
+            ErrorKind::Locked => "end the transaction that has locked outbox_tasks or outbox_reader",
+            ErrorKind::Other => {
+                return DRIVER_HINTS
+                    .iter()
+                    .find(|(text, _)| self.message.contains(text))
+                    .map(|(_, hint)| *hint);
+            }
+        })
+    }
+}
+
+impl From<sqlx::Error> for MySqlError {
+    fn from(error: sqlx::Error) -> Self {
+        let Some(database) =
+            error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>())
+        else {
+            return Self { kind: ErrorKind::Other, message: error.to_string() };
+        };
+        let kind = match database.number() {
+            1045 | 1698 | 3159 => ErrorKind::Login,
+            1044 | 1049 => ErrorKind::UnknownDatabase,
+            1142 | 1143 => ErrorKind::MissingPrivilege,
+            1146 => ErrorKind::MissingTable,
+            1054 | 1176 => ErrorKind::ChangedTable,
+            1290 | 1792 | 1836 => ErrorKind::ReadOnly,
+            1205 => ErrorKind::Locked,
+            _ => ErrorKind::Other,
+        };
+        Self { kind, message: database.message().to_owned() }
+    }
+}
+
+impl Display for MySqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        self.hint().map_or(Ok(()), |hint| write!(f, "; {hint}"))
+    }
+}
+
+impl From<MySqlError> for SourceError {
+    fn from(error: MySqlError) -> Self {
+        Self::Source(error.to_string())
+    }
+}
+
+pub(super) struct Connection(MySqlConnection);
+
+impl Connection {
+    pub(super) async fn open(url: &SourceUrl) -> Result<Self, SourceError> {
+        // The options are built for each connection, because they cache the certificates.
+        let options = url.options()?;
+        let connected = timeout(CONNECT_TIMEOUT, options.connect()).await;
+        let connected = connected.map_err(|_| MySqlError::timed_out("connecting", CONNECT_TIMEOUT))?;
+        Ok(Self(connected.map_err(MySqlError::from)?))
+    }
+
+    pub(super) async fn configure(&mut self) -> Result<(), MySqlError> {
+        for sql in SESSION_SETTINGS {
+            self.execute(sql).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn query(&mut self, sql: impl Into<String>) -> Result<Vec<Row>, MySqlError> {
+        let rows = within_timeout(sqlx::raw_sql(AssertSqlSafe(sql.into())).fetch_all(&mut self.0)).await?;
+        Ok(rows.into_iter().map(Row).collect())
+    }
+
+    /// Returns the number of matched rows, whether or not they have changed.
+    pub(super) async fn execute(&mut self, sql: impl Into<String>) -> Result<u64, MySqlError> {
+        Ok(within_timeout(sqlx::raw_sql(AssertSqlSafe(sql.into())).execute(&mut self.0))
+            .await?
+            .rows_affected())
+    }
+}
+
+async fn within_timeout<T>(statement: impl Future<Output = sqlx::Result<T>>) -> Result<T, MySqlError> {
+    Ok(timeout(STATEMENT_TIMEOUT, statement)
+        .await
+        .map_err(|_| MySqlError::timed_out("a statement", STATEMENT_TIMEOUT))??)
+}
+
+/// Replaces each `{name}` in a statement. It also removes the comments, because proxies route a statement by its first word.
+pub(super) fn fill(sql: &str, values: &[(&str, &dyn Display)]) -> String {
+    let lines: Vec<_> = sql.lines().filter(|line| !line.trim_start().starts_with("--")).collect();
+    values
+        .iter()
+        .fold(lines.join("\n"), |sql, (name, value)| sql.replace(&format!("{{{name}}}"), &value.to_string()))
+}

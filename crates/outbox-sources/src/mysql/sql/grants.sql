@@ -1,0 +1,5 @@
+-- The relay's user needs these privileges:
+-- GRANT SELECT, UPDATE (held), DELETE ON outbox_tasks TO 'relay'@'%';
+-- GRANT SELECT, UPDATE ON outbox_reader TO 'relay'@'%';
+-- The application's user needs this one:
+-- GRANT INSERT ON outbox_tasks TO 'app'@'%';

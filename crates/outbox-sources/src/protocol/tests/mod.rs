@@ -1,0 +1,259 @@
+//! Runs three processes through seeded schedules, which kill or freeze them after any statement.
+
+mod memory;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use tokio::time::Instant;
+
+use self::memory::{MemorySource, MemoryStore, Rule, StoreContents, Table, World, pause};
+use super::Protocol;
+
+const KEYS: [char; 3] = ['a', 'b', 'c'];
+const BATCH_ROWS: usize = 2;
+const TURN_INTERVAL: Duration = Duration::from_millis(300);
+const STEPS: usize = 800;
+const MAX_FINAL_STEPS: usize = 5000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Deployment {
+    /// All processes share one store, which survives. Any duplicate is a fault.
+    OneStore,
+    /// There are two stores, which are lost, restored to earlier states, or cloned under the running processes.
+    ReplacedStores,
+    /// The same, and half of the queries read an earlier state of the source, as behind a proxy that sends reads to a replica.
+    Replica,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Fault {
+    Loss,
+    Inversion,
+    Duplicate,
+    Stuck,
+    /// `run --once` would have reported success too early.
+    NotCopied,
+}
+
+type Process = Pin<Box<dyn Future<Output = ()>>>;
+
+struct Run {
+    deployment: Deployment,
+    world: Arc<Mutex<World>>,
+    rng: StdRng,
+    started_processes: usize,
+    /// The `seq` of each key's open transaction.
+    open: BTreeMap<char, i64>,
+    last_seq: i64,
+    committed: BTreeMap<i64, char>,
+    delivered: Vec<i64>,
+    backups: Vec<StoreContents>,
+}
+
+impl Run {
+    fn new(deployment: Deployment, removed: Option<Rule>, seed: u64) -> Self {
+        let world = World {
+            rng: StdRng::seed_from_u64(!seed),
+            primary: Table::default(),
+            replica: None,
+            stores: Default::default(),
+            removed,
+            same_tokens: HashMap::new(),
+        };
+        Self {
+            deployment,
+            world: Arc::new(Mutex::new(world)),
+            rng: StdRng::seed_from_u64(seed),
+            started_processes: 0,
+            open: BTreeMap::new(),
+            last_seq: 0,
+            committed: BTreeMap::new(),
+            delivered: Vec::new(),
+            backups: vec![StoreContents::default()],
+        }
+    }
+
+    fn connect(&self, store: usize) -> (Box<MemorySource>, MemoryStore) {
+        let source = Box::new(MemorySource::new(Arc::clone(&self.world), store));
+        (source, MemoryStore { world: Arc::clone(&self.world), index: store })
+    }
+
+    fn start_process(&mut self, slot: usize) -> Process {
+        let (source, store) =
+            self.connect(if self.deployment == Deployment::OneStore { 0 } else { slot / 2 });
+        self.started_processes += 1;
+        let holder = self.started_processes.to_string();
+        Box::pin(async move {
+            let (mut protocol, mut now) = (Protocol::new(source, &store, holder, BATCH_ROWS), Instant::now());
+            loop {
+                protocol.turn(now).await.expect("no statement fails");
+                now += TURN_INTERVAL;
+                pause().await;
+            }
+        })
+    }
+
+    /// Begins or commits a transaction. Those of different keys overlap, so rows commit out of `seq` order.
+    fn write(&mut self, key: char) {
+        if let Some(seq) = self.open.remove(&key) {
+            self.world.lock().primary.rows.insert(seq, key);
+            self.committed.insert(seq, key);
+        } else {
+            self.last_seq += 1;
+            self.open.insert(key, self.last_seq);
+        }
+    }
+
+    fn deliver(&mut self, store: usize, key: char) {
+        let events = &mut self.world.lock().stores[store].unfinished;
+        let first = events.iter().position(|event| event.aggregate_id.starts_with(key));
+        self.delivered.extend(first.map(|index| events.remove(index).created_us));
+    }
+
+    fn disturb_databases(&mut self, store: usize) {
+        let mut world = self.world.lock();
+        if self.deployment != Deployment::OneStore && self.rng.random_bool(0.1) {
+            self.backups.push(world.stores[store].clone());
+        }
+        if self.deployment != Deployment::OneStore && self.rng.random_bool(0.02) {
+            let age = self.rng.random_range(0..5);
+            let backup = self.backups.iter().rev().nth(age).filter(|_| age < 4);
+            world.stores[store] = backup.cloned().unwrap_or_default();
+        }
+        if self.deployment == Deployment::Replica && self.rng.random_bool(0.03) {
+            world.replica = Some(world.primary.clone());
+        }
+    }
+
+    /// Checks that every row before the first uncopied one is in the store, or has been delivered.
+    fn reports_uncopied_rows(&self, store: usize) -> bool {
+        let (source, connection) = self.connect(store);
+        let mut protocol = Protocol::new(source, &connection, String::new(), BATCH_ROWS);
+        let mut query = pin!(protocol.uncopied());
+        let uncopied = loop {
+            if let Poll::Ready(uncopied) = query.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                break uncopied.expect("no statement fails");
+            }
+        };
+        let events = &self.world.lock().stores[store].unfinished;
+        let mut earlier = self.committed.range(..uncopied.map_or(i64::MAX, |rows| rows.first));
+        earlier.all(|(seq, _)| {
+            self.delivered.contains(seq) || events.iter().any(|event| event.created_us == *seq)
+        })
+    }
+
+    fn is_finished(&self) -> bool {
+        let world = self.world.lock();
+        world.primary.rows.is_empty() && world.stores.iter().all(|store| store.unfinished.is_empty())
+    }
+
+    fn play(mut self) -> Result<(), Fault> {
+        let mut processes = [0, 1, 2].map(|slot| self.start_process(slot));
+        let mut frozen_until = [0; 3];
+        let delivery_rate = *[0.02, 0.1, 0.3].choose(&mut self.rng).unwrap();
+        for now in 0..STEPS {
+            let (slot, store) = (self.rng.random_range(0..3), self.rng.random_range(0..2));
+            let [written, delivered] = [(); 2].map(|()| *KEYS.choose(&mut self.rng).unwrap());
+            if self.rng.random_bool(0.1) {
+                self.write(written);
+            }
+            if self.rng.random_bool(delivery_rate) {
+                self.deliver(store, delivered);
+            }
+            if self.rng.random_bool(0.01) {
+                processes[slot] = self.start_process(slot);
+            }
+            if self.rng.random_bool(0.04) {
+                frozen_until[slot] = now + self.rng.random_range(0..150);
+            }
+            self.disturb_databases(store);
+            if now >= frozen_until[slot] {
+                resume(&mut processes[slot]);
+            }
+            // The search for a removed rule must find a fault in the deliveries.
+            let is_complete = self.world.lock().removed.is_none();
+            if is_complete && now % 50 == 0 && !self.reports_uncopied_rows(store) {
+                return Err(Fault::NotCopied);
+            }
+        }
+        self.world.lock().replica = None;
+        processes.iter_mut().for_each(resume);
+        for _ in 0..MAX_FINAL_STEPS {
+            if self.is_finished() {
+                return self.check_deliveries();
+            }
+            resume(&mut processes[0]);
+            for key in KEYS {
+                self.deliver(0, key);
+                self.deliver(1, key);
+            }
+        }
+        Err(Fault::Stuck)
+    }
+
+    fn check_deliveries(&self) -> Result<(), Fault> {
+        let mut seen = BTreeSet::new();
+        let first: Vec<i64> = self.delivered.iter().copied().filter(|seq| seen.insert(*seq)).collect();
+        let is_ordered = |key: &char| first.iter().filter(|seq| self.committed[seq] == *key).is_sorted();
+        if !seen.iter().eq(self.committed.keys()) {
+            Err(Fault::Loss)
+        } else if !KEYS.iter().all(is_ordered) {
+            Err(Fault::Inversion)
+        } else if self.deployment == Deployment::OneStore && first.len() < self.delivered.len() {
+            Err(Fault::Duplicate)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Lets the process run until the end of its next statement.
+fn resume(process: &mut Process) {
+    assert!(process.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+}
+
+fn number_from(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("the variable is a number"))
+}
+
+#[test]
+fn no_schedule_loses_reorders_or_strands_an_event() {
+    let first_seed = number_from("OUTBOX_TEST_SEED", 1);
+    for deployment in [Deployment::OneStore, Deployment::ReplacedStores, Deployment::Replica] {
+        for seed in first_seed..first_seed + number_from("OUTBOX_TEST_CASES", 100) {
+            assert_eq!(
+                Run::new(deployment, None, seed).play(),
+                Ok(()),
+                "{deployment:?}, OUTBOX_TEST_SEED={seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_schedules_detect_the_removal_of_each_rule() {
+    const MAX_SEED: u64 = 2000;
+    for (rule, deployment) in [
+        (Rule::FencedCopy, Deployment::OneStore),
+        (Rule::BatchRecord, Deployment::OneStore),
+        (Rule::NoCursor, Deployment::OneStore),
+        (Rule::DeleteWhenFinished, Deployment::ReplacedStores),
+        (Rule::Agreement, Deployment::ReplacedStores),
+        (Rule::FencedMarks, Deployment::ReplacedStores),
+        (Rule::TokenInSnapshot, Deployment::ReplacedStores),
+        (Rule::TokenOnResetPages, Deployment::Replica),
+        (Rule::LastToken, Deployment::Replica),
+    ] {
+        let seed = (0..MAX_SEED).find(|seed| Run::new(deployment, Some(rule), *seed).play().is_err());
+        let seed = seed.unwrap_or_else(|| panic!("no schedule needs {rule:?}"));
+        assert_eq!(Run::new(deployment, None, seed).play(), Ok(()), "seed {seed} fails even with {rule:?}");
+    }
+}

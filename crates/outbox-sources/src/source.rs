@@ -1,0 +1,153 @@
+//! The operations that the protocol needs from a source. Each is one statement that commits by itself.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use outbox_store::StoreError;
+
+/// The token of a source that no store has used yet.
+pub const INITIAL_TOKEN: i64 = 0;
+
+/// Why a source cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum SourceError {
+    /// The text has the cause and the fix.
+    #[error("{0}")]
+    Source(String),
+    #[error("cannot copy into the store: {0}")]
+    Store(#[from] StoreError),
+}
+
+impl From<String> for SourceError {
+    fn from(text: String) -> Self {
+        Self::Source(text)
+    }
+}
+
+impl From<&str> for SourceError {
+    fn from(text: &str) -> Self {
+        Self::Source(text.to_owned())
+    }
+}
+
+/// Identifies a row. A restored or truncated table can reuse a `seq`, but not at the same time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct RowKey {
+    pub seq: i64,
+    pub inserted_us: i64,
+}
+
+/// The columns that determine an event's id. Text is not decoded, so that one bad row cannot fail a read.
+#[derive(Clone, Debug, Default)]
+pub struct RowIdentity {
+    pub key: RowKey,
+    pub id: Option<Vec<u8>>,
+    pub idempotency_key: Option<Vec<u8>>,
+    pub queue: Option<Vec<u8>>,
+}
+
+/// The columns that can be large.
+#[derive(Clone, Debug, Default)]
+pub struct Body {
+    pub headers: Option<Vec<u8>>,
+    pub payload: Option<Bytes>,
+}
+
+/// A row as the application wrote it. Any column can be invalid.
+#[derive(Clone, Debug, Default)]
+pub struct SourceRow {
+    pub identity: RowIdentity,
+    pub aggregate_type: Option<Vec<u8>>,
+    pub aggregate_id: Option<Vec<u8>>,
+    pub event_type: Option<Vec<u8>>,
+    pub content_type: Option<Vec<u8>>,
+    pub destination: Option<Vec<u8>>,
+    pub delay_seconds: Option<i64>,
+    pub priority: Option<i64>,
+    pub max_retries: Option<i64>,
+    /// The time since `inserted_us`, by the source's clock.
+    pub age: Duration,
+    pub header_bytes: usize,
+    pub payload_bytes: usize,
+    /// `None` until a large row's body has been read.
+    pub body: Option<Body>,
+}
+
+/// What the table contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contents {
+    Empty,
+    OnlyHeldRows,
+    UnmarkedRows,
+}
+
+/// The result of a request for the lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lease {
+    Granted,
+    HeldBy(String),
+}
+
+/// The first unmarked rows and the source's token, from one snapshot.
+#[derive(Debug)]
+pub struct UnmarkedRows {
+    pub token: i64,
+    pub rows: Vec<SourceRow>,
+}
+
+/// Some held rows and the source's token, from one snapshot.
+#[derive(Debug)]
+pub struct HeldRows {
+    pub token: i64,
+    /// The highest `seq` of all held rows.
+    pub highest: Option<i64>,
+    pub rows: Vec<RowIdentity>,
+}
+
+/// The ends of the table and the source's token, from one snapshot.
+#[derive(Clone, Copy, Debug)]
+pub struct Extent {
+    pub token: i64,
+    pub first_unmarked: Option<i64>,
+    pub highest: Option<i64>,
+}
+
+/// An outbox table whose rows the relay copies, marks as held, and deletes. Any call may be cancelled.
+#[async_trait]
+pub trait Source: Send {
+    /// Reads the first index entry.
+    async fn look(&mut self) -> Result<Contents, SourceError>;
+
+    async fn extent(&mut self) -> Result<Extent, SourceError>;
+
+    /// Takes or renews the lease. That is a durable write, which also flushes all earlier commits.
+    async fn lease(&mut self, holder: &str, duration: Duration) -> Result<Lease, SourceError>;
+
+    async fn release(&mut self, holder: &str) -> Result<(), SourceError>;
+
+    /// Returns the first unmarked rows in `seq` order, or `None` if there are none. It may omit large bodies.
+    async fn unmarked(&mut self, limit: usize) -> Result<Option<UnmarkedRows>, SourceError>;
+
+    /// Returns the bodies of those rows that still exist.
+    async fn bodies(&mut self, rows: &[RowKey]) -> Result<HashMap<RowKey, Body>, SourceError>;
+
+    /// Returns the first held rows above the `seq` `after`, in order.
+    async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError>;
+
+    /// Sets the rows' marks, and the token to `token`. Returns `false` and changes nothing unless the token is `seen` or `token`, and
+    /// one of the rows exists.
+    async fn set_held(
+        &mut self,
+        rows: &[RowKey],
+        is_held: bool,
+        seen: i64,
+        token: i64,
+    ) -> Result<bool, SourceError>;
+
+    /// Replaces the token. Returns `false` and changes nothing unless it is `seen`, and `holder` was the last to get the lease.
+    async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError>;
+
+    async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError>;
+}
