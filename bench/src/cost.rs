@@ -1,5 +1,8 @@
 //! Measures the throughput, CPU time and WAL volume of a benchmark run.
 
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -22,6 +25,8 @@ pub(crate) struct Cost {
     server: Option<ServerCost>,
     /// The broker's CPU time, in microseconds per event.
     broker_cpu: Option<f64>,
+    /// The MySQL server's CPU time, in microseconds per event.
+    pub(crate) mysql_cpu: Option<f64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,16 +77,45 @@ impl Meter {
             client_cpu: client_cpu.as_secs_f64() * 1e6 / events,
             server: used,
             broker_cpu: broker_cpu.map(|cpu| cpu.as_secs_f64() * 1e6 / events),
+            mysql_cpu: None,
         })
+    }
+}
+
+/// The CPU time of each thread in nanoseconds, by thread id. The totals of a process are too coarse, at 10 ms.
+pub(crate) struct CpuTimes(HashMap<i64, u64>);
+
+impl CpuTimes {
+    pub(crate) fn read(processes: &[impl Display]) -> Self {
+        // Ignore read errors, because a process or thread may have exited since it was listed.
+        let threads =
+            processes.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten().flatten();
+        let times = threads.filter_map(|thread| {
+            let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            Some((thread.file_name().to_str()?.parse().ok()?, statistics.split(' ').next()?.parse().ok()?))
+        });
+        Self(times.collect())
+    }
+
+    /// Keeps the threads for whose id `keep` returns true.
+    pub(crate) fn filter(mut self, keep: impl Fn(i64) -> bool) -> Self {
+        self.0.retain(|&thread, _| keep(thread));
+        self
+    }
+
+    /// Returns the time that the remaining threads have used, or `None` if there are none.
+    pub(crate) fn seconds_since(&self, before: &Self) -> Option<f64> {
+        let used = self.0.iter().map(|(thread, time)| time - before.0.get(thread).unwrap_or(&0));
+        (!self.0.is_empty()).then(|| Duration::from_nanos(used.sum()).as_secs_f64())
     }
 }
 
 /// Returns the ids of this process's running children.
 pub(crate) fn children() -> Result<Vec<Pid>> {
     let mut children = Vec::new();
-    for thread in std::fs::read_dir("/proc/self/task")? {
+    for thread in fs::read_dir("/proc/self/task")? {
         // Ignore read errors, because the thread may have exited since it was listed.
-        let pids = std::fs::read_to_string(thread?.path().join("children")).unwrap_or_default();
+        let pids = fs::read_to_string(thread?.path().join("children")).unwrap_or_default();
         children.extend(pids.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
     }
     Ok(children)
@@ -107,12 +141,18 @@ pub(crate) fn database_cpu(costs: &[Cost]) -> Vec<f64> {
     costs.iter().filter_map(|cost| Some(cost.server?.cpu)).collect()
 }
 
+/// Returns the MySQL server's CPU time per event in each run, or nothing without `--mysql`.
+pub(crate) fn mysql_cpu(costs: &[Cost]) -> Vec<f64> {
+    costs.iter().filter_map(|cost| cost.mysql_cpu).collect()
+}
+
 /// Adds the throughput and resource usage of one variant to the report.
 pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
     report.line(name, "events/s", rates(costs));
     let client_cpu = costs.iter().map(|cost| cost.client_cpu).collect();
     report.line(format!("{name}: process CPU"), "µs/event", client_cpu);
     report.line(format!("{name}: database CPU"), "µs/event", database_cpu(costs));
+    report.line(format!("{name}: MySQL CPU"), "µs/event", mysql_cpu(costs));
     let wal = costs.iter().filter_map(|cost| Some(cost.server?.wal)).collect();
     report.line(format!("{name}: WAL"), "bytes/event", wal);
     let broker_cpu = costs.iter().filter_map(|cost| cost.broker_cpu).collect();

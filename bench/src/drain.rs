@@ -7,18 +7,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
+use outbox_tests::mysql::MySql;
 use outbox_tests::process::Relay;
 use rustix::process::Pid;
 use serde_json::{Value, json};
 
 use crate::backlog::{add_unsampled_trace, fill, unsettled, wait_until_drained, with_retained_rows};
-use crate::cost::{Cost, Meter, children, database_cpu, describe, rates, table_stats};
+use crate::cost::{Cost, Meter, children, database_cpu, describe, mysql_cpu, rates, table_stats};
 use crate::engine::{Database, Engine, Server};
 use crate::http_receiver::HttpReceiver;
 use crate::peers::Peer;
 use crate::producers::Writer;
 use crate::report::Report;
 use crate::sinks::{self, Broker};
+use crate::source::{self, Source};
 use crate::workload::Workload;
 use crate::{roofline, textbook};
 
@@ -57,6 +59,9 @@ pub(crate) struct Options {
     /// Start the relays without --once, and stop the clock when the last event is settled.
     #[arg(long)]
     keep_running: bool,
+    /// Drain a source on MariaDB, or on MySQL if `OUTBOX_TEST_MYSQL_BIN` is set, until it is empty.
+    #[arg(long, conflicts_with_all = ["kept", "tracing", "peers"])]
+    mysql: bool,
     /// Measure only relays.
     #[arg(long, conflicts_with_all = ["sink", "peers"])]
     no_baselines: bool,
@@ -102,6 +107,8 @@ enum Variant {
     SqlLoop(&'static str),
     /// A typical polling loop with the given batch size.
     Textbook(u32),
+    /// A typical polling loop on MySQL.
+    MysqlPoller,
     /// A third-party queue library.
     Peer(Peer),
 }
@@ -118,6 +125,7 @@ impl Variant {
             Self::Sketch => "minimal protocol".to_owned(),
             Self::SqlLoop(synchronous) => format!("SQL loop, synchronous = {synchronous}"),
             Self::Textbook(batch) => format!("textbook loop, batch {batch}"),
+            Self::MysqlPoller => "textbook loop".to_owned(),
             Self::Peer(peer) => peer.name().to_owned(),
         }
     }
@@ -139,6 +147,10 @@ impl Variant {
         }
         // The following baselines publish nothing, so they are comparable only with the null sink.
         if options.sink.is_some() || options.http_delay.is_some() || options.tracing || options.no_baselines {
+            return all;
+        }
+        if options.mysql {
+            all.push(Self::MysqlPoller);
             return all;
         }
         all.push(Self::Statements);
@@ -166,6 +178,7 @@ struct Destination {
 struct Fixture {
     binary: PathBuf,
     server: Server,
+    mysql: Option<MySql>,
     work: Workload,
     published: Published,
     keep_running: bool,
@@ -185,6 +198,8 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     }
     let peers = options.peers.iter().map(|name| Peer::build(name)).collect::<Result<_>>()?;
     let server = Server::start(engine)?;
+    let mysql = options.mysql.then(source::start_server).transpose()?;
+    let databases = source::title(mysql.as_ref(), engine).await?;
     let kept =
         if options.kept > 0 { Some(with_retained_rows(&server, &work, options.kept).await?) } else { None };
     let before = children()?;
@@ -207,6 +222,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     let mut fixture = Fixture {
         binary,
         server,
+        mysql,
         work,
         published,
         keep_running,
@@ -236,7 +252,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
             }
         }
     }
-    let mut report = Report::new(title(engine, &work, &options));
+    let mut report = Report::new(title(&databases, &work, &options));
     for (variant, costs) in variants.iter().zip(&costs) {
         describe(&mut report, &variant.name(), costs);
     }
@@ -251,6 +267,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
 fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], clients: &[f64]) {
     let (name, relay) = (variants[0].name(), rates(&costs[0]));
     let (relay_cpu, mut roofline) = (database_cpu(&costs[0]), Vec::new());
+    let relay_mysql_cpu = mysql_cpu(&costs[0]);
     for (variant, costs) in variants.iter().zip(costs).skip(1) {
         let (other, rates) = (variant.name(), rates(costs));
         match variant {
@@ -266,6 +283,9 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
         if matches!(variant, Variant::OtherRelay(_)) {
             report.ratio(format!("{name} / {other}: database CPU"), &relay_cpu, &database_cpu(costs));
         }
+        if matches!(variant, Variant::OtherRelay(_) | Variant::MysqlPoller) {
+            report.ratio(format!("{name} / {other}: MySQL CPU"), &relay_mysql_cpu, &mysql_cpu(costs));
+        }
         if variant.is_roofline() {
             roofline = if roofline.is_empty() {
                 rates
@@ -278,9 +298,9 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
     report.ratio(format!("{name} / client library"), &relay, clients);
 }
 
-fn title(engine: Engine, work: &Workload, options: &Options) -> String {
+fn title(databases: &str, work: &Workload, options: &Options) -> String {
     format!(
-        "{engine:?}: drain of {} rows of {} B over {} keys, batch {}, published = \"{}\", to {}{}, {} runs",
+        "{databases}: drain of {} rows of {} B over {} keys, batch {}, published = \"{}\", to {}{}, {} runs",
         work.rows,
         work.payload,
         work.keys,
@@ -321,6 +341,14 @@ impl Fixture {
             Variant::Sketch => roofline::sketch(server, work).await?,
             Variant::SqlLoop(synchronous) => roofline::sql_loop(server, work, synchronous).await?,
             Variant::Textbook(batch) => textbook_round(server, &Workload { batch: *batch, ..*work }).await?,
+            Variant::MysqlPoller => {
+                let mut source =
+                    Source::create(self.mysql.as_ref().context("MySQL was not started")?).await?;
+                source.create_textbook_table().await?;
+                let url = source.url.clone();
+                // The poller has no store, so leave out the figures of PostgreSQL.
+                self.drain_source(source, &Server::Sqlite, &source::poller()?, &[&url], 1).await?
+            }
             Variant::Peer(peer) => peer.round(server, work).await?,
         };
         Ok((cost, None))
@@ -346,6 +374,13 @@ impl Fixture {
             let tracing = format!("[tracing]\nendpoint = \"http://127.0.0.1:{}\"\n", collector.port());
             std::fs::write(&config, std::fs::read_to_string(&config)? + &tracing)?;
         }
+        if let Some(mysql) = &self.mysql {
+            let source = Source::create(mysql).await?;
+            std::fs::write(&config, std::fs::read_to_string(&config)? + &source.config_text())?;
+            migrate(binary, &config)?;
+            let arguments = ["--config", &config.to_string_lossy(), "run"];
+            return self.drain_source(source, &self.server, binary, &arguments, relays).await;
+        }
         migrate(binary, &config)?;
         fill(self.server.engine(), &database.url, &self.work).await?;
         if self.collector.is_some() {
@@ -360,6 +395,30 @@ impl Fixture {
         let cost = meter.stop(&self.server, self.work.rows.into()).await?;
         let left = unsettled(self.server.engine(), &database.url).await?;
         ensure!(left == 0, "{left} events were not delivered");
+        Ok(cost)
+    }
+
+    /// Fills the source, and runs `count` processes of `program` until it is empty.
+    async fn drain_source(
+        &self,
+        mut source: Source,
+        store: &Server,
+        program: &Path,
+        arguments: &[&str],
+        count: u32,
+    ) -> Result<Cost> {
+        let log = tempfile::NamedTempFile::new()?;
+        source.fill(&self.work).await?;
+        let before = source.server_cpu();
+        let meter = Meter::start(store).await?.with_broker(&self.broker_processes)?;
+        let mut running = start_all(program, arguments, log.path(), count)?;
+        source.wait_until_empty(|| check_running(&mut running)).await?;
+        // The meter sees the CPU time of a process only after it has exited.
+        drop(running);
+        let mut cost = meter.stop(store, self.work.rows.into()).await?;
+        source.wait_until_idle().await?;
+        let used = source.server_cpu().seconds_since(&before);
+        cost.mysql_cpu = used.map(|seconds| seconds * 1e6 / f64::from(self.work.rows));
         Ok(cost)
     }
 
@@ -394,15 +453,19 @@ async fn run_until_drained(
     url: &str,
 ) -> Result<()> {
     let (arguments, log) = (["--config", &config.to_string_lossy(), "run"], config.with_extension("log"));
-    let mut running =
-        (0..relays).map(|_| Relay::start_program(binary, &arguments, &log)).collect::<Result<Vec<_>>>()?;
-    wait_until_drained(engine, url, || {
-        for relay in &mut running {
-            ensure!(relay.try_status()?.is_none(), "a relay exited: {}", relay.log());
-        }
-        Ok(())
-    })
-    .await
+    let mut running = start_all(binary, &arguments, &log, relays)?;
+    wait_until_drained(engine, url, || check_running(&mut running)).await
+}
+
+fn start_all(program: &Path, arguments: &[&str], log: &Path, count: u32) -> Result<Vec<Relay>> {
+    (0..count).map(|_| Relay::start_program(program, arguments, log)).collect()
+}
+
+fn check_running(processes: &mut [Relay]) -> Result<()> {
+    for process in processes {
+        ensure!(process.try_status()?.is_none(), "a process exited during the run: {}", process.log());
+    }
+    Ok(())
 }
 
 async fn textbook_round(server: &Server, work: &Workload) -> Result<Cost> {
@@ -462,8 +525,8 @@ pub(crate) fn command(config: &Path, arguments: &[&str]) -> Result<Command> {
 fn command_for(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(binary);
     command.arg("--config").arg(config).args(arguments).env("RUST_LOG", "warn").stdout(Stdio::null());
-    // The relay would treat this variable as an unknown setting and log a warning.
-    command.env_remove("OUTBOX_TEST_KAFKA_LIBS");
+    // The relay would treat these variables as unknown settings and log a warning.
+    command.env_remove("OUTBOX_TEST_KAFKA_LIBS").env_remove("OUTBOX_TEST_MYSQL_BIN");
     command
 }
 

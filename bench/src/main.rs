@@ -20,6 +20,7 @@ mod producers;
 mod report;
 mod roofline;
 mod sinks;
+mod source;
 mod sqlite_contention;
 mod steady;
 mod sustained;
@@ -54,7 +55,7 @@ struct Arguments {
 enum Command {
     /// Measure the cost and the delay of single events at a steady rate, compared with a textbook poller.
     Steady {
-        /// The database engine.
+        /// The database engine, or the store's engine with --mysql.
         engine: Engine,
         #[command(flatten)]
         options: steady::Options,
@@ -80,7 +81,7 @@ enum Command {
 enum Benchmark {
     /// Measure how fast the relay drains a backlog, compared with plain SQL baselines.
     Drain {
-        /// The database engine.
+        /// The database engine, or the store's engine with --mysql.
         engine: Engine,
         #[command(flatten)]
         work: Workload,

@@ -12,7 +12,7 @@ use crate::engine::Engine;
 use crate::producers::Writer;
 use crate::workload::Workload;
 
-/// The line that [`poll`] prints once its table exists.
+/// The line that [`poll`] and `mysql-poller` print once they are ready.
 pub(crate) const STARTED_MESSAGE: &str = "textbook loop started";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

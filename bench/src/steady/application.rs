@@ -7,6 +7,7 @@ use futures_util::future::try_join_all;
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use sqlx::MySqlConnection;
 use sqlx::query::Query;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
@@ -15,6 +16,7 @@ use super::processes::Program;
 use super::scenario::{Scenario, queue_name};
 use crate::engine::Engine;
 use crate::producers::Writer;
+use crate::source::Source;
 use crate::textbook;
 
 /// The `application_name` of the sessions that insert the events.
@@ -24,20 +26,27 @@ const KEY_COUNT: u64 = 5_000;
 const PAYLOAD_BYTES: usize = 500;
 
 /// With one connection, a slow flush would delay the following events.
-const POSTGRES_CONNECTIONS: usize = 4;
+const SERVER_CONNECTIONS: usize = 4;
 
 const POSTGRES_INSERT: &str =
     "INSERT INTO outbox_tasks (aggregate_id, payload, aggregate_type, queue) VALUES ($1, $2::json, $3, $4)";
 const SQLITE_INSERT: &str =
     "INSERT INTO outbox_tasks (aggregate_id, payload, aggregate_type, queue) VALUES (?1, ?2, ?3, ?4)";
+const MYSQL_INSERT: &str =
+    "INSERT INTO outbox_tasks (aggregate_id, payload, aggregate_type, queue) VALUES (?, ?, ?, ?)";
 
 pub(super) struct Application<'a> {
-    writers: Vec<Writer>,
-    engine: Engine,
+    writers: Vec<Session>,
     scenario: &'a Scenario,
     program: Program<'a>,
     payload: String,
     random: StdRng,
+}
+
+/// A connection to the database that the application writes to.
+enum Session {
+    Store(Writer),
+    Source(MySqlConnection),
 }
 
 /// One INSERT statement with its parameters.
@@ -51,25 +60,28 @@ impl<'a> Application<'a> {
     pub(super) async fn connect(
         engine: Engine,
         url: &str,
+        source: Option<&mut Source>,
         scenario: &'a Scenario,
         program: Program<'a>,
         seed: u64,
     ) -> Result<Self> {
         let (connections, url) = match engine {
-            Engine::Postgres => (POSTGRES_CONNECTIONS, format!("{url}?application_name={SESSION_NAME}")),
+            Engine::Postgres => (SERVER_CONNECTIONS, format!("{url}?application_name={SESSION_NAME}")),
             Engine::Sqlite => (1, url.to_owned()),
         };
-        let writers = try_join_all((0..connections).map(|_| Writer::connect(engine, &url))).await?;
+        let mut writers = Vec::new();
+        if let Some(source) = source {
+            for _ in 0..SERVER_CONNECTIONS {
+                writers.push(Session::Source(source.connect_application().await?));
+            }
+        } else {
+            for _ in 0..connections {
+                writers.push(Session::Store(Writer::connect(engine, &url).await?));
+            }
+        }
         let mut random = StdRng::seed_from_u64(seed);
         let pad = Alphanumeric.sample_string(&mut random, PAYLOAD_BYTES - r#"{"n":0,"pad":""}"#.len());
-        Ok(Self {
-            writers,
-            engine,
-            scenario,
-            program,
-            payload: format!(r#"{{"n":0,"pad":"{pad}"}}"#),
-            random,
-        })
+        Ok(Self { writers, scenario, program, payload: format!(r#"{{"n":0,"pad":"{pad}"}}"#), random })
     }
 
     /// Commits `rate` events per second for `duration`, and returns their number.
@@ -98,11 +110,18 @@ impl<'a> Application<'a> {
             if self.scenario.has_jobs { ("outbox-job", u64::MAX) } else { ("Order", KEY_COUNT) };
         let key = self.random.random_range(0..keys).to_string();
         let queue = queue_name(self.random.random_range(0..self.scenario.busy_queues));
-        let (sql, rest) = match (self.program, self.engine) {
-            (Program::Outbox(_), Engine::Postgres) => (POSTGRES_INSERT, vec![key_type.to_owned(), queue]),
-            (Program::Outbox(_), Engine::Sqlite) => (SQLITE_INSERT, vec![key_type.to_owned(), queue]),
-            (Program::Textbook, Engine::Postgres) => (textbook::POSTGRES_INSERT, Vec::new()),
-            (Program::Textbook, Engine::Sqlite) => {
+        let (sql, rest) = match (self.program, &self.writers[0]) {
+            (_, Session::Source(_)) => (MYSQL_INSERT, vec![key_type.to_owned(), queue]),
+            (Program::Outbox(_), Session::Store(Writer::Postgres(_))) => {
+                (POSTGRES_INSERT, vec![key_type.to_owned(), queue])
+            }
+            (Program::Outbox(_), Session::Store(Writer::Sqlite(_))) => {
+                (SQLITE_INSERT, vec![key_type.to_owned(), queue])
+            }
+            (Program::Textbook, Session::Store(Writer::Postgres(_))) => {
+                (textbook::POSTGRES_INSERT, Vec::new())
+            }
+            (Program::Textbook, Session::Store(Writer::Sqlite(_))) => {
                 (textbook::SQLITE_INSERT, vec![Uuid::now_v7().to_string()])
             }
         };
@@ -111,11 +130,16 @@ impl<'a> Application<'a> {
 }
 
 impl Insert {
-    async fn commit(&self, writer: &mut Writer) -> Result<()> {
+    async fn commit(&self, writer: &mut Session) -> Result<()> {
         let values = self.parameters.iter();
         match writer {
-            Writer::Postgres(db) => _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?,
-            Writer::Sqlite(db) => _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?,
+            Session::Source(db) => _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?,
+            Session::Store(Writer::Postgres(db)) => {
+                _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?
+            }
+            Session::Store(Writer::Sqlite(db)) => {
+                _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?
+            }
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::scenario::Scenario;
 use crate::engine::Engine;
+use crate::source::{self, Source};
 use crate::work::http::Api;
 use crate::{drain, textbook, value_name};
 
@@ -36,12 +37,22 @@ impl Processes {
         program: Program<'_>,
         engine: Engine,
         url: &str,
+        source: Option<&mut Source>,
         scenario: &Scenario,
     ) -> Result<Self> {
         let mut processes = Self { running: Vec::new(), workers: JoinSet::new(), directory: TempDir::new()? };
-        match program {
-            Program::Outbox(binary) => processes.start_outbox(binary, url, scenario).await?,
-            Program::Textbook => {
+        match (program, source) {
+            (Program::Outbox(binary), source) => {
+                let source_table = source.as_deref().map(Source::config_text).unwrap_or_default();
+                processes
+                    .start_outbox(binary, &(config_text(url, scenario) + &source_table), scenario)
+                    .await?;
+            }
+            (Program::Textbook, Some(source)) => {
+                source.create_textbook_table().await?;
+                processes.spawn(&source::poller()?, &[&source.url], textbook::STARTED_MESSAGE).await?;
+            }
+            (Program::Textbook, None) => {
                 let arguments = ["textbook-loop", &value_name(&engine), url];
                 processes.spawn(&std::env::current_exe()?, &arguments, textbook::STARTED_MESSAGE).await?;
             }
@@ -49,9 +60,9 @@ impl Processes {
         Ok(processes)
     }
 
-    async fn start_outbox(&mut self, binary: &Path, url: &str, scenario: &Scenario) -> Result<()> {
+    async fn start_outbox(&mut self, binary: &Path, config_text: &str, scenario: &Scenario) -> Result<()> {
         let config = self.directory.path().join("outbox.toml");
-        std::fs::write(&config, config_text(url, scenario))?;
+        std::fs::write(&config, config_text)?;
         drain::migrate(binary, &config)?;
         let config = config.to_string_lossy();
         for _ in 0..scenario.relays {
@@ -85,6 +96,15 @@ impl Processes {
 
     pub(super) fn logs(&self) -> String {
         self.running.iter().map(Relay::log).collect()
+    }
+
+    /// Returns the sorted delays that `mysql-poller` has printed for the newest `count` events.
+    pub(super) fn printed_delays_ms(&self, count: u32) -> Result<Vec<f64>> {
+        let logs = self.logs();
+        let micros = logs.lines().rev().take(count as usize).map(str::parse::<f64>);
+        let mut delays = micros.map(|micros| Ok(micros? / 1000.0)).collect::<Result<Vec<_>>>()?;
+        delays.sort_by(f64::total_cmp);
+        Ok(delays)
     }
 
     /// Kills the processes, and fails if one of them or a worker has already exited.

@@ -8,7 +8,7 @@ use super::usage::Usage;
 use crate::report::format_value;
 use crate::workload::{Summary, percentile};
 
-const COLUMNS: [&str; 10] = [
+const COLUMNS: [&str; 12] = [
     "Events/s",
     "Database µs",
     "Database %",
@@ -19,6 +19,8 @@ const COLUMNS: [&str; 10] = [
     "WAL bytes",
     "p50 ms",
     "p99 ms",
+    "MySQL µs",
+    "MySQL %",
 ];
 
 /// One run's value for each of the [`COLUMNS`] that applies to it.
@@ -32,6 +34,8 @@ impl Sample {
         let micros_per_event = |seconds: Option<f64>| divide(seconds? * 1e6, events);
         let percent_of_core = |seconds: Option<f64>| divide(seconds? * 100.0, usage.elapsed);
         let delay = |quantile| (!delays_ms.is_empty()).then(|| percentile(delays_ms, quantile));
+        // With MySQL, the store's counters would cover only a part of the writes.
+        let has_write_counters = usage.mysql_cpu.is_none();
         Self([
             divide(events, usage.elapsed),
             micros_per_event(usage.database_cpu),
@@ -40,10 +44,12 @@ impl Sample {
             micros_per_event(usage.process_cpu),
             percent_of_core(usage.process_cpu),
             // The application commits one transaction per event.
-            divide(usage.transactions - events, events),
-            divide(usage.wal_bytes, events),
+            divide(usage.transactions - events, events).filter(|_| has_write_counters),
+            divide(usage.wal_bytes, events).filter(|_| has_write_counters),
             delay(0.5),
             delay(0.99),
+            micros_per_event(usage.mysql_cpu),
+            percent_of_core(usage.mysql_cpu),
         ])
     }
 

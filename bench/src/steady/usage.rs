@@ -1,10 +1,7 @@
 //! Reads the CPU times, transactions, WAL and delays of a run from the kernel and the database.
 
-use std::collections::HashMap;
-use std::fmt::Display;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -13,7 +10,9 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 
 use super::application::SESSION_NAME;
 use super::processes::Program;
+use crate::cost::CpuTimes;
 use crate::engine::{Engine, open_sqlite};
+use crate::source::Source;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -22,12 +21,14 @@ const COMMIT_COUNTER_OFFSET: u64 = 8;
 
 const POSTGRES_COUNTERS: &str = "
 SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint, (pg_current_wal_insert_lsn() - '0/0')::bigint,
-  array_agg(pid) FILTER (WHERE application_name <> $1), array_agg(pid) FILTER (WHERE application_name = $1)
+  coalesce(array_agg(pid) FILTER (WHERE application_name <> $1), '{}'),
+  coalesce(array_agg(pid) FILTER (WHERE application_name = $1), '{}')
 FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
 
 /// Observes a run through a connection of its own, whose work is not counted.
 pub(super) struct Probe {
     database: Observed,
+    source: Option<Source>,
     table: &'static str,
     settled_at: &'static str,
     processes: Vec<u32>,
@@ -45,6 +46,7 @@ pub(super) struct Counters {
     processes: CpuTimes,
     backends: CpuTimes,
     application_backends: CpuTimes,
+    mysql: Option<CpuTimes>,
     transactions: i64,
     wal_bytes: i64,
 }
@@ -55,8 +57,10 @@ pub(super) struct Usage {
     pub(super) process_cpu: Option<f64>,
     /// The CPU time of the processes' PostgreSQL backends.
     pub(super) database_cpu: Option<f64>,
-    /// The CPU time of the application's PostgreSQL backends.
+    /// The CPU time of the application's PostgreSQL backends or MySQL threads.
     pub(super) insert_cpu: Option<f64>,
+    /// The CPU time of MySQL's other threads.
+    pub(super) mysql_cpu: Option<f64>,
     /// Write transactions, including the application's.
     pub(super) transactions: f64,
     /// Includes the application's WAL, and on SQLite also the checkpoints.
@@ -67,6 +71,7 @@ impl Probe {
     pub(super) async fn connect(
         engine: Engine,
         url: &str,
+        source: Option<Source>,
         program: Program<'_>,
         processes: Vec<u32>,
     ) -> Result<Self> {
@@ -74,14 +79,17 @@ impl Probe {
             Engine::Postgres => Observed::Postgres(PgConnection::connect(url).await?),
             Engine::Sqlite => {
                 let path = url.trim_start_matches("sqlite://");
-                Observed::Sqlite(open_sqlite(url).await?, File::open(format!("{path}-shm"))?)
+                let mut db = open_sqlite(url).await?;
+                // `mysql-poller` leaves the store empty, and only a read creates the `-shm` file.
+                sqlx::raw_sql("SELECT 1 FROM sqlite_schema").execute(&mut db).await?;
+                Observed::Sqlite(db, File::open(format!("{path}-shm"))?)
             }
         };
         let (table, settled_at) = match program {
             Program::Outbox(_) => ("outbox_tasks", "settled_at"),
             Program::Textbook => ("textbook", "updated_at"),
         };
-        Ok(Self { database, table, settled_at, processes })
+        Ok(Self { database, source, table, settled_at, processes })
     }
 
     pub(super) async fn counters(&mut self) -> Result<Counters> {
@@ -102,7 +110,11 @@ impl Probe {
             at: Instant::now(),
             processes: CpuTimes::read(&self.processes),
             backends: CpuTimes::read(&backends),
-            application_backends: CpuTimes::read(&application),
+            application_backends: self
+                .source
+                .as_ref()
+                .map_or_else(|| CpuTimes::read(&application), Source::application_cpu),
+            mysql: self.source.as_ref().map(Source::server_cpu),
             transactions,
             wal_bytes,
         })
@@ -111,8 +123,15 @@ impl Probe {
     pub(super) async fn wait_until_settled(&mut self) -> Result<()> {
         let sql = format!("SELECT CAST(1 AS float) FROM {} WHERE status <> 'PUBLISHED' LIMIT 1", self.table);
         let start = Instant::now();
-        while !self.select(&sql).await?.is_empty() {
+        let check_timeout = || {
             ensure!(start.elapsed() < HANG_TIMEOUT, "events were not delivered within {HANG_TIMEOUT:?}");
+            Ok(())
+        };
+        if let Some(source) = &mut self.source {
+            return source.wait_until_empty(check_timeout).await;
+        }
+        while !self.select(&sql).await?.is_empty() {
+            check_timeout()?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -151,31 +170,14 @@ impl Counters {
             process_cpu: self.processes.seconds_since(&before.processes),
             database_cpu: self.backends.seconds_since(&before.backends),
             insert_cpu: self.application_backends.seconds_since(&before.application_backends),
+            mysql_cpu: self
+                .mysql
+                .as_ref()
+                .zip(before.mysql.as_ref())
+                .and_then(|(now, before)| now.seconds_since(before)),
             transactions: (self.transactions - before.transactions) as f64,
             wal_bytes: (self.wal_bytes - before.wal_bytes) as f64,
         }
-    }
-}
-
-/// The CPU time of each thread in nanoseconds. The totals of a process are too coarse, at 10 ms.
-struct CpuTimes(HashMap<PathBuf, u64>);
-
-impl CpuTimes {
-    fn read(processes: &[impl Display]) -> Self {
-        // Ignore read errors, because a process or thread may have exited since it was listed.
-        let threads =
-            processes.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten().flatten();
-        let times = threads.filter_map(|thread| {
-            let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
-            Some((thread.path(), statistics.split(' ').next()?.parse().ok()?))
-        });
-        Self(times.collect())
-    }
-
-    /// Returns the time that the remaining threads have used, or `None` if there are none.
-    fn seconds_since(&self, before: &Self) -> Option<f64> {
-        let used = self.0.iter().map(|(thread, time)| time - before.0.get(thread).unwrap_or(&0));
-        (!self.0.is_empty()).then(|| Duration::from_nanos(used.sum()).as_secs_f64())
     }
 }
 
