@@ -11,6 +11,8 @@
 
 mod convert;
 mod database;
+#[cfg(test)]
+mod memory;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod protocol;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use outbox_runtime::status::SourceStatus;
 use outbox_store::sources::SourceStore;
 use outbox_store::{ExponentialBackoff, LogLimit};
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
@@ -105,7 +104,7 @@ impl<'s> Reader<'s> {
             first_uncopied = first_uncopied.max(uncopied.first);
             Ok::<_, SourceError>(Some((has_advanced, reader.turn().await?)))
         };
-        while let Ok(result) = timeout_at(deadline, step(self)).await {
+        while let Some(result) = before(deadline, step(self)).await {
             match result {
                 Ok(None) => {
                     self.status.record_turn(Duration::ZERO);
@@ -125,7 +124,7 @@ impl<'s> Reader<'s> {
                 }
                 Err(error) => {
                     cause = Some(error.to_string());
-                    sleep_until(deadline.min(Instant::now() + ONCE_RETRY_INTERVAL)).await;
+                    sleep(ONCE_RETRY_INTERVAL).await;
                 }
             }
         }
@@ -137,30 +136,25 @@ impl<'s> Reader<'s> {
     /// # Errors
     /// Fails if no page has been swept for 20 seconds.
     pub async fn sweep_all(&mut self) -> Result<(), SourceError> {
-        let (deadline, mut cause) = (Mutex::new(Instant::now() + ONCE_TIMEOUT), None);
-        let sweeping = async {
-            while let Err(error) =
-                self.protocol.sweep_all(|| *deadline.lock() = Instant::now() + ONCE_TIMEOUT).await
-            {
-                cause = Some(error.to_string());
-                sleep(ONCE_RETRY_INTERVAL).await;
+        let (mut deadline, mut cause) = (Instant::now() + ONCE_TIMEOUT, None);
+        self.protocol.restart_sweep();
+        while let Some(result) = before(deadline, self.protocol.sweep_page()).await {
+            match result {
+                Ok(false) => return Ok(()),
+                Ok(true) => deadline = Instant::now() + ONCE_TIMEOUT,
+                Err(error) => {
+                    cause = Some(error.to_string());
+                    sleep(ONCE_RETRY_INTERVAL).await;
+                }
             }
-        };
-        let expired = async {
-            while Instant::now() < *deadline.lock() {
-                sleep(ONCE_RETRY_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            () = sweeping => Ok(()),
-            () = expired => Err(gave_up(cause)),
         }
+        Err(gave_up(cause))
     }
 
     /// Deletes the finished rows and releases the lease, as far as that is possible in a short time.
     pub async fn close(mut self) {
         if self.protocol.has_lease() {
-            let swept = timeout(CLOSE_STEP_TIMEOUT, self.protocol.sweep_all(|| {})).await;
+            let swept = timeout(CLOSE_STEP_TIMEOUT, self.sweep_all()).await;
             let released = timeout(CLOSE_STEP_TIMEOUT, self.protocol.release()).await;
             debug!(?swept, ?released, "closed the source");
         }
@@ -193,10 +187,12 @@ impl<'s> Reader<'s> {
 
     fn failed(&mut self, error: &SourceError) {
         self.failures += 1;
-        self.status.record_error(error.to_string(), self.protocol.lag);
-        if self.failure_log.is_due() {
-            warn!(source = self.status.url(), %error, "cannot read the source; retrying with backoff");
+        let error = error.to_string();
+        // The first error is often only a lost connection, and the next one has the cause.
+        if self.failure_log.is_due() || self.status.report().error.as_ref() != Some(&error) {
+            warn!(source = self.status.url(), error, "cannot read the source; retrying with backoff");
         }
+        self.status.record_error(error, self.protocol.lag);
     }
 
     /// Waits for up to `interval`. That gives the latest batch time to finish, so that most rows are deleted without being marked.
@@ -221,7 +217,16 @@ impl<'s> Reader<'s> {
     }
 }
 
+/// Runs `step` until the deadline. `timeout_at` alone would never stop a step that fails without waiting.
+async fn before<T>(deadline: Instant, step: impl Future<Output = T>) -> Option<T> {
+    if Instant::now() < deadline { timeout_at(deadline, step).await.ok() } else { None }
+}
+
 fn gave_up(cause: Option<String>) -> SourceError {
     let cause = cause.as_deref().unwrap_or("the source or the store does not respond");
     format!("gave up after {} seconds: {cause}", ONCE_TIMEOUT.as_secs()).into()
 }
+
+#[cfg(test)]
+#[path = "reader_tests.rs"]
+mod tests;

@@ -49,6 +49,7 @@ mod scan_cursor;
 mod schedules;
 mod search;
 mod settle_plans;
+mod sources;
 mod sqlite_watcher;
 mod stalled_clients;
 mod testing_crate;

@@ -35,8 +35,8 @@ pub(super) fn interrupted(source: Option<&ResolvedSource>, once: bool) -> anyhow
     }
 }
 
-/// Reads the source, if there is one, until `work` ends, and returns its result. With `once`, it fails unless every row that was committed before
-/// the call has been copied.
+/// Reads the source, if there is one, until `work` ends, and returns its result. With `once`, it fails unless every row that was
+/// committed before the call has been copied.
 pub(super) async fn beside<T, E: From<anyhow::Error>>(
     task: Option<&SourceTask<'_>>,
     store: &dyn Store,

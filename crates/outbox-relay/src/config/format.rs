@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use figment::value::Dict;
 use outbox_runtime::schedule::ScheduleOptions;
+use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::{AlertTime, RateBurst};
 use outbox_store::{OnFailed, Ordering, Published, RateLimit};
 use outbox_tracing::TracingOptions;
 use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;
-use super::source::SourceOptions;
 use super::workers::WorkersConfig;
 use crate::settings::{Backoff, DEFAULT_CLAIM_INTERVAL, DEFAULT_SHUTDOWN_GRACE};
 use crate::stores::StoreOptions;
@@ -44,6 +44,22 @@ pub(crate) struct FileConfig {
     pub(crate) workers: WorkersConfig,
     /// The export of spans.
     pub(crate) tracing: TracingOptions,
+}
+
+/// The `[source]` table.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct SourceOptions {
+    pub(crate) url: Option<SecretUrl>,
+    /// The time between two reads, unless there is a backlog.
+    #[serde(with = "outbox_store::duration")]
+    pub(crate) poll_interval: Duration,
+}
+
+impl Default for SourceOptions {
+    fn default() -> Self {
+        Self { url: None, poll_interval: Duration::from_millis(100) }
+    }
 }
 
 /// The keys of [`QueueOptions`] that do not apply to a job queue.

@@ -77,7 +77,8 @@ impl LoadedConfig {
             problems.push("store.url is missing: pass the database's URL to the worker".to_owned());
         }
         if loaded.config.source.is_some() {
-            problems.push("source: a worker's engine cannot read a source: run `outbox run` with [source] beside the worker".to_owned());
+            let problem = "source: a worker's engine cannot read a source: start `outbox run` with [source] beside the worker";
+            problems.push(problem.to_owned());
         }
         for (name, sink) in &loaded.config.sinks {
             if sink

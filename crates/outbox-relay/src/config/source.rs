@@ -1,4 +1,4 @@
-//! The `[source]` table, which names an outbox table in the application's MySQL or MariaDB database.
+//! Validates the `[source]` table, which names an outbox table in the application's MySQL or MariaDB database.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use outbox_sinks::secret::SecretUrl;
 use outbox_sources::{SourceDatabase, SourceError, UrlReader};
-use serde::{Deserialize, Serialize};
 
+use super::format::SourceOptions;
 use super::secrets;
 
 /// With a longer interval, a healthy source would be reported as stalled.
@@ -16,21 +16,6 @@ const POLL_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(1)..=Dura
 
 /// The error for a MySQL URL in `store.url`.
 pub(super) const NOT_A_STORE: &str = r#"MySQL and MariaDB cannot be the store. Make that database the source, and add a store on a persistent disk: write `[source]` with `url = "mysql://USER:PASSWORD@HOST/DATABASE"`, and `[store]` with `url = "sqlite://outbox.db"`"#;
-
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct SourceOptions {
-    pub(crate) url: Option<SecretUrl>,
-    /// The time between two reads, unless there is a backlog.
-    #[serde(with = "outbox_store::duration")]
-    poll_interval: Duration,
-}
-
-impl Default for SourceOptions {
-    fn default() -> Self {
-        Self { url: None, poll_interval: Duration::from_millis(100) }
-    }
-}
 
 /// A validated `[source]` table.
 pub(crate) struct ResolvedSource {

@@ -392,26 +392,28 @@ impl<'s> Protocol<'s> {
         Ok(Turn::Repeat)
     }
 
-    /// Hands over the latest batch, and sweeps all held rows. It stops early if another process or a reset takes over.
-    pub(crate) async fn sweep_all(&mut self, mut on_page: impl FnMut()) -> Result<(), SourceError> {
+    /// Makes the next sweep start at the first held row.
+    pub(crate) fn restart_sweep(&mut self) {
         self.lap = None;
-        let lap = async {
-            while self.source.look().await? != Contents::Empty {
-                let now = Instant::now();
-                let mut session = self.take_session(now).await?;
-                self.hand_over(&mut session).await?;
-                self.sweep(&session, now).await?;
-                self.session = Some(session);
-                on_page();
-                if self.lap.is_none() {
-                    break;
-                }
+    }
+
+    /// Hands over the latest batch and sweeps a page, without copying. Returns whether more pages follow, which they do not if
+    /// another process or a reset has to take over.
+    pub(crate) async fn sweep_page(&mut self) -> Result<bool, SourceError> {
+        let page = async {
+            if self.source.look().await? == Contents::Empty {
+                return Ok(false);
             }
-            Ok(())
+            let now = Instant::now();
+            let mut session = self.take_session(now).await?;
+            self.hand_over(&mut session).await?;
+            self.sweep(&session, now).await?;
+            self.session = Some(session);
+            Ok(self.lap.is_some())
         };
-        match lap.await {
+        match page.await {
             Err(Interruption::Failed(error)) => Err(error),
-            _ => Ok(()),
+            result => Ok(result.unwrap_or(false)),
         }
     }
 

@@ -1,8 +1,6 @@
 //! Runs three processes through seeded schedules, which kill or freeze them after any statement.
 
-mod memory;
-
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -14,8 +12,8 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use self::memory::{MemorySource, MemoryStore, Rule, StoreContents, Table, World, pause};
 use super::Protocol;
+use crate::memory::{MemorySource, MemoryStore, Rule, StoreContents, World, pause};
 
 const KEYS: [char; 3] = ['a', 'b', 'c'];
 const BATCH_ROWS: usize = 2;
@@ -60,17 +58,9 @@ struct Run {
 
 impl Run {
     fn new(deployment: Deployment, removed: Option<Rule>, seed: u64) -> Self {
-        let world = World {
-            rng: StdRng::seed_from_u64(!seed),
-            primary: Table::default(),
-            replica: None,
-            stores: Default::default(),
-            removed,
-            same_tokens: HashMap::new(),
-        };
         Self {
             deployment,
-            world: Arc::new(Mutex::new(world)),
+            world: World::new(!seed, removed),
             rng: StdRng::seed_from_u64(seed),
             started_processes: 0,
             open: BTreeMap::new(),

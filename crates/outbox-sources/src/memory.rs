@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use outbox_store::StoreError;
 use outbox_store::sources::{ImportedEvent, SourceState, SourceStore};
 use parking_lot::Mutex;
-use rand::Rng;
 use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
 use crate::source::{
@@ -20,7 +20,7 @@ use crate::source::{
 
 /// A rule that the source or the store undermines, as if the protocol lacked it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rule {
+pub(crate) enum Rule {
     /// A copy requires the store's token to be unchanged.
     FencedCopy,
     /// The store records its latest batch.
@@ -43,31 +43,45 @@ pub(super) enum Rule {
 
 /// The source's rows, each with its ordering key.
 #[derive(Clone, Default)]
-pub(super) struct Table {
-    pub(super) rows: BTreeMap<i64, char>,
-    held: BTreeSet<i64>,
+pub(crate) struct Table {
+    pub(crate) rows: BTreeMap<i64, char>,
+    pub(crate) held: BTreeSet<i64>,
     token: i64,
     holder: String,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct StoreContents {
+pub(crate) struct StoreContents {
     state: Option<SourceState>,
-    pub(super) unfinished: Vec<ImportedEvent>,
+    pub(crate) unfinished: Vec<ImportedEvent>,
 }
 
-pub(super) struct World {
-    pub(super) rng: StdRng,
-    pub(super) primary: Table,
+pub(crate) struct World {
+    rng: StdRng,
+    pub(crate) primary: Table,
     /// An earlier state of the source, which answers half of the queries.
-    pub(super) replica: Option<Table>,
-    pub(super) stores: [StoreContents; 2],
-    pub(super) removed: Option<Rule>,
+    pub(crate) replica: Option<Table>,
+    pub(crate) stores: [StoreContents; 2],
+    pub(crate) removed: Option<Rule>,
     /// Without [`Rule::LastToken`], the last token of each reset, by its temporary one.
-    pub(super) same_tokens: HashMap<i64, i64>,
+    same_tokens: HashMap<i64, i64>,
+    /// Whether the first statement of a turn or a drain fails, without waiting.
+    pub(crate) is_unreachable: bool,
 }
 
 impl World {
+    pub(crate) fn new(seed: u64, removed: Option<Rule>) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self {
+            rng: StdRng::seed_from_u64(seed),
+            primary: Table::default(),
+            replica: None,
+            stores: Default::default(),
+            removed,
+            same_tokens: HashMap::new(),
+            is_unreachable: false,
+        }))
+    }
+
     fn lacks(&self, rule: Rule) -> bool {
         self.removed == Some(rule)
     }
@@ -79,9 +93,10 @@ impl World {
     }
 }
 
-pub(super) async fn pause() {
+pub(crate) async fn pause() {
     let mut has_paused = false;
-    std::future::poll_fn(|_| {
+    std::future::poll_fn(|context| {
+        context.waker().wake_by_ref();
         if std::mem::replace(&mut has_paused, true) { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
@@ -112,7 +127,7 @@ fn row(seq: i64, key: char) -> SourceRow {
 }
 
 /// One process's connection to the source. It always grants the lease, because no guarantee may depend on that.
-pub(super) struct MemorySource {
+pub(crate) struct MemorySource {
     world: Arc<Mutex<World>>,
     store: usize,
     cursor: i64,
@@ -120,8 +135,12 @@ pub(super) struct MemorySource {
 }
 
 impl MemorySource {
-    pub(super) fn new(world: Arc<Mutex<World>>, store: usize) -> Self {
+    pub(crate) fn new(world: Arc<Mutex<World>>, store: usize) -> Self {
         Self { world, store, cursor: 0, reset_token: None }
+    }
+
+    fn connect(&self) -> Result<(), SourceError> {
+        if self.world.lock().is_unreachable { Err("connection refused".into()) } else { Ok(()) }
     }
 
     fn reported_token(&self, world: &mut World, token: i64) -> i64 {
@@ -147,6 +166,7 @@ impl MemorySource {
 #[async_trait]
 impl Source for MemorySource {
     async fn look(&mut self) -> Result<Contents, SourceError> {
+        self.connect()?;
         self.reset_token = None;
         let table = step(&self.world, World::queried_table).await;
         Ok(match table.rows.len() {
@@ -157,6 +177,7 @@ impl Source for MemorySource {
     }
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
+        self.connect()?;
         let Table { rows, held, token, .. } = step(&self.world, |world| world.primary.clone()).await;
         let first_unmarked = rows.keys().copied().find(|seq| !held.contains(seq));
         Ok(Extent { token, first_unmarked, highest: rows.keys().copied().max() })
@@ -254,9 +275,9 @@ impl Source for MemorySource {
 }
 
 /// One process's connection to a store, which deletes each event when it is delivered.
-pub(super) struct MemoryStore {
-    pub(super) world: Arc<Mutex<World>>,
-    pub(super) index: usize,
+pub(crate) struct MemoryStore {
+    pub(crate) world: Arc<Mutex<World>>,
+    pub(crate) index: usize,
 }
 
 impl MemoryStore {
