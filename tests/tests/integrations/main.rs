@@ -6,6 +6,7 @@ mod debezium_warnings;
 mod deploy;
 mod languages;
 mod litestream;
+mod mysql;
 mod oldest_postgres;
 mod orders;
 mod platform;

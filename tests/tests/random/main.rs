@@ -4,6 +4,7 @@
 mod faults;
 mod jobs;
 mod memory;
+mod mysql;
 mod protocol;
 mod repairs;
 mod schedules;

@@ -1,0 +1,131 @@
+//! Tests the relay under concurrent writers, faults and large backlogs.
+#![allow(clippy::print_stderr)] // Tests print their statistics.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use outbox_sinks::scripted::Reply;
+use outbox_tests::fixture::{Engine, on_both_engines};
+use outbox_tests::mysql::{self, MySql};
+use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
+use sqlx::{MySqlConnection, Row};
+
+use super::chaos;
+use super::setup::{Setup, insert, stop, until, until_within};
+use super::writers::{self, Writers};
+
+const BULK_QUEUE: &str = "[queues.bulk]\nsink = \"null\"";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn faults_cause_no_loss_or_reordering() -> Result<()> {
+    on_both_engines(async |engine| chaos::run(engine, Duration::ZERO).await).await
+}
+
+/// Returns how often any session has waited for a row lock since the server started.
+async fn lock_waits(connection: &mut MySqlConnection) -> Result<u64> {
+    let row = sqlx::raw_sql("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'").fetch_one(connection).await?;
+    Ok(row.try_get_unchecked::<&str, _>("Value")?.parse()?)
+}
+
+/// Makes the relay copy, mark, sweep and reset among the writers' transactions, and one that stays open.
+async fn write_beside_a_relay(server: &MySql, engine: Engine) -> Result<()> {
+    let mut setup = Setup::on(server, engine, "").await?;
+    setup.set("OUTBOX_SOURCE__POLL_INTERVAL", "5ms".to_owned());
+    // Half of the events take long enough for their rows to be marked.
+    setup.sink.set_script(|delivery| Reply::AckAfter(Duration::from_millis(delivery.number % 2 * 50)));
+    let writers = Writers::start(&server.url(&setup.database), seed());
+    let mut open = server.connect(&setup.database).await?;
+    mysql::execute(&mut open, "BEGIN").await?;
+    for name in ["first", "second"] {
+        setup.store = setup.empty_store().await?;
+        let relay = setup.store.relay(name)?;
+        for _ in 0..10 {
+            let expected = setup.sink.arrived() + 15;
+            until("deliveries", async || Ok(setup.sink.arrived() >= expected))
+                .await
+                .with_context(|| relay.log())?;
+            // A suspended relay holds no lock in the source, wherever it stops.
+            relay.pause();
+            mysql::execute(&mut open, &insert(&[])).await?;
+            relay.resume();
+        }
+        setup.succeeds(&["pause", "default"]).await?;
+        until("marked rows", async || Ok(setup.rows("held").await? >= 10)).await?;
+        stop(relay).await?;
+    }
+    let attempts = writers.stop().await?;
+    setup.succeeds(&["resume", "default"]).await?;
+    setup.succeeds(&["run", "--once"]).await?;
+    assert_eq!(setup.rows("TRUE").await?, 0);
+    writers::check(&attempts, &setup.sink.delivered()).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inserts_never_wait_for_the_relay() -> Result<()> {
+    let server = MySql::start(&[])?;
+    on_both_engines(async |engine| write_beside_a_relay(&server, engine).await).await?;
+    let mut setup = Setup::on(&server, Engine::Sqlite, "").await?;
+    assert_eq!(lock_waits(&mut setup.application).await?, 0);
+
+    // The control: the counter does show the gap lock of a textbook poller.
+    let mut poller = server.connect(&setup.database).await?;
+    mysql::execute(&mut poller, "BEGIN; SELECT seq FROM outbox_tasks FOR UPDATE SKIP LOCKED").await?;
+    setup.execute("SET innodb_lock_wait_timeout = 1").await?;
+    ensure!(setup.insert(&[]).await.is_err());
+    assert_eq!(lock_waits(&mut setup.application).await?, 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
+    const POLL_SECONDS: u64 = 10;
+    // With one poll per batch of 1,000 rows, this backlog would take longer than the timeout.
+    let rows = i64::try_from(HANG_TIMEOUT.as_secs() / POLL_SECONDS + 2)? * 1000;
+    for engine in [Engine::Sqlite, Engine::Postgres] {
+        let mut setup = Setup::new(engine, BULK_QUEUE).await?;
+        setup.set("OUTBOX_SOURCE__POLL_INTERVAL", format!("{POLL_SECONDS}s"));
+        setup.insert_many("bulk", rows, "n").await?;
+        let relay = setup.store.relay("relay")?;
+        setup.until_stored("status = 'PUBLISHED'", rows, &relay).await?;
+        stop(relay).await?;
+        assert_eq!(setup.rows("TRUE").await?, 0);
+    }
+    Ok(())
+}
+
+/// Copies a whole backlog into a paused queue, and then delivers it. Returns the relay's peak resident memory.
+async fn peak_kib(engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
+    const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
+    let server = MySql::start(&["--innodb-flush-log-at-trx-commit=2"])?;
+    let mut setup = Setup::on(&server, engine, BULK_QUEUE).await?;
+    setup.succeeds(&["pause", "bulk"]).await?;
+    setup.insert_many("bulk", rows, &format!("REPEAT('x', {bytes})")).await?;
+    let relay = setup.store.relay("relay")?;
+    for (condition, command) in [("held = 0", "resume"), ("held = 1", "pause")] {
+        let exists =
+            format!("SELECT count(*) FROM (SELECT seq FROM outbox_tasks WHERE {condition} LIMIT 1) found");
+        let is_gone = async || Ok(mysql::number(&mut setup.application, &exists).await? == 0);
+        until_within(DRAIN_TIMEOUT, condition, is_gone).await.with_context(|| relay.log())?;
+        setup.succeeds(&[command, "bulk"]).await?;
+    }
+    assert_eq!(setup.stored("status = 'PUBLISHED'").await?, rows);
+    let status = fs::read_to_string(format!("/proc/{}/status", relay.pid()))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
+    Ok(line.trim().trim_end_matches(" kB").parse()?)
+}
+
+/// The number of batches in flight depends on timing, so the peaks differ. A relay that kept the rows in memory would
+/// need all of the additional bytes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn memory_does_not_grow_with_the_backlog() -> Result<()> {
+    let (few, many, bytes) = if is_long_run() { (50_000, 1_000_000, 100) } else { (4_000, 16_000, 6_000) };
+    on_both_engines(async |engine| {
+        let (short, long) = (peak_kib(engine, few, bytes).await?, peak_kib(engine, many, bytes).await?);
+        let peaks = format!("{engine:?}: the peak is {short} KiB for {few} rows, and {long} KiB for {many}");
+        eprintln!("{peaks}");
+        ensure!(long < short + (many - few) * bytes / 1024 / 3, peaks);
+        Ok(())
+    })
+    .await
+}

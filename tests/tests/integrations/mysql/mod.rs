@@ -1,0 +1,11 @@
+//! Tests whole `outbox` processes with a source on a real server. That is MariaDB, unless `OUTBOX_TEST_MYSQL_BIN` selects MySQL.
+
+mod chaos;
+mod commands;
+mod connections;
+mod load;
+mod recovery;
+mod rows;
+mod setup;
+mod stalls;
+mod writers;
