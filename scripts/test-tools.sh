@@ -2,6 +2,7 @@
 # Functions that install the servers and clients used by the tests. Other scripts source this file.
 
 readonly postgres13_version=13.23
+readonly mysql_version=8.4.2
 readonly litestream_version=0.5.10
 readonly mdbook_version=0.5.2
 readonly actionlint_version=1.7.12
@@ -28,6 +29,9 @@ install_gate_packages() {
 install_integration_packages() {
   local missing=()
   command -v pgbouncer >/dev/null || missing+=(pgbouncer)
+  # These two packages have the programs, but no system service.
+  [ -x /usr/sbin/mariadbd ] || missing+=(mariadb-server-core)
+  command -v mariadb >/dev/null || missing+=(mariadb-client-core)
   command -v zsh >/dev/null || missing+=(zsh)
   command -v fish >/dev/null || missing+=(fish)
   command -v pkg-config >/dev/null || missing+=(pkg-config)
@@ -58,6 +62,8 @@ install_integration_packages() {
   command -v javac >/dev/null || missing+=(default-jdk-headless)
   command -v go >/dev/null || missing+=(golang-go)
   command -v mvn >/dev/null || missing+=(maven)
+  [ -e /usr/share/php/Illuminate/Database/autoload.php ] || missing+=(php-illuminate-database)
+  php -r 'exit(extension_loaded("pdo_mysql") ? 0 : 1);' 2>/dev/null || missing+=(php-cli php-mysql)
   apt_install "${missing[@]}"
 }
 
@@ -152,6 +158,17 @@ install_postgres18() {
 without_postgres18() {
   printf '\n!! No PostgreSQL 18 (%s): its tests run on the installed version only.\n' "$1" >&2
   printf '!! OUTBOX_TEST_POSTGRES18_BIN=DIR names one of your own.\n\n' >&2
+}
+
+# Debian has MariaDB, but not MySQL.
+mysql_home=$tools/mysql-${mysql_version%.*}
+
+install_mysql() {
+  [ "$mysql_version" != "$(cat "$mysql_home/complete" 2>/dev/null)" ] || return 0
+  say "fetching MySQL $mysql_version"
+  rm -rf "$mysql_home"
+  micromamba create -q -y -p "$mysql_home" --override-channels -c conda-forge mysql-{server,client}="$mysql_version"
+  echo "$mysql_version" >"$mysql_home/complete"
 }
 
 # Without micromamba, the Litestream test uses the program on the PATH, or is skipped.
