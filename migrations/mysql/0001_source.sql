@@ -36,7 +36,7 @@ CREATE TABLE IF NOT EXISTS outbox_reader (
     min_version INT NOT NULL DEFAULT 1,
     -- Identifies the contents of the store to which the held marks refer.
     token       BIGINT NOT NULL DEFAULT 0,
-    holder      VARCHAR(255) NOT NULL DEFAULT '',
+    holder      VARCHAR(255),
     lease_until DATETIME(6) NOT NULL DEFAULT '2000-01-01'
 ) ENGINE = InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
 

@@ -26,7 +26,7 @@ class Manifests(unittest.TestCase):
             subprocess.run(["kubernetes-validate", "--strict", "--quiet", file.name], check=True)
 
     def test_manifests_without_helm_match_the_kubernetes_schemas(self) -> None:
-        for name in ["migration.yaml", "deployment.yaml"]:
+        for name in ["migration.yaml", "deployment.yaml", "mysql.yaml"]:
             path = ROOT / "deploy/kubernetes" / name
             subprocess.run(["kubernetes-validate", "--strict", "--quiet", path], check=True)
 

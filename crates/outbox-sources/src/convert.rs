@@ -181,7 +181,7 @@ fn check_limits(
 }
 
 /// Returns an event that has the row's queue and key, as far as they are valid. Without a type, it is never merged with a unique job.
-pub(crate) fn placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
+fn placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
     let key = row.identity.key;
     let repaired = |value: &Option<Vec<u8>>, max_bytes, default: &str| {
         let text =
@@ -209,13 +209,17 @@ pub(crate) fn placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
     }
 }
 
-/// Returns a placeholder without the row's key, which the store's encoding may not be able to represent.
-pub(crate) fn keyless_placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
-    ImportedEvent {
+/// Returns the placeholders to try for a row that the store has rejected. The later ones do without its key and its queue, which the
+/// store's encoding may not be able to represent.
+pub(crate) fn placeholders(row: &SourceRow, problem: &str) -> [ImportedEvent; 3] {
+    let complete = placeholder(row, problem);
+    let keyless = ImportedEvent {
         aggregate_type: UNSTORABLE_KEY_TYPE.to_owned(),
         aggregate_id: row.identity.key.seq.to_string(),
-        ..placeholder(row, problem)
-    }
+        ..complete.clone()
+    };
+    let in_default_queue = ImportedEvent { queue: DEFAULT_QUEUE.to_owned(), ..keyless.clone() };
+    [complete, keyless, in_default_queue]
 }
 
 #[cfg(test)]

@@ -16,10 +16,13 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// READ COMMITTED takes no gap locks, which would block inserts. With autocommit, a frozen relay holds no lock at all.
 /// A server's defaults can differ from these values. Some proxies accept only one assignment per statement.
-const SESSION_SETTINGS: [&str; 6] = [
+const SESSION_SETTINGS: [&str; 9] = [
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
     "SET autocommit = 1",
+    "SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'",
     "SET sql_safe_updates = 0",
+    "SET sql_big_selects = 1",
+    "SET sql_select_limit = 18446744073709551615",
     "SET innodb_lock_wait_timeout = 2",
     "SET lock_wait_timeout = 2",
     "SET NAMES utf8mb4",

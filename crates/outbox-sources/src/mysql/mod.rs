@@ -50,8 +50,7 @@ impl MySqlSource {
             self.url = SourceUrl::parse(&url).map_err(|error| format!("source.url_file: {error}"))?;
         }
         let mut connection = Connection::open(&self.url).await?;
-        let inspection = server::require_supported(&mut connection).await?;
-        connection.configure().await?;
+        let inspection = server::prepare(&mut connection).await?;
         Ok((connection, inspection))
     }
 

@@ -12,10 +12,12 @@ const MIN_MARIADB_VERSION: [u32; 3] = [10, 11, 0];
 
 type Variables = HashMap<String, String>;
 
-pub(super) async fn require_supported(connection: &mut Connection) -> Result<Inspection, SourceError> {
-    let rows = connection.query("SELECT @@version AS version, @@version_comment AS comment").await?;
+/// Checks the server, and configures the session. The product comes first, because another one may reject the settings.
+pub(super) async fn prepare(connection: &mut Connection) -> Result<Inspection, SourceError> {
+    let rows = connection.query("SELECT @@version AS version, @@version_comment AS comment LIMIT 1").await?;
     let row = rows.first().ok_or("the server does not report its version")?;
     let server = check_version(&row.text("version")?, &row.text("comment")?)?;
+    connection.configure().await?;
     let rows = connection.query(include_str!("sql/variables.sql")).await?;
     let variables = rows.iter().map(|row| Ok((row.text("Variable_name")?, row.text("Value")?)));
     let warnings = check_variables(&variables.collect::<Result<_, SourceError>>()?)?;

@@ -322,21 +322,22 @@ impl<'s> Protocol<'s> {
     /// Copies as many of the first rows as the store accepts. If it rejects the first, a placeholder takes its place.
     async fn copy(&mut self, token: i64, seen: i64, mut rows: &[SourceRow]) -> Result<Session, Interruption> {
         let mut events = rows.iter().map(convert::to_event).collect();
-        let mut placeholders = [convert::placeholder, convert::keyless_placeholder].into_iter();
+        let mut placeholders = None;
         loop {
             let batch = rows.iter().map(|row| CopiedRow::of(&row.identity)).collect();
             let cause = match self.commit(Some(token), seen, batch, events).await {
                 Err(StoreError::Failed(cause)) => cause,
                 session => return session?.ok_or(Interruption::Stale),
             };
-            events = if rows.len() > 1 {
+            if rows.len() > 1 {
                 rows = &rows[..rows.len() / 2];
-                rows.iter().map(convert::to_event).collect()
-            } else if let Some(placeholder) = placeholders.next() {
-                vec![placeholder(&rows[0], &format!("the store rejected it: {cause}"))]
+                events = rows.iter().map(convert::to_event).collect();
             } else {
-                return Err(StoreError::Failed(cause).into());
-            };
+                let problem = format!("the store rejected it: {cause}");
+                let remaining =
+                    placeholders.get_or_insert_with(|| convert::placeholders(&rows[0], &problem).into_iter());
+                events = vec![remaining.next().ok_or(StoreError::Failed(cause))?];
+            }
         }
     }
 
