@@ -12,7 +12,7 @@ use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
 use sqlx::{MySqlConnection, Row};
 
 use super::chaos;
-use super::setup::{Setup, insert, stop, until, until_within};
+use super::setup::{Setup, insert, until, until_within};
 use super::writers::{self, Writers};
 
 const BULK_QUEUE: &str = "[queues.bulk]\nsink = \"null\"";
@@ -29,8 +29,8 @@ async fn lock_waits(connection: &mut MySqlConnection) -> Result<u64> {
 }
 
 /// Makes the relay copy, mark, sweep and reset among the writers' transactions, and one that stays open.
-async fn write_beside_a_relay(server: &MySql, engine: Engine) -> Result<()> {
-    let mut setup = Setup::on(server, engine, "").await?;
+async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
+    let server = setup.server;
     setup.set("OUTBOX_SOURCE__POLL_INTERVAL", "5ms".to_owned());
     // Half of the events take long enough for their rows to be marked.
     setup.sink.set_script(|delivery| Reply::AckAfter(Duration::from_millis(delivery.number % 2 * 50)));
@@ -52,20 +52,32 @@ async fn write_beside_a_relay(server: &MySql, engine: Engine) -> Result<()> {
         }
         setup.succeeds(&["pause", "default"]).await?;
         until("marked rows", async || Ok(setup.rows("held").await? >= 10)).await?;
-        stop(relay).await?;
+        // The counter would also show a statement that waits for the previous relay's last one.
+        drop(relay);
+        let sessions =
+            format!("SELECT count(*) FROM information_schema.processlist WHERE user = '{}'", setup.database);
+        until(
+            "the session to end",
+            async || Ok(mysql::number(&mut setup.application, &sessions).await? == 0),
+        )
+        .await?;
+        setup.expire_lease().await?;
     }
     let attempts = writers.stop().await?;
-    setup.succeeds(&["resume", "default"]).await?;
-    setup.succeeds(&["run", "--once"]).await?;
-    assert_eq!(setup.rows("TRUE").await?, 0);
+    setup.store = setup.empty_store().await?;
+    let relay = setup.store.relay("last")?;
+    setup.until_empty(&relay).await?;
     writers::check(&attempts, &setup.sink.delivered()).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inserts_never_wait_for_the_relay() -> Result<()> {
     let server = MySql::start(&[])?;
-    on_both_engines(async |engine| write_beside_a_relay(&server, engine).await).await?;
     let mut setup = Setup::on(&server, Engine::Sqlite, "").await?;
+    let mut on_postgres = Setup::on(&server, Engine::Postgres, "").await?;
+    setup.use_least_privileges().await?;
+    on_postgres.use_least_privileges().await?;
+    tokio::try_join!(write_beside_a_relay(&mut setup), write_beside_a_relay(&mut on_postgres))?;
     assert_eq!(lock_waits(&mut setup.application).await?, 0);
 
     // The control: the counter does show the gap lock of a textbook poller.
@@ -88,8 +100,7 @@ async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
         setup.insert_many("bulk", rows, "n").await?;
         let relay = setup.store.relay("relay")?;
         setup.until_stored("status = 'PUBLISHED'", rows, &relay).await?;
-        stop(relay).await?;
-        assert_eq!(setup.rows("TRUE").await?, 0);
+        setup.until_empty(&relay).await?;
     }
     Ok(())
 }

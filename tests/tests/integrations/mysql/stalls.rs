@@ -185,8 +185,7 @@ async fn stall_and_repair(engine: Engine, cause: Cause) -> Result<()> {
             let monitored = Monitored::start(&mut setup, "reader", true).await?;
             monitored.reports(&setup, BEHIND).await?;
             ensure!(monitored.gauge("outbox_source_lag_seconds") >= Some(3600.0));
-            setup.execute("DELETE FROM outbox_tasks").await?;
-            setup.store.execute("DELETE FROM outbox_tasks").await?;
+            setup.execute("TRUNCATE outbox_tasks").await?;
             monitored
         }
     };
