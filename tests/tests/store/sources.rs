@@ -69,6 +69,10 @@ async fn a_batch_is_inserted_in_order_and_only_under_the_current_token() {
         assert!(!commit(store, Some(1), 3, 0, &[9]).await);
         assert_eq!(store.state(NAME).await.unwrap(), Some(state(2)));
         assert_eq!(relay.drain().await, ["3", "1", "2"]);
+
+        let many: Vec<u8> = (10..60).rev().collect();
+        assert!(commit(store, Some(2), 3, 0, &[&many[..5], &many].concat()).await);
+        assert_eq!(relay.drain().await, Vec::from_iter(many.iter().map(u8::to_string)));
     })
     .await;
 }

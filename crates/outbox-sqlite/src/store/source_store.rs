@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use outbox_store::sources::{ImportedEvent, SourceState, SourceStore};
 use outbox_store::{Payload, StoreError};
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Connection, OptionalExtension, params};
+use rusqlite::{Connection, OptionalExtension, params, params_from_iter};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -15,6 +15,9 @@ use super::SqliteStore;
 use crate::admin::seq_counter;
 use crate::error::Error;
 use crate::rows::{self, milliseconds, query_all};
+
+/// Each statement journals the pages that it changes, which makes single rows slow.
+const EVENTS_PER_STATEMENT: usize = 20;
 
 /// A backlog must not fill the disk, because delivering it needs space too.
 const MIN_FREE_MIB: u64 = 64;
@@ -86,32 +89,39 @@ fn current_token(conn: &Connection, name: &str) -> Result<Option<i64>, Error> {
 }
 
 fn insert(conn: &Connection, events: &[ImportedEvent]) -> Result<(), Error> {
-    let mut statement = conn.prepare_cached(include_str!("../sql/sources/source_event_insert.sql"))?;
     let now = rows::now(conn)?;
-    for event in events {
-        let payload = ToSqlOutput::Borrowed(match &event.payload {
+    // Using only two sizes keeps the statements from filling the cache.
+    let (chunks, rest) = events.as_chunks::<EVENTS_PER_STATEMENT>();
+    for chunk in chunks.iter().map(|chunk| &chunk[..]).chain(rest.chunks(1)) {
+        let rows = vec!["(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"; chunk.len()].join(", ");
+        let sql = include_str!("../sql/sources/source_events_insert.sql").replace("{rows}", &rows);
+        conn.prepare_cached(&sql)?
+            .execute(params_from_iter(chunk.iter().flat_map(|event| columns(event, now))))?;
+    }
+    Ok(())
+}
+
+fn columns(event: &ImportedEvent, now: i64) -> [ToSqlOutput<'_>; 13] {
+    let owned = |value: Option<i64>| ToSqlOutput::Owned(value.into());
+    [
+        event.id.to_string().into(),
+        event.queue.as_str().into(),
+        event.aggregate_type.as_str().into(),
+        event.aggregate_id.as_str().into(),
+        ToSqlOutput::Borrowed(event.event_type.as_deref().into()),
+        ToSqlOutput::Borrowed(match &event.payload {
             Payload::Json(text) | Payload::Text(text) => ValueRef::Text(text),
             Payload::Binary(bytes) => ValueRef::Blob(bytes),
             Payload::Tombstone => ValueRef::Null,
-        });
-        statement.execute(params![
-            event.id.to_string(),
-            event.queue,
-            event.aggregate_type,
-            event.aggregate_id,
-            event.event_type,
-            payload,
-            event.content_type,
-            event.headers,
-            event.destination,
-            event.max_retries,
-            event.priority,
-            event.created_us / 1000,
-            event.due_in.map(milliseconds),
-            now,
-        ])?;
-    }
-    Ok(())
+        }),
+        ToSqlOutput::Borrowed(event.content_type.as_deref().into()),
+        event.headers.as_str().into(),
+        ToSqlOutput::Borrowed(event.destination.as_deref().into()),
+        owned(event.max_retries.map(i64::from)),
+        event.priority.into(),
+        now.min(event.created_us / 1000).into(),
+        owned(event.due_in.map(|wait| now + milliseconds(wait))),
+    ]
 }
 
 /// Fails if the disk and the file's free pages together have little room left.
