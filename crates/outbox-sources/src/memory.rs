@@ -67,6 +67,8 @@ pub(crate) struct World {
     same_tokens: HashMap<i64, i64>,
     /// Whether the first statement of a turn or a drain fails, without waiting.
     pub(crate) is_unreachable: bool,
+    /// The probability that a sweep finds a row locked.
+    pub(crate) lock_probability: f64,
 }
 
 impl World {
@@ -79,6 +81,7 @@ impl World {
             removed,
             same_tokens: HashMap::new(),
             is_unreachable: false,
+            lock_probability: 0.0,
         }))
     }
 
@@ -178,7 +181,7 @@ impl Source for MemorySource {
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
         self.connect()?;
-        let Table { rows, held, token, .. } = step(&self.world, |world| world.primary.clone()).await;
+        let Table { rows, held, token, .. } = step(&self.world, World::queried_table).await;
         let first_unmarked = rows.keys().copied().find(|seq| !held.contains(seq));
         Ok(Extent { token, first_unmarked, highest: rows.keys().copied().max() })
     }
@@ -259,6 +262,11 @@ impl Source for MemorySource {
         let is_set = step(&self.world, update).await;
         self.reset_token = (is_set && !ends_reset).then_some(token);
         Ok(is_set)
+    }
+
+    async fn unlocked(&mut self, rows: &[RowKey]) -> Result<Vec<RowKey>, SourceError> {
+        let is_unlocked = |world: &mut World| !world.rng.random_bool(world.lock_probability);
+        Ok(step(&self.world, |world| rows.iter().copied().filter(|_| is_unlocked(world)).collect()).await)
     }
 
     async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError> {

@@ -149,5 +149,8 @@ pub trait Source: Send {
     /// Replaces the token. Returns `false` and changes nothing unless it is `seen`, and `holder` was the last to get the lease.
     async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError>;
 
+    /// Returns those of the rows that exist, and that no transaction has locked.
+    async fn unlocked(&mut self, rows: &[RowKey]) -> Result<Vec<RowKey>, SourceError>;
+
     async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError>;
 }

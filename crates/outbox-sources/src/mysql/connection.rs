@@ -104,6 +104,12 @@ impl MySqlError {
 
 impl From<sqlx::Error> for MySqlError {
     fn from(error: sqlx::Error) -> Self {
+        if matches!(&error, sqlx::Error::Io(cause) if cause.kind() == std::io::ErrorKind::UnexpectedEof) {
+            return Self {
+                kind: ErrorKind::Other,
+                message: "the server has closed the connection".to_owned(),
+            };
+        }
         let Some(database) =
             error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>())
         else {

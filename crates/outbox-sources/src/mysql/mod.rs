@@ -186,6 +186,11 @@ impl Source for MySqlSource {
         .await
     }
 
+    async fn unlocked(&mut self, rows: &[RowKey]) -> Result<Vec<RowKey>, SourceError> {
+        let sql = fill(include_str!("sql/unlocked.sql"), &[("selected_rows", &selected_rows(rows))]);
+        self.query(sql).await?.iter().map(Row::key).collect()
+    }
+
     async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError> {
         self.execute(format!("DELETE task FROM {}", selected_rows(rows))).await.map(drop)
     }
@@ -211,6 +216,7 @@ impl SourceDatabase for MySqlSource {
         self.connection = Some(connection);
         self.unmarked(0).await?;
         self.set_held(&[], true, 0, 0).await?;
+        self.unlocked(&[]).await?;
         self.delete(&[]).await?;
         self.execute(
             "UPDATE outbox_reader SET holder = holder, lease_until = lease_until WHERE one = 0".to_owned(),

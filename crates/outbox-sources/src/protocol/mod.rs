@@ -183,7 +183,11 @@ impl<'s> Protocol<'s> {
         if let Some(session) = session {
             return Ok(session);
         }
-        if let Some(session) = self.read_session().await? {
+        if let Some(mut session) = self.read_session().await? {
+            // Only a hand-over gives the source this token. Repeating it could wait for a lock on a held row.
+            if self.source.extent().await?.token == session.token {
+                session.batch.clear();
+            }
             return Ok(session);
         }
         // A new store agrees with no source, so its first use is a reset.
@@ -227,7 +231,10 @@ impl<'s> Protocol<'s> {
     /// Deletes the finished rows of the store's latest batch, and marks the others. Repeating this changes nothing.
     async fn hand_over(&mut self, session: &mut Session) -> Result<(), Interruption> {
         let batch = std::mem::take(&mut session.batch);
-        let unfinished = self.delete_finished(session, &batch).await?;
+        let (finished, unfinished) = self.split_finished(session, &batch).await?;
+        if !finished.is_empty() {
+            self.source.delete(&finished).await?;
+        }
         if !unfinished.is_empty() {
             // If the sides disagree, this marks nothing, and the next read finds that out.
             self.source.set_held(&unfinished, true, session.seen, session.token).await?;
@@ -235,26 +242,23 @@ impl<'s> Protocol<'s> {
         Ok(())
     }
 
-    /// Returns the rows that remain.
-    async fn delete_finished(
+    /// Returns the finished rows and the others.
+    async fn split_finished(
         &mut self,
         session: &Session,
         rows: &[CopiedRow],
-    ) -> Result<Vec<RowKey>, Interruption> {
-        if rows.is_empty() {
-            return Ok(Vec::new());
+    ) -> Result<(Vec<RowKey>, Vec<RowKey>), Interruption> {
+        let (mut finished, mut others) = (Vec::new(), Vec::new());
+        if !rows.is_empty() {
+            let ids = rows.iter().flat_map(|row| &row.ids).copied().collect();
+            let unfinished =
+                self.store.unfinished(NAME, session.token, ids).await?.ok_or(Interruption::Stale)?;
+            for row in rows {
+                let is_unfinished = row.ids.iter().any(|id| unfinished.contains(id));
+                if is_unfinished { &mut others } else { &mut finished }.push(row.key);
+            }
         }
-        let ids = rows.iter().flat_map(|row| &row.ids).copied().collect();
-        let unfinished = self.store.unfinished(NAME, session.token, ids).await?.ok_or(Interruption::Stale)?;
-        let (mut remaining, mut finished) = (Vec::new(), Vec::new());
-        for row in rows {
-            let is_unfinished = row.ids.iter().any(|id| unfinished.contains(id));
-            if is_unfinished { &mut remaining } else { &mut finished }.push(row.key);
-        }
-        if !finished.is_empty() {
-            self.source.delete(&finished).await?;
-        }
-        Ok(remaining)
+        Ok((finished, others))
     }
 
     /// Deletes the finished rows among the next page of held rows.
@@ -264,11 +268,18 @@ impl<'s> Protocol<'s> {
             session.require_agreement(page.token)?;
         }
         let rows: Vec<_> = page.rows.iter().map(CopiedRow::of).collect();
-        let remaining = self.delete_finished(session, &rows).await?;
+        let (mut finished, _) = self.split_finished(session, &rows).await?;
+        // A locked row can wait for the next lap. Waiting for it now would stop the copying too.
+        if !finished.is_empty() {
+            finished = self.source.unlocked(&finished).await?;
+        }
+        if !finished.is_empty() {
+            self.source.delete(&finished).await?;
+        }
         let is_full = rows.len() == self.max_rows;
         let ends = rows.last().map(|row| row.key.seq).zip(self.lap.map(|lap| lap.end).or(page.highest));
         self.lap = ends.filter(|(after, end)| is_full && after < end).map(|(after, end)| Lap { after, end });
-        let has_freed_most = is_full && 2 * remaining.len() < rows.len();
+        let has_freed_most = is_full && 2 * finished.len() > rows.len();
         self.swept_at = (!has_freed_most).then_some(now);
         Ok(())
     }

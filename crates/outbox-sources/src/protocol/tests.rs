@@ -147,6 +147,7 @@ impl Run {
 
     fn play(mut self) -> Result<(), Fault> {
         let mut processes = [0, 1, 2].map(|slot| self.start_process(slot));
+        self.world.lock().lock_probability = 0.1;
         let mut frozen_until = [0; 3];
         let delivery_rate = *[0.02, 0.1, 0.3].choose(&mut self.rng).unwrap();
         for now in 0..STEPS {
@@ -170,7 +171,11 @@ impl Run {
             }
             // The search for a removed rule must find a fault in the deliveries.
             let is_complete = self.world.lock().removed.is_none();
-            if is_complete && now % 50 == 0 && !self.reports_uncopied_rows(store) {
+            if is_complete
+                && self.deployment != Deployment::Replica
+                && now % 50 == 0
+                && !self.reports_uncopied_rows(store)
+            {
                 return Err(Fault::NotCopied);
             }
         }

@@ -3,6 +3,7 @@
 mod chaos;
 mod commands;
 mod connections;
+mod guide;
 mod load;
 mod recovery;
 mod rows;

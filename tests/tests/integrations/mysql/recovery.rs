@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use outbox_sinks::scripted::Reply;
-use outbox_tests::fixture::on_both_engines;
+use outbox_tests::fixture::{Engine, on_both_engines};
+use outbox_tests::mysql;
 
 use super::setup::{Setup, source_seq, stop, until};
 
@@ -157,4 +158,27 @@ async fn cancel_reaches_a_backlog_of_several_batches() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_on_a_finished_row_holds_up_no_other_row() -> Result<()> {
+    let mut setup = Setup::new(Engine::Sqlite, "").await?;
+    setup.use_least_privileges().await?;
+    setup.succeeds(&["pause", "default"]).await?;
+    setup.insert_many("default", 2, "n").await?;
+    setup.succeeds(RUN_ONCE).await?;
+    assert_eq!(setup.rows("held").await?, 2);
+    let mut session = setup.server.connect(&setup.database).await?;
+    mysql::execute(&mut session, "BEGIN; SELECT seq FROM outbox_tasks WHERE seq = 1 LOCK IN SHARE MODE")
+        .await?;
+
+    setup.succeeds(&["resume", "default"]).await?;
+    setup.store.execute("DELETE FROM outbox_tasks").await?;
+    let relay = setup.store.relay("relay")?;
+    setup.until_rows("TRUE", 1, &relay).await?;
+    setup.delivers("later", &relay).await?;
+    mysql::execute(&mut session, "COMMIT").await?;
+    setup.until_empty(&relay).await?;
+    assert!(!relay.log().contains("cannot read the source"), "{}", relay.log());
+    Ok(())
 }
