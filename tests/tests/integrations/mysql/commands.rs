@@ -161,7 +161,7 @@ async fn once_fails_without_access_to_the_source() -> Result<()> {
         setup.until_rows("held", 1, &relay).await?;
 
         // Each command takes 20 seconds to give up, so they all run at once.
-        let denied = setup.server.url_as(&format!("nobody:{PASSWORD}"), &setup.database);
+        let denied = setup.server.url_as(&format!("root:{PASSWORD}"), &setup.database);
         let mut commands = Vec::new();
         for (url, cause) in [(setup.server.url(&setup.database), "owner"), (denied, "Access denied")] {
             setup.set_url(url);

@@ -84,8 +84,9 @@ async fn inserts_never_wait_for_the_relay() -> Result<()> {
     let mut poller = server.connect(&setup.database).await?;
     mysql::execute(&mut poller, "BEGIN; SELECT seq FROM outbox_tasks FOR UPDATE SKIP LOCKED").await?;
     setup.execute("SET innodb_lock_wait_timeout = 1").await?;
+    let before = lock_waits(&mut setup.application).await?;
     ensure!(setup.insert(&[]).await.is_err());
-    assert_eq!(lock_waits(&mut setup.application).await?, 1);
+    ensure!(lock_waits(&mut setup.application).await? > before);
     Ok(())
 }
 
