@@ -135,10 +135,10 @@ impl Insert {
         match writer {
             Session::Source(db) => _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?,
             Session::Store(Writer::Postgres(db)) => {
-                _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?
+                _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?;
             }
             Session::Store(Writer::Sqlite(db)) => {
-                _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?
+                _ = values.fold(sqlx::query(self.sql), Query::bind).execute(db).await?;
             }
         }
         Ok(())

@@ -66,7 +66,7 @@ fn a_delay_counts_from_the_insert() {
     {
         let row = row(|row| {
             (row.aggregate_type, row.delay_seconds, row.age) =
-                (bytes(kind), Some(delay), Duration::from_secs(4))
+                (bytes(kind), Some(delay), Duration::from_secs(4));
         });
         assert_eq!(to_event(&row).due_in, expected.map(Duration::from_secs), "{kind} {delay}");
     }

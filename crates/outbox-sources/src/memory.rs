@@ -67,6 +67,8 @@ pub(crate) struct World {
     same_tokens: HashMap<i64, i64>,
     /// Whether the first statement of a turn or a drain fails, without waiting.
     pub(crate) is_unreachable: bool,
+    /// The size that every row reports.
+    pub(crate) payload_bytes: usize,
     /// The probability that a sweep finds a row locked.
     pub(crate) lock_probability: f64,
 }
@@ -81,6 +83,7 @@ impl World {
             removed,
             same_tokens: HashMap::new(),
             is_unreachable: false,
+            payload_bytes: 0,
             lock_probability: 0.0,
         }))
     }
@@ -118,8 +121,9 @@ fn identity(seq: i64) -> RowIdentity {
 }
 
 /// Some rows are large, and the store rejects those that have a type.
-fn row(seq: i64, key: char) -> SourceRow {
+fn row(seq: i64, key: char, payload_bytes: usize) -> SourceRow {
     SourceRow {
+        payload_bytes,
         identity: identity(seq),
         aggregate_type: Some(b"Order".to_vec()),
         aggregate_id: Some(key.to_string().into_bytes()),
@@ -199,7 +203,8 @@ impl Source for MemorySource {
         let read = |world: &mut World| {
             let table = world.queried_table();
             let unmarked = table.rows.range(self.cursor + 1..).filter(|(seq, _)| !table.held.contains(seq));
-            let rows: Vec<_> = unmarked.take(limit).map(|(seq, key)| row(*seq, *key)).collect();
+            let rows: Vec<_> =
+                unmarked.take(limit).map(|(seq, key)| row(*seq, *key, world.payload_bytes)).collect();
             (!rows.is_empty()).then(|| UnmarkedRows { token: self.reported_token(world, table.token), rows })
         };
         Ok(step(&self.world, read).await)

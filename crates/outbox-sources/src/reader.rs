@@ -7,9 +7,8 @@ use std::time::Duration;
 use outbox_runtime::status::SourceStatus;
 use outbox_store::sources::SourceStore;
 use outbox_store::{ExponentialBackoff, LogLimit};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
-use uuid::Uuid;
 
 use crate::protocol::{MAX_ROWS, Protocol, Turn};
 use crate::source::{Source, SourceError};
@@ -24,14 +23,14 @@ const ERROR_BACKOFF: ExponentialBackoff =
 const IDLE_WAIT_FACTOR: u32 = 10;
 const MAX_IDLE_WAIT: Duration = Duration::from_secs(5);
 
-/// The longest wait before a turn that must be repeated, and between the turns of `--once`.
+/// The longest wait before a turn that must be repeated again, and between the turns of `--once`.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A reset or a race needs few repeats. This many in a row are reported as an error.
 const MAX_REPEATS: u32 = 20;
 
 /// How often to check whether a full batch is finished.
-const BATCH_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+const BATCH_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How long `--once` waits without progress, which is longer than the lease of a process that has died.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -199,20 +198,14 @@ impl<'s> Reader<'s> {
     async fn wait(&mut self, turn: Turn, interval: Duration) {
         match turn {
             Turn::Empty | Turn::CaughtUp | Turn::Standby(_) => sleep(interval).await,
-            Turn::Backlog(ids) => self.wait_until_finished(ids, Instant::now() + interval).await,
-            Turn::Repeat => sleep(interval.min(REPEAT_INTERVAL)).await,
-            Turn::MorePages => {}
-        }
-    }
-
-    async fn wait_until_finished(&mut self, mut ids: Vec<Uuid>, deadline: Instant) {
-        while let Some(&last) = ids.last().filter(|_| Instant::now() < deadline) {
-            // The last event usually finishes last, and checking only that one is cheap.
-            if self.protocol.unfinished(vec![last]).await.is_empty() {
-                ids = self.protocol.unfinished(ids).await;
-            } else {
-                sleep_until(deadline.min(Instant::now() + BATCH_CHECK_INTERVAL)).await;
+            Turn::Backlog => {
+                let deadline = Instant::now() + interval;
+                while self.protocol.shrink_batch().await && Instant::now() < deadline {
+                    sleep(BATCH_CHECK_INTERVAL).await;
+                }
             }
+            Turn::Repeat if self.repeats > 1 => sleep(interval.min(REPEAT_INTERVAL)).await,
+            Turn::Repeat | Turn::MorePages => {}
         }
     }
 }

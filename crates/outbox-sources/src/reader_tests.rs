@@ -20,10 +20,21 @@ fn reader(store: &MemoryStore) -> Reader<'_> {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_batch_waits_only_until_its_events_are_finished() {
-    let (world, store) = store_with_backlog(3 * MAX_ROWS);
+    drains_without_polling(3 * MAX_ROWS, 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_at_its_limit_of_bytes_waits_only_until_its_events_are_finished() {
+    drains_without_polling(4, outbox_schema::MAX_PAYLOAD_BYTES).await;
+}
+
+async fn drains_without_polling(rows: usize, payload_bytes: usize) {
+    let (world, store) = store_with_backlog(rows);
+    world.lock().payload_bytes = payload_bytes;
     let (mut reader, started) = (reader(&store), Instant::now());
     let deliver = async {
-        while !world.lock().primary.rows.is_empty() {
+        // The last row's batch is not full.
+        while world.lock().primary.rows.len() > 1 {
             assert!(world.lock().primary.held.is_empty(), "a batch was marked before it could finish");
             sleep(Duration::from_secs(1)).await;
             world.lock().stores[0].unfinished.clear();

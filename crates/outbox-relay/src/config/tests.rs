@@ -316,7 +316,7 @@ fn only_known_variables_configure_a_source() {
     }
     match source(&[URL]) {
         Ok(interval) => {
-            assert_eq!((interval, cfg!(feature = "mysql")), (Some(Duration::from_millis(100)), true))
+            assert_eq!((interval, cfg!(feature = "mysql")), (Some(Duration::from_millis(100)), true));
         }
         Err(error) => assert_contains(&error.to_string(), &["feature `mysql`"]),
     }

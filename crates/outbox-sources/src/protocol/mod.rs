@@ -14,7 +14,6 @@ use outbox_store::StoreError;
 use outbox_store::sources::{ImportedEvent, SourceState, SourceStore};
 use tokio::time::Instant;
 use tracing::warn;
-use uuid::Uuid;
 
 use self::batch::CopiedRow;
 use crate::convert;
@@ -40,8 +39,8 @@ pub(crate) enum Turn {
     Empty,
     /// Every row that the turn could see has been copied.
     CaughtUp,
-    /// A batch has reached its limit. It has events with these ids.
-    Backlog(Vec<Uuid>),
+    /// A batch has reached its limit of rows or bytes.
+    Backlog,
     /// A sweep or a reset has more pages to process.
     MorePages,
     /// The store's or the source's token has changed, so the turn must be repeated.
@@ -71,7 +70,7 @@ struct Session {
     /// The store's token.
     token: i64,
     seen: i64,
-    /// The store's latest batch, until it has been handed over.
+    /// The rows of the store's latest batch that have been neither deleted nor marked.
     batch: Vec<CopiedRow>,
     /// The source's temporary token during a reset.
     reset_token: Option<i64>,
@@ -230,11 +229,8 @@ impl<'s> Protocol<'s> {
 
     /// Deletes the finished rows of the store's latest batch, and marks the others. Repeating this changes nothing.
     async fn hand_over(&mut self, session: &mut Session) -> Result<(), Interruption> {
-        let batch = std::mem::take(&mut session.batch);
-        let (finished, unfinished) = self.split_finished(session, &batch).await?;
-        if !finished.is_empty() {
-            self.source.delete(&finished).await?;
-        }
+        self.delete_finished(session).await?;
+        let unfinished: Vec<_> = session.batch.drain(..).map(|row| row.key).collect();
         if !unfinished.is_empty() {
             // If the sides disagree, this marks nothing, and the next read finds that out.
             self.source.set_held(&unfinished, true, session.seen, session.token).await?;
@@ -242,23 +238,28 @@ impl<'s> Protocol<'s> {
         Ok(())
     }
 
-    /// Returns the finished rows and the others.
-    async fn split_finished(
-        &mut self,
-        session: &Session,
-        rows: &[CopiedRow],
-    ) -> Result<(Vec<RowKey>, Vec<RowKey>), Interruption> {
-        let (mut finished, mut others) = (Vec::new(), Vec::new());
-        if !rows.is_empty() {
-            let ids = rows.iter().flat_map(|row| &row.ids).copied().collect();
-            let unfinished =
-                self.store.unfinished(NAME, session.token, ids).await?.ok_or(Interruption::Stale)?;
-            for row in rows {
-                let is_unfinished = row.ids.iter().any(|id| unfinished.contains(id));
-                if is_unfinished { &mut others } else { &mut finished }.push(row.key);
-            }
+    /// Removes the finished rows from the session's batch and from the source.
+    async fn delete_finished(&mut self, session: &mut Session) -> Result<(), Interruption> {
+        let finished = self.take_finished(session.token, &mut session.batch).await?;
+        if !finished.is_empty() {
+            self.source.delete(&finished).await?;
         }
-        Ok((finished, others))
+        Ok(())
+    }
+
+    /// Removes the finished rows from `rows`, and returns them.
+    async fn take_finished(
+        &mut self,
+        token: i64,
+        rows: &mut Vec<CopiedRow>,
+    ) -> Result<Vec<RowKey>, Interruption> {
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids = rows.iter().flat_map(|row| &row.ids).copied().collect();
+        let unfinished = self.store.unfinished(NAME, token, ids).await?.ok_or(Interruption::Stale)?;
+        let finished = rows.extract_if(.., |row| !row.ids.iter().any(|id| unfinished.contains(id)));
+        Ok(finished.map(|row| row.key).collect())
     }
 
     /// Deletes the finished rows among the next page of held rows.
@@ -267,8 +268,9 @@ impl<'s> Protocol<'s> {
         if !page.rows.is_empty() {
             session.require_agreement(page.token)?;
         }
-        let rows: Vec<_> = page.rows.iter().map(CopiedRow::of).collect();
-        let (mut finished, _) = self.split_finished(session, &rows).await?;
+        let rows = page.rows;
+        let mut finished =
+            self.take_finished(session.token, &mut rows.iter().map(CopiedRow::of).collect()).await?;
         // A locked row can wait for the next lap. Waiting for it now would stop the copying too.
         if !finished.is_empty() {
             finished = self.source.unlocked(&finished).await?;
@@ -312,7 +314,7 @@ impl<'s> Protocol<'s> {
             return Ok(Some(Turn::CaughtUp));
         }
         self.lag = ages[count.min(ages.len() - 1)];
-        Ok(Some(Turn::Backlog(session.batch.iter().flat_map(|row| &row.ids).copied().collect())))
+        Ok(Some(Turn::Backlog))
     }
 
     /// Ends the batch before the first row that has vanished, which means that the table has changed since it was read.
@@ -439,12 +441,21 @@ impl<'s> Protocol<'s> {
         self.source.release(&self.holder).await
     }
 
-    /// Returns those of the latest batch's `ids` that are unfinished. The answer only decides how long to wait.
-    pub(crate) async fn unfinished(&mut self, ids: Vec<Uuid>) -> Vec<Uuid> {
-        let Some(session) = &self.session else { return Vec::new() };
-        let unfinished = self.store.unfinished(NAME, session.token, ids.clone()).await;
-        let unfinished = unfinished.ok().flatten().unwrap_or_default();
-        ids.into_iter().filter(|id| unfinished.contains(id)).collect()
+    /// Deletes the finished rows of the latest batch ahead of its hand-over, while the others are being delivered. Returns whether
+    /// any row remains. After an error it returns `false`, so that the next turn follows and reports it.
+    pub(crate) async fn shrink_batch(&mut self) -> bool {
+        let Some(mut session) = self.session.take() else { return false };
+        let shrink = async {
+            // Checking one row is cheap. Events finish roughly in order, so each delete then covers about half of the rest.
+            let mut middle = Vec::from_iter(session.batch.get(session.batch.len() / 2).cloned());
+            if !self.take_finished(session.token, &mut middle).await?.is_empty() {
+                self.delete_finished(&mut session).await?;
+            }
+            Ok::<_, Interruption>(!session.batch.is_empty())
+        };
+        let Ok(has_rows) = shrink.await else { return false };
+        self.session = Some(session);
+        has_rows
     }
 
     /// Returns the range of the rows that may not be in the store, if there are any. This needs no lease.

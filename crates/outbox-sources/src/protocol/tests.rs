@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use super::Protocol;
+use super::{Protocol, Turn};
 use crate::memory::{MemorySource, MemoryStore, Rule, StoreContents, World, pause};
 
 const KEYS: [char; 3] = ['a', 'b', 'c'];
@@ -84,7 +84,9 @@ impl Run {
         Box::pin(async move {
             let (mut protocol, mut now) = (Protocol::new(source, &store, holder, BATCH_ROWS), Instant::now());
             loop {
-                protocol.turn(now).await.expect("no statement fails");
+                if protocol.turn(now).await.expect("no statement fails") == Turn::Backlog {
+                    protocol.shrink_batch().await;
+                }
                 now += TURN_INTERVAL;
                 pause().await;
             }
