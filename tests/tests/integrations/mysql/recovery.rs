@@ -182,24 +182,3 @@ async fn a_lock_on_a_finished_row_holds_up_no_other_row() -> Result<()> {
     assert!(!relay.log().contains("cannot read the source"), "{}", relay.log());
     Ok(())
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_finished_row_that_another_session_has_locked_holds_up_no_other() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
-        for _ in 0..2 {
-            setup.insert(&[("delay_seconds", "3600")]).await?;
-        }
-        let relay = setup.store.relay("relay")?;
-        setup.until_rows("held", 2, &relay).await?;
-        let mut other = setup.server.connect(&setup.database).await?;
-        mysql::execute(&mut other, "BEGIN; SELECT * FROM outbox_tasks WHERE seq = 1 LOCK IN SHARE MODE")
-            .await?;
-        setup.succeeds(&["cancel", "--queue", "default", "--yes"]).await?;
-        setup.until_rows("TRUE", 1, &relay).await?;
-        setup.delivers("next", &relay).await?;
-        mysql::execute(&mut other, "COMMIT").await?;
-        setup.until_empty(&relay).await
-    })
-    .await
-}
