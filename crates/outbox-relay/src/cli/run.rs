@@ -107,7 +107,7 @@ pub(super) async fn run(
         Ok(true) => {
             announce(&settings, listening);
             let health = relay.health();
-            let delivery = deliver(relay, &shutdown, once);
+            let delivery = Box::pin(deliver(relay, &shutdown, once));
             tokio::select! {
                 ended = beside(source_task.as_ref(), &*store, &settings.relay, once, &shutdown, delivery) => ended,
                 // A graceful shutdown could record nothing.

@@ -466,3 +466,12 @@ fn fail_on_error_reports_failures_and_timeouts_after_running_every_job() {
     let outcome = run("100ms");
     assert!(outcome.code == 1 && outcome.stderr.contains("1 attempt failed"), "{outcome:?}");
 }
+
+/// A debug build needs the most stack, and the first check for stalls needs more than a short job.
+#[test]
+fn a_worker_needs_much_less_than_the_default_stack_of_two_mebibytes() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "welcome", &[]);
+    sandbox.run_with(&work(&["--once"], "sleep 1"), &[("RUST_MIN_STACK", "1310720")]).success();
+    assert_eq!(sandbox.column(&id, STATE), DONE);
+}

@@ -92,12 +92,13 @@ impl Runner {
         let (executors, shutdown) = (Handle::current(), shutdown.child_token());
         let _shutdown_on_drop = shutdown.clone().drop_guard();
         let (sender, result) = oneshot::channel();
-        let work = async move {
+        // Without the box, a debug build copies this future so often that it fills most of the thread's stack.
+        let work = Box::pin(async move {
             let store = store.reopen(&self.name).await?;
             let result = self.serve(&store, executors, shutdown).await;
             store.close().await;
             result
-        };
+        });
         let thread = move || match runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => drop(sender.send(runtime.block_on(work))),
             Err(error) => drop(sender.send(Err(error.into()))),
