@@ -18,3 +18,4 @@
 {include migrations/sqlite/0017_attempt_workers.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (17, 'attempt_workers', 0);
 {include migrations/sqlite/0018_ages.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (18, 'ages', 0);
 {include migrations/sqlite/0019_sources.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (19, 'sources', 0);
+{include migrations/sqlite/0020_limit_overrides.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (20, 'limit_overrides', 0);

@@ -12,7 +12,7 @@ use crate::wire::{big_count, read};
 
 /// The statistics query counts at most this many rows per queue and state, because counting 200,000 rows can
 /// take seconds.
-const COUNT_LIMIT: i64 = 10_000;
+pub(crate) const COUNT_LIMIT: i64 = 10_000;
 
 impl Shared {
     /// Returns the statistics of every queue, including queues that have rows but are not registered.

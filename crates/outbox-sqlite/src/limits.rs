@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use outbox_store::limits::{LimitedQueue, QueueLimits, TokenBucket};
-use rusqlite::{Connection, params};
+use outbox_store::limits::{LimitChange, LimitOverride, LimitedQueue, QueueLimits, TokenBucket};
+use rusqlite::{Connection, Row, params};
 
 use crate::error::Error;
 use crate::rows;
@@ -17,19 +17,70 @@ pub(crate) enum Admission {
     Wait(Duration),
 }
 
-/// Returns the limits of one queue, or of all queues.
+/// Returns the limits in force for one queue, or for all queues.
 pub(crate) fn list(conn: &Connection, queue: Option<&str>) -> Result<Vec<LimitedQueue>, Error> {
     rows::query_all(conn, include_str!("sql/limits/limits.sql"), params![queue, rows::now(conn)?], |row| {
-        let limits = QueueLimits::from_row([row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?]);
-        Ok(LimitedQueue::new(rows::text(row, 0)?, limits, row.get(5)?))
+        Ok(LimitedQueue::new(rows::text(row, 0)?, read_limits(row, "")?, row.get(5)?))
     })
 }
 
-/// Replaces the limits of a registered queue, and returns whether they changed.
-pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result<bool, Error> {
-    if list(conn, Some(queue))?.pop().map(|stored| stored.limits).unwrap_or_default() == limits {
+/// Works like [`list`], and also reads the overrides, which claims do not need.
+pub(crate) fn with_overrides(conn: &Connection, queue: Option<&str>) -> Result<Vec<LimitedQueue>, Error> {
+    let mut queues = list(conn, queue)?;
+    for limited in &mut queues {
+        let sql = include_str!("sql/limits/override.sql");
+        limited.overridden = rows::query_all(conn, sql, [&limited.queue], read_override)?.pop();
+    }
+    Ok(queues)
+}
+
+fn read_override(row: &Row<'_>) -> Result<LimitOverride, Error> {
+    Ok(LimitOverride {
+        limits: read_limits(row, "override_")?,
+        configured: read_limits(row, "configured_")?,
+        who: row.get("override_by")?,
+        at: rows::date(row.get("override_at")?),
+    })
+}
+
+/// Reads the four columns whose names start with `prefix`.
+fn read_limits(row: &Row<'_>, prefix: &str) -> Result<QueueLimits, Error> {
+    let get = |name: &str| row.get(format!("{prefix}{name}").as_str());
+    Ok(QueueLimits::from_row([
+        get("max_in_flight")?,
+        get("rate_count")?,
+        get("rate_seconds")?,
+        get("rate_burst")?,
+    ]))
+}
+
+/// Replaces the override of a registered queue. Returns `false` if the queue does not have the expected limits.
+pub(crate) fn set_override(conn: &Connection, change: &LimitChange) -> Result<bool, Error> {
+    let LimitChange { queue, limits, expected, who, .. } = change;
+    let stored = with_overrides(conn, Some(queue))?.pop().unwrap_or_default();
+    if [stored.limits, stored.configured()] != *expected {
         return Ok(false);
     }
+    if *limits == QueueLimits::default() {
+        conn.execute(include_str!("sql/limits/override_remove.sql"), [queue])?;
+        set(conn, queue, stored.configured())?;
+        return Ok(true);
+    }
+    if stored.overridden.is_none() {
+        conn.execute("INSERT OR IGNORE INTO outbox_limits (queue) VALUES (?1)", [queue])?;
+    }
+    let [max_in_flight, count, seconds, _] = limits.to_row();
+    let (now, old) = (rows::now(conn)?, stored.configured().to_row());
+    let arguments = params![queue, max_in_flight, count, seconds, who, now, old[0], old[1], old[2], old[3]];
+    Ok(conn.execute(include_str!("sql/limits/override_set.sql"), arguments)? > 0)
+}
+
+/// Replaces the configured limits of a registered queue, and returns whether they changed.
+pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result<bool, Error> {
+    if with_overrides(conn, Some(queue))?.pop().unwrap_or_default().configured() == limits {
+        return Ok(false);
+    }
+    // Under an override, triggers redirect these statements to the configured limits.
     let is_limited = limits != QueueLimits::default();
     conn.execute("UPDATE outbox_queues SET limited = ?2 WHERE queue = ?1", params![queue, is_limited])?;
     conn.execute("DELETE FROM outbox_limits WHERE queue = ?1", [queue])?;

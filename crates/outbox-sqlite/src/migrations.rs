@@ -125,6 +125,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0019_sources.sql"),
     },
+    Migration {
+        version: 20,
+        name: "limit_overrides",
+        breaking: false,
+        sql: include_str!("../migrations/0020_limit_overrides.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::QueueStats;
+use outbox_store::{OutstandingWork, QueueStats};
 use rusqlite::{Connection, params};
 
 use crate::claim::keys::RawText;
@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::rows;
 
 /// The cap on each row count that is read for [`QueueStats`].
-const MAX_COUNT: u32 = 1_000_000;
+pub(crate) const MAX_COUNT: i64 = OutstandingWork::MAX_BACKLOG_SIZE;
 
 /// The maximum number of blocked keys to inspect when computing the age of the oldest pending event.
 const MAX_BLOCKED_KEY_LOOKUPS: u32 = 10_000;

@@ -63,6 +63,8 @@ pub use admin::outstanding::{HeldEvent, OutstandingRow, OutstandingWork};
 #[doc(hidden)]
 pub use admin::phase::{Phase, PhaseCount};
 #[doc(hidden)]
+pub use admin::sample::{BacklogSample, SampledRows};
+#[doc(hidden)]
 pub use admin::search::StoredPayload;
 pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
 #[doc(hidden)]

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use time::OffsetDateTime;
 
 use crate::duration;
 
@@ -257,6 +258,37 @@ impl QueueLimits {
         Self { rate_burst: self.rate_limit.and(rate_burst), ..self }
     }
 
+    /// Returns the limits in force under an override. `outbox_apply_override_v1` and SQLite's trigger
+    /// `outbox_apply_override` compute the same values.
+    #[must_use]
+    pub fn overridden_by(self, other: Self) -> Self {
+        // A larger burst would let the backlog through that the operator wants to slow down.
+        let max_burst = other.rate_limit.map_or(u32::MAX, |limit| limit.count.div_ceil(limit.seconds));
+        Self {
+            max_in_flight: other.max_in_flight.or(self.max_in_flight),
+            rate_limit: other.rate_limit.or(self.rate_limit),
+            rate_burst: self.rate_burst.map(|burst| burst.min(max_burst)),
+        }
+    }
+
+    /// Returns the rate limit if the tenants of a queue with endpoints can share it. Setting a burst aside would take the
+    /// slots of `max_in_flight`, or the tokens of a small bucket, away from requests.
+    #[must_use]
+    pub fn shared_rate(self) -> Option<RateLimit> {
+        self.rate_limit.filter(|limit| {
+            self.max_in_flight.is_none()
+                && self.rate_burst.is_none_or(|burst| f64::from(burst) >= limit.rate())
+        })
+    }
+
+    /// Returns a warning for a queue with endpoints if its tenants cannot take turns under these limits.
+    #[must_use]
+    pub fn fairness_warning(self) -> Option<&'static str> {
+        (self != Self::default() && self.shared_rate().is_none()).then_some(
+            "with these limits, one customer's burst delays all others; use only rate_limit and the sink's concurrency instead",
+        )
+    }
+
     /// Reads the columns `max_in_flight`, `rate_count`, `rate_seconds` and `rate_burst` of `outbox_limits`.
     #[must_use]
     pub fn from_row(columns: [Option<i64>; 4]) -> Self {
@@ -287,8 +319,40 @@ impl fmt::Display for QueueLimits {
     }
 }
 
-/// A queue's stored limits and the state of its token bucket.
+/// Limits that an operator has set in place of the configured ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "this type is internal")]
+pub struct LimitOverride {
+    /// The limits that the operator has set. The configured ones apply where it has none.
+    pub limits: QueueLimits,
+    /// The limits of the latest configuration.
+    pub configured: QueueLimits,
+    /// The operator who last changed the override.
+    pub who: String,
+    /// The time of that change.
+    pub at: OffsetDateTime,
+}
+
+/// A request to replace a queue's override.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "this type is internal")]
+pub struct LimitChange {
+    /// The queue's name.
+    pub queue: String,
+    /// The limits to override. Any other limit keeps its override. Without any limit, the override is removed.
+    pub limits: QueueLimits,
+    /// The limits in force and the configured limits that `filter` describes.
+    pub expected: [QueueLimits; 2],
+    /// See [`Action::who`](crate::Action::who).
+    pub who: String,
+    /// See [`Action::what`](crate::Action::what).
+    pub what: String,
+    /// See [`Action::filter`](crate::Action::filter).
+    pub filter: String,
+}
+
+/// A queue's stored limits and the state of its token bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitedQueue {
     /// The queue's name.
@@ -297,9 +361,17 @@ pub struct LimitedQueue {
     pub limits: QueueLimits,
     /// The time until the token bucket is full again, by the database clock.
     pub bucket_full_in: Duration,
+    /// The override that `limits` includes, if there is one.
+    pub overridden: Option<LimitOverride>,
 }
 
 impl LimitedQueue {
+    /// Returns the limits that would be in force without an override.
+    #[must_use]
+    pub fn configured(&self) -> QueueLimits {
+        self.overridden.as_ref().map_or(self.limits, |overridden| overridden.configured)
+    }
+
     /// Returns whether the token bucket is nearly empty. Under load, it refills a little between two claims.
     #[must_use]
     pub fn is_out_of_tokens(&self) -> bool {
@@ -316,6 +388,7 @@ impl LimitedQueue {
             queue,
             limits,
             bucket_full_in: Duration::try_from_secs_f64(full_in_seconds).unwrap_or_default(),
+            overridden: None,
         }
     }
 }

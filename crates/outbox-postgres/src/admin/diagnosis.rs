@@ -7,16 +7,12 @@ use outbox_store::{
     BlockedKey, EventState, HeldEvent, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock,
     Session, StoreError,
 };
+use sqlx::Row;
 use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, Row, raw_sql};
-use tokio::time::timeout;
 
 use super::seconds;
 use crate::shared::Shared;
 use crate::wire::{big_count, count, millis, read};
-
-/// The SQLSTATE of a statement timeout.
-const QUERY_CANCELED: &str = "57014";
 
 /// The number of rows of each kind, per queue, that are inspected for row locks.
 const ROW_LOCK_WINDOW: i64 = 1000;
@@ -40,35 +36,6 @@ pub(super) async fn outstanding(
     let query = query.bind(INTERRUPTED).bind(NO_HANDLER).bind(i64::from(OutstandingWork::SEVERAL));
     let rows = shared.rows(&shared.slow, query.bind(types).bind(ages)).await?;
     Ok(OutstandingWork::from_rows(read(&rows, |row| Ok((row.try_get("kind")?, outstanding_row(row)?)))?))
-}
-
-pub(super) async fn backlog_size(
-    shared: &Shared,
-    queue: &str,
-    min_age: Duration,
-    time_limit: Duration,
-) -> Result<Option<u64>, StoreError> {
-    let query =
-        shared.query(&shared.statements.backlog_size).bind(queue).bind(OutstandingWork::MAX_BACKLOG_SIZE);
-    let begin = include_str!("../sql/status/backlog_begin.sql")
-        .replace("{milliseconds}", &millis(time_limit).to_string());
-    let mut pooled = shared.slow.acquire().await?;
-    let query = shared.for_encoding(query.bind(shared.scan_starts.of(queue)).bind(millis(min_age)))?;
-    let (deadline, connection) = (pooled.deadline(), pooled.connection());
-    let transaction = async {
-        let counted = match raw_sql(AssertSqlSafe(begin)).execute(&mut *connection).await {
-            Ok(_) => query.fetch_one(&mut *connection).await,
-            Err(error) => Err(error),
-        };
-        // An error here may leave the transaction open, so the pool must not reuse the connection.
-        raw_sql("rollback").execute(connection).await.map_err(std::io::Error::other)?;
-        match counted {
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(QUERY_CANCELED) => Ok(None),
-            counted => big_count(&counted?, "count").map(Some),
-        }
-    };
-    let response = timeout(deadline, transaction).await;
-    pooled.finish(response)
 }
 
 pub(super) fn outstanding_row(row: &sqlx::postgres::PgRow) -> sqlx::Result<OutstandingRow> {
@@ -97,15 +64,17 @@ pub(super) async fn blocked_keys(shared: &Shared, limit: u32) -> Result<Vec<Bloc
 
 pub(super) async fn postponed(shared: &Shared, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
     let query = shared.query(&shared.statements.postponed).bind(i64::from(window));
-    read(&shared.rows(&shared.slow, query).await?, |row| {
+    let rows = read(&shared.rows(&shared.slow, query).await?, |row| {
         let mut group = PostponedEvents::default();
         (group.queue, group.error) = (row.try_get("queue")?, row.try_get("error")?);
         (group.destination, group.is_snoozed) = (row.try_get("destination")?, row.try_get("is_snoozed")?);
         (group.events, group.attempts) = (big_count(row, "events")?, count(row, "attempts")?);
         (group.waited, group.due_in) = (seconds(row, "waited")?, seconds(row, "due_in")?);
         group.is_capped = row.try_get("is_capped")?;
+        group.types.insert(row.try_get("event_type")?, group.events);
         Ok(group)
-    })
+    })?;
+    Ok(PostponedEvents::combine_types(rows))
 }
 
 pub(super) async fn open_claims(shared: &Shared, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
@@ -145,6 +114,7 @@ pub(super) async fn sessions(shared: &Shared) -> Result<Vec<Session>, StoreError
         session.locks_table = row.try_get("locks_table")?;
         session.blocks_reads = row.try_get("blocks_reads")?;
         session.spares_delivery = row.try_get("spares_delivery")?;
+        session.waiter = row.try_get::<Option<i64>, _>("waiter_pid")?.zip(row.try_get("waiter_query")?);
         Ok(session)
     })
 }

@@ -1,6 +1,7 @@
 //! Implements [`AdminStore`]: event search, bulk changes, the audit log and relay heartbeats.
 
 mod actions;
+mod backlog;
 mod diagnosis;
 mod job_stats;
 mod seq_counter;
@@ -11,12 +12,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::jobs::SNOOZED;
-use outbox_store::limits::LimitedQueue;
+use outbox_store::limits::{LimitChange, LimitedQueue};
 use outbox_store::{
-    Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
-    EventTry, FoundEvents, HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, Payload, PhaseCount,
-    PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent,
-    StoredPayload, find_job_ids, find_jobs, turn_of_claims,
+    Action, ActionStore, AdminStore, BacklogSample, BlockedKey, Change, Delivery, EventFilter, EventHistory,
+    EventState, EventTry, FoundEvents, HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, Payload,
+    PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError,
+    StoredEvent, StoredPayload, find_job_ids, find_jobs, turn_of_claims,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -28,6 +29,7 @@ use crate::encoding::ESCAPED_PREFIX;
 use crate::error::store_error;
 use crate::limits;
 use crate::shared::Shared;
+use crate::stats::COUNT_LIMIT;
 use crate::store::PostgresStore;
 use crate::wire::{big_count, bytes_at, count, optional_time, read, time_at};
 
@@ -235,6 +237,10 @@ impl AdminStore for PostgresStore {
         limits::list(&self.shared).await
     }
 
+    async fn override_limits(&self, change: &LimitChange) -> Result<Option<i64>, StoreError> {
+        limits::set_override(&self.shared, change).await
+    }
+
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
         let mut stats = Vec::new();
         if let Some(jobs) = self.jobs() {
@@ -275,7 +281,24 @@ impl AdminStore for PostgresStore {
         min_age: Duration,
         time_limit: Duration,
     ) -> Result<Option<u64>, StoreError> {
-        diagnosis::backlog_size(&self.shared, queue, min_age, time_limit).await
+        backlog::size(&self.shared, queue, min_age, time_limit).await
+    }
+
+    fn stats_count_limit(&self) -> u64 {
+        COUNT_LIMIT.cast_unsigned()
+    }
+
+    async fn unsettled_count(&self, queue: &str, time_limit: Duration) -> Result<Option<u64>, StoreError> {
+        backlog::unsettled_count(&self.shared, queue, time_limit).await
+    }
+
+    async fn backlog_sample(
+        &self,
+        queue: &str,
+        window: i64,
+        time_limit: Duration,
+    ) -> Result<Option<BacklogSample>, StoreError> {
+        backlog::sample(&self.shared, queue, window, time_limit).await
     }
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {

@@ -168,6 +168,9 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 58, name: "0058_functions", breaking: false, change: Change::Functions },
     migration!(59, "0059_sources", breaking: false, marker: "table outbox_sources", locks: &[]),
     Migration { version: 60, name: "0060_functions", breaking: false, change: Change::Functions },
+    migration!(61, "0061_limit_overrides", breaking: false, marker: "column outbox_queues.override_at",
+        locks: &["outbox_queues"]),
+    Migration { version: 62, name: "0062_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

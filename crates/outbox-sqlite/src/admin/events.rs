@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use outbox_store::jobs::SNOOZED;
 use outbox_store::{
-    EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, PhaseCount, StoredEvent,
-    StoredPayload,
+    BacklogSample, EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, PhaseCount,
+    SampledRows, StoredEvent, StoredPayload,
 };
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
@@ -129,6 +129,15 @@ fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
     event.last_error = rows::optional_text(row, 15)?;
     event.receipt = rows::optional_text(row, 16)?;
     Ok(event)
+}
+
+/// Picks rows at random from the first `window` entries of each of a queue's indexes.
+pub(crate) fn sample(conn: &Connection, queue: &str, window: i64) -> Result<BacklogSample, Error> {
+    let arguments = params![queue, window, SampledRows::MAX_ROWS];
+    let rows = query_all(conn, include_str!("../sql/status/backlog_sample.sql"), arguments, |row| {
+        Ok((row.get("kind")?, row.get("total")?, stored_event(row)?))
+    })?;
+    Ok(BacklogSample::from_rows(rows))
 }
 
 /// Counts a queue's events in each phase, scanning at most `window` rows for each.

@@ -18,17 +18,17 @@ use outbox_store::adoption::AdoptionStore;
 use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, PolicyChange, Reply,
 };
-use outbox_store::limits::{LimitedQueue, QueueLimits};
+use outbox_store::limits::{LimitChange, LimitedQueue, QueueLimits};
 use outbox_store::lines::LineId;
 use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::sources::SourceStore;
 use outbox_store::{
-    Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
-    EventFilter, EventHistory, FoundEvents, HEADLESS_KEYS, HeldEvent, JobPolicy, JobQueueStats, NewAction,
-    OpenClaims, OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch, PurgeCursor,
-    QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, SeqAdvance, Session, Settled, Store,
-    StoreError, StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
+    Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BacklogSample, BlockedKey, Change, Claim,
+    Claimer, EventFilter, EventHistory, FoundEvents, HEADLESS_KEYS, HeldEvent, JobPolicy, JobQueueStats,
+    NewAction, OpenClaims, OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch,
+    PurgeCursor, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, SeqAdvance, Session,
+    Settled, Store, StoreError, StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -512,6 +512,21 @@ impl AdminStore for SqliteStore {
         timeout(time_limit, count).await.ok().transpose()
     }
 
+    fn stats_count_limit(&self) -> u64 {
+        stats::MAX_COUNT.cast_unsigned()
+    }
+
+    async fn backlog_sample(
+        &self,
+        queue: &str,
+        window: i64,
+        time_limit: Duration,
+    ) -> Result<Option<BacklogSample>, StoreError> {
+        let queue = queue.to_owned();
+        let sample = self.read(move |conn| events::sample(conn, &queue, window));
+        timeout(time_limit, sample).await.ok().transpose()
+    }
+
     async fn held_events(&self, queue: &str, window: u32) -> Result<Vec<HeldEvent>, StoreError> {
         let queue = queue.to_owned();
         self.read(move |conn| diagnosis::held_events(conn, &queue, window)).await
@@ -526,7 +541,16 @@ impl AdminStore for SqliteStore {
     }
 
     async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError> {
-        self.read(|conn| limits::list(conn, None)).await
+        self.read(|conn| limits::with_overrides(conn, None)).await
+    }
+
+    async fn override_limits(&self, change: &LimitChange) -> Result<Option<i64>, StoreError> {
+        let change = change.clone();
+        self.write(move |conn| {
+            let is_changed = limits::set_override(conn, &change)?;
+            is_changed.then(|| audit_log::begin(conn, &change.who, &change.what, &change.filter)).transpose()
+        })
+        .await
     }
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {

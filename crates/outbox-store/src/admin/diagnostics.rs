@@ -1,6 +1,7 @@
 //! Reports that explain why delivery is stuck: blocked ordering keys, postponed events, open claims, and
 //! database sessions that hold locks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -60,6 +61,11 @@ pub struct Session {
     pub spares_delivery: bool,
     /// Whether the database hides the session's statement and transaction age from the current role.
     pub is_hidden: bool,
+    /// The process id and the statement of the first session that waits for this one in order to lock a table. It is
+    /// set only if this session's own locks would block nothing else.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub waiter: Option<(i64, String)>,
 }
 
 impl Session {
@@ -78,6 +84,7 @@ impl Session {
             blocks_reads: false,
             spares_delivery: false,
             is_hidden: false,
+            waiter: None,
         }
     }
 }
@@ -124,6 +131,29 @@ pub struct PostponedEvents {
     pub due_in: Duration,
     /// Whether the scan of the queue reached its limit, so that there may be more such events.
     pub is_capped: bool,
+    /// The number of events of each type.
+    #[doc(hidden)]
+    pub types: BTreeMap<Option<String>, u64>,
+}
+
+impl PostponedEvents {
+    /// Combines the adjacent rows of a store's `postponed.sql` that differ only in their type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn combine_types(mut rows: Vec<Self>) -> Vec<Self> {
+        rows.dedup_by(|row, group| {
+            let is_same = (&row.queue, row.is_snoozed, &row.error, &row.destination)
+                == (&group.queue, group.is_snoozed, &group.error, &group.destination);
+            if is_same {
+                group.events += row.events;
+                group.attempts = group.attempts.max(row.attempts);
+                (group.waited, group.due_in) = (group.waited.max(row.waited), group.due_in.min(row.due_in));
+                group.types.append(&mut row.types);
+            }
+            is_same
+        });
+        rows
+    }
 }
 
 /// The open claims of one relay or worker process in one queue.

@@ -11,6 +11,7 @@ pub(crate) mod job_search;
 pub(crate) mod job_stats;
 pub(crate) mod outstanding;
 pub(crate) mod phase;
+pub(crate) mod sample;
 pub(crate) mod search;
 pub(crate) mod seq_advance;
 pub(crate) mod store;

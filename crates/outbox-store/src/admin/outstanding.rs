@@ -85,7 +85,7 @@ impl OutstandingWork {
     /// The failures of this many different rows are evidence about their queue, and not just about those rows.
     pub const SEVERAL: u32 = 3;
 
-    /// The maximum number of rows that [`AdminStore::backlog_size`](crate::AdminStore::backlog_size) counts.
+    /// The maximum number of rows that a count or a sample of a backlog covers.
     pub const MAX_BACKLOG_SIZE: i64 = 2_000_000;
 
     /// Collects the rows of a store's `outstanding.sql`, each with its `kind`.

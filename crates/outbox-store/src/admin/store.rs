@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use crate::limits::LimitedQueue;
+use crate::limits::{LimitChange, LimitedQueue};
 use crate::{
-    Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, HeldEvent,
-    JobQueueStats, OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat, RowLock,
-    SeqAdvance, Session, StoreError, StoredPayload,
+    Action, ActionStore, BacklogSample, BlockedKey, Change, EventFilter, EventHistory, FoundEvents,
+    HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat,
+    RowLock, SeqAdvance, Session, StoreError, StoredPayload,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -100,6 +100,14 @@ pub trait AdminStore: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Replaces the override of a registered queue's limits, and returns the number of its entry in the audit log.
+    /// Returns `None` without a change if the queue does not have the expected limits. The default implementation
+    /// returns an error.
+    #[doc(hidden)]
+    async fn override_limits(&self, _change: &LimitChange) -> Result<Option<i64>, StoreError> {
+        Err(StoreError::Unfit("this store does not support overriding limits".to_owned()))
+    }
+
     /// Returns the statistics of every job queue, sorted by name. The default implementation returns an empty
     /// list.
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
@@ -164,6 +172,31 @@ pub trait AdminStore: Send + Sync {
         _time_limit: Duration,
     ) -> Result<Option<u64>, StoreError> {
         Ok(Some(0))
+    }
+
+    /// Returns the number of a queue's unsettled rows from which [`Store::stats`](crate::Store::stats) may be inexact.
+    #[doc(hidden)]
+    fn stats_count_limit(&self) -> u64 {
+        u64::MAX
+    }
+
+    /// Counts the unsettled rows of a queue, up to [`OutstandingWork::MAX_BACKLOG_SIZE`] in each index. Returns `None`
+    /// after `time_limit`, or if the store's statistics already count that far.
+    #[doc(hidden)]
+    async fn unsettled_count(&self, _queue: &str, _time_limit: Duration) -> Result<Option<u64>, StoreError> {
+        Ok(None)
+    }
+
+    /// Picks rows at random from the first `window` entries of each of a queue's indexes. Returns `None` after
+    /// `time_limit`. The default implementation returns an error.
+    #[doc(hidden)]
+    async fn backlog_sample(
+        &self,
+        _queue: &str,
+        _window: i64,
+        _time_limit: Duration,
+    ) -> Result<Option<BacklogSample>, StoreError> {
+        Err(StoreError::Unfit("this store does not support sampling a backlog".to_owned()))
     }
 
     /// Returns the open claims, grouped by queue and relay. A claim is overdue if it expired more than

@@ -1,4 +1,4 @@
--- Begins the transaction of a count. Closing the connection would not stop the count, so the server enforces
+-- Begins the transaction of a count or a sample. Closing the connection would not stop it, so the server enforces
 -- the time limit. The settings are local, which makes them work behind a pooler.
 begin;
 set local idle_in_transaction_session_timeout = '1min';

@@ -25,13 +25,21 @@ found as (
 select a.pid::bigint as pid, coalesce(a.application_name, '') as application, coalesce(/*escape*/(a.usename::text), '') as role,
   extract(epoch from clock_timestamp() - a.xact_start)::float8 as open_for, coalesce(/*escape*/(a.query), '') as query,
   bool_or(f.strong) as locks_table, bool_or(f.blocks_reads) as blocks_reads,
-  coalesce(bool_and(f.is_auxiliary) filter (where f.strong), false) as spares_delivery
+  coalesce(bool_and(f.is_auxiliary) filter (where f.strong), false) as spares_delivery,
+  waiter.pid::bigint as waiter_pid, coalesce(/*escape*/(waiter.query), '') as waiter_query
 from found f join pg_catalog.pg_stat_activity a on a.pid = f.pid
+-- Other statements queue up behind a request for a table lock, so cancelling that request can be enough.
+left join lateral (
+  select w.pid, case when w.query_start is not null then w.query end as query
+  from held h join pg_catalog.pg_stat_activity w on w.pid = h.pid
+  where h.strong and not h.granted and a.pid = any(pg_catalog.pg_blocking_pids(h.pid))
+    and not exists (select from held own where own.pid = a.pid and own.strong and own.granted)
+  order by w.query_start limit 1) waiter on true
 where a.pid <> pg_backend_pid() and case
   when f.strong then coalesce(a.xact_start < clock_timestamp() - interval '2 seconds', true)
     -- A session that is itself waiting for a table lock is not the cause.
     and not exists (select from held h where h.pid = a.pid and h.strong and not h.granted)
   else a.xact_start < clock_timestamp() - interval '5 seconds' end
-group by a.pid, a.application_name, a.usename, a.xact_start, a.query
+group by a.pid, a.application_name, a.usename, a.xact_start, a.query, waiter.pid, waiter.query
 order by locks_table desc, open_for desc
 limit 20

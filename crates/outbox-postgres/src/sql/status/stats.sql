@@ -1,7 +1,7 @@
 -- Returns statistics for every queue, including unregistered queues that have rows.
 --
 -- Counting stops at $1 rows, to avoid reading a large backlog on every call. Beyond that limit, the number of
--- ready rows is estimated from how closely the seq values of the counted rows are spaced.
+-- ready rows is estimated from how closely the seq values of the counted rows are spaced, and from the queue's last seq.
 --
 -- $2 and $3 list queues and the seq below which each has no ready rows. Starting there skips the index
 -- entries of delivered rows, which vacuum cannot remove while an old snapshot is open.
@@ -12,7 +12,9 @@ with names as (
   left join unnest($2::text[], $3::bigint[]) known(queue, start) using (queue))
 select /*escape*/(n.queue) as queue,
   r.pending + p.pending + case when r.counted < $1 then 0
-    else ((s.last_seq - r.newest)::numeric * r.counted / (r.newest - r.oldest + 1))::bigint end as pending,
+    else (
+      select ((seq - r.newest)::numeric * r.counted / (r.newest - r.oldest + 1))::bigint from {schema}.outbox_tasks t
+      where t.queue = n.queue and settled_at is null and available_at is null order by seq desc limit 1) end as pending,
   -- Running jobs may lie beyond the parked rows that are counted.
   r.processing + greatest(p.processing,
     (select count(job_id) from {schema}.outbox_claims c where n.has_jobs and c.queue = n.queue)) as processing,

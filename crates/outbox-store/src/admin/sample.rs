@@ -1,0 +1,60 @@
+//! A random sample of a queue's unsettled rows.
+
+use crate::StoredEvent;
+
+/// Rows that were picked at random from one index.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SampledRows {
+    /// The number of index entries that they were picked from.
+    pub total: u64,
+    /// The rows, in no particular order.
+    pub events: Vec<StoredEvent>,
+}
+
+impl SampledRows {
+    /// The maximum number of rows that a store picks from one index.
+    pub const MAX_ROWS: i64 = 10_000;
+
+    /// Returns whether some rows were left out.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.total > Self::MAX_ROWS.cast_unsigned()
+    }
+
+    /// Returns the number of rows that each picked row stands for.
+    #[must_use]
+    pub fn weight(&self) -> f64 {
+        if self.is_partial() { self.total as f64 / Self::MAX_ROWS as f64 } else { 1.0 }
+    }
+}
+
+/// The samples of one queue. Each unsettled row is either `ready` or `parked`, even while it is in flight.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BacklogSample {
+    /// The rows without an `available_at`.
+    pub ready: SampledRows,
+    /// The rows that have one.
+    pub parked: SampledRows,
+    /// The rows of either kind that have failed or lost a lease.
+    pub retried: SampledRows,
+}
+
+impl BacklogSample {
+    /// Collects the rows of a store's `backlog_sample.sql`, each with its `kind` and `total`.
+    #[must_use]
+    pub fn from_rows(rows: Vec<(String, u64, StoredEvent)>) -> Self {
+        let mut sample = Self::default();
+        for (kind, total, event) in rows {
+            let rows = match kind.as_str() {
+                "ready" => &mut sample.ready,
+                "parked" => &mut sample.parked,
+                _ => &mut sample.retried,
+            };
+            rows.total = total;
+            rows.events.push(event);
+        }
+        sample
+    }
+}
