@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use outbox_store::jobs::{JobQueue, JobStore, PolicyChange};
-use outbox_store::limits::QueueLimits;
+use outbox_store::limits::{LimitOverride, QueueLimits};
 use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
 use tracing::{info, warn};
 
@@ -115,12 +115,31 @@ impl<'a> Policies<'a> {
         };
         if self.store.set_limits(queue, limits).await? {
             if let Some(stored) = stored {
-                warn_about_removed_limits(queue, stored.limits, limits);
+                warn_about_removed_limits(queue, stored.configured(), limits);
             }
             info!(queue, %limits, "changed the queue's limits");
             self.record(queue, &limits.to_string()).await?;
         }
         Ok(())
+    }
+
+    /// Warns about each of these queues whose configured limits are not in force.
+    pub async fn warn_about_overrides(&self, queues: &[&str]) {
+        let Some(admin) = self.store.operate() else { return };
+        // A process can work without this warning, and its claims report an unusable database.
+        for stored in admin.limits().await.unwrap_or_default() {
+            if let Some(LimitOverride { configured, who, .. }) = &stored.overridden
+                && queues.contains(&stored.queue.as_str())
+            {
+                warn!(
+                    queue = stored.queue,
+                    in_force = %stored.limits,
+                    %configured,
+                    operator = who,
+                    "an operator has overridden the queue's limits; to undo that, run `outbox limit QUEUE --reset`"
+                );
+            }
+        }
     }
 
     async fn record(&self, queue: &str, policy: &str) -> Result<(), StoreError> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use metrics::{counter, gauge};
 use outbox_store::routing::EndpointState;
 use outbox_store::{JobQueueStats, QueueStats, Store, StoreError};
+use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
 
 use super::queue_labels::{QueueLabels, REMOVED};
@@ -80,7 +81,15 @@ impl Gauges {
         if let Ok(survey) = &survey {
             survey.discount_endpoint_waits(&mut stats);
             self.record_endpoints(survey);
-            self.observations.clone_from(&survey.observations);
+            for stats in &mut stats {
+                if let Some(count) = survey.unsettled_count(&stats.queue) {
+                    count.correct(stats);
+                }
+            }
+            let (now, mut history) =
+                (OffsetDateTime::now_utc(), std::mem::take(&mut self.observations.history));
+            history.record(now.unix_timestamp() / 60, survey.backlog_sizes(now));
+            self.observations = Observations { history, ..survey.observations.clone() };
         }
         self.record(&stats);
         self.stalls.record(survey.as_ref(), &self.exported);

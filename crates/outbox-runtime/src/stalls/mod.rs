@@ -2,6 +2,7 @@
 //!
 //! The gauges export this result, and `outbox-admin` explains it. `docs/internals/diagnostics.md` lists the evidence.
 
+mod counts;
 mod endpoints;
 mod lines;
 mod progress;

@@ -52,6 +52,8 @@ pub struct QueueProgress {
     pub backlog: Option<BacklogTrend>,
     /// How long work has been due, if no process serves the queue.
     pub(super) unserved_for: Option<Duration>,
+    /// How long the oldest row has been waiting, if the queue is paused. `work` is empty then.
+    pub(super) paused_wait: Option<Duration>,
     /// Whether any row is pending or in flight.
     pub(super) has_work: bool,
     pub work: OutstandingWork,
@@ -124,6 +126,7 @@ impl QueueProgress {
             endpoints: None,
             backlog: None,
             unserved_for,
+            paused_wait: stats.oldest_pending_age.filter(|_| stats.paused),
             has_work: stats.pending + stats.processing > 0,
             work,
             token_interval: rate
@@ -134,7 +137,7 @@ impl QueueProgress {
         };
         let trends = processes.iter().filter_map(|process| process.report.observations.backlogs.get(queue));
         // Counts from before an outage of all processes, or from before the oldest row, describe another backlog.
-        let max_age = progress.oldest_waiting(true).map(|row| row.age.min(progress.max_wait()));
+        let max_age = progress.backlog_age().map(|age| age.min(progress.max_wait()));
         let is_current = |trend: &BacklogTrend| {
             max_age.is_some_and(|age| age >= MIN_BACKLOG_AGE && now - trend.valid_until < age)
         };
@@ -149,6 +152,17 @@ impl QueueProgress {
         let default =
             self.limits.own_wait().filter(|_| waits_for_jobs).unwrap_or(DEFAULT_ALERT_AFTER_WAITING);
         self.limits.waiting.unwrap_or(default.saturating_add(self.token_interval))
+    }
+
+    /// Returns the same evidence for a queue that does not set `alert_after_waiting`.
+    #[must_use]
+    pub(super) fn without_deadline(&self) -> Self {
+        Self { limits: AlertLimits { waiting: None, ..self.limits }, ..self.clone() }
+    }
+
+    /// Returns the wait time for a diagnosis. A deadline can shorten it, but cannot postpone it.
+    pub fn diagnosis_wait(&self) -> Duration {
+        self.max_wait().min(self.without_deadline().max_wait())
     }
 
     /// Returns how long nothing has succeeded. The first jobs of a new worker get time to complete, but not jobs that keep starting again.
@@ -168,11 +182,23 @@ impl QueueProgress {
         self.backlog?.drain_seconds.filter(|_| self.idle() < self.max_wait()).map(Duration::from_secs)
     }
 
-    /// Returns whether the verdict will depend on the backlog's size, and no recent count exists.
+    fn backlog_age(&self) -> Option<Duration> {
+        self.oldest_waiting(true).map(|row| row.age).or(self.paused_wait)
+    }
+
+    /// Returns whether any work has been waiting for long enough to be counted.
+    pub fn has_backlog(&self) -> bool {
+        self.backlog_age().is_some_and(|age| age >= MIN_BACKLOG_AGE)
+    }
+
+    /// Returns whether the queue has a backlog, and no recent count exists.
     pub fn needs_count(&self, now: OffsetDateTime) -> bool {
-        self.limits.waiting.is_none()
-            && self.oldest_waiting(true).is_some_and(|row| row.age >= MIN_BACKLOG_AGE)
-            && self.backlog.is_none_or(|trend| trend.valid_until <= now)
+        self.has_backlog() && self.backlog.is_none_or(|trend| trend.valid_until <= now)
+    }
+
+    /// Returns whether the stall rules depend on the backlog's size.
+    pub(super) fn is_judged_by_size(&self) -> bool {
+        self.limits.waiting.is_none() && self.paused_wait.is_none()
     }
 
     /// Records the size of the backlog, or `None` after a timeout, and the time that counting it took.

@@ -7,7 +7,7 @@ use outbox_store::{OutstandingRow, OutstandingWork};
 
 use super::progress::{AlertLimits, DEFAULT_ALERT_AFTER_RUNNING, QueueProgress};
 use crate::schedule::LATE_THRESHOLD;
-use crate::status::ScheduleView;
+use crate::status::{MIN_BACKLOG_AGE, ScheduleView};
 
 /// A queue is failing once its failures span this time, and nothing has succeeded for [`MIN_TIME_WITHOUT_SUCCESS`].
 const MIN_FAILING_TIME: Duration = Duration::from_secs(15);
@@ -128,6 +128,35 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
         longest_run.clone().filter(|_| !has_backlog).and_then(|job| stall(Running, job, limits.max_run())),
     );
 
+    distinct(work, stalls)
+}
+
+/// Returns the work that is held up, but has not stalled: what would be a stall without the queue's deadline, and jobs that
+/// workers keep returning. `stalls` are those of the queue. A diagnosis reports these delays as notes, and they never page.
+pub(super) fn delays(
+    queue: &str,
+    progress: &QueueProgress,
+    enabled_for: Duration,
+    stalls: &[Stall],
+) -> Vec<Stall> {
+    let mut found = stalls.to_vec();
+    if progress.limits.waiting.is_some() {
+        found.extend(of_queue(queue, &progress.without_deadline(), enabled_for));
+    }
+    let returned = progress.work.returned.clone().filter(|row| row.age.min(enabled_for) >= MIN_BACKLOG_AGE);
+    found.extend(returned.map(|row| Stall {
+        queue: queue.to_owned(),
+        symptom: Symptom::Snoozing,
+        duration: row.age,
+        row,
+        schedule: None,
+    }));
+    distinct(&progress.work, found).split_off(stalls.len())
+}
+
+/// Keeps only the first of several stalls that describe the same work.
+fn distinct(work: &OutstandingWork, stalls: Vec<Stall>) -> Vec<Stall> {
+    use Symptom::{Failing, Retrying};
     let mut distinct: Vec<Stall> = Vec::new();
     for stall in stalls {
         // Claims snooze the jobs that keep losing their leases.

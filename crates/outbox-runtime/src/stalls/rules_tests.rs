@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use super::endpoints::{EndpointProgress, outage, sink_down_for};
 use super::lines::LineProgress;
 use super::progress::QueueProgress;
-use super::rules::{Symptom, of_queue};
+use super::rules::{Symptom, delays, of_queue};
 use crate::status::{EndpointSummary, FirstRow, RelayView};
 
 const fn seconds(count: u64) -> Duration {
@@ -52,6 +52,32 @@ fn old_work_of_every_kind_stalls_if_nothing_completes() {
     assert_eq!(symptoms(&queue(300, |queue| queue.work.due = row(300))), [Symptom::Waiting]);
     assert_eq!(symptoms(&queue(300, |queue| queue.work.unblocked = row(300))), [Symptom::Waiting]);
     assert_eq!(symptoms(&queue(300, |queue| queue.work.snoozed = row(300))), [Symptom::Waiting]);
+}
+
+#[test]
+fn a_deadline_turns_each_stall_into_a_delay_until_it_has_passed() {
+    let changes: [fn(&mut QueueProgress); 6] = [
+        |queue| queue.unserved_for = Some(seconds(600)),
+        |queue| queue.work.ready = row(600),
+        |queue| queue.work.several_retried = row(600),
+        |queue| queue.work.returned = row(600),
+        |queue| queue.work.stranded = row(600),
+        |queue| queue.work.running_blocker = row(600),
+    ];
+    let delayed = |progress: &QueueProgress| -> Vec<_> {
+        let stalls = of_queue("mail", progress, Duration::MAX);
+        delays("mail", progress, Duration::MAX, &stalls).iter().map(|delay| delay.symptom).collect()
+    };
+    for change in changes {
+        let mut progress = queue(600, change);
+        let expected = symptoms(&progress);
+        assert_eq!((expected.len(), delayed(&progress)), (1, vec![]));
+        progress.limits.waiting = Some(seconds(601));
+        assert_eq!((symptoms(&progress), delayed(&progress)), (vec![], expected.clone()));
+        assert_eq!(delays("mail", &progress, Duration::ZERO, &[]), [], "a pause is no delay");
+        progress.limits.waiting = Some(seconds(600));
+        assert_eq!((symptoms(&progress), delayed(&progress)), (expected, vec![]));
+    }
 }
 
 #[test]

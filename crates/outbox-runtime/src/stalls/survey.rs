@@ -8,17 +8,17 @@ use outbox_store::limits::LimitedQueue;
 use outbox_store::routing::EndpointCounts;
 use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store, StoreError};
 use time::OffsetDateTime;
-use tokio::time::{Instant, timeout};
 
+use super::counts::Counter;
 use super::endpoints::{EndpointProgress, EndpointReader};
 use super::lines::LineProgress;
 use super::progress::{AlertLimits, QueueProgress};
 use super::rules::{self, MIN_TIME_WITHOUT_SUCCESS, Stall, Symptom};
 use super::source::{OwnSource, SourceProgress};
-use super::tables::{self, COUNT_TIMEOUT, TableCheck};
+use super::tables::{self, TableCheck};
 use crate::schedule::{ScheduleSummary, Snapshot};
 use crate::status::{
-    FirstRow, MIN_BACKLOG_AGE, Observations, RelayView, ScheduleState, ScheduleView, SinkReport,
+    FirstRow, Observations, RelayView, ScheduleState, ScheduleView, SinkReport, UnsettledCount,
 };
 
 /// The number of audit log entries that are searched for the end of a pause.
@@ -58,6 +58,8 @@ pub struct Survey {
     /// The schedules that have not been removed.
     pub schedules: Vec<ScheduleView>,
     pub stalls: Vec<Stall>,
+    /// The work that is held up, but has not stalled, for example because its deadline has not passed.
+    pub delays: Vec<Stall>,
     /// The endpoints by their `queue` column, if any queue delivers to endpoints.
     pub endpoint_counts: Vec<EndpointCounts>,
     /// The adopted tables whose rows do not reach the outbox.
@@ -94,7 +96,6 @@ impl Survey {
         };
         let running = processes.iter().filter(|process| process.is_alive()).count();
         let may_count = own_queues.is_some() && rand::random::<f64>() * (running as f64) < COUNTING_PROCESSES;
-        let mut time_counting = Duration::ZERO;
         let mut endpoints = EndpointReader { store, admin, processes, now, counts: None };
         for stats @ QueueStats { queue, pending, processing, paused, .. } in queues {
             let has_endpoints = RelayView::sink_kind(processes, queue) == Some(SinkReport::ENDPOINTS);
@@ -104,7 +105,7 @@ impl Survey {
                 false => OutstandingWork::default(),
             };
             let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
-            let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
+            let limited = survey.limits_of(queue);
             let mut progress = QueueProgress::new(stats, work, jobs, limited, processes, now);
             if jobs.is_none() && own_queues.is_some_and(|own| own.contains(queue)) {
                 progress.unserved_for = None;
@@ -130,14 +131,6 @@ impl Survey {
                 progress.unserved_for =
                     progress.unserved_for.min(progress.oldest_waiting(true).map(|row| row.age));
             }
-            if may_count && progress.needs_count(now) && time_counting < COUNT_TIMEOUT / 2 {
-                let started = Instant::now();
-                // The outer timeout also covers the wait for a connection.
-                let count = admin.backlog_size(queue, MIN_BACKLOG_AGE, COUNT_TIMEOUT);
-                let size = timeout(COUNT_TIMEOUT, count).await.unwrap_or(Ok(None))?;
-                progress.record_count(size, started.elapsed(), now);
-                time_counting += started.elapsed();
-            }
             if let Some(ready) = &progress.work.ready
                 && processes.iter().any(|process| process.is_alive() && process.serves(queue))
             {
@@ -148,15 +141,17 @@ impl Survey {
                     .first_rows
                     .insert(queue.clone(), FirstRow::observe(ready.seq, earlier, now));
             }
-            survey.observations.backlogs.extend(progress.backlog.map(|trend| (queue.clone(), trend)));
             survey.queues.insert(queue.clone(), progress);
         }
         survey.endpoint_counts = endpoints.counts.unwrap_or_default();
+        let counter = Counter::new(admin, may_count, now);
+        survey.observations.backlogs = counter.backlogs(&mut survey.queues).await?;
+        survey.observations.unsettled = counter.unsettled(queues, processes).await?;
         let paused = queues.iter().filter(|queue| queue.paused);
         let mut enabled_for = paused.map(|queue| (queue.queue.clone(), Duration::ZERO)).collect();
         survey.find_stalls(&enabled_for);
         // Most surveys find nothing, and can do without these queries.
-        if !survey.stalls.is_empty() {
+        if !survey.stalls.is_empty() || own_queues.is_none() && !survey.delays.is_empty() {
             add_operator_delays(admin, now, &mut enabled_for).await?;
             survey.find_stalls(&enabled_for);
         }
@@ -170,15 +165,17 @@ impl Survey {
     /// `enabled_for` has the time since an operator last held up each queue, if that is known.
     pub fn find_stalls(&mut self, enabled_for: &BTreeMap<String, Duration>) {
         let enabled_for = |queue: &str| enabled_for.get(queue).copied().unwrap_or(Duration::MAX);
-        let of_queues = self
-            .queues
-            .iter()
-            .flat_map(|(queue, progress)| rules::of_queue(queue, progress, enabled_for(queue)));
-        let of_schedules = self.schedules.iter().flat_map(|schedule| {
+        let (mut stalls, mut delays) = (Vec::new(), Vec::new());
+        for (queue, progress) in &self.queues {
+            let found = rules::of_queue(queue, progress, enabled_for(queue));
+            delays.extend(rules::delays(queue, progress, enabled_for(queue), &found));
+            stalls.extend(found);
+        }
+        stalls.extend(self.schedules.iter().flat_map(|schedule| {
             let queue = &schedule.definition.queue;
             rules::of_schedule(schedule, self.alert_limits(queue), enabled_for(queue))
-        });
-        self.stalls = of_queues.chain(of_schedules).collect();
+        }));
+        (self.stalls, self.delays) = (stalls, delays);
     }
 
     /// Removes the time that deliveries spend waiting for their endpoints from the age of each queue's oldest event.
@@ -208,6 +205,33 @@ impl Survey {
     /// Returns the queue's stall that has this symptom.
     pub fn stall<'s>(&'s self, queue: &'s str, symptom: Symptom) -> Option<&'s Stall> {
         self.stalls_of(queue).find(|stall| stall.symptom == symptom)
+    }
+
+    /// Returns the stalls of a queue, followed by its delays.
+    pub fn holdups_of<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s Stall> {
+        self.stalls_of(queue).chain(self.delays.iter().filter(move |delay| delay.queue == queue))
+    }
+
+    /// Returns the queue's stall or delay that has this symptom.
+    pub fn holdup<'s>(&'s self, queue: &'s str, symptom: Symptom) -> Option<&'s Stall> {
+        self.holdups_of(queue).find(|stall| stall.symptom == symptom)
+    }
+
+    /// Returns the limits of a queue that has any.
+    pub fn limits_of(&self, queue: &str) -> Option<&LimitedQueue> {
+        self.limits.iter().find(|limited| limited.queue == queue)
+    }
+
+    /// Returns a recent count of a queue's rows, if its statistics are an estimate.
+    pub fn unsettled_count(&self, queue: &str) -> Option<UnsettledCount> {
+        self.observations.unsettled.get(queue).copied()
+    }
+
+    /// Returns the size of each backlog, or `None` if it has no recent count.
+    pub(crate) fn backlog_sizes(&self, now: OffsetDateTime) -> impl Iterator<Item = (String, Option<u64>)> {
+        let backlogs = self.queues.iter().filter(|(_, progress)| progress.has_backlog());
+        backlogs
+            .map(move |(queue, progress)| (queue.clone(), progress.backlog.and_then(|trend| trend.size(now))))
     }
 
     /// Returns the duration of the queue's longest stall.

@@ -15,6 +15,9 @@ pub const MIN_BACKLOG_AGE: Duration = Duration::from_secs(30);
 pub(crate) const COUNT_INTERVAL_FACTOR: u32 = 100;
 const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(25);
 
+/// A count is shown for this long after the next one was due.
+pub(super) const MAX_OVERDUE_TIME: Duration = Duration::from_mins(1);
+
 /// A few rows arrive during any long job, so a backlog is growing only once it has gained this many.
 const MIN_GROWTH: u64 = 5;
 
@@ -71,6 +74,12 @@ impl Troughs {
 impl BacklogTrend {
     pub fn is_growing(self) -> bool {
         self.growth >= MIN_GROWTH
+    }
+
+    /// Returns the latest count, unless it timed out or the next one is long overdue.
+    pub(crate) fn size(self, now: OffsetDateTime) -> Option<u64> {
+        let is_current = !self.has_timed_out && now - self.valid_until < MAX_OVERDUE_TIME;
+        self.sizes.filter(|_| is_current).map(|sizes| sizes.latest)
     }
 
     /// Compares a new count with the latest one. Call this before [`Self::after`], whose `wait` depends on it.

@@ -10,14 +10,13 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
+use super::backlog_history::MINUTES;
 use super::jobs_report::JobsReport;
 use super::observations::Observations;
 use super::rejected_tokens::Rejections;
 use super::source::SourceReport;
 use crate::schedule::ScheduleSummary;
 
-/// The number of minutes of history in a report.
-pub const MINUTES: usize = 60;
 pub(super) const HISTORY: Duration = Duration::from_mins(MINUTES as u64);
 
 /// The JSON document in `outbox_relays.report`. Missing and unknown fields are tolerated, so that different

@@ -9,7 +9,9 @@ use outbox_store::routing::EndpointState;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
+use super::backlog_history::BacklogHistory;
 use super::backlog_trend::BacklogTrend;
+use super::unsettled_count::UnsettledCount;
 
 /// What a process found in its last poll.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -20,6 +22,11 @@ pub struct Observations {
     /// The counts of each queue that has an old backlog.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub backlogs: BTreeMap<String, BacklogTrend>,
+    /// The sizes of those backlogs in the last hour. Processes do not copy these.
+    pub history: BacklogHistory,
+    /// The size of each queue that has more rows than the store's statistics count.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) unsettled: BTreeMap<String, UnsettledCount>,
     /// The rows that were not forwarded, by adopted table.
     pub(crate) tables: BTreeMap<String, PendingRows>,
     /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.

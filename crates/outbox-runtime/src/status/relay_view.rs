@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use outbox_store::{AdminStore, RelayHeartbeat, StoreError};
 use serde::Serialize;
+use time::OffsetDateTime;
 
 use super::heartbeat_json::{RelayReport, SinkReport};
 use super::jobs_report::JobsReport;
+use super::unsettled_count::UnsettledCount;
 
 /// The state of a process. Its serialized names are stable across releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -106,6 +108,16 @@ impl RelayView {
     /// Returns the figures of a queue that this process serves to workers.
     pub fn jobs_of(&self, queue: &str) -> Option<&JobsReport> {
         self.report.queues.get(queue)?.jobs.as_ref()
+    }
+
+    /// Returns the latest count of a queue's rows that any of the processes has published, unless it is too old.
+    pub(crate) fn unsettled_count(
+        processes: &[Self],
+        queue: &str,
+        now: OffsetDateTime,
+    ) -> Option<UnsettledCount> {
+        let counts = processes.iter().filter_map(|process| process.report.observations.unsettled.get(queue));
+        counts.copied().max_by_key(|count| count.valid_until).filter(|count| count.is_recent(now))
     }
 
     /// Returns the kind of the queue's sink in the newest process that serves the queue.

@@ -86,6 +86,9 @@ impl Dispatcher {
                 None => policies.read_or_store(name, &JobPolicy::default()).await?,
             });
         }
+        policies
+            .warn_about_overrides(&queues.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())
+            .await;
         let state = Arc::new(State::new(store, process, stored)?);
         let mut tasks = DispatchTasks {
             state: Arc::clone(&state),
