@@ -1,6 +1,7 @@
 //! The claim loop of one queue. It claims batches and spawns a delivery task for each one. The loop waits
 //! when the sink is unavailable or has no free capacity.
 
+mod limits_in_force;
 mod wait;
 
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use outbox_runtime::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, PAU
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::LineWaker;
-use outbox_store::limits::{QueueLimits, RateLimit};
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Remainder, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{trace, warn};
 
+use self::limits_in_force::LimitsInForce;
 use self::wait::unless_woken;
 use super::batch::Delivery;
 use super::capacity::Capacity;
@@ -75,6 +76,7 @@ pub(crate) struct QueueLoop {
     claimer: Box<dyn Claimer>,
     /// Only a queue that delivers to customers' endpoints has this.
     line_waker: Option<Box<dyn LineWaker>>,
+    limits: LimitsInForce,
     in_flight: JoinSet<()>,
     capacity: Arc<Capacity>,
     /// Reports that this relay has settled events since the last claim began.
@@ -98,12 +100,8 @@ impl QueueLoop {
         let line_waker =
             queue.sink.sink.line_waker(&queue.settings.policy, queue.settings.retry.max, mode == Mode::Once);
         let limits = queue.settings.limits.unwrap_or_default();
-        if line_waker.is_some() && limits != QueueLimits::default() && shared_rate(limits).is_none() {
-            warn!(
-                queue = queue.name(),
-                %limits,
-                "with these limits, one customer's burst delays all others; use only rate_limit and the sink's concurrency instead"
-            );
+        if let Some(warning) = limits.fairness_warning().filter(|_| line_waker.is_some()) {
+            warn!(queue = queue.name(), %limits, "{warning}");
         }
         let capacity = Capacity::new(Arc::clone(&queue), line_waker.is_some());
         Self {
@@ -113,6 +111,7 @@ impl QueueLoop {
             misconfiguration,
             claimer,
             line_waker,
+            limits: LimitsInForce::new(limits),
             in_flight: JoinSet::new(),
             settled: capacity.watch_settled(),
             requeued: capacity.watch_requeued(),
@@ -183,7 +182,7 @@ impl QueueLoop {
                 return Ok(QueueEnd::Stopped);
             };
             if let Ok(claimed) = &claimed {
-                self.report_to_waker(claimed, limits);
+                self.report_to_waker(claimed, limits).await;
             }
             if let Some(end) = self.handle_claim(claimed, took, permit).await? {
                 return Ok(end);
@@ -279,19 +278,26 @@ impl QueueLoop {
     }
 
     /// Lets the lines share the queue's rate limit among tenants.
-    fn report_to_waker(&mut self, claimed: &Claimed, requested: ClaimLimits) {
+    async fn report_to_waker(&mut self, claimed: &Claimed, requested: ClaimLimits) {
         let Some(waker) = &mut self.line_waker else { return };
-        let Some(limit) = self.queue.settings.limits.and_then(shared_rate) else { return };
-        match claimed {
-            Claimed::Held if self.claimer.limit_wait().is_some() => waker.reach_limit(limit),
+        let is_limited = match claimed {
+            Claimed::Held => self.claimer.limit_wait().is_some(),
             // With a distant database, a token is free before every claim, so the limit only shortens claims.
             Claimed::Rows(claim) if self.claimer.remainder() == Remainder::Claimable => {
-                if claim.events.len() < requested.rows as usize {
-                    waker.reach_limit(limit);
+                if claim.events.len() >= requested.rows as usize {
+                    return;
                 }
+                true
             }
-            Claimed::Empty { next_due: Some(Duration::ZERO) } | Claimed::Busy | Claimed::Paused => {}
-            Claimed::Rows(_) | Claimed::Empty { .. } | Claimed::Held => waker.reach_end(),
+            Claimed::Empty { next_due: Some(Duration::ZERO) } | Claimed::Busy | Claimed::Paused => return,
+            Claimed::Rows(_) | Claimed::Empty { .. } => false,
+        };
+        if is_limited
+            && let Some(limit) = self.limits.get(&*self.shared.store, self.queue.name()).await.shared_rate()
+        {
+            waker.reach_limit(limit);
+        } else {
+            waker.reach_end();
         }
     }
 
@@ -419,15 +425,6 @@ impl QueueLoop {
             + self.queue.claim_interval;
         self.shared.health.record_progress(&loop_name(self.queue.name()), allowance);
     }
-}
-
-/// Returns the rate limit if tenants can share it. Setting a burst aside would take the slots of
-/// `max_in_flight`, or the tokens of a small bucket, away from requests.
-fn shared_rate(limits: QueueLimits) -> Option<RateLimit> {
-    limits.rate_limit.filter(|limit| {
-        limits.max_in_flight.is_none()
-            && limits.rate_burst.is_none_or(|burst| f64::from(burst) >= limit.rate())
-    })
 }
 
 pub(crate) fn loop_name(queue: &str) -> String {

@@ -35,6 +35,7 @@ pub(super) async fn declare(relay: &Relay, pushed: &[&str]) -> Result<Option<Dis
             policies.set_limits(queue.name(), limits).await?;
         }
     }
+    policies.warn_about_overrides(pushed).await;
     if relay.job_queues.is_empty() {
         return Ok(None);
     }

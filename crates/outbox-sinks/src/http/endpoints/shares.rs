@@ -88,7 +88,11 @@ impl Round {
 impl Shares {
     pub(super) fn reach_limit(&mut self, queue: &str, limit: RateLimit) {
         let now = Instant::now();
-        self.0.entry(queue.to_owned()).or_insert_with(|| Round::new(limit, now)).limited_at = now;
+        match self.0.get_mut(queue) {
+            // An operator can change the limit at any time.
+            Some(round) if round.limit == limit => round.limited_at = now,
+            _ => drop(self.0.insert(queue.to_owned(), Round::new(limit, now))),
+        }
     }
 
     /// Ends the queue's round, and returns whether it had one.
