@@ -18,6 +18,8 @@ pub enum ActionKind {
     Forget,
     AdvanceSeq,
     Policy,
+    /// A change or a reset of an override.
+    Limit,
     Schedule(ScheduleAction),
     /// A kind that a later release has recorded.
     Unknown,
@@ -28,7 +30,7 @@ impl ActionKind {
     pub(crate) const MOVE: Self = Self::Change(ChangeKind::Move);
 
     pub fn of(action: &Action) -> Self {
-        let others = [Self::Pause, Self::Resume, Self::Forget, Self::AdvanceSeq, Self::Policy];
+        let others = [Self::Pause, Self::Resume, Self::Forget, Self::AdvanceSeq, Self::Policy, Self::Limit];
         let change = Change::named(&action.what, Some("")).map(|change| Self::Change(change.kind()));
         change
             .or_else(|| ScheduleAction::named(&action.what).map(Self::Schedule))
@@ -45,6 +47,7 @@ impl ActionKind {
             Self::Forget => "forget",
             Self::AdvanceSeq => "advance-seq",
             Self::Policy => POLICY_ACTION,
+            Self::Limit => "limit",
             Self::Schedule(action) => action.name(),
             Self::Unknown => "unknown",
         }
@@ -62,6 +65,7 @@ impl ActionKind {
             | Self::Forget
             | Self::AdvanceSeq
             | Self::Policy
+            | Self::Limit
             | Self::Schedule(_)
             | Self::Unknown => None,
         }

@@ -77,7 +77,7 @@ pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
         let QueueStats { queue, pending, processing, blocked_keys, .. } = stats;
         let mut detail = format!(
             "{} waiting, {} in flight, {}",
-            number(*pending),
+            view.waiting_count(queue, *pending),
             number(*processing),
             counted(*blocked_keys, "blocked key")
         );

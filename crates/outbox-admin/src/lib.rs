@@ -18,6 +18,7 @@ pub mod copies;
 pub mod endpoint_list;
 pub mod format;
 pub mod input;
+pub mod limit_text;
 mod query_timeout;
 pub mod queue_kinds;
 pub mod queue_list;

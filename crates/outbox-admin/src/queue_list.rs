@@ -76,6 +76,7 @@ fn served(view: &View, queue: &str) -> DeliveryStatus {
 pub fn as_json(view: &View, stats: &QueueStats, state: QueueState) -> serde_json::Value {
     let served = served(view, &stats.queue);
     let mut value = json!(stats);
+    value["is_estimate"] = json!(view.is_estimate(&stats.queue));
     value["delivered"] = json!(served.delivered);
     value["delivered_last_minute"] = json!(served.rate);
     value["relays"] = json!(served.relays);
@@ -95,7 +96,7 @@ pub fn row(view: &View, stats: &QueueStats, state: QueueState) -> [String; 11] {
     let served = served(view, &stats.queue);
     [
         stats.queue.clone(),
-        number(stats.pending),
+        format!("{}{}", if view.is_estimate(&stats.queue) { "~" } else { "" }, number(stats.pending)),
         number(stats.processing),
         number(served.delivered),
         number(stats.failed),

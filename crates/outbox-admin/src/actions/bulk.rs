@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::backfill::Backfill;
-use super::runner::{PAGE_SIZE, Plan, action_store};
+use super::runner::{Plan, action_store};
 use super::{endpoints, moves, queues, release, restore, retention};
 use crate::access::admin;
 use crate::action_kind::{ActionKind, eligible_states};
@@ -89,26 +89,24 @@ pub async fn matching_ids(
     if filter.states.is_empty() {
         return Ok(Vec::new());
     }
-    match group {
-        Some(group_id) => groups::members(admin, &filter, group_id).await,
-        None if *change == Change::RetryNow => in_backoff(admin, filter).await,
-        None => admin.ids(&filter).await,
+    if *change != Change::RetryNow {
+        return ids_in_group(admin, &filter, group).await;
     }
+    // Only an event that has failed, and whose next attempt is in the future, has a backoff. The empty text matches every error.
+    filter.error.get_or_insert_default();
+    let now = OffsetDateTime::now_utc();
+    groups::retain(admin, &ids_in_group(admin, &filter, group).await?, |event| event.due_at > Some(now)).await
 }
 
-/// Returns the matching events that have failed, and whose next attempt is in the future.
-async fn in_backoff(admin: &dyn AdminStore, mut filter: EventFilter) -> Result<Vec<Uuid>, StoreError> {
-    // The empty text matches every event that has an error.
-    filter.error.get_or_insert_default();
-    let (mut found, now) = (Vec::new(), OffsetDateTime::now_utc());
-    for page in admin.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
-        let events = admin.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
-        found.extend(
-            events.into_iter().filter(|event| event.due_at > Some(now)).map(|event| (event.seq, event.id)),
-        );
+async fn ids_in_group(
+    admin: &dyn AdminStore,
+    filter: &EventFilter,
+    group: Option<&str>,
+) -> Result<Vec<Uuid>, StoreError> {
+    match group {
+        Some(group_id) => groups::members(admin, filter, group_id).await,
+        None => admin.ids(filter).await,
     }
-    found.sort_unstable();
-    Ok(found.into_iter().map(|(_, id)| id).collect())
 }
 
 /// Counts the matching events that a cancel or a move leaves unchanged because they are in flight.
@@ -118,12 +116,12 @@ pub async fn in_flight(
     filter: &EventFilter,
     group: Option<&str>,
 ) -> Result<u64, StoreError> {
-    if group.is_some() || !(change.is_cancel() || change.to().is_some()) {
+    if !(change.is_cancel() || change.to().is_some()) {
         return Ok(0);
     }
     let mut filter = crate::input::filter::resolve_key(admin, filter, u32::MAX).await?;
     filter.states = vec![EventState::InFlight];
-    Ok(admin.ids(&filter).await?.len() as u64)
+    Ok(ids_in_group(admin, &filter, group).await?.len() as u64)
 }
 
 /// Audit log details and the rate limit for a bulk change.

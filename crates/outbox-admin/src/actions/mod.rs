@@ -3,6 +3,7 @@
 pub mod backfill;
 pub mod bulk;
 pub mod endpoints;
+pub mod limits;
 mod moves;
 pub mod outcome;
 pub mod queues;

@@ -5,6 +5,7 @@ use outbox_store::{Action, ActionState, Change, ChangeKind, EventFilter};
 use crate::action_kind::{ActionKind, ScheduleAction};
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, events, number};
+use crate::limit_text;
 use crate::vocabulary::Vocabulary;
 
 const UNDO_PREFIX: &str = "undo ";
@@ -67,6 +68,9 @@ pub fn summary(action: &Action) -> String {
         ActionKind::Schedule(ScheduleAction::Pause) => return format!("Paused schedule {}", action.filter),
         ActionKind::Schedule(ScheduleAction::Resume) => return format!("Resumed schedule {}", action.filter),
         ActionKind::AdvanceSeq => return "Advanced the seq counter".to_owned(),
+        ActionKind::Limit => {
+            return format!("Changed the limits of {}", limit_text::recorded(action).unwrap_or_default().0);
+        }
         ActionKind::Policy | ActionKind::Unknown => return format!("{}: {count}", action.what),
     };
     let Some(no) = undone_action(action) else { return completed_change(change, action.events) };

@@ -82,7 +82,7 @@ pub async fn forget(
             CommandLine::new("resume").operand(queue)
         );
     }
-    if is_in_use && view.survey.limits.iter().any(|limited| limited.queue == queue) {
+    if is_in_use && view.survey.limits_of(queue).is_some() {
         bail!(
             "cannot remove queue {queue:?}: it is still in use, and removing it would lift its limits. First remove it from the configuration, and stop its relays and workers"
         );

@@ -11,6 +11,8 @@ use super::outcome::undo_filter;
 use super::runner::{PAGE_SIZE, Plan};
 use super::{moves, restore};
 use crate::action_kind::ActionKind;
+use crate::command_line::CommandLine;
+use crate::limit_text;
 use crate::status::view::View;
 
 /// Plans to undo the action whose id is `no`, or to resume an unfinished undo of it. If that action is itself unfinished,
@@ -31,6 +33,14 @@ pub async fn plan(
     }
     let action = bulk::find(admin, no).await?;
     ensure!(action.undone_at.is_none(), "action {no} has already been undone");
+    if let Some((queue, change)) = limit_text::recorded(&action) {
+        let limit = || CommandLine::new("limit").operand(queue);
+        bail!(
+            "cannot undo action {no}, {change}: set a limit with `{}`, or return to the configured limits with `{}`",
+            limit().option("rate", "RATE"),
+            limit().flag("reset", true)
+        );
+    }
     let Some(change) = ActionKind::of(&action).undone_by() else {
         bail!("{} cannot be undone: only discard, cancel and move can", action.what);
     };

@@ -39,7 +39,7 @@ pub fn key(text: &str) -> Result<(String, String), &'static str> {
 }
 
 /// Formats an ordering key as [`key`] accepts it.
-pub(crate) fn key_text((kind, id): &(String, String)) -> String {
+pub fn key_text((kind, id): &(String, String)) -> String {
     format!("{}/{id}", kind.replace('/', "\\/"))
 }
 

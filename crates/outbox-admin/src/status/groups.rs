@@ -1,4 +1,4 @@
-//! Groups dead letters by queue, event type and error.
+//! Groups dead letters, or retries, by queue, event type and error.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ const MAX_HINT_BYTES: usize = 80;
 /// The length in bytes of a group id, which is a truncated hash.
 const GROUP_ID_BYTES: usize = 6;
 
-/// Dead letters with the same queue, event type and error.
+/// Dead letters or retries with the same queue, event type and error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Group {
     /// Identifies the group: the value for `--group`.
@@ -67,40 +67,73 @@ impl Group {
     }
 }
 
+/// Returns whether an unfinished event has failed or lost a lease. One that waits for its destination is not a retry.
+pub(super) fn is_retry(event: &StoredEvent) -> bool {
+    matches!(event.state, EventState::Waiting | EventState::InFlight)
+        && event.last_error.is_some()
+        && (event.retry_count > 0 || event.lost_count > 0)
+        && !event.is_snoozed
+}
+
+/// Retries have other ids than dead letters with the same error, so that an id selects only the kind that was listed.
 fn group_id_of(event: &StoredEvent) -> String {
     let error = without_numbers(event.last_error.as_deref().unwrap_or_default());
-    let name = format!("{:?}", (&event.queue, &event.event_type, error));
+    let kind = if is_retry(event) { "retry" } else { "" };
+    let name = format!("{kind}{:?}", (&event.queue, &event.event_type, error));
     Sha256::digest(name).iter().take(GROUP_ID_BYTES).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Parses the value of `--group`.
 pub fn parse_id(text: &str) -> Result<String, &'static str> {
     let is_valid = text.len() == 2 * GROUP_ID_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_valid.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
+    is_valid
+        .then(|| text.to_ascii_lowercase())
+        .ok_or("copy the group's id from `outbox failed groups` or `outbox backlog`")
 }
 
-/// Returns the ids of the dead letters that belong to the group and match the filter, in `seq` order.
+/// Returns the ids of the events that belong to the group and match the filter, in `seq` order.
 /// Discarded events are included only if `filter.states` contains `Discarded`.
 pub async fn members(
     admin: &dyn AdminStore,
     filter: &EventFilter,
     group_id: &str,
 ) -> Result<Vec<Uuid>, StoreError> {
-    let mut filter = resolve_key(admin, filter, u32::MAX).await?;
-    if filter.states.is_empty() {
-        filter.states.push(EventState::Failed);
-    }
-    filter.states.retain(|state| matches!(state, EventState::Failed | EventState::Discarded));
-    if filter.states.is_empty() {
-        return Ok(Vec::new());
-    }
+    use EventState::{Discarded, Failed, InFlight, Waiting};
+    let filter = resolve_key(admin, filter, u32::MAX).await?;
+    let is_wanted = |state: &EventState| {
+        if filter.states.is_empty() { *state != Discarded } else { filter.states.contains(state) }
+    };
+    let (mut dead_letters, mut retries) = (filter.clone(), filter.clone());
+    dead_letters.states = [Failed, Discarded].into_iter().filter(is_wanted).collect();
+    retries.states = [Waiting, InFlight].into_iter().filter(is_wanted).collect();
+    // The empty text matches every event that has an error.
+    retries.error.get_or_insert_default();
     let mut members = Vec::new();
-    for ids in admin.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
-        let mut events = admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
-        events.sort_by_key(|event| event.seq);
-        members.extend(events.iter().filter(|event| group_id_of(event) == group_id).map(|event| event.id));
+    for filter in [dead_letters, retries] {
+        if members.is_empty() && !filter.states.is_empty() {
+            let is_member = |event: &StoredEvent| {
+                (matches!(event.state, Failed | Discarded) || is_retry(event))
+                    && group_id_of(event) == group_id
+            };
+            members = retain(admin, &admin.ids(&filter).await?, is_member).await?;
+        }
     }
     Ok(members)
+}
+
+/// Returns those of the ids whose events meet a condition. They must be in `seq` order, and stay so.
+pub(crate) async fn retain(
+    admin: &dyn AdminStore,
+    ids: &[Uuid],
+    condition: impl Fn(&StoredEvent) -> bool,
+) -> Result<Vec<Uuid>, StoreError> {
+    let mut found = Vec::new();
+    for page in ids.chunks(PAGE_SIZE as usize) {
+        let mut events = admin.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
+        events.sort_by_key(|event| event.seq);
+        found.extend(events.iter().filter(|event| condition(event)).map(|event| event.id));
+    }
+    Ok(found)
 }
 
 /// Returns the latest events that match the filter. If `group` is given, only that error group is searched.
@@ -138,7 +171,7 @@ pub async fn groups(
 }
 
 /// Groups events, which must be sorted newest first.
-fn group(events: Vec<StoredEvent>) -> Vec<Group> {
+pub(super) fn group(events: Vec<StoredEvent>) -> Vec<Group> {
     let mut indexes = HashMap::new();
     let mut groups: Vec<Group> = Vec::new();
     for event in events {

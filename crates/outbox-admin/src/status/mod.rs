@@ -1,5 +1,7 @@
 //! Snapshots of the queues, processes, jobs, schedules and dead letters.
 
+pub mod backlog;
+pub mod backlog_text;
 pub mod groups;
 pub mod job_json;
 pub mod job_queue;

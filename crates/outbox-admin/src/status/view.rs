@@ -13,15 +13,17 @@ use outbox_store::{
     OpenClaims, PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
 };
 use time::OffsetDateTime;
+use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use super::rejected_types::{self, RejectedType};
 use crate::action_kind::ActionKind;
 use crate::adoption::confirm_broken;
 use crate::command_line::CommandLine;
-use crate::format::since;
+use crate::format::{number, since};
 pub use crate::query_timeout::{QUERY_TIMEOUT, with_timeout};
-use outbox_runtime::status::RelayView;
+use outbox_runtime::status::{RelayView, UnsettledCount};
 
 /// Maximum number of events scanned per queue when a search cannot use an index.
 pub const SEARCH_WINDOW: u32 = 100_000;
@@ -53,6 +55,9 @@ pub(crate) const MAX_NAMED_ENDPOINTS: usize = 5;
 /// Number of rows that are read to decide whether an unserved queue holds jobs.
 const SAMPLE_SIZE: u32 = 10;
 
+/// The time that a snapshot has to count the backlogs that are too large for the statistics.
+const COUNTING_TIME: Duration = Duration::from_millis(1500);
+
 /// The parts of this process's configuration that the diagnosis needs.
 #[derive(Clone, Debug)]
 pub struct Configured {
@@ -73,6 +78,8 @@ pub struct Configured {
 pub struct View {
     pub now: OffsetDateTime,
     pub queues: Vec<QueueStats>,
+    /// The queues whose number of waiting rows is an estimate.
+    pub(crate) estimated: BTreeSet<String>,
     /// The job queues, by name.
     pub jobs: BTreeMap<String, JobQueueView>,
     pub relays: Vec<RelayView>,
@@ -104,6 +111,8 @@ pub struct View {
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
     /// The reason that the oldest job gave for its snooze, for each queue whose jobs keep being snoozed.
     pub(crate) snooze_reasons: BTreeMap<String, String>,
+    /// The types of the rows that a diagnosis names.
+    pub(crate) types: BTreeMap<Uuid, String>,
     /// The operator actions that are running or can be resumed.
     pub unfinished: Vec<Action>,
     /// The queues that a running cancel holds.
@@ -116,6 +125,7 @@ impl View {
         Self {
             now: OffsetDateTime::now_utc(),
             queues: Vec::new(),
+            estimated: BTreeSet::new(),
             jobs: BTreeMap::new(),
             relays: Vec::new(),
             survey: Survey::default(),
@@ -135,6 +145,7 @@ impl View {
             configured,
             pauses: BTreeMap::new(),
             snooze_reasons: BTreeMap::new(),
+            types: BTreeMap::new(),
             unfinished: Vec::new(),
             held: Vec::new(),
         }
@@ -165,7 +176,38 @@ impl View {
                 (view.is_locked, view.sessions) = (true, with_timeout(admin.sessions()).await?);
             }
         }
+        view.count_large_backlogs(admin).await?;
         Ok(view)
+    }
+
+    /// Replaces the estimates in the statistics. Once its time is up, it uses the counts that processes have published.
+    async fn count_large_backlogs(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
+        let started = Instant::now();
+        for stats in self.queues.iter_mut().filter(|stats| UnsettledCount::is_needed(admin, stats)) {
+            if let Some(published) = self.survey.unsettled_count(&stats.queue) {
+                published.correct(stats);
+            }
+            let is_exact = match COUNTING_TIME.checked_sub(started.elapsed()) {
+                Some(time) => UnsettledCount::take(admin, &stats.queue, time, self.now).await?.correct(stats),
+                None => false,
+            };
+            self.estimated.extend((!is_exact).then(|| stats.queue.clone()));
+        }
+        Ok(())
+    }
+
+    /// Loads the types of the oldest waiting rows, the longest runs and the rows that are held up.
+    async fn load_types(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
+        let Survey { queues, stalls, delays, .. } = &self.survey;
+        let oldest =
+            queues.values().flat_map(|queue| [queue.oldest_waiting(true), queue.longest_run.clone()]);
+        let held_up = stalls.iter().chain(delays).map(|stall| stall.row.id);
+        let ids: BTreeSet<_> = oldest.flatten().map(|row| row.id).chain(held_up).flatten().collect();
+        if !ids.is_empty() {
+            let found = admin.find(&EventFilter::ids(Vec::from_iter(ids)), 1, u32::MAX).await?.events;
+            self.types.extend(found.into_iter().filter_map(|event| Some((event.id, event.event_type?))));
+        }
+        Ok(())
     }
 
     async fn load(&mut self, store: &dyn Store, admin: &dyn AdminStore) -> Result<(), StoreError> {
@@ -188,7 +230,9 @@ impl View {
         self.load_unhealthy_endpoints(store).await?;
         self.count_waiting_deliveries(store).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
-        for stall in self.survey.stalls.iter().filter(|stall| stall.symptom == Symptom::Snoozing) {
+        self.load_types(admin).await?;
+        let holdups = self.survey.stalls.iter().chain(&self.survey.delays);
+        for stall in holdups.filter(|stall| stall.symptom == Symptom::Snoozing) {
             if let Some(id) = stall.row.id
                 && let Some(reason) = admin.story(id).await?.and_then(|job| job.snooze_reason)
             {
@@ -398,6 +442,16 @@ impl View {
     /// Returns the word for a row of the queue: `job` or `event`.
     pub fn noun(&self, queue: &str) -> &'static str {
         if self.jobs.contains_key(queue) { "job" } else { "event" }
+    }
+
+    /// Returns whether the number of the queue's waiting rows is an estimate.
+    pub fn is_estimate(&self, queue: &str) -> bool {
+        self.estimated.contains(queue)
+    }
+
+    /// Formats the number of the queue's waiting rows for a sentence, as `12` or `about 12,000`.
+    pub fn waiting_count(&self, queue: &str, count: u64) -> String {
+        format!("{}{}", if self.is_estimate(queue) { "about " } else { "" }, number(count))
     }
 
     /// Returns the running relays that serve a queue.

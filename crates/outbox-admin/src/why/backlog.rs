@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outbox_runtime::stalls::QueueProgress;
+use outbox_runtime::status::MIN_BACKLOG_AGE;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{OutstandingRow, QueueStats};
 
@@ -11,13 +12,11 @@ use super::job::long_run_advice;
 use super::limit::{key_limit, mention_limits, queue_limit};
 use super::reason::{Reason, Severity};
 use super::relay::CLAIM_THRESHOLD;
+use super::types::{describe_contents, describe_type};
 use crate::command_line::CommandLine;
 use crate::format::{counted, counted_waiting, duration, number};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
-
-/// How long work must wait before its backlog gets a notice, unless the queue sets `alert_after_waiting`.
-const NOTICE_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// Describes a backlog that has not stalled.
 pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> {
@@ -25,12 +24,12 @@ pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> 
     let jobs = view.jobs.get(name);
     let progress = view.survey.queues.get(name).cloned().unwrap_or_default();
     // It is normal for a job to wait briefly for its key.
-    let oldest =
-        progress.oldest_waiting(true).filter(|row| jobs.is_some() && row.age >= progress.max_wait() / 2);
+    let oldest = progress
+        .oldest_waiting(true)
+        .filter(|row| jobs.is_some() && row.age >= progress.diagnosis_wait() / 2);
     let age = jobs.map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for);
     let age = age.max(oldest.as_ref().map(|row| row.age)).filter(|_| !queue.paused)?;
-    let own_limit = progress.limits.waiting;
-    if age >= own_limit.unwrap_or(NOTICE_THRESHOLD) {
+    if age >= MIN_BACKLOG_AGE {
         let mut reason = describe_backlog(view, queue, age, oldest.as_ref(), false);
         reason.text += &describe_time_to_drain(&progress);
         return Some(reason);
@@ -38,7 +37,7 @@ pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> 
     // A sink normally gets an event within a second. A delivery proves progress only if it was reported after the wait began.
     let silence = view.serving(name).map(|relay| relay.heartbeat.silent_for).min()?;
     let is_moving = queue.processing > 0 || view.recent_deliveries(name) > 0 && silence < age;
-    (jobs.is_none() && own_limit.is_none() && age >= CLAIM_THRESHOLD && !is_moving).then(|| {
+    (jobs.is_none() && age >= CLAIM_THRESHOLD && !is_moving).then(|| {
         let title = format!("Queue {name:?}: events are waiting, but none are in flight");
         let text = format!(
             "{} (oldest: {}). The last heartbeat from a relay of this queue was {} ago. The relay may be between two batches, or it may have just stopped. Check again in a few seconds.",
@@ -62,8 +61,9 @@ pub(super) fn describe_backlog(
     let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
     let (jobs, oldest) = (view.jobs.get(name), oldest.filter(|row| row.id.is_some()));
     let waiting = format!("{} (oldest: {}).", counted_waiting(queue.pending, noun), duration(age));
+    let contents = describe_contents(view, name);
     let reason = |code, title: &str, text: String, command: &CommandLine| {
-        let (title, text) = (format!("Queue {name:?}{title}"), format!("{waiting} {text}"));
+        let (title, text) = (format!("Queue {name:?}{title}"), format!("{waiting}{contents} {text}"));
         mention_limits(
             view,
             name,
@@ -75,7 +75,9 @@ pub(super) fn describe_backlog(
     let lacks_worker = jobs.is_some_and(|jobs| jobs.stats.due_for.is_some_and(|due_for| due_for >= age / 2));
     let progress = view.survey.queues.get(name).cloned().unwrap_or_default();
     let needs_slot = (lacks_worker || is_stopped) && !progress.is_at_rate_limit;
-    if let Some((id, time)) = longest_run.filter(|(_, time)| needs_slot && *time >= progress.max_wait() / 2) {
+    if let Some((id, time)) =
+        longest_run.filter(|(_, time)| needs_slot && *time >= progress.diagnosis_wait() / 2)
+    {
         let title = format!(": jobs are waiting, and one has been running for {}", duration(time));
         let text = format!("{} {}", describe_workers(view, name), long_run_advice(view, name, id));
         return reason(ReasonCode::LongRunning, &title, text, &CommandLine::new("show").operand(id));
@@ -143,10 +145,9 @@ pub(super) fn describe_time_to_drain(progress: &QueueProgress) -> String {
 
 fn describe_workers(view: &View, queue: &str) -> String {
     let Some(jobs) = view.jobs.get(queue) else { return String::new() };
-    let longest = jobs
-        .stats
-        .longest_run
-        .map(|(id, time)| format!(" The longest run is job {id}, at {}.", duration(time)));
+    let longest = jobs.stats.longest_run.map(|(id, time)| {
+        format!(" The longest run is job {id}, at {}.{}", duration(time), describe_type(view, "It", Some(id)))
+    });
     let (workers, running) = (number(jobs.workers.len() as u64), number(jobs.stats.running));
     format!("Workers: {workers}. Running jobs: {running}.{}", longest.unwrap_or_default())
 }

@@ -26,6 +26,7 @@ pub enum ReasonCode {
     Failed,
     HeadlessKey,
     LastAttempt,
+    LimitOverride,
     Limited,
     LongRunning,
     Misconfigured,

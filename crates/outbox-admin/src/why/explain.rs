@@ -324,7 +324,11 @@ impl EventDetails {
         let mut text = format!(
             "Enqueued {} ago. {} in queue {:?}.",
             duration(since(view.now, event.created_at)),
-            events_waiting(waiting),
+            if view.is_estimate(&event.queue) {
+                format!("About {}", events_waiting(waiting))
+            } else {
+                events_waiting(waiting)
+            },
             event.queue
         );
         let earlier = self.head().map(|head| CommandLine::new("why").operand(head.id).to_string());

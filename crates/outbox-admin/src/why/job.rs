@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
+use super::types::describe_type;
 use super::worker::no_worker;
 pub use super::worker::work_command;
 use crate::command_line::CommandLine;
@@ -25,7 +26,7 @@ const REJECTION_NOTICE_TIME: Duration = Duration::from_mins(2);
 /// Returns the queue's problems with workers, leases and attempts.
 pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Vec<Reason> {
     let consumers = mixed_consumers(view, queue).or_else(|| {
-        let stall = view.survey.stall(&queue.queue, Symptom::Waiting).filter(|_| jobs.workers.is_empty())?;
+        let stall = view.survey.holdup(&queue.queue, Symptom::Waiting).filter(|_| jobs.workers.is_empty())?;
         Some(no_worker(view, queue, jobs.stats.due_for.unwrap_or(stall.duration)))
     });
     let notices = [rejected_tokens(view, queue), last_attempt(jobs), priority_ignored(jobs)];
@@ -94,7 +95,8 @@ pub(super) fn long_running(view: &View, queue: &QueueStats) -> Option<Reason> {
     let threshold = view.survey.alert_limits(&stats.queue).running.unwrap_or(LONG_RUN_THRESHOLD);
     let (id, time) = stats.longest_run.filter(|(_, time)| *time >= threshold)?;
     let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
-    let text = format!("Its lease has not expired. {}", long_run_advice(view, &stats.queue, id));
+    let (job_type, advice) = (describe_type(view, "It", Some(id)), long_run_advice(view, &stats.queue, id));
+    let text = format!("Its lease has not expired.{job_type} {advice}");
     let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text);
     Some(reason.holding(&stats.queue, 0).command(&CommandLine::new("show").operand(id)))
 }

@@ -53,7 +53,18 @@ pub fn table_lock(session: &Session) -> Option<Reason> {
         true => (Severity::NeedsAttention, "An outbox table that operator commands need is locked"),
         false => (Severity::Stopped, "Delivery has stopped: an outbox table is locked"),
     };
-    Some(Reason::new(ReasonCode::TableLock, severity, title.to_owned(), describe_holder(session)))
+    let mut text = describe_holder(session);
+    if let Some((pid, statement)) = &session.waiter {
+        let statement = if statement.is_empty() {
+            String::new()
+        } else {
+            format!(" Its statement is `{}`.", one_line(statement))
+        };
+        text += &format!(
+            " The other sessions are waiting behind pid {pid}, which has requested a stronger lock.{statement} To keep the open transaction, cancel only that request with `SELECT pg_cancel_backend({pid})`."
+        );
+    }
+    Some(Reason::new(ReasonCode::TableLock, severity, title.to_owned(), text))
 }
 
 /// Reports the transactions that have locked the queue or some of its next events.
@@ -78,14 +89,17 @@ fn describe_holder(session: &Session) -> String {
     let details = if session.is_hidden {
         ". Your role needs pg_read_all_stats to see that session's statement".to_owned()
     } else {
-        let query = session.query.split_whitespace().collect::<Vec<_>>().join(" ");
-        let query = truncated(&query, MAX_STATEMENT_CHARS);
+        let query = one_line(&session.query);
         format!(
             ", whose transaction has been open for {}. Its last statement was `{query}`",
             duration(session.open_for)
         )
     };
     format!("The lock is held by {}{details}. {}", describe_session(session), unlock_advice(session.pid))
+}
+
+fn one_line(statement: &str) -> String {
+    truncated(&statement.split_whitespace().collect::<Vec<_>>().join(" "), MAX_STATEMENT_CHARS).to_owned()
 }
 
 /// Explains how to release the locks of a session.

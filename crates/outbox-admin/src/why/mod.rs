@@ -28,5 +28,6 @@ pub mod schedule;
 pub mod sink;
 pub mod source;
 mod stall;
+mod types;
 pub mod verdict;
 mod worker;

@@ -1,7 +1,7 @@
 //! Diagnoses events and jobs that wait for another attempt, because they failed, they snoozed themselves, their
 //! destination is unavailable or their queue is misconfigured.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outbox_runtime::stalls::{Stall, Symptom};
@@ -14,6 +14,7 @@ use super::code::ReasonCode;
 use super::job_details::is_error;
 use super::reason::{Reason, Severity};
 use super::sink::with_pause;
+use super::types::{suggest_backlog, type_name};
 use super::worker::failing_host;
 use crate::command_line::CommandLine;
 use crate::format::{
@@ -22,8 +23,9 @@ use crate::format::{
 use crate::status::groups::without_numbers;
 use crate::status::view::View;
 
-/// Retries are routine for jobs, so they get a notice only after this time.
+/// Retries are routine for jobs, so they get a notice only after this time, or if more than this many jobs have the same error.
 pub(super) const RETRY_THRESHOLD: Duration = Duration::from_mins(5);
+const MAX_ROUTINE_RETRIES: u64 = 9;
 
 /// Maximum number of destinations that one reason names.
 const MAX_NAMED_DESTINATIONS: usize = 3;
@@ -48,6 +50,8 @@ struct Totals<'a> {
     /// The key that has been blocked the longest.
     key: Option<&'a BlockedKey>,
     destinations: BTreeSet<&'a str>,
+    /// The number of events of each type.
+    types: BTreeMap<&'a str, u64>,
 }
 
 impl<'a> Totals<'a> {
@@ -64,6 +68,11 @@ impl<'a> Totals<'a> {
                     if group.error != WAITING_FOR_ENDPOINT {
                         totals.due_in = Some(totals.due_in.map_or(group.due_in, |due| due.min(group.due_in)));
                     }
+                    for (name, count) in &group.types {
+                        if let Some(name) = name {
+                            *totals.types.entry(name).or_default() += count;
+                        }
+                    }
                     totals.destinations.extend(view.destination(&group.queue, group.destination.as_deref()));
                 }
                 Evidence::Key(key) => {
@@ -75,6 +84,12 @@ impl<'a> Totals<'a> {
         }
         totals.events = totals.events.max(keys);
         totals
+    }
+
+    /// Returns the most common type, and whether all events have it.
+    fn main_type(&self) -> Option<(&'a str, bool)> {
+        let (name, count) = self.types.iter().max_by_key(|(_, count)| **count)?;
+        Some((name, *count == self.events))
     }
 
     /// Returns a sentence about the later events, with a leading space, if there are any.
@@ -156,26 +171,42 @@ pub(super) fn is_about_retries(view: &View, stall: &Stall) -> bool {
 fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option<Reason> {
     let totals = Totals::of(view, &cause.items);
     // A key is the only evidence if its event lies beyond the scanned rows, or has just been requeued.
-    let is_routine = view.jobs.contains_key(queue) || totals.due_in.is_none();
+    let is_routine =
+        (view.jobs.contains_key(queue) || totals.due_in.is_none()) && totals.events <= MAX_ROUTINE_RETRIES;
     let waited = totals.waited.max(totals.key.map(|key| key.held_for).unwrap_or_default());
-    let is_stalled = view.survey.stalls_of(queue).any(|stall| is_about_retries(view, stall));
+    let is_stalled = view.survey.holdups_of(queue).any(|stall| is_about_retries(view, stall));
     let advice = failing_advice(view, queue);
     if is_routine && waited < RETRY_THRESHOLD && !is_stalled && advice.is_none() {
         return None;
     }
     let noun = view.noun(queue);
-    let retry_now = CommandLine::for_change(ChangeKind::RetryNow);
-    let (title, command) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?.0))) {
-        Some(((kind, key), id)) if totals.events == 1 => (
-            format!("Key {kind}/{key}: {} in queue {queue:?} is being retried", one(noun)),
-            retry_now.option("id", id),
-        ),
+    let (main_type, only_type) = match totals.main_type() {
+        Some((name, is_only)) => (Some(type_name(name)), is_only.then_some(name)),
+        None => (None, None),
+    };
+    let [retry_now, cancel] = [ChangeKind::RetryNow, ChangeKind::Cancel].map(CommandLine::for_change);
+    let mut text = cause.describe();
+    let (title, command, cancel) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?))) {
+        Some(((kind, key), (id, event_type, _))) if totals.events == 1 => {
+            text.extend(
+                event_type.iter().map(|name| format!(" The {noun} has the type {}.", type_name(name))),
+            );
+            let title = format!("Key {kind}/{key}: {} in queue {queue:?} is being retried", one(noun));
+            (title, retry_now.option("id", id), Some(cancel.option("id", id)))
+        }
         _ => {
-            let count = format!("{}{}", at_least(totals.is_capped), counted_are(totals.events, noun));
-            (format!("Queue {queue:?}: {count} being retried"), cause.select(retry_now, queue))
+            let mut noun = noun.to_owned();
+            match main_type {
+                Some(name) if only_type.is_some() => noun = format!("{name} {noun}"),
+                name => text.extend(name.map(|name| format!(" The most common type is {name}."))),
+            }
+            let count = format!("{}{}", at_least(totals.is_capped), counted_are(totals.events, &noun));
+            // Without a filter on the error, the command would cancel work that has never failed.
+            let cancel = Some(cause.select(cancel, queue).options("type", only_type))
+                .filter(|cancel| cancel.values("error").next().is_some());
+            (format!("Queue {queue:?}: {count} being retried"), cause.select(retry_now, queue), cancel)
         }
     };
-    let mut text = cause.describe();
     if let Some(destinations) = totals.describe_destinations() {
         text += &format!(" Sent to {destinations}.");
     }
@@ -190,6 +221,11 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
     text += &totals.describe_behind(noun);
     text.extend(advice.map(|advice| format!(" {advice}")));
     text += " Once you have fixed the cause, you can end the backoff and retry now.";
+    if let Some(cancel) = cancel {
+        let them = if totals.events == 1 { "it" } else { "they" };
+        text += &format!(" If {them} cannot succeed, run `{cancel}`.");
+    }
+    text += &suggest_backlog(queue);
     let reason = Reason::new(ReasonCode::RetriedKey, Severity::Notice, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
 }
@@ -201,12 +237,12 @@ pub(super) fn failing_advice(view: &View, queue: &str) -> Option<String> {
         "No attempt in this queue has succeeded since. To save the remaining attempts, run `{pause}`."
     );
     let advice =
-        view.survey.stall(queue, Symptom::Failing).map(|_| advice).or_else(|| failing_host(view, queue));
+        view.survey.holdup(queue, Symptom::Failing).map(|_| advice).or_else(|| failing_host(view, queue));
     lost_leases(view, queue).into_iter().chain(advice).reduce(|first, second| format!("{first} {second}"))
 }
 
 fn lost_leases(view: &View, queue: &str) -> Option<String> {
-    view.survey.stall(queue, Symptom::Failing).or(view.survey.stall(queue, Symptom::Retrying))?;
+    view.survey.holdup(queue, Symptom::Failing).or(view.survey.holdup(queue, Symptom::Retrying))?;
     let rows = counted(view.survey.queues.get(queue)?.work.lost.as_ref()?.count, view.noun(queue));
     let cause = match view.jobs.contains_key(queue) {
         true => "workers crash, or send neither a result nor a heartbeat within the queue's lease",

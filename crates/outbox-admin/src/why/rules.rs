@@ -15,7 +15,7 @@ use super::fan_out::{missing_tenants, mixed_sinks};
 use super::held::held_events;
 use super::job::{job_reasons, long_running};
 use super::key::key_reasons;
-use super::limit::limited;
+use super::limit::{limited, overridden};
 use super::lock::{database_blockers, row_locks};
 use super::reason::{Reason, Remedy, Severity};
 use super::relay::{database_errors, missing_relay, misspelt, stalled, stuck_claims};
@@ -39,7 +39,9 @@ pub fn reasons(view: &View) -> Vec<Reason> {
     report_stalls(view, &mut reasons);
     view.queues.iter().for_each(|queue| add_notices(view, queue, &mut reasons));
     reasons.extend(view.queues.iter().filter_map(|queue| held_events(view, &queue.queue)));
+    reasons.extend(view.queues.iter().filter_map(|queue| overridden(view, &queue.queue)));
     advise_move_before_resume(&mut reasons);
+    reasons.iter_mut().for_each(|reason| mark_estimate(view, reason));
     reasons.extend(view.broken_tables.iter().map(|(table, text, command)| {
         let title = format!("Rows of table {table} do not reach the outbox");
         Reason::new(ReasonCode::BrokenAdoption, Severity::NeedsAttention, title, text.clone())
@@ -70,6 +72,16 @@ fn add_notices(view: &View, queue: &QueueStats, reasons: &mut Vec<Reason>) {
             codes.push(notice.code);
             reasons.push(notice);
         }
+    }
+}
+
+/// Adds a sentence to a reason that is about a whole backlog whose size is an estimate.
+fn mark_estimate(view: &View, reason: &mut Reason) {
+    if let Some(queue) = reason.queue.as_deref().filter(|queue| view.is_estimate(queue))
+        && view.queue(queue).is_some_and(|stats| reason.waiting >= stats.pending)
+    {
+        reason.text += &format!(" The number of waiting {}s is an estimate.", view.noun(queue));
+        reason.shared_cause = None;
     }
 }
 

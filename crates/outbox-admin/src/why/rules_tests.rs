@@ -417,6 +417,20 @@ fn every_stall_needs_attention_whatever_else_is_found() {
 }
 
 #[test]
+fn a_delay_has_the_code_of_the_stall_but_is_no_problem() {
+    use Symptom::*;
+    for symptom in [Stranded, KeyBehindRun, KeyBlocked, Failing, Snoozing, Waiting, Retrying, Behind] {
+        for workers in [vec![], vec![worker(3)]] {
+            let mut view = stalled(job_view(workers, make_overdue), symptom);
+            let expected = reasons(&view).remove(0).code;
+            view.survey.delays = std::mem::take(&mut view.survey.stalls);
+            assert!(reasons(&view).iter().any(|reason| reason.code == expected), "{symptom:?}");
+            assert!(matches!(verdict(&view), Verdict::Noted(_)), "{symptom:?}: {:?}", reasons(&view));
+        }
+    }
+}
+
+#[test]
 fn a_stall_is_described_only_if_no_cause_explains_it() {
     let busy = || {
         job_view(vec![worker(3)], |stats| {
@@ -442,7 +456,8 @@ fn a_stall_is_described_only_if_no_cause_explains_it() {
 #[test]
 fn dead_letters_and_not_a_limit_that_works_are_the_headline() {
     let mut view = job_view(vec![worker(3)], make_overdue);
-    assert_eq!((codes(&view), verdict(&view)), (vec!["workers-idle".to_owned()], Verdict::Healthy));
+    assert_eq!(codes(&view), ["workers-idle"]);
+    assert_eq!(verdict(&view), Verdict::Noted(reasons(&view).remove(0).title));
     view.queues[0].failed = 5;
     assert_eq!(codes(&view), ["failed", "workers-idle"]);
     assert_eq!(verdict(&view).headline(), r#"5 failed jobs in queue "orders"."#);

@@ -10,21 +10,24 @@ use super::held::is_about_held_event;
 use super::job::long_run_advice;
 use super::reason::{Reason, Severity};
 use super::retry::{failing_advice, is_about_retries};
+use super::types::{describe_type, suggest_backlog};
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, counted_are, duration, sentence};
 use crate::status::view::View;
 
 /// Changes `reasons` so that each stall has one that needs attention: its cause, or else a description of the symptom.
+/// A delay gets the same reason, as a notice.
 pub(super) fn report_stalls(view: &View, reasons: &mut Vec<Reason>) {
+    let stalls = view.survey.stalls.iter().map(|stall| match stall.symptom {
+        Symptom::Waiting => (stall, Severity::Stopped),
+        _ => (stall, Severity::NeedsAttention),
+    });
+    let delays = view.survey.delays.iter().map(|delay| (delay, Severity::Notice));
     // The rules for schedules and held events report their stalls themselves.
-    for stall in view
-        .survey
-        .stalls
-        .iter()
-        .filter(|stall| stall.schedule.is_none() && !is_about_held_event(view, stall))
+    for (stall, severity) in stalls
+        .chain(delays)
+        .filter(|(stall, _)| stall.schedule.is_none() && !is_about_held_event(view, stall))
     {
-        let severity =
-            if stall.symptom == Symptom::Waiting { Severity::Stopped } else { Severity::NeedsAttention };
         let mut is_explained = false;
         for reason in reasons.iter_mut() {
             let is_relevant = reason.queue.is_some() || reason.severity == Severity::Stopped;
@@ -75,7 +78,11 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         ..=1 => String::new(),
         count => format!(" {} in all wait in this way, although some for less time.", counted(count, "key")),
     };
-    let run_advice = || row.id.map(|id| long_run_advice(view, queue, id)).unwrap_or_default();
+    let row_type = |subject: &str| describe_type(view, subject, row.id);
+    let run_advice = || {
+        let advice = row.id.map(|id| format!("{} {}", row_type("The job"), long_run_advice(view, queue, id)));
+        advice.unwrap_or_default().trim_start().to_owned()
+    };
     match symptom {
         Symptom::Waiting | Symptom::Behind | Symptom::ScheduleLate | Symptom::ScheduleSkipping => {
             let unknown = QueueStats { queue: queue.clone(), ..QueueStats::default() };
@@ -120,14 +127,20 @@ fn describe(view: &View, stall: &Stall) -> Reason {
             let code =
                 if *symptom == Symptom::KeyBlocked { ReasonCode::NoProgress } else { ReasonCode::BlockedKey };
             let text = format!(
-                "{}s wait for an earlier one with the same key.{other_keys} The command below shows why.",
-                capitalized(noun)
+                "{}s wait for an earlier one with the same key.{}{other_keys} The command below shows why.",
+                capitalized(noun),
+                row_type("That one")
             );
             reason(code, format!("{key} has not moved for {time}"), text, about("why"))
         }
         Symptom::Failing | Symptom::Retrying => {
             let text = failing_advice(view, queue)
                 .unwrap_or_else(|| "The command below shows the errors.".to_owned());
+            let text = format!(
+                "{text}{}{}",
+                row_type(&format!("The oldest {noun} that has failed")),
+                suggest_backlog(queue)
+            );
             reason(
                 ReasonCode::RetriedKey,
                 in_queue(format!("attempts have been failing for {time}")),
@@ -164,9 +177,13 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         Symptom::Snoozing => {
             let cause = view.snooze_reasons.get(queue).map(|cause| format!(" Reason: {}", sentence(cause)));
             let text = format!(
-                "{} snoozed, and the oldest has not completed in {time}.{} A snooze uses no attempt, so these jobs never become dead letters. Fix the cause. If such waits are normal, raise the queue's alert_after_waiting.",
+                "{} snoozed, and the oldest has not completed in {time}.{}{} A snooze uses no attempt, so these jobs never become dead letters. Fix the cause.{}",
                 counted_are(row.count, "job"),
-                cause.unwrap_or_default()
+                row_type("It"),
+                cause.unwrap_or_default(),
+                view.survey
+                    .stall(queue, *symptom)
+                    .map_or("", |_| " If such waits are normal, raise the queue's alert_after_waiting.")
             );
             let title = in_queue("jobs keep being snoozed or interrupted".to_owned());
             reason(ReasonCode::Snoozed, title, text, about("show")).holding(queue, row.count)

@@ -1,21 +1,24 @@
 //! Summarizes a diagnosis: the overall verdict, the total of delayed events, and the state of each queue.
 
+use outbox_runtime::stalls::QueueProgress;
 use outbox_store::QueueStats;
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity, merge_repeated};
 use super::sink::sink_error;
-use crate::format::{counted, counted_waiting, sentence};
+use crate::format::{counted, counted_are, sentence};
 use crate::status::view::View;
 
-/// PostgreSQL's statistics are estimates above this number of events.
-const MAX_EXACT_COUNT: u64 = 10_000;
+/// Accompanies the headline of [`Verdict::Noted`].
+pub const NOT_STALLED: &str = "Nothing has stalled yet.";
 
 /// The overall result of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Every queue has a running relay that is making progress or has nothing to do.
     Healthy,
+    /// There is no problem yet, but work is held up or an operator has overridden a limit. This has the note's title.
+    Noted(String),
     /// There is no problem yet, but these queues have no relay.
     NoRelay(Vec<String>),
     /// An operator has to act, and `outbox check` fails. The severity is a notice only for dead letters.
@@ -26,9 +29,8 @@ impl Verdict {
     /// Returns the verdict on one queue, or on all queues if `only` is `None`.
     pub fn of(view: &View, reasons: &[Reason], only: Option<&str>) -> Self {
         let in_scope = |name: &str| only.is_none_or(|only| only == name);
-        let is_relevant =
-            |reason: &&Reason| reason.is_problem() && only.is_none_or(|only| view.affects(reason, only));
-        let delays: Vec<&Reason> = reasons.iter().filter(is_relevant).collect();
+        let relevant = reasons.iter().filter(|reason| only.is_none_or(|only| view.affects(reason, only)));
+        let (delays, notes): (Vec<&Reason>, Vec<_>) = relevant.partition(|reason| reason.is_problem());
         let Some(severity) = delays.iter().map(|reason| reason.severity).min() else {
             let reported = view.queues.iter().map(|queue| &queue.queue).filter(|name| {
                 view.configured.queues.is_empty() && view.relays.iter().any(|relay| relay.serves(name))
@@ -36,23 +38,30 @@ impl Verdict {
             let names = view.configured.queues.iter().chain(reported);
             let unserved: Vec<String> =
                 names.filter(|name| in_scope(name) && lacks_relay(view, name)).cloned().collect();
-            return if unserved.is_empty() { Self::Healthy } else { Self::NoRelay(unserved) };
+            if !unserved.is_empty() {
+                return Self::NoRelay(unserved);
+            }
+            let notes = notes.into_iter().filter(|note| is_headline(view, note));
+            let largest = notes.min_by_key(|note| std::cmp::Reverse(note.waiting));
+            return largest.map_or(Self::Healthy, |note| Self::Noted(note.title.clone()));
         };
         // Several problems can delay the same events, so a queue's sum is limited to the events that it has.
         let delayed = |queue: &QueueStats| {
             let own = delays.iter().filter(|reason| view.affects(reason, &queue.queue));
             own.map(|reason| reason.waiting).sum::<u64>().min(queue.pending + queue.processing)
         };
-        let waiting: u64 = view.queues.iter().filter(|queue| in_scope(&queue.queue)).map(delayed).sum();
-        let mut affected = view.queues.iter().filter(|queue| in_scope(&queue.queue) && delayed(queue) > 0);
-        let noun = if affected.all(|queue| view.jobs.contains_key(&queue.queue)) { "job" } else { "event" };
+        let queues = || view.queues.iter().filter(|queue| in_scope(&queue.queue));
+        let affected = || queues().filter(|queue| delayed(queue) > 0).map(|queue| queue.queue.as_str());
+        let waiting: u64 = queues().map(delayed).sum();
+        let noun = if affected().all(|queue| view.jobs.contains_key(queue)) { "job" } else { "event" };
+        let about = if affected().any(|queue| view.is_estimate(queue)) { "About " } else { "" };
+        let state = if waiting < queues().map(|queue| queue.pending).sum() { "held up" } else { "waiting" };
         let delays = merge_repeated(delays);
         let problems = counted(delays.len() as u64, "problem");
         let headline = match (waiting, &delays[..]) {
             (0, [one]) => sentence(&one.title),
             (0, _) => format!("{problems} found."),
-            (..MAX_EXACT_COUNT, _) => format!("{}. {problems} found.", counted_waiting(waiting, noun)),
-            _ => format!("About {}. {problems} found.", counted_waiting(waiting, noun)),
+            _ => format!("{about}{} {state}. {problems} found.", counted_are(waiting, noun)),
         };
         Self::Problems { severity, headline }
     }
@@ -61,12 +70,26 @@ impl Verdict {
     pub fn headline(&self) -> String {
         match self {
             Self::Healthy => "No delivery problems found.".to_owned(),
+            Self::Noted(title) => sentence(title),
             Self::NoRelay(queues) => match &queues[..] {
                 [one] => format!("No relay is running for queue {one:?}."),
                 _ => format!("No relay is running for {}.", counted(queues.len() as u64, "queue")),
             },
             Self::Problems { headline, .. } => headline.clone(),
         }
+    }
+}
+
+/// Returns whether a note shows that not all is well. Short waits are normal in a busy queue, also at its limit.
+fn is_headline(view: &View, note: &Reason) -> bool {
+    let has_waited = |queue: &String| {
+        view.survey.queues.get(queue).is_some_and(QueueProgress::has_backlog)
+            || view.survey.holdups_of(queue).next().is_some()
+    };
+    match note.code {
+        ReasonCode::LimitOverride => true,
+        ReasonCode::Limited | ReasonCode::NoProgress => note.waiting > 0 && note.queue.iter().any(has_waited),
+        _ => note.waiting > 0,
     }
 }
 
@@ -138,9 +161,8 @@ impl QueueState {
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
             | ScheduleNotStarted | BrokenAdoption | MissingTenant | RejectedTokens | UnfinishedAction
             | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing | Failed
-            | LastAttempt | LongRunning | PriorityIgnored | Snoozed | WorkersBusy | WorkersIdle => {
-                Self::Enabled
-            }
+            | LastAttempt | LimitOverride | LongRunning | PriorityIgnored | Snoozed | WorkersBusy
+            | WorkersIdle => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | MixedConsumers | NoProgress | NoWorker | Paused
             | SinkDown | SinkPartlyDown | Stalled | UnknownQueue | UnresponsiveRelay | Unserved => {
                 Self::Delayed

@@ -7,6 +7,7 @@ use outbox_store::QueueStats;
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
+use super::types::describe_contents;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, number};
 use crate::status::job_queue::{JobQueueView, last_process};
@@ -50,13 +51,14 @@ pub(super) fn backlog(queue: &QueueStats, due_for: Duration) -> String {
     )
 }
 
+/// This is a notice until the queue stalls.
 pub(super) fn no_worker(view: &View, queue: &QueueStats, due_for: Duration) -> Reason {
     let name = &queue.queue;
     let advice =
         last_process(&view.relays, name).map_or_else(|| "Start a worker.".to_owned(), restart_advice);
     let title = format!("Queue {name:?}: no worker is running");
-    let text = format!("{} {advice}", backlog(queue, due_for));
-    let reason = Reason::new(ReasonCode::NoWorker, Severity::Stopped, title, text);
+    let text = format!("{}{} {advice}", backlog(queue, due_for), describe_contents(view, name));
+    let reason = Reason::new(ReasonCode::NoWorker, Severity::Notice, title, text);
     let command = view.jobs.get(name).map_or_else(|| Some(work_command(name)), start_command);
     Reason { command, ..reason.of(queue) }
 }

@@ -19,6 +19,7 @@ use super::change_args::{
 use super::endpoint_list::EndpointsArgs;
 use super::help;
 use super::init::InitArgs;
+use super::limit::LimitArgs;
 use super::out::Format;
 use super::schedules::SchedulesArgs;
 use super::selection::{self, FILTER_HEADING, QueueName, SearchArgs};
@@ -180,6 +181,11 @@ Examples:
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
+    /// Show a queue's waiting work by type and by key, and its retries by error
+    #[command(after_help = "\
+DUE leaves out work that waits for a delay or a backoff. A large backlog is sampled at random.
+The suggested commands are for the first row of each table. They select all matching work, not only the sample.")]
+    Backlog(QueueArgs),
     /// List the relay and worker processes, with their versions and sinks
     Relays {
         /// Output format
@@ -301,6 +307,8 @@ Example:
     Pause(QueueArgs),
     /// Resume a paused queue
     Resume(QueueArgs),
+    /// Show, override or reset a queue's rate limit and max_in_flight
+    Limit(LimitArgs),
     /// Remove an unused queue, and delete its delivered, discarded and cancelled events
     Forget(QueueArgs),
     /// Advance the seq counter after a restore, so that new events do not reuse delivered seq values
@@ -353,7 +361,11 @@ impl Command {
             | Self::RetryNow(change)
             | Self::Release(change)
             | Self::Cancel(CancelArgs { change, .. }) => change.format,
-            Self::Pause(args) | Self::Resume(args) | Self::Forget(args) => args.format,
+            Self::Backlog(args)
+            | Self::Limit(LimitArgs { queue: args, .. })
+            | Self::Pause(args)
+            | Self::Resume(args)
+            | Self::Forget(args) => args.format,
             Self::Failed(command) => match command {
                 FailedCommand::List { format, .. } | FailedCommand::Groups { format, .. } => *format,
                 FailedCommand::Retry(args) | FailedCommand::Discard(args) | FailedCommand::Restore(args) => {

@@ -14,9 +14,21 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Run", &["run", "work", "enqueue", "console"]),
     (
         "Inspect",
-        &["status", "why", "list", "show", "failed", "jobs", "workers", "relays", "schedules", "endpoints"],
+        &[
+            "status",
+            "why",
+            "backlog",
+            "list",
+            "show",
+            "failed",
+            "jobs",
+            "workers",
+            "relays",
+            "schedules",
+            "endpoints",
+        ],
     ),
-    ("Repair", &["retry", "cancel", "replay", "move", "pause", "resume", "actions"]),
+    ("Repair", &["retry", "cancel", "replay", "move", "pause", "resume", "limit", "actions"]),
 ];
 
 /// Replaces clap's single list of commands with the groups, and shortens the usage lines that would name every filter.

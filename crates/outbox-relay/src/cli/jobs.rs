@@ -7,6 +7,7 @@ use outbox_admin::status::job_queue::JobQueueView;
 use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
 use outbox_admin::status::view::View;
 use outbox_admin::why::job::work_command;
+use outbox_admin::why::limit::overridden;
 use outbox_runtime::hints::suggestion;
 
 use super::database;
@@ -82,11 +83,12 @@ fn print_queue(view: &View, queue: &JobQueueView) -> Result<(), Failure> {
             if stats.paused { " (paused)" } else { "" },
             counted(queue.workers.len() as u64, "worker"),
             number(queue.stats.running),
-            number(stats.pending),
+            view.waiting_count(name, stats.pending),
             number(stats.failed)
         ),
     )?;
     out::paragraph(0, format_args!("Policy: {}", job_tables::policy(queue)))?;
+    overridden(view, name).into_iter().try_for_each(|note| out::paragraph(0, note.paragraph()))?;
     if let Some(keys) = job_tables::limited_keys(queue) {
         out::paragraph(0, format_args!("Keys at their limit: {keys}"))?;
     }

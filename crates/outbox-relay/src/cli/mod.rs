@@ -6,6 +6,7 @@ mod adopt;
 mod advance_seq;
 mod announce;
 mod args;
+mod backlog;
 mod change;
 mod change_args;
 mod check;
@@ -23,6 +24,7 @@ mod health_server;
 mod help;
 mod init;
 mod jobs;
+mod limit;
 mod migrate;
 mod out;
 mod outage;
@@ -169,6 +171,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             status::status(&settings, queue.get(), format, watch).await
         }
         Command::Why { what, queue, format } => why::why(&settings, what, queue, format).await,
+        Command::Backlog(args) => backlog::backlog(&settings, &args).await,
         Command::Relays { format } => relays::relays(&settings, format).await,
         Command::Workers { format } => jobs::workers(&settings, format).await,
         Command::Jobs { queue, format } => jobs::jobs(&settings, queue.get(), format).await,
@@ -196,6 +199,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::AdvanceSeq(args) => advance_seq::advance_seq(&settings, &args).await,
         Command::Sweep { format } => sweep::sweep(&settings, format).await,
         Command::Failed(command) => failed::failed(&settings, command).await,
+        Command::Limit(args) => limit::limit(&settings, &args).await,
         Command::Pause(args) => queues::set_paused(&settings, &args, true).await,
         Command::Resume(args) => queues::set_paused(&settings, &args, false).await,
         Command::Dev(_)

@@ -92,7 +92,7 @@ pub(super) struct FilterArgs {
     #[arg(help_heading = FILTER_HEADING)]
     error: Option<String>,
 
-    /// Match failed events in this error group, as shown by `outbox failed groups`
+    /// Match the dead letters or retries in this error group, as shown by `outbox failed groups` or `outbox backlog`
     #[arg(long, value_name = "GROUP", value_parser = groups::parse_id, help_heading = FILTER_HEADING)]
     pub(super) group: Option<String>,
 

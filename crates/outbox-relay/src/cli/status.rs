@@ -13,6 +13,7 @@ use outbox_admin::status::view::View;
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::endpoint::status_notes;
+use outbox_admin::why::reason::Reason;
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::source;
 use outbox_admin::why::verdict::QueueState;
@@ -91,6 +92,13 @@ fn show(view: &View, only: Option<&str>, format: Format, watch: bool) -> Result<
                 shown.map(|(stats, state)| (stats.queue.as_str(), row(view, stats, state))).unzip();
             out::table(headings(view, &names), &rows)?;
             source::status_note(view).into_iter().chain(status_notes(&found)).for_each(out::note);
+            let overrides = found.iter().filter(|reason| reason.code == ReasonCode::LimitOverride);
+            overrides.map(Reason::paragraph).for_each(out::note);
+            if names.iter().any(|name| view.is_estimate(name)) {
+                out::note(
+                    "WAITING: a figure with ~ is an estimate, because the queue is too large to count in time.",
+                );
+            }
             if names.iter().any(|name| view.jobs.contains_key(*name)) {
                 out::note(format_args!(
                     "{}: {COUNTS_NOTE}",

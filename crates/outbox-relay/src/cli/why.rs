@@ -9,7 +9,7 @@ use outbox_admin::status::view::{SEARCH_WINDOW, View};
 use outbox_admin::why::explain::EventDetails;
 use outbox_admin::why::reason::{Reason, merge_repeated};
 use outbox_admin::why::rules::reasons;
-use outbox_admin::why::verdict::Verdict;
+use outbox_admin::why::verdict::{NOT_STALLED, Verdict};
 use outbox_store::{Store, StoreError};
 use serde_json::json;
 use uuid::Uuid;
@@ -119,9 +119,13 @@ fn print_reasons(
     if format == Format::Json {
         return out::json(&found);
     }
+    let verdict = Verdict::of(view, &found, only);
+    if matches!(verdict, Verdict::Noted(_)) {
+        out::line(NOT_STALLED)?;
+    }
     merge_repeated(&found).iter().try_for_each(print_reason)?;
-    match Verdict::of(view, &found, only) {
-        Verdict::Problems { .. } => Ok(()),
+    match verdict {
+        Verdict::Problems { .. } | Verdict::Noted(_) => Ok(()),
         Verdict::Healthy if !found.is_empty() => out::line("No other delivery problems found."),
         verdict => out::paragraph(0, verdict.headline()),
     }

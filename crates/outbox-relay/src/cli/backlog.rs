@@ -1,0 +1,63 @@
+//! `outbox backlog`: shows a queue's waiting work by type and by key, and its retries by error.
+
+use outbox_admin::access::admin;
+use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::status::backlog::{Backlog, Share};
+use outbox_admin::status::backlog_text::describe_history;
+use outbox_admin::status::view::View;
+use outbox_store::{ChangeKind, EventFilter};
+
+use super::change_args::QueueArgs;
+use super::database;
+use super::failure::Failure;
+use super::out::{self, Format};
+use crate::config::ResolvedConfig;
+
+/// Runs `outbox backlog`.
+pub(super) async fn backlog(settings: &ResolvedConfig, args: &QueueArgs) -> Result<(), Failure> {
+    let (store, queue) = (database::migrated(settings).await?, args.queue());
+    let view = View::of(&*store, settings.configured()).await?;
+    view.require_unlocked()?;
+    require_known_queue(&*store, &view.configured, queue).await?;
+    let backlog = Backlog::of(admin(&*store)?, &view, queue).await?;
+    store.close().await;
+    if args.format == Format::Json {
+        return out::json(&backlog);
+    }
+    out::paragraph(0, [vec![backlog.headline(view.noun(queue))], backlog.caveats()].concat().join(" "))?;
+    describe_history(&view, queue).into_iter().try_for_each(|history| out::paragraph(0, history))?;
+    print_shares(&backlog, "TYPE", &backlog.types)?;
+    print_shares(&backlog, "KEY", &backlog.keys)?;
+    print_errors(&backlog)
+}
+
+/// Prints a table, and the commands for its first row.
+fn print_shares(backlog: &Backlog, heading: &str, shares: &[Share]) -> Result<(), Failure> {
+    let Some(first) = shares.first() else { return Ok(()) };
+    let rows: Vec<_> = backlog.rows(shares).into_iter().map(|row| [row.name, row.waiting, row.due]).collect();
+    out::line("")?;
+    out::table([heading, "WAITING", "DUE"], &rows)?;
+    let filter = first.subject.filter(&backlog.queue);
+    print_command(&CommandLine::new("list").filter(&filter, None).option("status", "waiting"))?;
+    print_command(&CommandLine::for_change(ChangeKind::Cancel).filter(&filter, None))
+}
+
+fn print_errors(backlog: &Backlog) -> Result<(), Failure> {
+    let Some(first) = backlog.errors.first() else { return Ok(()) };
+    let rows = backlog.error_rows().map(|(group, count)| {
+        let event_type = group.event_type.clone().unwrap_or_else(|| "-".to_owned());
+        [group.group_id.clone(), count, event_type, group.error.lines().take(1).collect()]
+    });
+    out::line("")?;
+    out::table(["GROUP", "RETRYING", "TYPE", "ERROR"], &rows.collect::<Vec<_>>())?;
+    let mut filter = EventFilter::default();
+    filter.queue = Some(backlog.queue.clone());
+    [ChangeKind::RetryNow, ChangeKind::Cancel].into_iter().try_for_each(|change| {
+        print_command(&CommandLine::for_change(change).filter(&filter, Some(&first.group_id)))
+    })
+}
+
+fn print_command(command: &CommandLine) -> Result<(), Failure> {
+    out::single_line(format_args!("  $ {command}"))
+}

@@ -1,0 +1,97 @@
+//! `outbox limit`: shows, overrides or resets the limits of a queue.
+
+use clap::Args;
+use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::actions::{bulk, limits};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::timestamp;
+use outbox_admin::limit_text::{self, compare};
+use outbox_runtime::status::{RelayView, SinkReport};
+use outbox_store::RateLimit;
+use outbox_store::limits::{LimitedQueue, QueueLimits};
+
+use super::change_args::QueueArgs;
+use super::failure::Failure;
+use super::out::{self, Format};
+use super::{announce, database};
+use crate::config::ResolvedConfig;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+An override applies to all relays and workers at once. It stays after restarts and deployments, until you reset it.
+Without an option, the command shows the limits.
+
+Examples:
+  outbox limit mail --rate 5/s
+  outbox limit mail --max-in-flight 2
+  outbox limit mail --reset")]
+pub(super) struct LimitArgs {
+    #[command(flatten)]
+    pub(super) queue: QueueArgs,
+
+    /// Override rate_limit with a rate such as 5/s, 30/m or 500/h
+    #[arg(long, value_name = "RATE", value_parser = limits::parse_rate)]
+    rate: Option<RateLimit>,
+
+    /// Override max_in_flight, the number of events in flight or of running jobs
+    #[arg(long, value_name = "N", value_parser = limits::parse_max_in_flight)]
+    max_in_flight: Option<u32>,
+
+    /// Remove both overrides, and apply the configured limits
+    #[arg(long, conflicts_with_all = ["rate", "max_in_flight"])]
+    reset: bool,
+}
+
+/// Runs `outbox limit`.
+pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result<(), Failure> {
+    let (store, queue) = (database::migrated(settings).await?, args.queue.queue());
+    let (admin, configured) = (admin(&*store)?, settings.configured());
+    let requested = QueueLimits::new(args.max_in_flight, args.rate);
+    let is_change = args.reset || requested != QueueLimits::default();
+    let (action, stored, processes) = unless_locked(admin, async {
+        let action = if is_change {
+            announce::database(settings);
+            limits::set_override(&*store, &configured, queue, requested, &bulk::operator_name()).await?
+        } else {
+            require_known_queue(&*store, &configured, queue).await.map(|()| None)?
+        };
+        Ok((action, limits::read(admin, queue).await?, RelayView::all(admin).await?))
+    })
+    .await?;
+    store.close().await;
+    if RelayView::sink_kind(&processes, queue) == Some(SinkReport::ENDPOINTS) {
+        stored.limits.fairness_warning().into_iter().for_each(out::warning);
+    }
+    if args.queue.format == Format::Json {
+        return out::json(&limit_text::as_json(&stored, action));
+    }
+    match (args.reset, action) {
+        (true, Some(_)) => {
+            out::message(format_args!("Removed the override. Queue {queue:?} now has {}.", stored.limits))?
+        }
+        (true, None) => {
+            out::message(format_args!("Queue {queue:?} has no override. It has {}.", stored.limits))?
+        }
+        (false, Some(_)) => {
+            let limits = compare(requested, "configured:", stored.configured());
+            out::message(format_args!("Queue {queue:?} now has {limits}, also after restarts."))?;
+        }
+        (false, None) => print_limits(&stored)?,
+    }
+    let reset = CommandLine::new("limit").operand(queue).flag("reset", true);
+    stored.overridden.iter().try_for_each(|_| out::single_line(format_args!("To undo: {reset}")))
+}
+
+fn print_limits(stored: &LimitedQueue) -> Result<(), Failure> {
+    let [in_force, configured] = [stored.limits, stored.configured()].map(limit_text::settings);
+    let cell = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    let row = |((name, in_force), (_, configured)): ((&str, _), (_, _))| {
+        [name.to_owned(), cell(in_force), cell(configured)]
+    };
+    let rows: Vec<[String; 3]> = in_force.into_iter().zip(configured).map(row).collect();
+    out::table(["LIMIT", "IN FORCE", "CONFIGURED"], &rows)?;
+    stored.overridden.iter().try_for_each(|overridden| {
+        out::message(format_args!("Overridden by {} at {}.", overridden.who, timestamp(overridden.at)))
+    })
+}
