@@ -9,14 +9,15 @@ use minijinja::context;
 use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::runner::{Plan, Runner};
-use outbox_admin::actions::{queues, undo};
+use outbox_admin::actions::{limits, queues, undo};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::status::view::View;
+use outbox_store::limits::QueueLimits;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::confirm::{ChangeRequest, Params, bad_request, has_shown, params, question};
-use super::fields::url;
+use super::fields::{invalid_value, url};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
@@ -53,6 +54,8 @@ pub(super) async fn act(console: ConsoleRequest, Form(pairs): Form<Vec<(String, 
 async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
     match params.get("what").map(String::as_str) {
         Some(what @ ("pause" | "resume")) => set_paused(console, params, what == "pause").await,
+        Some("limit") => set_limits(console, params, requested_limits(params)?).await,
+        Some("reset-limit") => set_limits(console, params, QueueLimits::default()).await,
         Some(what @ ("undo" | "resume-action")) => undo_or_resume(console, params, what).await,
         Some("abort") => abort(console, action_number(params)?).await,
         what => match what.and_then(ScheduleAction::named) {
@@ -65,6 +68,30 @@ async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, 
 async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> Result<Response, PageError> {
     let queue = params.get("queue").map(String::as_str).unwrap_or_default();
     queues::set_paused(&*console.store, &console.configured(), queue, paused, &console.operator()).await?;
+    Ok(console.redirect(&url("/queue", &[("name", queue.to_owned())])))
+}
+
+/// Parses the form that overrides limits. An empty field leaves its limit unchanged.
+fn requested_limits(params: &Params) -> Result<QueueLimits, PageError> {
+    let field = |name: &str| params.get(name).map(|text| text.trim()).filter(|text| !text.is_empty());
+    let rate =
+        field("rate").map(|text| limits::parse_rate(text).map_err(|why| invalid_value("Rate", text, why)));
+    let max = field("max_in_flight")
+        .map(|text| limits::parse_max_in_flight(text).map_err(|why| invalid_value("Concurrency", text, why)));
+    match (max.transpose()?, rate.transpose()?) {
+        (None, None) => Err(bad_request("Enter a rate or a concurrency.", "Nothing was changed.")),
+        (max, rate) => Ok(QueueLimits::new(max, rate)),
+    }
+}
+
+async fn set_limits(
+    console: &ConsoleRequest,
+    params: &Params,
+    requested: QueueLimits,
+) -> Result<Response, PageError> {
+    let queue = params.get("queue").map(String::as_str).unwrap_or_default();
+    limits::set_override(&*console.store, &console.configured(), queue, requested, &console.operator())
+        .await?;
     Ok(console.redirect(&url("/queue", &[("name", queue.to_owned())])))
 }
 

@@ -9,6 +9,7 @@ use outbox_admin::actions::outcome::{can_undo, proposed_change, skipped, summary
 use outbox_admin::actions::runner::action_store;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, counted, events, number};
+use outbox_admin::limit_text;
 use outbox_admin::status::job_tables::policy_change;
 use outbox_admin::status::view::View;
 use outbox_store::{Action, ActionState, EventFilter};
@@ -136,6 +137,7 @@ struct Button {
 impl Entry {
     fn of(action: &Action, words: Vocabulary) -> Self {
         let (queue, policy) = policy_change(action).unzip();
+        let policy = policy.or_else(|| Some(limit_text::recorded(action)?.1.to_owned()));
         let (is_done, total) = (action.state == ActionState::Done, action.total.unwrap_or(action.events));
         let title = match (queue, undone_action(action), ActionKind::of(action)) {
             (Some(queue), ..) => format!("Changed the policy of {queue}"),
@@ -207,7 +209,7 @@ fn past_command(action: &Action) -> CommandLine {
         ActionKind::Change(change) => CommandLine::for_change(change).with_recorded(&action.filter),
         ActionKind::Pause | ActionKind::Resume | ActionKind::Forget => command.operand(&action.filter),
         ActionKind::Schedule(what) => what.command(&action.filter),
-        ActionKind::AdvanceSeq | ActionKind::Policy | ActionKind::Unknown => {
+        ActionKind::AdvanceSeq | ActionKind::Policy | ActionKind::Limit | ActionKind::Unknown => {
             command.with_recorded(&action.filter)
         }
     }

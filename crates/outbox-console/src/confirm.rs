@@ -83,7 +83,7 @@ impl ChangeRequest {
             filter.until = until.filter(|_| filter.since < until);
         }
         let back = match (get("back"), &filter.ids[..]) {
-            (back, _) if back.starts_with("/event") => back.to_owned(),
+            (back, _) if back.starts_with("/event") || back.starts_with("/backlog?") => back.to_owned(),
             (_, [id]) => format!("/event/{id}"),
             _ => fields.url("/events", &[]),
         };

@@ -6,7 +6,7 @@ use outbox_admin::format::counted;
 use outbox_admin::status::view::View;
 use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
-use outbox_admin::why::verdict::Verdict;
+use outbox_admin::why::verdict::{NOT_STALLED, Verdict};
 
 use super::render::Banner;
 use super::vocabulary::Vocabulary;
@@ -32,6 +32,7 @@ impl Diagnosis {
         let headline = self.verdict.headline();
         match self.verdict {
             Verdict::Healthy => Banner::new("ok", words.reword(&headline), summary),
+            Verdict::Noted(_) => Banner::new("wait", headline, format!("{NOT_STALLED} {summary}")),
             Verdict::NoRelay(_) => {
                 Banner::new("warn", headline, format!("Start a relay with: {}", CommandLine::new("run")))
             }
@@ -75,6 +76,7 @@ fn values(view: &View, reason: &Reason) -> Value {
         queue => reason.queue,
         command => reason.command,
         has_dead_letters => matches!(reason.code, ReasonCode::Failed | ReasonCode::EndpointDeadLetters),
+        has_backlog => reason.waiting > 0,
         button => reason.remedy.as_ref().map(|remedy| button(view, remedy)),
     }
 }
@@ -88,6 +90,10 @@ fn button(view: &View, remedy: &Remedy) -> Value {
         Remedy::Move { queue, to, events } => context! {
             label => format!("Move {} to {to}", counted(*events, view.noun(to))),
             fields => [("what", "move"), ("queue", queue.as_str()), ("to", to.as_str())],
+        },
+        Remedy::ResetLimits { queue } => context! {
+            label => format!("Reset the limits of {queue}"),
+            fields => [("what", "reset-limit"), ("queue", queue.as_str())],
         },
         Remedy::Retry { id } => context! {
             label => "Retry",

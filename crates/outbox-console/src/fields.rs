@@ -63,7 +63,7 @@ impl Fields {
             id: filter.ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
             queue: text(&filter.queue),
             event_type: text(&filter.event_type),
-            key: filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")).unwrap_or_default(),
+            key: filter.key.as_ref().map(filter::key_text).unwrap_or_default(),
             endpoint: text(&filter.endpoint),
             error: text(&filter.error),
             group: group.unwrap_or_default().to_owned(),

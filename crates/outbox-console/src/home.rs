@@ -31,7 +31,7 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
 }
 
 fn banner(view: &View, diagnosis: &Diagnosis, queues: &[QueueRow]) -> Banner {
-    if !matches!(diagnosis.verdict, Verdict::Problems { .. })
+    if !matches!(diagnosis.verdict, Verdict::Problems { .. } | Verdict::Noted(_))
         && view.relays.is_empty()
         && view.jobs.is_empty()
         && view.queues.iter().all(|queue| queue.last_seq == 0)
@@ -73,6 +73,7 @@ struct QueueRow {
     per_in: u64,
     per_out: u64,
     waiting: u64,
+    is_estimate: bool,
     age: String,
     failed: u64,
     #[serde(skip)]
@@ -122,6 +123,7 @@ impl QueueRow {
             per_in: into[MINUTES - 2],
             per_out: out[MINUTES - 2],
             waiting: stats.pending + stats.processing,
+            is_estimate: view.is_estimate(name),
             age: stats.oldest_pending_age.map_or_else(|| "–".to_owned(), duration),
             failed: stats.failed,
             out: out.iter().sum(),

@@ -81,7 +81,7 @@ fn banner(view: &View, diagnosis: &Diagnosis) -> Banner {
         counted(types().map(|figures| figures.acks).sum(), "attempt"),
         number(types().map(|figures| figures.nacks).sum())
     );
-    if let Verdict::Problems { .. } = diagnosis.verdict {
+    if let Verdict::Problems { .. } | Verdict::Noted(_) = diagnosis.verdict {
         return diagnosis.banner(Vocabulary::Job, text);
     }
     if view.jobs.is_empty() {

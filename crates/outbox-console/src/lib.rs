@@ -6,6 +6,7 @@
 mod actions;
 mod audit;
 mod auth;
+mod backlog;
 mod charts;
 mod confirm;
 mod diagnosis;
@@ -80,6 +81,7 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/relays", get(relays::page))
         .route("/jobs", get(jobs::page))
         .route("/queue", get(queue::page))
+        .route("/backlog", get(backlog::page))
         .route("/schedule", get(schedule::page))
         .route("/endpoints", get(endpoints::page))
         .route("/events", get(search::page))

@@ -24,7 +24,7 @@ pub(super) fn describe(view: &View, sink_queues: &[QueuePolicy], name: &str) -> 
             None => vec![("Policy", Some("not in this console's configuration".to_owned()))],
         },
     };
-    if let Some(limited) = view.survey.limits.iter().find(|limited| limited.queue == name) {
+    if let Some(limited) = view.survey.limits_of(name) {
         let limits = limited.limits;
         facts.extend([
             ("Concurrency", limits.max_in_flight.map(at_most)),

@@ -3,8 +3,8 @@
 use minijinja::{HtmlEscape, Value};
 use outbox_admin::command_line::PROGRAM;
 
-/// The start of the only suggested command that is not an `outbox` command.
-const SQL_COMMAND: &str = "SELECT pg_terminate_backend(";
+/// The starts of the suggested commands that are not `outbox` commands.
+const SQL_COMMANDS: [&str; 2] = ["SELECT pg_terminate_backend(", "SELECT pg_cancel_backend("];
 
 /// Escapes `text`, and shows its commands as code. Quoted names and all other backticks stay as they are.
 pub(super) fn render(text: &str) -> Value {
@@ -25,8 +25,9 @@ pub(super) fn render(text: &str) -> Value {
 
 /// Returns the command that `text` starts with, and the text after it.
 fn split_command(text: &str) -> Option<(&str, &str)> {
-    let is_command =
-        |text: &str| text.starts_with(&format!("{} ", *PROGRAM)) || text.starts_with(SQL_COMMAND);
+    let is_command = |text: &str| {
+        text.starts_with(&format!("{} ", *PROGRAM)) || SQL_COMMANDS.iter().any(|sql| text.starts_with(sql))
+    };
     // An unclosed backtick in an error must not pair up with the start of a command.
     text.strip_prefix('`')?
         .split_once('`')

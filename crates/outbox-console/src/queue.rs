@@ -39,14 +39,21 @@ pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) 
     show(&console, &view, name).await.map_err(|error| console.error_page(error))
 }
 
+pub(super) fn exists(view: &View, name: &str) -> bool {
+    view.queue(name).is_some() || view.configured.queues.iter().any(|queue| queue == name)
+}
+
+pub(super) fn not_found(name: &str) -> PageError {
+    let text = format!("No queue is named {name:?}. The overview lists the queues that are in use.");
+    PageError::Request(StatusCode::NOT_FOUND, Banner::new("look", "Queue not found.", text))
+}
+
 async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Response, PageError> {
-    let exists = view.queue(name).is_some() || view.configured.queues.iter().any(|queue| queue == name);
-    let job_queue = view.jobs.get(name);
+    let (exists, job_queue) = (exists(view, name), view.jobs.get(name));
     // A schedule's queue does not exist before its first run, but a problem with the schedule links here.
     let is_scheduled = view.survey.schedules.iter().any(|schedule| schedule.definition.queue == name);
     if !exists && job_queue.is_none() && !is_scheduled {
-        let text = format!("No queue is named {name:?}. The overview lists the queues that are in use.");
-        return Err(PageError::Request(StatusCode::NOT_FOUND, Banner::new("look", "Queue not found.", text)));
+        return Err(not_found(name));
     }
     let (stats, words) = (view.queue(name).cloned().unwrap_or_default(), Vocabulary::of(view, [name]));
     let (diagnosis, traffic) = (Diagnosis::of(view, &reasons(view), Some(name)), Traffic::of(view, name));
@@ -68,6 +75,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
         notes => diagnosis.notes(view),
         // A pause is one of the problems, and has its Resume button there.
         pause => (exists && !stats.paused).then_some(pause),
+        limit => exists.then(|| limit_form(view, name)),
         delivers_to_endpoints => view.survey.endpoints(name).is_some(),
         tabs => phases::tabs(console.admin()?, view, name, words).await?,
         facts,
@@ -82,6 +90,17 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
         (CommandLine::new("why").operand(name), diagnosis.banner(words, words.reword(&summary)));
     let section = if job_queue.is_some() { "jobs" } else { "now" };
     Ok(console.page("queue.html", section, &command, &banner, failed, values))
+}
+
+/// Returns the values of the form that overrides the queue's limits.
+fn limit_form(view: &View, queue: &str) -> Value {
+    let limits = view.survey.limits_of(queue).map(|stored| stored.limits).unwrap_or_default();
+    context! {
+        rate => limits.rate_limit,
+        max_in_flight => limits.max_in_flight,
+        command => CommandLine::new("limit").operand(queue).option("rate", "RATE"),
+        fields => [("what", "limit"), ("queue", queue)],
+    }
 }
 
 /// Returns the results, run times and wait times of the last hour.

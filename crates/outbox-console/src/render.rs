@@ -45,6 +45,7 @@ impl Pages {
             ("processes.html", include_str!("pages/processes.html")),
             ("workers.html", include_str!("pages/workers.html")),
             ("queue.html", include_str!("pages/queue.html")),
+            ("backlog.html", include_str!("pages/backlog.html")),
             ("home.html", include_str!("pages/home.html")),
             ("message.html", include_str!("pages/message.html")),
             ("login.html", include_str!("pages/login.html")),

@@ -158,10 +158,11 @@ impl Search {
             let more: Vec<_> = all.into_iter().chain([("what", what.to_owned())]).collect();
             self.fields.url("/ask", &more)
         };
-        // An error group contains only dead letters.
+        // An error group contains either dead letters or retries, and the link to the latter has a state.
+        let is_dead_letters = self.fields.group().is_some() && self.filter.wants(EventState::Failed);
         let applies = |state: &EventState| {
-            let fits_group = matches!(state, EventState::Failed | EventState::Discarded);
-            self.filter.wants(*state) && (self.fields.group().is_none() || fits_group)
+            self.filter.wants(*state)
+                && (!is_dead_letters || matches!(state, EventState::Failed | EventState::Discarded))
         };
         let has_backoff = matches!(self.filter.phase, None | Some(Phase::Retrying | Phase::Snoozed));
         let cancel_running = ("cancel-running", "Cancel running jobs", "Cancel", &[EventState::InFlight][..]);

@@ -2,6 +2,7 @@
 
 use minijinja::{Value, context};
 use outbox_admin::format::number;
+use outbox_admin::status::backlog_text::{history, history_label};
 use outbox_admin::status::view::View;
 use outbox_runtime::status::MINUTES;
 use time::OffsetDateTime;
@@ -25,6 +26,8 @@ pub(super) struct Traffic {
     /// The largest backlog, and the largest age in seconds, that any process reported.
     pub(super) waiting: Series,
     pub(super) ages: Series,
+    /// The counted work that had been due for some time. Unlike `waiting`, it has gaps.
+    backlog: [Option<u64>; MINUTES],
 }
 
 impl Traffic {
@@ -38,6 +41,7 @@ impl Traffic {
             failures: zeros,
             waiting: zeros,
             ages: zeros,
+            backlog: history(view, queue, now),
         };
         for report in view.relays.iter().filter_map(|relay| relay.report.queues.get(queue)) {
             for ((index, seen), minute) in report.hour(now).iter().enumerate().zip(start..) {
@@ -52,42 +56,47 @@ impl Traffic {
         hour
     }
 
-    /// Returns the values for `chart.html`, or `None` if nothing has finished or failed. Results and failures have
-    /// separate plots, because a few failures would be invisible on the scale of the results.
+    /// Returns the values for `chart.html`, or `None` if nothing has finished, failed or waited. Each series has its own
+    /// plot, because a few failures would be invisible on the scale of the results.
     pub(super) fn chart(&self, are_jobs: bool) -> Option<Value> {
-        if self.finished.iter().chain(&self.failures).all(|count| *count == 0) {
-            return None;
-        }
-        let series = match are_jobs {
+        let counts = self.finished.iter().chain(&self.failures).chain(self.backlog.iter().flatten());
+        counts.max().filter(|peak| **peak > 0)?;
+        let rates = match are_jobs {
             true => [("Completed jobs", "o", &self.finished), ("Failed attempts", "f", &self.failures)],
             false => [("Delivered events", "o", &self.finished), ("Failed events", "f", &self.dead_letters)],
         };
         let row = |from: usize| {
-            let sums = series.map(|(.., values)| values[from..from + ROW_MINUTES].iter().sum::<u64>());
-            context! { from => self.clock(from), to => self.clock(from + ROW_MINUTES), sums }
+            let minutes = from..from + ROW_MINUTES;
+            let sums = rates.map(|(.., values)| Some(values[minutes.clone()].iter().sum::<u64>()));
+            let values = [&sums[..], &[self.backlog[minutes].iter().copied().max().flatten()]].concat();
+            context! { from => self.clock(from), to => self.clock(from + ROW_MINUTES), values }
         };
+        let rate = |(label, class, values): (&str, &str, &Series)| {
+            context! { total => values.iter().sum::<u64>(), ..self.plot(label, class, values.map(Some)) }
+        };
+        let backlog = self.plot(&history_label(), "w", self.backlog);
         Some(context! {
-            plots => series.map(|(label, class, values)| self.plot(label, class, values)),
+            plots => rates.into_iter().map(rate).chain([backlog]).collect::<Vec<_>>(),
             ticks => (0..MINUTES).step_by(TICK_MINUTES).map(|index| self.clock(index)).collect::<Vec<_>>(),
             rows => (0..MINUTES).step_by(ROW_MINUTES).map(row).collect::<Vec<_>>(),
         })
     }
 
-    fn plot(&self, label: &str, class: &str, values: &Series) -> Value {
-        let peak = values.iter().copied().max().unwrap_or(0);
+    /// A value of `None` is drawn as a gap, which differs from zero.
+    fn plot(&self, label: &str, class: &str, values: [Option<u64>; MINUTES]) -> Value {
+        let peak = values.into_iter().max().flatten().unwrap_or(0);
         let top = axis_top(peak);
-        let bar = |(index, count): (usize, &u64)| {
+        let bar = |(index, count): (usize, Option<u64>)| {
             // Keep the smallest count visible.
-            let height = (count.saturating_mul(100) / top).max(2);
+            let height = count.map(|count| (count.saturating_mul(100) / top).max(2));
             context! { index, count, height, at => self.clock(index) }
         };
         context! {
             label,
             class,
             peak,
-            total => values.iter().sum::<u64>(),
             scale => [top, top / 2, 0].map(number),
-            bars => values.iter().enumerate().filter(|(_, count)| **count > 0).map(bar).collect::<Vec<_>>(),
+            bars => values.into_iter().enumerate().filter(|(_, count)| *count != Some(0)).map(bar).collect::<Vec<_>>(),
         }
     }
 

@@ -1,0 +1,74 @@
+//! The page that breaks a queue's waiting work down by type, key and error, with actions on each group.
+
+use axum::extract::Query;
+use axum::response::Response;
+use minijinja::{Value, context};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::status::backlog::{Backlog, Share};
+use outbox_admin::status::backlog_text::{ShareRow, describe_history};
+use outbox_admin::status::view::View;
+use outbox_store::{EventFilter, EventState};
+
+use super::confirm::Params;
+use super::fields::{Fields, url};
+use super::queue;
+use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
+
+/// The changes that apply to any waiting work, each with its label.
+const CHANGES: [(&str, &str); 2] = [("cancel", "Cancel"), ("move", "Move")];
+
+pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) -> PageResult {
+    let view = console.unlocked_view().await?;
+    let name = params.get("queue").map_or("", String::as_str);
+    show(&console, &view, name).await.map_err(|error| console.error_page(error))
+}
+
+async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Response, PageError> {
+    if !queue::exists(view, name) {
+        return Err(queue::not_found(name));
+    }
+    let backlog = Backlog::of(console.admin()?, view, name).await?;
+    let shares = |shares: &[Share]| -> Vec<Value> {
+        let row = |ShareRow { name, waiting, due, filter }| {
+            // In a form, an empty type would select every type.
+            let filter = filter.filter(|filter| filter.event_type.as_deref() != Some(""));
+            context! { name, waiting, due, links => filter.map(|filter| links(filter, None)) }
+        };
+        backlog.rows(shares).into_iter().map(row).collect()
+    };
+    let mut whole_queue = EventFilter::default();
+    whole_queue.queue = Some(name.to_owned());
+    let errors = backlog.error_rows().map(|(group, count)| {
+        let links = links(whole_queue.clone(), Some(&group.group_id));
+        context! { count, event_type => group.event_type, error => group.error, links }
+    });
+    let values = context! {
+        name,
+        noun => view.noun(name),
+        types => shares(&backlog.types),
+        keys => shares(&backlog.keys),
+        errors => errors.collect::<Vec<_>>(),
+    };
+    let mut banner = Banner::new("look", backlog.headline(view.noun(name)), "Reload this page to update it.");
+    banner.lines.splice(..0, backlog.caveats().into_iter().chain(describe_history(view, name)));
+    let (command, failed) =
+        (CommandLine::new("backlog").operand(name), view.queues.iter().map(|queue| queue.failed).sum());
+    let section = if view.jobs.contains_key(name) { "jobs" } else { "now" };
+    Ok(console.page("backlog.html", section, &command, &banner, failed, values))
+}
+
+/// Returns the links to the list of a group's rows, and to the confirmation page of each change.
+fn links(mut filter: EventFilter, group: Option<&str>) -> Value {
+    let back = url("/backlog", &[("queue", filter.queue.clone().unwrap_or_default())]);
+    filter.states = vec![EventState::Waiting];
+    let fields = Fields::from_filter(&filter, group);
+    let ask = |(what, label): (&str, &str)| {
+        context! { label, href => fields.url("/ask", &[("what", what.to_owned()), ("back", back.clone())]) }
+    };
+    let retry_now = group.map(|_| ("retry-now", "Retry now"));
+    context! {
+        list => fields.url("/events", &[]),
+        changes => retry_now.into_iter().chain(CHANGES).map(ask).collect::<Vec<_>>(),
+    }
+}
