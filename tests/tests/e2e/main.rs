@@ -4,6 +4,7 @@
 mod adopt;
 mod advance_seq;
 mod authentication;
+mod backlog;
 mod bulk_actions;
 mod commands;
 mod connections;
@@ -13,6 +14,7 @@ mod fan_out;
 mod grants;
 mod held_rows;
 mod jobs;
+mod limit_overrides;
 mod operate;
 mod privileges;
 mod python_readme;

@@ -257,6 +257,37 @@ async fn second_table_lock(table: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_that_waits_behind_a_backup_is_named_and_can_be_cancelled() -> Result<()> {
+    let sink = Controller::bind(|_| Reply::Ack).await?;
+    let mut fixture = with_two_queues(Engine::Postgres, &sink).await?;
+    let mut backup = Database::connect(Engine::Postgres, &fixture.url).await?;
+    let mut migration = Database::connect(Engine::Postgres, &fixture.url).await?;
+    let pid = "SELECT pg_backend_pid()::bigint";
+    let (holder, waiter) = (backup.number(pid).await?, migration.number(pid).await?);
+    backup.execute("BEGIN").await?;
+    backup.execute("LOCK TABLE outbox_tasks IN ACCESS SHARE MODE").await?;
+    let alter =
+        tokio::spawn(async move { migration.execute("ALTER TABLE outbox_tasks ADD note text").await });
+    // Younger transactions are not reported.
+    let is_waiting = format!(
+        "SELECT count(*) FROM pg_stat_activity
+         WHERE pid = {waiter} AND wait_event_type = 'Lock' AND xact_start < now() - interval '2 seconds'"
+    );
+    fixture.until(&is_waiting, 1, HANG_TIMEOUT).await?;
+
+    let reasons = why(&fixture, &[])?;
+    ensure!(reasons[0]["code"] == "table-lock" && reasons[1].is_null(), "{reasons}");
+    let text = reasons[0]["text"].as_str().unwrap_or_default();
+    let parts = [format!("held by pid {holder} "), format!("behind pid {waiter},"), "ALTER TABLE".to_owned()];
+    ensure!(parts.iter().all(|part| text.contains(part)), "{text}");
+    let cancel = text.split('`').find(|part| part.contains("pg_cancel_backend"));
+    fixture.execute(cancel.with_context(|| text.to_owned())?).await?;
+    ensure!(tokio::time::timeout(HANG_TIMEOUT, alter).await??.is_err(), "the migration was not cancelled");
+    assert_eq!(why(&fixture, &[])?, json!([]));
+    backup.execute("COMMIT").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_command_fixes_all_events_with_one_cause() -> Result<()> {
     for engine in [Engine::Sqlite, Engine::Postgres] {
         bulk_faults(engine).await.with_context(|| format!("{engine:?}"))?;
@@ -425,6 +456,8 @@ async fn busy(engine: Engine) -> Result<()> {
         // The snapshot may fall between two batches, which is noted but is no alarm.
         let is_calm = found.as_array().is_some_and(|all| all.iter().all(|one| one["code"] == "no-progress"));
         ensure!(is_calm, "{found}");
+        let text = fixture.outbox(&["why"])?;
+        ensure!(!text.contains("Nothing has stalled yet"), "{text}");
         fixture.outbox(&["check"])?;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }

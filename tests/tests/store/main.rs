@@ -3,6 +3,7 @@
 
 mod actions;
 mod ages;
+mod backlog_sample;
 mod backlog_size;
 mod blocked;
 mod busy_keys;
@@ -26,6 +27,7 @@ mod hidden_retries;
 mod interference;
 mod job_status;
 mod jobs;
+mod limit_overrides;
 mod limits;
 mod lines;
 mod manual_updates;
