@@ -50,7 +50,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
         keys => shares(&backlog.keys),
         errors => errors.collect::<Vec<_>>(),
     };
-    let mut banner = Banner::new("look", backlog.headline(view.noun(name)), "Reload this page to update it.");
+    let mut banner = Banner::new("look", backlog.headline(view), "Reload this page to update it.");
     banner.lines.splice(..0, backlog.caveats().into_iter().chain(describe_history(view, name)));
     let (command, failed) =
         (CommandLine::new("backlog").operand(name), view.queues.iter().map(|queue| queue.failed).sum());

@@ -91,7 +91,7 @@ fn button(view: &View, remedy: &Remedy) -> Value {
             label => format!("Move {} to {to}", counted(*events, view.noun(to))),
             fields => [("what", "move"), ("queue", queue.as_str()), ("to", to.as_str())],
         },
-        Remedy::ResetLimits { queue } => context! {
+        Remedy::ResetLimit { queue } => context! {
             label => format!("Reset the limits of {queue}"),
             fields => [("what", "reset-limit"), ("queue", queue.as_str())],
         },

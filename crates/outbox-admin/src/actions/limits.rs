@@ -1,5 +1,8 @@
 //! Overrides the limits of a queue, and resets them.
 
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
 use outbox_store::limits::{LimitChange, LimitSetting, LimitedQueue, QueueLimits};
 use outbox_store::{AdminStore, RateLimit, Store, StoreError};
 
@@ -9,16 +12,19 @@ use crate::action_kind::ActionKind;
 use crate::limit_text::compare;
 use crate::status::view::Configured;
 
+/// How long a change is repeated while starting processes or other operators change the limits first.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+
 /// Parses the value of `--rate`.
 pub fn parse_rate(text: &str) -> Result<RateLimit, &'static str> {
     RateLimit::parse(text).ok_or(
-        "expected a whole number of at least 1 per second, minute or hour, such as 5/s, 30/m or 500/h. To stop a queue, pause it",
+        "expected a whole number of at least 1 per second, minute or hour, such as 5/s, 30/m or 500/h. To lift the limit, use a high rate or reset it. To stop the queue, pause it",
     )
 }
 
 /// Parses the value of `--max-in-flight`.
 pub fn parse_max_in_flight(text: &str) -> Result<u32, &'static str> {
-    u32::parse(text).ok_or("expected a whole number from 1 to 4294967295. To stop a queue, pause it")
+    u32::parse(text).ok_or("expected a whole number from 1 to 4294967295. To lift the limit, use a high number or reset it. To stop the queue, pause it")
 }
 
 /// Returns the stored limits of a queue, which may have none.
@@ -38,8 +44,8 @@ pub async fn set_override(
 ) -> anyhow::Result<Option<i64>> {
     require_known_queue(store, configured, queue).await?;
     let admin = admin(store)?;
-    // A starting process or another operator can change the limits first.
-    loop {
+    let started = Instant::now();
+    while started.elapsed() < RETRY_TIME {
         let stored = read(admin, queue).await?;
         let description = if limits != QueueLimits::default() {
             compare(limits, "was", stored.limits)
@@ -61,4 +67,7 @@ pub async fn set_override(
             return Ok(Some(action));
         }
     }
+    bail!(
+        "cannot change the limits of queue {queue:?}: they keep changing. Check for a process that keeps restarting, and try again"
+    )
 }

@@ -26,8 +26,8 @@ const WINDOWS: [i64; 2] = [OutstandingWork::MAX_BACKLOG_SIZE, 50_000];
 const MAX_TYPES: usize = 10;
 const MAX_KEYS: usize = 5;
 
-/// In a sample, a key with less than one in this many rows may rank high only by chance.
-const MIN_KEY_SHARE_DIVISOR: u64 = 100;
+/// A type or key with less than one in this many rows is no cause of a backlog. In a sample, it may rank high only by chance.
+const MIN_SHARE_DIVISOR: u64 = 100;
 
 /// What the rows of a [`Share`] have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -62,7 +62,7 @@ impl Subject {
     pub fn name(&self) -> String {
         match self {
             Self::Type(name) => name.clone().unwrap_or_else(|| "(no type)".to_owned()),
-            Self::Key((kind, id)) => format!("{kind}/{id}"),
+            Self::Key(key) => key_text(key),
             Self::Endpoint(id) => format!("{ENDPOINT_KEY_PREFIX}{id}"),
         }
     }
@@ -123,6 +123,11 @@ impl Backlog {
         bail!("cannot read the backlog of queue {queue:?} in time: check the database's load, and try again")
     }
 
+    /// Returns the first of `self.types` or `self.keys`, if it has a real share of the due rows.
+    pub fn main_share<'s>(&self, shares: &'s [Share]) -> Option<&'s Share> {
+        shares.first().filter(|share| is_large(share.due, self.due))
+    }
+
     fn from_sample(queue: &str, sample: BacklogSample, window: u64, in_flight: u64) -> Self {
         let BacklogSample { ready, parked, retried, .. } = sample;
         let now = OffsetDateTime::now_utc();
@@ -137,14 +142,13 @@ impl Backlog {
         } else {
             rows.len() as u64
         };
-        let mut types = rank(&rows, |event| Some(Subject::Type(event.event_type.clone())));
+        let mut types = rank(&rows, |event| {
+            Some(Subject::Type(event.event_type.clone().filter(|name| !name.is_empty())))
+        });
         let mut keys = rank(&rows, Subject::key_of);
         let due = rows.iter().map(|row| row.due).sum::<f64>().round() as u64;
         // Tomorrow's jobs must not hide a key that fills today's backlog.
-        keys.retain(|key| {
-            let is_large = |part: u64, all: u64| part > 0 && part * MIN_KEY_SHARE_DIVISOR >= all;
-            !is_sample || is_large(key.due, due) || is_large(key.waiting, waiting)
-        });
+        keys.retain(|key| !is_sample || is_large(key.due, due) || is_large(key.waiting, waiting));
         types.truncate(MAX_TYPES);
         keys.truncate(MAX_KEYS);
         let is_complete = [&ready, &parked, &retried].iter().all(|rows| rows.total < window);
@@ -167,6 +171,10 @@ impl Backlog {
             errors,
         }
     }
+}
+
+fn is_large(part: u64, all: u64) -> bool {
+    part > 0 && part * MIN_SHARE_DIVISOR >= all
 }
 
 /// A row of the sample, and the numbers of waiting and due rows that it stands for.

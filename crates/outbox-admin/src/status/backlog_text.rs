@@ -28,8 +28,11 @@ pub struct ShareRow {
 
 impl Backlog {
     /// Returns the first sentence, such as `12 jobs are waiting.`
-    pub fn headline(&self, noun: &str) -> String {
-        format!("{}{}.", if self.is_complete { "" } else { "At least " }, counted_waiting(self.waiting, noun))
+    pub fn headline(&self, view: &View) -> String {
+        let at_least = if self.is_complete { "" } else { "At least " };
+        let is_paused = view.queue(&self.queue).is_some_and(|stats| stats.paused);
+        let pause = if is_paused { ", and the queue is paused" } else { "" };
+        format!("{at_least}{}{pause}.", counted_waiting(self.waiting, view.noun(&self.queue)))
     }
 
     /// Returns the sentences about what the figures leave out.
@@ -47,7 +50,7 @@ impl Backlog {
             ),
             (
                 more_errors > 0,
-                format!("The list of errors leaves out {}.", counted(more_errors, "smaller group")),
+                format!("The list of errors leaves out {}.", counted(more_errors, "more group")),
             ),
         ];
         caveats.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
@@ -117,8 +120,9 @@ pub fn describe_history(view: &View, queue: &str) -> Option<String> {
         0 => format!("{} (this minute)", number(*size)),
         _ => format!("{} ({ago} min ago)", number(*size)),
     };
+    let ending = if known.first()?.0 > 1 { " No process has counted it since then." } else { "" };
     let points: Vec<String> = points.into_iter().map(describe).collect();
-    (!points.is_empty()).then(|| format!("{}: {}", history_label(), points.join(", ")))
+    Some(format!("{}: {}.{ending}", history_label(), points.join(", ")))
 }
 
 #[cfg(test)]

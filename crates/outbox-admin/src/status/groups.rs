@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::error_text::{common, without_numbers};
 use super::view::SEARCH_WINDOW;
 use crate::command_line::is_copyable;
 use crate::input::filter::resolve_key;
@@ -68,7 +69,7 @@ impl Group {
 }
 
 /// Returns whether an unfinished event has failed or lost a lease. One that waits for its destination is not a retry.
-pub(super) fn is_retry(event: &StoredEvent) -> bool {
+pub(crate) fn is_retry(event: &StoredEvent) -> bool {
     matches!(event.state, EventState::Waiting | EventState::InFlight)
         && event.last_error.is_some()
         && (event.retry_count > 0 || event.lost_count > 0)
@@ -76,7 +77,7 @@ pub(super) fn is_retry(event: &StoredEvent) -> bool {
 }
 
 /// Retries have other ids than dead letters with the same error, so that an id selects only the kind that was listed.
-fn group_id_of(event: &StoredEvent) -> String {
+pub(crate) fn group_id_of(event: &StoredEvent) -> String {
     let error = without_numbers(event.last_error.as_deref().unwrap_or_default());
     let kind = if is_retry(event) { "retry" } else { "" };
     let name = format!("{kind}{:?}", (&event.queue, &event.event_type, error));
@@ -201,38 +202,6 @@ pub(super) fn group(events: Vec<StoredEvent>) -> Vec<Group> {
     groups
 }
 
-/// Replaces numbers and ids with `#`, so that errors differing only in sizes, ids or times compare equal.
-pub(crate) fn without_numbers(error: &str) -> String {
-    pieces(error).collect::<Vec<_>>().join("#")
-}
-
-/// Splits an error at numbers and ids. Three-digit numbers are kept, because they may be HTTP status codes.
-fn pieces(error: &str) -> impl Iterator<Item = &str> {
-    let mut ranges = Vec::new();
-    let (mut start, mut from) = (0, 0);
-    for (at, c) in error.char_indices().chain([(error.len(), ' ')]) {
-        if c.is_ascii_alphanumeric() || c == '-' {
-            continue;
-        }
-        let word = &error[start..at];
-        let digits = word.bytes().filter(u8::is_ascii_digit).count();
-        let is_status = word.len() == 3 && digits == 3;
-        if digits > 0 && !is_status && word.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') {
-            ranges.push(from..start);
-            from = at;
-        }
-        start = at + c.len_utf8();
-    }
-    ranges.push(from..error.len());
-    ranges.into_iter().map(move |range| &error[range])
-}
-
-/// Returns the longest part of an error that contains no variable number or id.
-pub(crate) fn common(error: &str) -> String {
-    let longest = pieces(error).map(str::trim).max_by_key(|piece| piece.len()).unwrap_or_default();
-    longest.to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -270,13 +239,6 @@ mod tests {
             let matching =
                 events.iter().filter(|event| group.filter(&EventFilter::default()).fits(event)).count();
             assert_eq!(matching as u64, group.count, "{group:?}");
-        }
-    }
-
-    #[test]
-    fn the_common_text_is_a_substring_of_any_error() {
-        for error in ["", "7", "é7 é", "  12345  ", "-"] {
-            assert!(error.contains(&common(error)), "{error:?}");
         }
     }
 }

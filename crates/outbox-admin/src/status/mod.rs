@@ -2,6 +2,8 @@
 
 pub mod backlog;
 pub mod backlog_text;
+pub(crate) mod error_text;
+mod examples;
 pub mod groups;
 pub mod job_json;
 pub mod job_queue;

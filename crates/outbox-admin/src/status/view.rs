@@ -10,12 +10,13 @@ use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
     Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, HeldEvent, JobQueueStats,
-    OpenClaims, PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
+    OpenClaims, PostponedEvents, QueueStats, RowLock, Session, Store, StoreError, StoredEvent,
 };
 use time::OffsetDateTime;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::examples;
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use super::rejected_types::{self, RejectedType};
 use crate::action_kind::ActionKind;
@@ -111,8 +112,8 @@ pub struct View {
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
     /// The reason that the oldest job gave for its snooze, for each queue whose jobs keep being snoozed.
     pub(crate) snooze_reasons: BTreeMap<String, String>,
-    /// The types of the rows that a diagnosis names.
-    pub(crate) types: BTreeMap<Uuid, String>,
+    /// The rows that a diagnosis names.
+    pub(crate) examples: BTreeMap<Uuid, StoredEvent>,
     /// The operator actions that are running or can be resumed.
     pub unfinished: Vec<Action>,
     /// The queues that a running cancel holds.
@@ -145,7 +146,7 @@ impl View {
             configured,
             pauses: BTreeMap::new(),
             snooze_reasons: BTreeMap::new(),
-            types: BTreeMap::new(),
+            examples: BTreeMap::new(),
             unfinished: Vec::new(),
             held: Vec::new(),
         }
@@ -196,20 +197,6 @@ impl View {
         Ok(())
     }
 
-    /// Loads the types of the oldest waiting rows, the longest runs and the rows that are held up.
-    async fn load_types(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
-        let Survey { queues, stalls, delays, .. } = &self.survey;
-        let oldest =
-            queues.values().flat_map(|queue| [queue.oldest_waiting(true), queue.longest_run.clone()]);
-        let held_up = stalls.iter().chain(delays).map(|stall| stall.row.id);
-        let ids: BTreeSet<_> = oldest.flatten().map(|row| row.id).chain(held_up).flatten().collect();
-        if !ids.is_empty() {
-            let found = admin.find(&EventFilter::ids(Vec::from_iter(ids)), 1, u32::MAX).await?.events;
-            self.types.extend(found.into_iter().filter_map(|event| Some((event.id, event.event_type?))));
-        }
-        Ok(())
-    }
-
     async fn load(&mut self, store: &dyn Store, admin: &dyn AdminStore) -> Result<(), StoreError> {
         self.relays = RelayView::all(admin).await?;
         self.queues = store.stats().await?;
@@ -230,7 +217,6 @@ impl View {
         self.load_unhealthy_endpoints(store).await?;
         self.count_waiting_deliveries(store).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
-        self.load_types(admin).await?;
         let holdups = self.survey.stalls.iter().chain(&self.survey.delays);
         for stall in holdups.filter(|stall| stall.symptom == Symptom::Snoozing) {
             if let Some(id) = stall.row.id
@@ -243,6 +229,7 @@ impl View {
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
             self.postponed = admin.postponed(POSTPONED_WINDOW).await?;
         }
+        self.examples = examples::read(admin, &self.survey, &self.postponed).await?;
         for QueueStats { queue, .. } in self.queues.iter().filter(|queue| queue.pending > 0) {
             self.held_events.insert(queue.clone(), admin.held_events(queue, HELD_WINDOW).await?);
         }

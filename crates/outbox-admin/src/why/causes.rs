@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::command_line::{CommandLine, is_copyable};
 use crate::format::{counted, number, sentence};
-use crate::status::groups::{common, without_numbers};
+use crate::status::error_text::{common, without_numbers};
 use crate::status::view::MAX_NAMED_ENDPOINTS;
 
 /// Maximum number of causes of one kind that are reported per queue. The last one combines all the rest.
@@ -18,7 +18,7 @@ pub(super) struct Cause<'a, T> {
     /// The error of one item.
     pub(crate) error: &'a str,
     /// The number of different errors. It exceeds 1 only for the group that combines the rarest errors.
-    errors: u64,
+    pub(super) errors: u64,
     pub(super) items: Vec<T>,
 }
 

@@ -27,7 +27,7 @@ pub fn overridden(view: &View, queue: &str) -> Option<Reason> {
     let warning = view.survey.endpoints(queue).and(stored.limits.fairness_warning());
     text.extend(warning.map(|warning| format!(" {}", sentence(&capitalized(warning)))));
     let reason = Reason::new(ReasonCode::LimitOverride, Severity::Notice, title, text);
-    Some(reason.holding(queue, 0).remedy(Remedy::ResetLimits { queue: queue.to_owned() }))
+    Some(reason.holding(queue, 0).remedy(Remedy::ResetLimit { queue: queue.to_owned() }))
 }
 
 /// Reports a queue in which due events wait for one of its limits.
@@ -62,7 +62,8 @@ pub(super) fn queue_limit(view: &View, queue: &QueueStats) -> Option<Reason> {
         (Some(max), _) if in_flight >= max.into() => {
             let mut cause = format!("The limit is {}, and it has been reached.", number(max.into()));
             if view.jobs.contains_key(name) {
-                cause += " A cancelled job keeps its slot until its worker has stopped it.";
+                cause +=
+                    " A job keeps its slot until it has stopped, even if you cancel it or lower the limit.";
             }
             let mut silent =
                 view.relays.iter().filter(|relay| !relay.is_alive()).map(|relay| &relay.heartbeat.relay);

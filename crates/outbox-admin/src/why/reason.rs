@@ -28,7 +28,7 @@ pub enum Remedy {
     Resume { queue: String },
     Move { queue: String, to: String, events: u64 },
     Retry { id: uuid::Uuid },
-    ResetLimits { queue: String },
+    ResetLimit { queue: String },
 }
 
 /// A diagnosed problem and its impact.
@@ -101,7 +101,7 @@ impl Reason {
                 CommandLine::new("move").option("queue", queue).option("to", to)
             }
             Remedy::Retry { id } => CommandLine::new("failed retry").option("id", id),
-            Remedy::ResetLimits { queue } => CommandLine::new("limit").operand(queue).flag("reset", true),
+            Remedy::ResetLimit { queue } => CommandLine::new("limit").operand(queue).flag("reset", true),
         };
         Self { remedy: Some(remedy), ..self.command(&command) }
     }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::lines::WAITING_FOR_ENDPOINT;
-use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
+use outbox_store::{
+    BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN, StoredEvent,
+};
 
 use super::causes::{Cause, at_least, by_error};
 use super::code::ReasonCode;
@@ -20,7 +22,8 @@ use crate::command_line::CommandLine;
 use crate::format::{
     capitalized, counted, counted_are, counted_waiting, duration, events_are, number, one, sentence,
 };
-use crate::status::groups::without_numbers;
+use crate::status::error_text::without_numbers;
+use crate::status::groups::{group_id_of, is_retry};
 use crate::status::view::View;
 
 /// Retries are routine for jobs, so they get a notice only after this time, or if more than this many jobs have the same error.
@@ -52,6 +55,8 @@ struct Totals<'a> {
     destinations: BTreeSet<&'a str>,
     /// The number of events of each type.
     types: BTreeMap<&'a str, u64>,
+    /// One of the events, if any was read.
+    example: Option<&'a StoredEvent>,
 }
 
 impl<'a> Totals<'a> {
@@ -73,6 +78,7 @@ impl<'a> Totals<'a> {
                             *totals.types.entry(name).or_default() += count;
                         }
                     }
+                    totals.example = totals.example.or_else(|| view.examples.get(&group.example?));
                     totals.destinations.extend(view.destination(&group.queue, group.destination.as_deref()));
                 }
                 Evidence::Key(key) => {
@@ -84,12 +90,6 @@ impl<'a> Totals<'a> {
         }
         totals.events = totals.events.max(keys);
         totals
-    }
-
-    /// Returns the most common type, and whether all events have it.
-    fn main_type(&self) -> Option<(&'a str, bool)> {
-        let (name, count) = self.types.iter().max_by_key(|(_, count)| **count)?;
-        Some((name, *count == self.events))
     }
 
     /// Returns a sentence about the later events, with a leading space, if there are any.
@@ -180,31 +180,27 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
         return None;
     }
     let noun = view.noun(queue);
-    let (main_type, only_type) = match totals.main_type() {
-        Some((name, is_only)) => (Some(type_name(name)), is_only.then_some(name)),
-        None => (None, None),
-    };
-    let [retry_now, cancel] = [ChangeKind::RetryNow, ChangeKind::Cancel].map(CommandLine::for_change);
+    let retry_now = CommandLine::for_change(ChangeKind::RetryNow);
     let mut text = cause.describe();
-    let (title, command, cancel) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?))) {
+    let (title, command) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?))) {
         Some(((kind, key), (id, event_type, _))) if totals.events == 1 => {
             text.extend(
                 event_type.iter().map(|name| format!(" The {noun} has the type {}.", type_name(name))),
             );
             let title = format!("Key {kind}/{key}: {} in queue {queue:?} is being retried", one(noun));
-            (title, retry_now.option("id", id), Some(cancel.option("id", id)))
+            (title, retry_now.option("id", id))
         }
         _ => {
             let mut noun = noun.to_owned();
-            match main_type {
-                Some(name) if only_type.is_some() => noun = format!("{name} {noun}"),
-                name => text.extend(name.map(|name| format!(" The most common type is {name}."))),
+            match totals.types.iter().max_by_key(|(_, count)| **count) {
+                Some((name, count)) if *count == totals.events => {
+                    noun = format!("{} {noun}", type_name(name))
+                }
+                Some((name, _)) => text += &format!(" The most common type is {}.", type_name(name)),
+                None => {}
             }
             let count = format!("{}{}", at_least(totals.is_capped), counted_are(totals.events, &noun));
-            // Without a filter on the error, the command would cancel work that has never failed.
-            let cancel = Some(cause.select(cancel, queue).options("type", only_type))
-                .filter(|cancel| cancel.values("error").next().is_some());
-            (format!("Queue {queue:?}: {count} being retried"), cause.select(retry_now, queue), cancel)
+            (format!("Queue {queue:?}: {count} being retried"), cause.select(retry_now, queue))
         }
     };
     if let Some(destinations) = totals.describe_destinations() {
@@ -221,13 +217,24 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
     text += &totals.describe_behind(noun);
     text.extend(advice.map(|advice| format!(" {advice}")));
     text += " Once you have fixed the cause, you can end the backoff and retry now.";
-    if let Some(cancel) = cancel {
+    if let Some(cancel) = cancel_command(queue, &totals).filter(|_| cause.errors == 1) {
         let them = if totals.events == 1 { "it" } else { "they" };
         text += &format!(" If {them} cannot succeed, run `{cancel}`.");
     }
     text += &suggest_backlog(queue);
     let reason = Reason::new(ReasonCode::RetriedKey, Severity::Notice, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
+}
+
+/// Returns a command that cancels only these retries. A filter on the error's text could match others, so it is not used.
+fn cancel_command(queue: &str, totals: &Totals<'_>) -> Option<CommandLine> {
+    let cancel = CommandLine::for_change(ChangeKind::Cancel);
+    if totals.events == 1 {
+        let head = || Some(totals.key?.head.as_ref()?.0);
+        return Some(cancel.option("id", totals.example.map(|event| event.id).or_else(head)?));
+    }
+    let example = totals.example.filter(|event| is_retry(event) && totals.types.len() <= 1)?;
+    Some(cancel.option("queue", queue).option("group", group_id_of(example)))
 }
 
 /// Returns advice if every attempt fails, or every attempt on one host, or if stalled work loses its leases.

@@ -5,6 +5,7 @@
 
 use anyhow::anyhow;
 use outbox_runtime::stalls::Symptom;
+use outbox_runtime::status::MIN_BACKLOG_AGE;
 use outbox_store::QueueStats;
 
 use super::action::{running_cancel, unfinished_actions};
@@ -63,8 +64,16 @@ pub fn reasons(view: &View) -> Vec<Reason> {
 /// Describes the delays of a queue that no other reason covers.
 fn add_notices(view: &View, queue: &QueueStats, reasons: &mut Vec<Reason>) {
     let own = || reasons.iter().filter(|reason| reason.queue.as_ref() == Some(&queue.queue));
-    // More workers do not help while the existing ones are locked out.
-    let is_explained = own().any(|reason| reason.waiting > 0 || reason.code == ReasonCode::RejectedTokens);
+    let has_unclaimed_work = view.survey.queues.get(&queue.queue).is_some_and(|progress| {
+        [&progress.work.ready, &progress.work.due].into_iter().flatten().any(|row| row.age >= MIN_BACKLOG_AGE)
+    });
+    let is_explained = own().any(|reason| match reason.code {
+        // More workers do not help while the existing ones are locked out.
+        ReasonCode::RejectedTokens => true,
+        // A few retries must not hide a flood.
+        ReasonCode::RetriedKey | ReasonCode::Snoozed => !has_unclaimed_work,
+        _ => reason.waiting > 0,
+    });
     let mut codes: Vec<_> = own().map(|reason| reason.code).collect();
     let backlog = backlog_notice(view, queue).filter(|_| !is_explained && !is_oldest_in_line(view, queue));
     for notice in [backlog, limited(view, queue), long_running(view, queue)].into_iter().flatten() {

@@ -15,7 +15,7 @@ pub(super) fn type_name(event_type: &str) -> String {
 
 /// Returns a sentence with a leading space, such as ` The oldest has the type bulk_update.`, if the row has a type.
 pub(super) fn describe_type(view: &View, subject: &str, id: Option<Uuid>) -> String {
-    let event_type = id.and_then(|id| view.types.get(&id));
+    let event_type = id.and_then(|id| view.examples.get(&id)?.event_type.as_ref());
     event_type.map(|name| format!(" {subject} has the type {}.", type_name(name))).unwrap_or_default()
 }
 

@@ -71,6 +71,7 @@ pub(super) async fn postponed(shared: &Shared, window: u32) -> Result<Vec<Postpo
         (group.events, group.attempts) = (big_count(row, "events")?, count(row, "attempts")?);
         (group.waited, group.due_in) = (seconds(row, "waited")?, seconds(row, "due_in")?);
         group.is_capped = row.try_get("is_capped")?;
+        group.example = row.try_get("example")?;
         group.types.insert(row.try_get("event_type")?, group.events);
         Ok(group)
     })?;

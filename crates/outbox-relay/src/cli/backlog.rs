@@ -25,7 +25,7 @@ pub(super) async fn backlog(settings: &ResolvedConfig, args: &QueueArgs) -> Resu
     if args.format == Format::Json {
         return out::json(&backlog);
     }
-    out::paragraph(0, [vec![backlog.headline(view.noun(queue))], backlog.caveats()].concat().join(" "))?;
+    out::paragraph(0, [vec![backlog.headline(&view)], backlog.caveats()].concat().join(" "))?;
     describe_history(&view, queue).into_iter().try_for_each(|history| out::paragraph(0, history))?;
     print_shares(&backlog, "TYPE", &backlog.types)?;
     print_shares(&backlog, "KEY", &backlog.keys)?;
@@ -34,11 +34,15 @@ pub(super) async fn backlog(settings: &ResolvedConfig, args: &QueueArgs) -> Resu
 
 /// Prints a table, and the commands for its first row.
 fn print_shares(backlog: &Backlog, heading: &str, shares: &[Share]) -> Result<(), Failure> {
-    let Some(first) = shares.first() else { return Ok(()) };
+    if shares.is_empty() {
+        return Ok(());
+    }
     let rows: Vec<_> = backlog.rows(shares).into_iter().map(|row| [row.name, row.waiting, row.due]).collect();
     out::line("")?;
     out::table([heading, "WAITING", "DUE"], &rows)?;
+    let Some(first) = backlog.main_share(shares) else { return Ok(()) };
     let filter = first.subject.filter(&backlog.queue);
+    out::line("To list the first group, or to cancel it if that work is unwanted:")?;
     print_command(&CommandLine::new("list").filter(&filter, None).option("status", "waiting"))?;
     print_command(&CommandLine::for_change(ChangeKind::Cancel).filter(&filter, None))
 }
@@ -51,6 +55,7 @@ fn print_errors(backlog: &Backlog) -> Result<(), Failure> {
     });
     out::line("")?;
     out::table(["GROUP", "RETRYING", "TYPE", "ERROR"], &rows.collect::<Vec<_>>())?;
+    out::line("To retry the first group now, or to cancel it:")?;
     let mut filter = EventFilter::default();
     filter.queue = Some(backlog.queue.clone());
     [ChangeKind::RetryNow, ChangeKind::Cancel].into_iter().try_for_each(|change| {

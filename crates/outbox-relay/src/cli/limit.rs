@@ -49,19 +49,23 @@ pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result
     let (admin, configured) = (admin(&*store)?, settings.configured());
     let requested = QueueLimits::new(args.max_in_flight, args.rate);
     let is_change = args.reset || requested != QueueLimits::default();
-    let (action, stored, processes) = unless_locked(admin, async {
+    let (action, stored, processes, queues) = unless_locked(admin, async {
         let action = if is_change {
             announce::database(settings);
             limits::set_override(&*store, &configured, queue, requested, &bulk::operator_name()).await?
         } else {
             require_known_queue(&*store, &configured, queue).await.map(|()| None)?
         };
-        Ok((action, limits::read(admin, queue).await?, RelayView::all(admin).await?))
+        Ok((action, limits::read(admin, queue).await?, RelayView::all(admin).await?, store.stats().await?))
     })
     .await?;
     store.close().await;
     if RelayView::sink_kind(&processes, queue) == Some(SinkReport::ENDPOINTS) {
         stored.limits.fairness_warning().into_iter().for_each(out::warning);
+    }
+    if queues.iter().any(|stats| stats.queue == queue && stats.paused) {
+        let resume = CommandLine::new("resume").operand(queue);
+        out::note(format_args!("The queue is paused, so nothing is claimed until you run `{resume}`."));
     }
     if args.queue.format == Format::Json {
         return out::json(&limit_text::as_json(&stored, action));
@@ -74,7 +78,8 @@ pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result
             out::message(format_args!("Queue {queue:?} has no override. It has {}.", stored.limits))?
         }
         (false, Some(_)) => {
-            let limits = compare(requested, "configured:", stored.configured());
+            let overridden = stored.overridden.as_ref().map_or(requested, |overridden| overridden.limits);
+            let limits = compare(overridden, "configured:", stored.configured());
             out::message(format_args!("Queue {queue:?} now has {limits}, also after restarts."))?;
         }
         (false, None) => print_limits(&stored)?,

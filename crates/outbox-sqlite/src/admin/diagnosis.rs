@@ -93,6 +93,7 @@ pub(crate) fn postponed(conn: &Connection, window: u32) -> Result<Vec<PostponedE
             (group.events, group.attempts) = (row.get(3)?, rows::count(row.get(4)?));
             (group.waited, group.due_in, group.is_capped) =
                 (duration(row, 5)?, duration(row, 6)?, row.get(7)?);
+            group.example = rows::id(row, 9).ok();
             group.types.insert(rows::optional_text(row, 8)?, group.events);
             Ok(group)
         })?);

@@ -134,6 +134,9 @@ pub struct PostponedEvents {
     /// The number of events of each type.
     #[doc(hidden)]
     pub types: BTreeMap<Option<String>, u64>,
+    /// The id of one of the events.
+    #[doc(hidden)]
+    pub example: Option<Uuid>,
 }
 
 impl PostponedEvents {
