@@ -75,7 +75,7 @@ impl<'a> Case<'a> {
         QUEUES[1].clone_into(&mut other.name);
         relays.push(Relay::on(Arc::clone(&stores[0]), Arc::new(other)));
         let model = Reference::new(&policy);
-        let limits = Limits::default();
+        let limits = Limits::new(seed);
         let has_plain_jobs = has_jobs && rng.random();
         let case = Self {
             h,
@@ -362,6 +362,7 @@ impl<'a> Case<'a> {
             self.end_transaction().await;
         }
         self.pause(false).await;
+        self.set_override(QueueLimits::default()).await;
         self.set_limits(QueueLimits::default()).await;
     }
 

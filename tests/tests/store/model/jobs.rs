@@ -65,6 +65,7 @@ pub(super) async fn run(case: Case<'_>) {
             jobs.case.change_manually(&locked).await;
             jobs.leases.forget_undone_acks(&jobs.case.model);
         }
+        jobs.case.maybe_override_limits().await;
         jobs.step().await;
         jobs.case.compare_ages().await;
     }

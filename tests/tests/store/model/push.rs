@@ -54,6 +54,7 @@ pub(super) async fn run(mut case: Case<'_>) {
         if push.case.rng.random_bool(manual_share) {
             push.case.change_manually(&[]).await;
         }
+        push.case.maybe_override_limits().await;
         push.step().await;
         push.case.compare_ages().await;
         if has_lines && push.case.rng.random_bool(0.2) {
