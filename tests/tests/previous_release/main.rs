@@ -2,14 +2,17 @@
 //! `tests/released/README.md`.
 
 mod deployment;
+#[path = "../e2e/limit_overrides/deployment.rs"]
+mod limit_overrides;
 
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use outbox_tests::fixture::Engine;
+use outbox_tests::fixture::{Engine, on_both_engines};
 use outbox_tests::process::{child_command, outbox_bin};
 
 use crate::deployment::Deployment;
+use crate::limit_overrides::{Consumer, check_override_survives};
 
 fn previous_bin() -> Result<PathBuf> {
     const FIX: &str = "set it to the absolute path of a released `outbox`, or run \
@@ -67,4 +70,15 @@ async fn an_upgrade_and_a_rollback_cause_no_loss_or_reordering_on_postgres() -> 
 #[tokio::test]
 async fn an_upgrade_and_a_rollback_cause_no_loss_or_reordering_on_sqlite() -> Result<()> {
     upgrade_and_roll_back(Engine::Sqlite).await
+}
+
+#[tokio::test]
+async fn the_previous_release_obeys_an_override_and_keeps_it_when_it_starts() -> Result<()> {
+    let previous = previous_bin()?;
+    for consumer in Consumer::ALL {
+        on_both_engines(async |engine| check_override_survives(engine, consumer, &previous).await)
+            .await
+            .with_context(|| format!("{consumer:?}"))?;
+    }
+    Ok(())
 }

@@ -3,6 +3,7 @@
 mod backfill;
 mod config;
 mod endpoints;
+mod limit_overrides;
 mod lines;
 mod receiver;
 mod resend;

@@ -11,6 +11,7 @@ mod interfaces;
 mod jobs;
 mod json;
 mod keys;
+mod limit_overrides;
 mod policy_changes;
 mod replication;
 mod retention;

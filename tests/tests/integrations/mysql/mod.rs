@@ -4,6 +4,7 @@ mod chaos;
 mod commands;
 mod connections;
 mod guide;
+mod limit_overrides;
 mod load;
 mod recovery;
 mod rows;
