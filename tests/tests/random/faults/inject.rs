@@ -7,6 +7,7 @@ use outbox_tests::clock::CLOCK_STEP;
 use outbox_tests::fixture::Fixture;
 use tokio::time::sleep;
 
+use super::limit_overrides::Operator;
 use super::plan::{Fault, Plan, Step};
 use super::producer::Producer;
 use super::scenario::{LEASE, QUEUE, Scenario, Sink};
@@ -31,7 +32,13 @@ pub(super) async fn run_plans(
     producer: &mut Producer,
     seed: u64,
 ) -> Result<usize> {
+    let has_overrides = scenario.server_faults.contains(&Fault::OverrideLimits);
+    if has_overrides {
+        // The first relay registers the queue and stores its configured limits.
+        system.wait_for_relays()?;
+    }
     let System { fixture, targets, servers, .. } = system;
+    let mut operator = Operator::new(fixture, QUEUE, &scenario.settings);
     let end = Instant::now() + scenario.duration;
     let for_relays = Plan::new(seed, scenario.relay_faults.clone());
     let mut for_servers = scenario.server_faults.clone();
@@ -40,10 +47,13 @@ pub(super) async fn run_plans(
     let faults = async {
         tokio::try_join!(
             inject_relay_faults(fixture, &servers.store, targets, for_relays, claim_timeout, end),
-            inject_server_faults(servers, Plan::new(seed.rotate_left(32), for_servers), end)
+            inject_server_faults(servers, &mut operator, Plan::new(seed.rotate_left(32), for_servers), end)
         )
     };
     let (relays, others) = producer.run_during(&servers.store, faults).await?;
+    if has_overrides {
+        operator.reset()?;
+    }
     Ok(relays + others)
 }
 
@@ -100,7 +110,12 @@ async fn stop_with_a_claim(fixture: &mut Fixture, target: &TargetRelay, timeout:
     }
 }
 
-async fn inject_server_faults(servers: &Servers, mut plan: Plan, end: Instant) -> Result<usize> {
+async fn inject_server_faults(
+    servers: &Servers,
+    operator: &mut Operator,
+    mut plan: Plan,
+    end: Instant,
+) -> Result<usize> {
     let mut done = 0;
     while plan.continues(done, end) {
         let Step { delay, fault, duration } = plan.next_step();
@@ -131,6 +146,7 @@ async fn inject_server_faults(servers: &Servers, mut plan: Plan, end: Instant) -
             Fault::RewriteTable => rewrite_during_a_claim(&servers.store).await?,
             Fault::StepClock(direction) => servers.store.step_clock(direction, CLOCK_STEP)?,
             Fault::PlainSql => requeue_in_sql(servers, duration).await?,
+            Fault::OverrideLimits => operator.throttle(duration).await?,
             Fault::FullDisk => fill_disk_for(servers, duration).await?,
             other => unreachable!("{other:?} is not a server fault"),
         }

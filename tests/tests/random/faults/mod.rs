@@ -12,6 +12,7 @@ mod fan_out;
 mod fixed_settings;
 mod full_disk;
 mod inject;
+pub(crate) mod limit_overrides;
 pub(crate) mod opening;
 pub(crate) mod plan;
 mod producer;

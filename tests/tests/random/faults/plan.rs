@@ -46,6 +46,8 @@ pub(crate) enum Fault {
     FullDisk,
     /// One long transaction moves all pending events out of their queue and back again, using plain SQL.
     PlainSql,
+    /// An operator lowers the queue's limits, and then raises them.
+    OverrideLimits,
 }
 
 /// A fault and its timing.

@@ -104,7 +104,8 @@ impl Scenario {
         let (batch, relays) = (pick(rng, &[1, 2, 10, 100, 500]), rng.random_range(1..=3));
         let (mut relay_faults, mut server_faults) = (relay_faults(engine), server_faults(engine, seed));
         relay_faults.retain(|_| rng.random_bool(0.6));
-        server_faults.retain(|fault| *fault == Fault::RewriteTable || rng.random());
+        server_faults
+            .retain(|fault| matches!(fault, Fault::RewriteTable | Fault::OverrideLimits) || rng.random());
         if settings.has_clock_steps {
             server_faults.extend([Direction::Forward, Direction::Back].map(Fault::StepClock));
         }
@@ -237,6 +238,7 @@ fn server_faults(engine: Engine, seed: u64) -> Vec<Fault> {
     ];
     let mut faults = conditions.map(Fault::BrokerLink).to_vec();
     faults.extend([Fault::BrokerOutage, Fault::PlainSql, Fault::RewriteTable, Fault::OldSnapshot]);
+    faults.push(Fault::OverrideLimits);
     match engine {
         Engine::Postgres => {
             faults.extend(conditions.map(Fault::StoreLink));

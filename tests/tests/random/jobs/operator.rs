@@ -29,9 +29,11 @@ const COUNT_BACKLOG: &str =
 
 const RETRY: &str = "failed retry --all";
 
-/// Each action is a sequence of commands or SQL statements that leaves no job cancelled, moved or paused.
-const ACTIONS: [&[&str]; 7] = [
+/// Each action is a sequence of commands or SQL statements that leaves no job cancelled, moved or paused, and no override.
+const ACTIONS: [&[&str]; 8] = [
     &["pause jobs", "resume jobs"],
+    // A higher `max_in_flight` would defeat the checks for overlapping runs.
+    &["limit jobs --rate 20/s", "limit jobs --max-in-flight 1", "limit jobs --reset"],
     &["cancel --key Account/0", "failed restore --all"],
     &["cancel --running --key Account/1", "failed restore --all"],
     // `outbox move` does not take jobs out of a queue that is running.

@@ -17,6 +17,7 @@ use super::overlaps;
 use super::scenario::{Fault, Scenario};
 use super::system::System;
 use crate::faults::failing_rows;
+use crate::faults::limit_overrides::Operator;
 use crate::faults::plan::Plan;
 use crate::faults::progress::{ORPHANS_RECOVERED, wait_for_current_claims};
 use crate::faults::settings::{FailingRows, Settings};
@@ -33,7 +34,7 @@ const RECORD_LEASE: &str = "
 
 /// Rows that show that the faults and actions had an effect. Unless its limits are low, a run continues until all of
 /// them exist.
-const EFFECTS: [&str; 9] = [
+const EFFECTS: [&str; 10] = [
     "entries WHERE worker LIKE 'Library%'",
     "entries WHERE worker LIKE 'Http%'",
     "leases WHERE lost_count > 0",
@@ -43,6 +44,7 @@ const EFFECTS: [&str; 9] = [
     "outbox_actions WHERE events > 0 AND what = 'cancel'",
     "outbox_actions WHERE events > 0 AND what = 'move'",
     "outbox_actions WHERE events > 0 AND what = 'retry'",
+    "outbox_actions WHERE what = 'limit'",
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,6 +104,7 @@ async fn soak(system: &mut System, scenario: &Scenario, seed: u64) -> Result<()>
     }
     stop.cancel();
     let (ledger, mut operators_fixture) = operator.await??;
+    Operator::new(&operators_fixture, "jobs", settings).reset()?;
     if settings.failing_rows == FailingRows::AfterFaults {
         enqueue_failing_jobs(system).await?;
     }
