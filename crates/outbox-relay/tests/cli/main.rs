@@ -19,6 +19,7 @@ mod init;
 mod job_controls;
 mod job_errors;
 mod jobs;
+mod limit_overrides;
 mod limits;
 mod logs;
 #[cfg(feature = "http")]
