@@ -26,8 +26,10 @@ use crate::status::error_text::without_numbers;
 use crate::status::groups::{group_id_of, is_retry};
 use crate::status::view::View;
 
-/// Retries are routine for jobs, so they get a notice only after this time, or if more than this many jobs have the same error.
+/// Retries are routine for jobs, so they get a notice only after this time.
 pub(super) const RETRY_THRESHOLD: Duration = Duration::from_mins(5);
+
+/// More retries with one error get a notice at once.
 const MAX_ROUTINE_RETRIES: u64 = 9;
 
 /// Maximum number of destinations that one reason names.
@@ -194,7 +196,7 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
             let mut noun = noun.to_owned();
             match totals.types.iter().max_by_key(|(_, count)| **count) {
                 Some((name, count)) if *count == totals.events => {
-                    noun = format!("{} {noun}", type_name(name))
+                    noun = format!("{} {noun}", type_name(name));
                 }
                 Some((name, _)) => text += &format!(" The most common type is {}.", type_name(name)),
                 None => {}

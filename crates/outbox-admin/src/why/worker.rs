@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_runtime::stalls::Symptom;
 use outbox_runtime::status::RelayView;
 use outbox_store::QueueStats;
 
@@ -58,7 +59,8 @@ pub(super) fn no_worker(view: &View, queue: &QueueStats, due_for: Duration) -> R
         last_process(&view.relays, name).map_or_else(|| "Start a worker.".to_owned(), restart_advice);
     let title = format!("Queue {name:?}: no worker is running");
     let text = format!("{}{} {advice}", backlog(queue, due_for), describe_contents(view, name));
-    let reason = Reason::new(ReasonCode::NoWorker, Severity::Notice, title, text);
+    let severity = view.survey.stall(name, Symptom::Waiting).map_or(Severity::Notice, |_| Severity::Stopped);
+    let reason = Reason::new(ReasonCode::NoWorker, severity, title, text);
     let command = view.jobs.get(name).map_or_else(|| Some(work_command(name)), start_command);
     Reason { command, ..reason.of(queue) }
 }

@@ -72,10 +72,10 @@ pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result
     }
     match (args.reset, action) {
         (true, Some(_)) => {
-            out::message(format_args!("Removed the override. Queue {queue:?} now has {}.", stored.limits))?
+            out::message(format_args!("Removed the override. Queue {queue:?} now has {}.", stored.limits))?;
         }
         (true, None) => {
-            out::message(format_args!("Queue {queue:?} has no override. It has {}.", stored.limits))?
+            out::message(format_args!("Queue {queue:?} has no override. It has {}.", stored.limits))?;
         }
         (false, Some(_)) => {
             let overridden = stored.overridden.as_ref().map_or(requested, |overridden| overridden.limits);

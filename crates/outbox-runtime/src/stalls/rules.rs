@@ -141,7 +141,9 @@ pub(super) fn delays(
 ) -> Vec<Stall> {
     let mut found = stalls.to_vec();
     if progress.limits.waiting.is_some() {
-        found.extend(of_queue(queue, &progress.without_deadline(), enabled_for));
+        // Dead letters are reported in any case.
+        let early = of_queue(queue, &progress.without_deadline(), enabled_for);
+        found.extend(early.into_iter().filter(|stall| stall.symptom != Symptom::DeadLetters));
     }
     let returned = progress.work.returned.clone().filter(|row| row.age.min(enabled_for) >= MIN_BACKLOG_AGE);
     found.extend(returned.map(|row| Stall {
