@@ -71,10 +71,9 @@ fn migrate_up_prints_one_line_on_a_terminal_and_every_version_to_a_pipe() {
     let latest = sandbox.json(&["migrate", "status"])["applied"].as_i64().unwrap();
     assert_eq!(summary, format!("applied {latest} migrations (1 to {latest})\n"));
     assert_eq!(up(), "nothing to do\n");
-    sandbox.sql("DROP TRIGGER outbox_policy_replaced");
-    sandbox.sql("ALTER TABLE outbox_limits DROP COLUMN rate_burst");
-    sandbox.sql("DELETE FROM _outbox_migrations WHERE name = 'rate_burst'");
-    assert_eq!(up(), "applied migration 10\n");
+    sandbox.sql("DROP TABLE outbox_sources");
+    sandbox.sql("DELETE FROM _outbox_migrations WHERE name = 'sources'");
+    assert_eq!(up(), "applied migration 19\n");
 
     let piped = crate::terminal::run(&mut Sandbox::new().command(&["migrate", "up"]), None, Some(80));
     assert_eq!(piped.success(), String::from_iter((1..=latest).map(|n| format!("applied {n}\n"))));
