@@ -45,7 +45,7 @@ pub(crate) fn confirm(console: &Console, page: &str, more: &str) -> String {
     follow(console, console.submit(&between(form, "action=\"", "\"")[0], &(fields + more)))
 }
 
-fn follow(console: &Console, (status, response): (u16, String)) -> String {
+pub(crate) fn follow(console: &Console, (status, response): (u16, String)) -> String {
     if status == 303 { console.get(&between(&response, "location: ", "\r\n")[0]) } else { response }
 }
 
@@ -157,7 +157,7 @@ fn the_audit_log_is_paged() {
 }
 
 /// Returns the CSS class of the icon next to the page's heading.
-fn icon(page: &str) -> String {
+pub(crate) fn icon(page: &str) -> String {
     between(page.split_once("id=\"answer\"").unwrap().1, "<svg class=\"", "\"").remove(0)
 }
 

@@ -36,6 +36,7 @@ fn links_and_redirects_stay_under_the_sub_path() {
             "/relays",
             "/jobs",
             "/queue?name=default",
+            "/backlog?queue=default",
             "/events?queue=default",
             "/audit?before=9",
             "/done/1",

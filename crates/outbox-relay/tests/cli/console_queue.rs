@@ -1,10 +1,10 @@
-//! Tests the web console's page of a queue, its list of problems, and the summary of folded filters.
+//! Tests the web console's page of a queue, its headline and list of problems, and the summary of folded filters.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::console::{Console, between};
-use crate::console_actions::heading;
-use crate::sandbox::Sandbox;
+use crate::console_actions::{heading, icon};
+use crate::sandbox::{Running, Sandbox, wait_until};
 
 /// Serves the queue `default`, which has a sink, and the job queue `mail`, which has completed one job.
 fn with_both_kinds() -> Console {
@@ -91,4 +91,69 @@ fn folded_filters_name_the_active_ones() {
         let (_, fold) = page.split_once("id=\"filters\">").unwrap();
         assert_eq!(between(fold.split_once("</summary>").unwrap().0, "<b>", "</b>"), expected);
     }
+}
+
+/// Configures the job queue `mail` with a deadline that no test reaches, and enqueues 12 jobs.
+fn with_deadline() -> Sandbox {
+    let sandbox = Sandbox::migrated();
+    sandbox.write(
+        "outbox.toml",
+        "[queues.mail]\nworkers = true\nalert_after_waiting = '2h'\nretry = { initial = '1h', max = '1h' }",
+    );
+    sandbox.run(&["work", "mail", "--once", "--", "true"]).success();
+    sandbox.sql(
+        "INSERT INTO outbox_tasks (queue, event_type, aggregate_type, aggregate_id) \
+         WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 12) \
+         SELECT 'mail', 'update_user', 'outbox-job', n FROM numbers",
+    );
+    sandbox
+}
+
+/// Starts a worker whose first job never ends.
+fn start_busy_worker(sandbox: &Sandbox) -> Running {
+    let worker = sandbox.start(&["work", "mail", "--", "sh", "-c", "while echo running; do sleep 1; done"]);
+    worker.wait_for_output("running");
+    wait_until("the worker's heartbeat", || sandbox.run(&["workers"]).stdout.contains("mail"));
+    worker
+}
+
+/// Asserts that the overview and the queue's page have a neutral headline that contains `title`.
+#[track_caller]
+fn assert_note_is_headline(console: &Console, title: &str) {
+    for page in ["/", "/queue?name=mail"].map(|page| console.get(page)) {
+        assert!(icon(&page) == "mid" && heading(&page).contains(title), "{page}");
+        assert!(page.contains("href=\"/backlog?queue=mail\""), "{page}");
+    }
+}
+
+#[test]
+fn a_missing_worker_is_the_headline_before_the_deadline() {
+    let sandbox = with_deadline();
+    sandbox.sql(
+        "UPDATE outbox_tasks SET created_at = created_at - 660000; \
+         UPDATE outbox_relays SET seen_at = seen_at - 660000, stopped_at = stopped_at - 660000",
+    );
+    assert_note_is_headline(&Console::start(sandbox, &[]), "worker");
+}
+
+#[test]
+fn a_failing_type_is_the_headline_before_the_deadline() {
+    let sandbox = with_deadline();
+    sandbox.run(&["work", "mail", "--once", "--", "false"]).success();
+    assert_note_is_headline(&Console::start(sandbox, &[]), "12 update_user jobs are being retried");
+}
+
+#[test]
+fn a_busy_queue_is_green_until_its_jobs_have_waited_for_30_seconds() {
+    let sandbox = with_deadline();
+    let _worker = start_busy_worker(&sandbox);
+    // The jobs stay young, however slow the machine is.
+    sandbox.sql("UPDATE outbox_tasks SET created_at = created_at + 3600000");
+    let console = Console::start(sandbox, &[]);
+    for page in ["/", "/queue?name=mail"].map(|page| console.get(page)) {
+        assert_eq!(icon(&page), "ok", "{page}");
+    }
+    console.sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 3660000");
+    wait_until("the cached snapshot expires", || icon(&console.get("/")) != "ok");
+    assert_note_is_headline(&console, "waiting for a free worker");
 }

@@ -5,7 +5,9 @@ mod cancel_running;
 mod claim_interval;
 mod console;
 mod console_actions;
+mod console_backlog;
 mod console_jobs;
+mod console_limits;
 mod console_proxy;
 mod console_queue;
 #[cfg(feature = "http")]
