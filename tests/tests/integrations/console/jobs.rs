@@ -47,12 +47,13 @@ async fn check_pages(console: &Console, output: &str) -> Result<()> {
         check_layout(console, width).await?;
         let labels = texts(console, ".chart svg[role=img]", "ariaLabel").await?;
         ensure!(
-            labels.len() == 2
+            labels.len() == 3
                 && labels[0].starts_with("Completed jobs per minute: 1 in")
-                && labels[1].starts_with("Failed attempts per minute: 2 in"),
+                && labels[1].starts_with("Failed attempts per minute: 2 in")
+                && labels[2].starts_with("Waiting over 30 s: at most"),
             "{labels:?}"
         );
-        ensure!(texts(console, ".chart .y span", "innerText").await? == ["2", "1", "0", "2", "1", "0"]);
+        ensure!(texts(console, ".chart .y span", "innerText").await?[..6] == ["2", "1", "0", "2", "1", "0"]);
         console.click("Retrying 2").await?;
         console.wait_for_heading("2 jobs found.").await?;
         check_layout(console, width).await?;

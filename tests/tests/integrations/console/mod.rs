@@ -1,5 +1,6 @@
 //! Tests the web console in a browser.
 
+mod backlog;
 mod driver;
 mod endpoints;
 mod events;
