@@ -67,6 +67,7 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
 /// Describes the consequence of a completed action.
 fn result(action: &Action) -> &'static str {
     match ActionKind::of(action) {
+        ActionKind::Limit => "The queue's page shows the limits that are in force now.",
         _ if action.events == 0 => "No events were changed.",
         ActionKind::Change(ChangeKind::Discard | ChangeKind::Cancel) if action.events == 1 => {
             "This event will not be delivered."

@@ -18,15 +18,18 @@ use crate::format::{counted, counted_waiting, duration, number};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
 
+/// It is normal for up to this many jobs to wait a few minutes for their keys.
+const MAX_NORMAL_KEY_WAITS: u64 = 100;
+
 /// Describes a backlog that has not stalled.
 pub(super) fn backlog_notice(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let jobs = view.jobs.get(name);
     let progress = view.survey.queues.get(name).cloned().unwrap_or_default();
-    // It is normal for a job to wait briefly for its key.
-    let oldest = progress
-        .oldest_waiting(true)
-        .filter(|row| jobs.is_some() && row.age >= progress.diagnosis_wait() / 2);
+    let size = progress.backlog.and_then(|trend| trend.size(view.now));
+    let key_wait =
+        if size > Some(MAX_NORMAL_KEY_WAITS) { MIN_BACKLOG_AGE } else { progress.diagnosis_wait() / 2 };
+    let oldest = progress.oldest_waiting(true).filter(|row| jobs.is_some() && row.age >= key_wait);
     let age = jobs.map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for);
     let age = age.max(oldest.as_ref().map(|row| row.age)).filter(|_| !queue.paused)?;
     if age >= MIN_BACKLOG_AGE {

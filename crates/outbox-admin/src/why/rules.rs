@@ -4,7 +4,7 @@
 //! reason per queue and cause. A stall that none of them explains gets a reason of its own.
 
 use anyhow::anyhow;
-use outbox_runtime::stalls::Symptom;
+use outbox_runtime::stalls::{QueueProgress, Symptom};
 use outbox_runtime::status::MIN_BACKLOG_AGE;
 use outbox_store::QueueStats;
 
@@ -64,14 +64,16 @@ pub fn reasons(view: &View) -> Vec<Reason> {
 /// Describes the delays of a queue that no other reason covers.
 fn add_notices(view: &View, queue: &QueueStats, reasons: &mut Vec<Reason>) {
     let own = || reasons.iter().filter(|reason| reason.queue.as_ref() == Some(&queue.queue));
-    let has_unclaimed_work = view.survey.queues.get(&queue.queue).is_some_and(|progress| {
-        [&progress.work.ready, &progress.work.due].into_iter().flatten().any(|row| row.age >= MIN_BACKLOG_AGE)
-    });
+    let has_other_work =
+        view.survey.queues.get(&queue.queue).is_some_and(|QueueProgress { work, .. }| {
+            let mut claimable = [&work.ready, &work.due, &work.unblocked].into_iter().flatten();
+            claimable.any(|row| row.age >= MIN_BACKLOG_AGE) || work.running_blocker.is_some()
+        });
     let is_explained = own().any(|reason| match reason.code {
         // More workers do not help while the existing ones are locked out.
         ReasonCode::RejectedTokens => true,
         // A few retries must not hide a flood.
-        ReasonCode::RetriedKey | ReasonCode::Snoozed => !has_unclaimed_work,
+        ReasonCode::RetriedKey | ReasonCode::Snoozed => !has_other_work,
         _ => reason.waiting > 0,
     });
     let mut codes: Vec<_> = own().map(|reason| reason.code).collect();

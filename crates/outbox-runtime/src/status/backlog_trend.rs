@@ -77,7 +77,7 @@ impl BacklogTrend {
     }
 
     /// Returns the latest count, unless it timed out or the next one is long overdue.
-    pub(crate) fn size(self, now: OffsetDateTime) -> Option<u64> {
+    pub fn size(self, now: OffsetDateTime) -> Option<u64> {
         let is_current = !self.has_timed_out && now - self.valid_until < MAX_OVERDUE_TIME;
         self.sizes.filter(|_| is_current).map(|sizes| sizes.latest)
     }

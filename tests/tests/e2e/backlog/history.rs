@@ -39,7 +39,7 @@ fn latest<'h>(history: &'h Value, queue: &str) -> Option<&'h Value> {
 /// Returns the points in the history that `outbox backlog` prints, such as `12 (5 min ago)`.
 fn printed_points(fixture: &Fixture, queue: &str) -> Result<Vec<String>> {
     let text = fixture.outbox(&["backlog", queue])?;
-    let line = text.lines().find_map(|line| line.strip_prefix("Waiting over 30 s: "));
+    let line = text.lines().find_map(|line| line.strip_prefix("Waiting over 30 s: ")?.split('.').next());
     Ok(line.into_iter().flat_map(|line| line.split(", ")).map(str::to_owned).collect())
 }
 
@@ -101,6 +101,7 @@ async fn minutes_without_a_report_or_a_count_are_not_printed_as_zero() -> Result
         let points = printed_points(&fixture, "mail")?;
         let expected = |passed| [format!("0 ({} min ago)", 50 + passed), format!("310,000 ({} min ago)", 15 + passed)];
         ensure!((0..=minute() - now).any(|passed| points == expected(passed)), "{points:?}");
+        ensure!(fixture.outbox(&["backlog", "mail"])?.contains("No process has counted"));
         Ok(())
     })
     .await

@@ -139,6 +139,30 @@ async fn the_offered_cancel_removes_only_the_failing_jobs() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retries_do_not_hide_a_flood_with_many_keys_or_with_one() -> Result<()> {
+    on_both_engines(async |engine| {
+        for key in ["'t' || n", "'acme'"] {
+            let mut fixture = job_queues(engine, &["mail"], DEADLINE).await?;
+            fail(&mut fixture, "mail", 10).await?;
+            let values = format!("'mail', {key}, 'bulk_update'");
+            insert(&mut fixture, 200, "queue, aggregate_id, event_type", &values).await?;
+            wait(&mut fixture, 1).await?;
+            let _worker = hold_a_job(&mut fixture, "mail").await?;
+            // A second worker parks the jobs behind the running one.
+            let _idle =
+                (key == "'acme'").then(|| fixture.start(&["work", "mail", "--", "true"])).transpose()?;
+            let is_first = |reasons: Value| {
+                reasons[0]["waiting"].as_u64() >= Some(200) && reasons[1]["code"] == "retried-key"
+            };
+            wait_until("the flood's note", HANG_TIMEOUT, || why(&fixture, &[]).is_ok_and(is_first))
+                .with_context(|| format!("{key}: {:?}", why(&fixture, &[])))?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn short_waits_and_a_few_retries_leave_a_queue_healthy() -> Result<()> {
     on_both_engines(async |engine| {
         for limit in ["", "max_in_flight = 1", "rate_limit = '1/h'"] {
