@@ -439,9 +439,9 @@ async fn big_backlogs_are_estimated() {
     )
     .await;
     let stats = store.stats().await.expect("stats");
-    // Counting stops at 10,000 ready rows and 10,000 delayed rows. The estimate adds the remaining `seq`
-    // range of 35,000, which spans the other 20,000 ready rows and all 15,000 delayed rows.
-    assert_eq!(stats[0].pending, 10_000 + 35_000 + 10_000, "{stats:?}");
+    // Counting stops at 10,000 ready rows and 10,000 delayed rows. The estimate adds the `seq` range of the
+    // other 20,000 ready rows, and not the values that the delayed rows have used since.
+    assert_eq!(stats[0].pending, 10_000 + 20_000 + 10_000, "{stats:?}");
     h.edit("DELETE FROM outbox_tasks WHERE seq > 9000").await;
     assert_eq!(store.stats().await.expect("stats")[0].pending, 9000);
 }
