@@ -48,15 +48,15 @@ pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result
     let (store, queue) = (database::migrated(settings).await?, args.queue.queue());
     let (admin, configured) = (admin(&*store)?, settings.configured());
     let requested = QueueLimits::new(args.max_in_flight, args.rate);
-    let is_change = args.reset || requested != QueueLimits::default();
-    let (action, stored, processes, queues) = unless_locked(admin, async {
-        let action = if is_change {
-            announce::database(settings);
-            limits::set_override(&*store, &configured, queue, requested, &bulk::operator_name()).await?
-        } else {
-            require_known_queue(&*store, &configured, queue).await.map(|()| None)?
-        };
-        Ok((action, limits::read(admin, queue).await?, RelayView::all(admin).await?, store.stats().await?))
+    unless_locked(admin, require_known_queue(&*store, &configured, queue)).await?;
+    let mut action = None;
+    // The change is awaited to its end. It could still commit after the command had reported a lock.
+    if args.reset || requested != QueueLimits::default() {
+        announce::database(settings);
+        action = limits::set_override(&*store, &configured, queue, requested, &bulk::operator_name()).await?;
+    }
+    let (stored, processes, queues) = unless_locked(admin, async {
+        Ok((limits::read(admin, queue).await?, RelayView::all(admin).await?, store.stats().await?))
     })
     .await?;
     store.close().await;
