@@ -34,8 +34,9 @@ const ACTIONS: [&[&str]; 8] = [
     &["pause jobs", "resume jobs"],
     // A higher `max_in_flight` would defeat the checks for overlapping runs.
     &["limit jobs --rate 20/s", "limit jobs --max-in-flight 1", "limit jobs --reset"],
-    &["cancel --key Account/0", "failed restore --all"],
-    &["cancel --running --key Account/1", "failed restore --all"],
+    // With `--queue`, the error calls a row a job even if it has been deleted in the meantime.
+    &["cancel --queue jobs --key Account/0", "failed restore --all"],
+    &["cancel --running --queue jobs --key Account/1", "failed restore --all"],
     // `outbox move` does not take jobs out of a queue that is running.
     &[
         "UPDATE outbox_tasks SET queue = 'aside' WHERE aggregate_id = '1' AND status = 'PENDING'",
