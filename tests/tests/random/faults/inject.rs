@@ -52,7 +52,7 @@ pub(super) async fn run_plans(
     };
     let (relays, others) = producer.run_during(&servers.store, faults).await?;
     if has_overrides {
-        operator.reset()?;
+        operator.reset().await?;
     }
     Ok(relays + others)
 }

@@ -104,7 +104,7 @@ async fn soak(system: &mut System, scenario: &Scenario, seed: u64) -> Result<()>
     }
     stop.cancel();
     let (ledger, mut operators_fixture) = operator.await??;
-    Operator::new(&operators_fixture, "jobs", settings).reset()?;
+    Operator::new(&operators_fixture, "jobs", settings).reset().await?;
     if settings.failing_rows == FailingRows::AfterFaults {
         enqueue_failing_jobs(system).await?;
     }
