@@ -28,8 +28,11 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Reads fields that a user typed, trimming surrounding whitespace.
+    /// Reads fields that a user typed, trimming surrounding whitespace. A link with `exact` keeps it.
     pub(super) fn from_user_input(params: BTreeMap<String, String>) -> Self {
+        if params.contains_key("exact") {
+            return Self::from_hidden_inputs(params);
+        }
         let trimmed = |(name, value): (String, String)| match name.as_str() {
             // The queue comes from a drop-down list, so any whitespace is part of its name.
             "queue" => (name, value),
@@ -140,7 +143,10 @@ impl Fields {
     /// Returns the URL of `page`. The query string contains the non-empty fields, followed by the pairs in
     /// `more`.
     pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
-        url(page, &[&self.non_empty()[..], more].concat())
+        let fields = self.non_empty();
+        let has_padding = fields.iter().any(|(_, value)| value.trim() != value);
+        let exact = has_padding.then(|| ("exact", "yes".to_owned()));
+        url(page, &[&fields, exact.as_slice(), more].concat())
     }
 }
 

@@ -110,6 +110,22 @@ fn each_group_links_to_exactly_its_jobs() {
 }
 
 #[test]
+fn links_keep_the_spaces_around_a_type_or_key() {
+    let console = with_flood(&["--actions"]);
+    console.sandbox.sql(
+        "INSERT INTO outbox_tasks (queue, event_type, aggregate_type, aggregate_id) \
+         VALUES ('mail', 'bulk_update ', 'Tenant', 'acme '), ('mail', 'bulk_update ', 'Tenant', 'acme ')",
+    );
+    let page = console.get(BACKLOG);
+    for group in ["bulk_update 2 2", "Tenant/acme 2 2"] {
+        let list = open(&console, row(&page, group), "/events?");
+        assert_eq!(heading(&open(&console, &list, "what=cancel")), "Cancel 2 jobs?", "{group}");
+        assert_eq!(listed_ids(&open(&console, &list, "/events?key=")).len(), 2, "{group}");
+    }
+    assert_eq!(listed_ids(&console.get("/events?queue=mail&type=bulk_update+")).len(), 6, "typed text");
+}
+
+#[test]
 fn a_group_is_cancelled_only_after_a_confirmation() {
     for (group, count, field, value) in [
         ("bulk_update", 6, "event_type", "bulk_update"),
