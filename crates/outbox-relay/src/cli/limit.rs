@@ -5,7 +5,7 @@ use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::actions::{bulk, limits};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::timestamp;
+use outbox_admin::format::{number, timestamp};
 use outbox_admin::limit_text::{self, compare};
 use outbox_runtime::status::{RelayView, SinkReport};
 use outbox_store::RateLimit;
@@ -19,7 +19,7 @@ use crate::config::ResolvedConfig;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-An override applies to all relays and workers at once. It stays after restarts and deployments, until you reset it.
+An override applies to the next claims of all relays and workers. It stays after restarts and deployments, until you reset it.
 Without an option, the command shows the limits.
 
 Examples:
@@ -63,7 +63,14 @@ pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result
     if RelayView::sink_kind(&processes, queue) == Some(SinkReport::ENDPOINTS) {
         stored.limits.fairness_warning().into_iter().for_each(out::warning);
     }
-    if queues.iter().any(|stats| stats.queue == queue && stats.paused) {
+    let stats = queues.into_iter().find(|stats| stats.queue == queue).unwrap_or_default();
+    if requested != QueueLimits::default() && stats.processing > 0 {
+        out::note(format_args!(
+            "The override does not slow down work that is already in flight (now: {}).",
+            number(stats.processing)
+        ));
+    }
+    if stats.paused {
         let resume = CommandLine::new("resume").operand(queue);
         out::note(format_args!("The queue is paused, so nothing is claimed until you run `{resume}`."));
     }
@@ -85,7 +92,10 @@ pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result
         (false, None) => print_limits(&stored)?,
     }
     let reset = CommandLine::new("limit").operand(queue).flag("reset", true);
-    stored.overridden.iter().try_for_each(|_| out::single_line(format_args!("To undo: {reset}")))
+    stored
+        .overridden
+        .iter()
+        .try_for_each(|_| out::single_line(format_args!("To return to the configured limits: {reset}")))
 }
 
 fn print_limits(stored: &LimitedQueue) -> Result<(), Failure> {

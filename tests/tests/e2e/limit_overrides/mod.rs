@@ -3,6 +3,7 @@
 mod deployment;
 
 use anyhow::{Context, Result, ensure};
+use outbox_schema::NewEvent;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::{Cli, connect, sql};
 use outbox_tests::diagnosis::{apply_fix, why};
@@ -58,6 +59,23 @@ async fn a_pause_and_an_override_do_not_end_each_other() -> Result<()> {
                 "{command}"
             );
         }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_override_mentions_the_work_that_is_already_in_flight() -> Result<()> {
+    on_both_engines(async |engine| {
+        let mut fixture = job_queue(engine).await?;
+        ensure!(!fixture.outbox(&["limit", "mail", "--rate=5/s"])?.contains("in flight"));
+        fixture.enqueue(vec![NewEvent::new("User", "1").queue("mail")]).await?;
+        let until_worker_ends = "while kill -0 $PPID; do sleep 0.1; done";
+        let _worker = fixture.start(&["work", "mail", "--", "sh", "-c", until_worker_ends])?;
+        fixture
+            .until("SELECT count(*) FROM outbox_tasks WHERE status = 'PROCESSING'", 1, HANG_TIMEOUT)
+            .await?;
+        assert_contains(&fixture.outbox(&["limit", "mail", "--rate=1/s"])?, &["in flight (now: 1)"]);
         Ok(())
     })
     .await
