@@ -35,7 +35,7 @@ impl Backlog {
         format!("{at_least}{}{pause}.", counted_waiting(self.waiting, view.noun(&self.queue)))
     }
 
-    /// Returns the sentences about what the figures leave out.
+    /// Returns the sentences about how to read the figures.
     pub fn caveats(&self) -> Vec<String> {
         let more_errors = self.errors.len().saturating_sub(MAX_ERRORS) as u64;
         let caveats = [
@@ -47,6 +47,10 @@ impl Backlog {
                 !self.is_complete,
                 "The queue is too large to read in full, so these figures cover only a part of it."
                     .to_owned(),
+            ),
+            (
+                !self.errors.is_empty() && !self.keys.is_empty(),
+                "Due work includes what waits behind a retry with the same key.".to_owned(),
             ),
             (
                 more_errors > 0,
@@ -122,7 +126,7 @@ pub fn describe_history(view: &View, queue: &str) -> Option<String> {
     };
     let ending = if known.first()?.0 > 1 { " No process has counted it since then." } else { "" };
     let points: Vec<String> = points.into_iter().map(describe).collect();
-    Some(format!("{}: {}.{ending}", history_label(), points.join(", ")))
+    Some(format!("{} (peak per minute): {}.{ending}", history_label(), points.join(", ")))
 }
 
 #[cfg(test)]

@@ -39,7 +39,9 @@ fn latest<'h>(history: &'h Value, queue: &str) -> Option<&'h Value> {
 /// Returns the points in the history that `outbox backlog` prints, such as `12 (5 min ago)`.
 fn printed_points(fixture: &Fixture, queue: &str) -> Result<Vec<String>> {
     let text = fixture.outbox(&["backlog", queue])?;
-    let line = text.lines().find_map(|line| line.strip_prefix("Waiting over 30 s: ")?.split('.').next());
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix("Waiting over 30 s (peak per minute): ")?.split('.').next());
     Ok(line.into_iter().flat_map(|line| line.split(", ")).map(str::to_owned).collect())
 }
 
