@@ -155,9 +155,10 @@ impl Consumer {
                 commit.open().await?;
             }
             None => {
-                // The file source has no acknowledgements, so the consumer can be killed after any applied
-                // event.
-                self.until_at_least(APPLIED, 1).await?;
+                // The file source has no acknowledgements, so a consumer starts at the first line. Once it
+                // applies a new event, it has counted the duplicates that the previous kill caused.
+                let applied = self.database.number(APPLIED).await?;
+                self.until_at_least(APPLIED, applied + 1).await?;
                 self.process.kill();
             }
         }
@@ -378,6 +379,11 @@ impl Shop {
 /// Waits until an event is delivered but not settled. Returns with SQLite's write lock held, which prevents
 /// the relay from settling the event.
 async fn hold_settle(fixture: &mut Fixture, path: &Path) -> Result<()> {
+    // Let the existing events settle first. The file already has those that a killed relay wrote, so they
+    // would look delivered as soon as this relay claims them.
+    let newest = fixture.number("SELECT coalesce(max(seq), 0) FROM outbox_tasks").await?;
+    let unsettled = format!("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL AND seq <= {newest}");
+    fixture.until(&unsettled, 0, TIMEOUT).await?;
     let end = Instant::now() + TIMEOUT;
     let file = File::options().create(true).append(true).open(path)?;
     // The file lock stops the relay from writing to the sink's file, so the relay's next claim stays
