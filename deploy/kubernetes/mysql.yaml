@@ -18,7 +18,7 @@ spec:
       initContainers:
         - name: migrate
           image: outbox
-          args: [migrate, up, --check-config]
+          args: [migrate, up, --check-config] # with a pattern, one broken tenant makes this fail
           env:
             - { name: OUTBOX_SOURCE__URL_FILE, value: /run/secrets/outbox/source-url }
             - { name: OUTBOX_STORE__URL, value: "sqlite:///var/lib/outbox/outbox.db" }

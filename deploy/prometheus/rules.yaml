@@ -37,11 +37,11 @@ groups:
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxTableStalled
-        ## For 1 minute, the rows of an adopted table, or of a source on MySQL or MariaDB, have not reached the outbox.
+        ## For 1 minute, the rows of an adopted table, a source or a tenant's database have not reached the outbox.
         ##
         ## Run `outbox why`. For an adopted table, run the `outbox adopt` command that it suggests. See
         ## [`broken-adoption`](diagnosis.md#events-are-in-your-own-table-but-not-in-the-outbox-broken-adoption) and
-        ## [`source-stalled`](diagnosis.md#events-stay-in-mysql-or-mariadb-source-stalled).
+        ## [`source-stalled`](diagnosis.md#events-stay-in-the-source-source-stalled).
         expr: >-
           max by (store) (outbox_stalled_tables) > 0
           or (max by (store) (last_over_time(outbox_stalled_tables[10m])) > 0
