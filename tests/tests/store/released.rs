@@ -10,10 +10,11 @@ use outbox_postgres::migrations_sql_after;
 use outbox_tests::sql_files::sql_files;
 use sha2::{Digest, Sha256};
 
-const MIGRATIONS: [&str; 5] = [
+const MIGRATIONS: [&str; 6] = [
     "migrations/mysql",
     "migrations/postgres",
     "migrations/sqlite",
+    "migrations/sqlite-source",
     "crates/processed-events/migrations/postgres",
     "crates/processed-events/migrations/sqlite",
 ];
