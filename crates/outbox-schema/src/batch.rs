@@ -13,14 +13,10 @@ pub(crate) const MAX_CHUNK_EVENTS: usize = 1000;
 /// A batch is split into chunks, one per INSERT. A chunk is full once its payloads total this many bytes.
 const CHUNK_BYTES_THRESHOLD: usize = 32 << 20;
 
-/// The SQL name of `outbox_tasks`, optionally qualified with a quoted schema.
-#[derive(Clone, Debug)]
-pub(crate) struct Table(String);
-
-impl Default for Table {
-    fn default() -> Self {
-        Self("outbox_tasks".to_owned())
-    }
+/// The table `outbox_tasks`, optionally in a specific schema.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Table {
+    schema: Option<String>,
 }
 
 impl Table {
@@ -33,12 +29,19 @@ impl Table {
             let actual = schema.len() as u64;
             return Err(EnqueueError::TooLarge { field: "schema", actual, limit: 63, unit: "bytes" });
         }
-        Ok(Self(format!("\"{}\".outbox_tasks", schema.replace('"', "\"\""))))
+        Ok(Self { schema: Some(schema.to_owned()) })
     }
 
     /// Replaces `{table}` in `sql` with this table's name.
     pub(crate) fn render(&self, sql: &str) -> String {
-        sql.replace("{table}", &self.0)
+        self.render_with_quote(sql, "\"")
+    }
+
+    /// Works like [`Self::render`], for a database that encloses names in `quote`.
+    pub(crate) fn render_with_quote(&self, sql: &str, quote: &str) -> String {
+        let Some(schema) = &self.schema else { return sql.replace("{table}", "outbox_tasks") };
+        let escaped = schema.replace(quote, &quote.repeat(2));
+        sql.replace("{table}", &format!("{quote}{escaped}{quote}.outbox_tasks"))
     }
 }
 

@@ -1,9 +1,5 @@
 //! The public API for enqueueing events through sqlx.
 
-use std::collections::HashSet;
-
-use uuid::Uuid;
-
 use crate::batch::{self, Table};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
@@ -23,6 +19,8 @@ pub(crate) mod sealed {
     pub enum Engine<'a> {
         #[cfg(feature = "postgres")]
         Postgres(&'a mut sqlx::PgConnection),
+        #[cfg(feature = "mysql")]
+        MySql(&'a mut sqlx::MySqlConnection),
         #[cfg(feature = "_sqlite")]
         Sqlite(&'a mut sqlx::SqliteConnection),
     }
@@ -57,6 +55,7 @@ macro_rules! connections {
 }
 
 connections!("postgres", Postgres, sqlx::Postgres, sqlx::PgConnection);
+connections!("mysql", MySql, sqlx::MySql, sqlx::MySqlConnection);
 connections!("_sqlite", Sqlite, sqlx::Sqlite, sqlx::SqliteConnection);
 
 /// A handle for enqueueing into an outbox in a specific schema.
@@ -70,8 +69,8 @@ pub struct Outbox {
 impl Outbox {
     /// Returns a handle to the outbox in `schema`. The name is quoted and used verbatim.
     ///
-    /// On PostgreSQL, pass the relay's `store.postgres.schema` setting. On SQLite, pass the name of an
-    /// attached database.
+    /// On PostgreSQL, pass the relay's `store.postgres.schema` setting. On MySQL, pass the name of a database. On
+    /// SQLite, pass the name of an attached database.
     ///
     /// Prefer to keep the outbox in the same SQLite file as your own tables. The relay needs WAL mode, in
     /// which a commit to several files is not atomic. After a crash, your data could be committed without its
@@ -111,8 +110,7 @@ impl Outbox {
         let mut enqueued = Vec::with_capacity(events.len());
         for chunk in batch::chunks(&events) {
             if batch::has_chosen_ids(chunk) {
-                let inserted = insert_returning(connection.engine(), &self.table, chunk).await?;
-                enqueued.extend(batch::outcomes_by_id(chunk, inserted)?);
+                enqueued.extend(insert_chosen_ids(connection.engine(), &self.table, chunk).await?);
             } else {
                 let inserted = insert(connection.engine(), &self.table, chunk).await?;
                 enqueued.extend(batch::outcomes_by_count(chunk, inserted)?);
@@ -124,7 +122,7 @@ impl Outbox {
 
 /// Inserts one event into the outbox as part of the caller's transaction.
 ///
-/// The PostgreSQL role needs only `INSERT` on `outbox_tasks`.
+/// The PostgreSQL role or MySQL user needs only `INSERT` on `outbox_tasks`.
 ///
 /// If another open PostgreSQL transaction has inserted the same id or acked the job with that id, this call
 /// waits until that transaction ends. Under REPEATABLE READ or SERIALIZABLE, the call may then fail with a
@@ -132,7 +130,7 @@ impl Outbox {
 ///
 /// # Errors
 /// Returns an error if the event fails [validation](NewEvent::validate) or the insert fails. After a failed
-/// insert, a PostgreSQL transaction must be rolled back.
+/// insert, roll the transaction back. MySQL would otherwise let you commit your data without its event.
 pub async fn enqueue<C: Connection + ?Sized>(
     connection: &mut C,
     event: NewEvent,
@@ -144,14 +142,15 @@ pub async fn enqueue<C: Connection + ?Sized>(
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
 /// 1,000 events or 32 MiB of payload. An unchanged clone of an event that was already enqueued can need its own statement.
-/// On SQLite, batches keep up to 10 statements in the connection's statement cache.
+/// On SQLite, batches keep up to 10 statements in the connection's statement cache. On MySQL, a statement has at most
+/// 1 MiB of values or a single event, and only the statements for a single event are cached.
 ///
-/// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids. The
+/// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids, except on MySQL. The
 /// PostgreSQL role then needs `SELECT (id)` in addition to `INSERT`.
 ///
 /// # Errors
 /// Returns the same errors as [`enqueue`](crate::enqueue()). Outside a transaction, a batch that needs
-/// several statements may be left partly inserted.
+/// several statements may be left partly inserted. The same applies on MySQL if you commit after an error.
 pub async fn enqueue_all<C: Connection + ?Sized>(
     connection: &mut C,
     events: impl IntoIterator<Item = NewEvent>,
@@ -163,20 +162,31 @@ async fn insert(engine: Engine<'_>, table: &Table, events: &[NewEvent]) -> Resul
     match engine {
         #[cfg(feature = "postgres")]
         Engine::Postgres(connection) => crate::postgres::insert(connection, table, events).await,
+        #[cfg(feature = "mysql")]
+        Engine::MySql(connection) => crate::mysql::insert(connection, table, events).await,
         #[cfg(feature = "_sqlite")]
         Engine::Sqlite(connection) => crate::sqlite::insert(connection, table, events).await,
     }
 }
 
-async fn insert_returning(
+/// Inserts events of which any may be a duplicate, and returns their outcomes.
+async fn insert_chosen_ids(
     engine: Engine<'_>,
     table: &Table,
     events: &[NewEvent],
-) -> Result<HashSet<Uuid>, EnqueueError> {
+) -> Result<Vec<Enqueued>, EnqueueError> {
     match engine {
         #[cfg(feature = "postgres")]
-        Engine::Postgres(connection) => crate::postgres::insert_returning(connection, table, events).await,
+        Engine::Postgres(connection) => {
+            batch::outcomes_by_id(events, crate::postgres::insert_returning(connection, table, events).await?)
+        }
+        #[cfg(feature = "mysql")]
+        Engine::MySql(connection) => {
+            batch::outcomes_by_count(events, crate::mysql::insert(connection, table, events).await?)
+        }
         #[cfg(feature = "_sqlite")]
-        Engine::Sqlite(connection) => crate::sqlite::insert_returning(connection, table, events).await,
+        Engine::Sqlite(connection) => {
+            batch::outcomes_by_id(events, crate::sqlite::insert_returning(connection, table, events).await?)
+        }
     }
 }

@@ -7,6 +7,8 @@ use uuid::Uuid;
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Enqueued {
     /// The event was inserted with this id. The relay can deliver it once the transaction commits.
+    ///
+    /// On MySQL, this is also the outcome for a repeated id, which the relay drops later.
     Inserted(Uuid),
     /// An event with this id already exists and was left unchanged. That event can be in any state. If it was
     /// cancelled, discarded or dead-lettered, it will not be delivered.
@@ -15,6 +17,9 @@ pub enum Enqueued {
 
 impl Enqueued {
     /// Returns the event's id.
+    ///
+    /// If the relay's `source.url` is a pattern, such as `mysql://relay@db/tenant_*`, the relay derives another id from this
+    /// one and the tenant's name. Consumers and the `outbox` commands see only the derived id.
     #[must_use]
     pub fn id(self) -> Uuid {
         match self {

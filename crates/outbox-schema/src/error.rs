@@ -34,7 +34,7 @@ pub enum EnqueueError {
     #[error("payload: not valid JSON: {0}; for other formats, use bytes() and set a content_type")]
     NotJson(#[source] serde_json::Error),
     /// sqlx returned an error. If the outbox tables are missing, create them with `outbox migrate up`.
-    #[cfg(any(feature = "postgres", feature = "_sqlite"))]
+    #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
     #[error("database operation failed: {0}")]
     Database(#[from] sqlx::Error),
     /// tokio-postgres returned an error.
@@ -46,7 +46,7 @@ pub enum EnqueueError {
     #[error("database operation failed: {0}")]
     Rusqlite(#[from] rusqlite::Error),
     /// An event was changed after it had been [cloned](crate::NewEvent#clones) and its id had been read, and both
-    /// versions were enqueued.
+    /// versions were enqueued. On MySQL, this applies even if the first was rolled back.
     #[error(
         "cannot enqueue two different events with the id {id}: an event was changed after clone() and event_id(); \
          change a clone instead of the original, or set an id with id()"

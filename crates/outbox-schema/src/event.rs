@@ -194,7 +194,7 @@ impl NewEvent {
     /// `seq` assigned at insertion, so a consumer's `SeqGuard` may report it as out of order. Do not check
     /// delayed events with `SeqGuard`.
     ///
-    /// The resolution is 1 µs on PostgreSQL and 1 ms (rounded up) on SQLite.
+    /// The resolution is 1 µs on PostgreSQL. SQLite rounds up to 1 ms, and MySQL to 1 s.
     #[must_use]
     pub fn delay(self, delay: Duration) -> Self {
         self.set(|event| &mut event.delay, (!delay.is_zero()).then_some(delay))
@@ -215,6 +215,8 @@ impl NewEvent {
     }
 
     /// Returns the id that the event will be inserted with. On a [clone](Self#clones), call this after your changes.
+    ///
+    /// A tenant's event is [delivered with another id](crate::Enqueued::id).
     #[must_use]
     pub fn event_id(&self) -> Uuid {
         if let Some(id) = self.generated_id() {

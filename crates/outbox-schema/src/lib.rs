@@ -44,9 +44,23 @@
 //! A job is an event that a worker runs. Implement [`JobArgs`], build the event with [`NewEvent::job`], and
 //! enqueue it like any other event. The `outbox-worker` crate runs it.
 //!
+//! # MySQL and MariaDB
+//!
+//! On MySQL, the outbox table is a *source*, whose rows the relay copies into its store. The calls are the same, with these
+//! differences:
+//!
+//! * The result is never [`Enqueued::Duplicate`]. The relay drops a repeated id when it copies the row.
+//! * A failed insert does not abort the transaction. Roll it back, or your data commits without its event.
+//! * A delay is rounded up to whole seconds.
+//! * An event must fit the server's `max_allowed_packet`, which is 16 MiB by default on MariaDB.
+//! * The table does not distinguish JSON from bytes. [Bytes](NewEvent::bytes) that are valid JSON keep their content type,
+//!   but a sink that embeds JSON payloads, such as `file`, embeds them too.
+//!
 //! # Features
 //!
 //! * `postgres`: supports sqlx with PostgreSQL.
+//! * `mysql`: supports sqlx with MySQL 8.0.13 or later, and MariaDB 10.11 or later. It enables only `sqlx/mysql`. For
+//!   MySQL's default login method, also enable one of sqlx's TLS features or `mysql-rsa`.
 //! * `sqlite`: supports sqlx with SQLite.
 //! * `tokio-postgres`: enables the `tokio_postgres` module.
 //! * `rusqlite`: enables the synchronous `rusqlite` module.
@@ -65,12 +79,12 @@
 
 #[cfg_attr(
     not(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite")),
-    expect(dead_code, reason = "only the built-in drivers insert batches")
+    expect(dead_code, reason = "only the drivers for PostgreSQL and SQLite use all of it")
 )]
 mod batch;
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 mod columns;
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 mod enqueue;
 mod enqueued;
 mod error;
@@ -79,6 +93,8 @@ mod generated_id;
 mod getters;
 mod job;
 mod limits;
+#[cfg(feature = "mysql")]
+mod mysql;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod row;
@@ -94,7 +110,7 @@ mod trace;
 #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
 mod values;
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 pub use enqueue::{Connection, Outbox, enqueue, enqueue_all};
 pub use enqueued::Enqueued;
 pub use error::EnqueueError;

@@ -27,6 +27,12 @@ impl NewEvent {
         self.stored_delay().map(|delay| delay.as_nanos().div_ceil(1_000_000) as i64)
     }
 
+    /// Returns the delay in MySQL's resolution, rounded up. The cast cannot overflow for a validated event.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn delay_seconds(&self) -> Option<i64> {
+        self.stored_delay().map(|delay| delay.as_nanos().div_ceil(1_000_000_000) as i64)
+    }
+
     /// Returns the headers as a JSON object in insertion order, or `None` if there are no headers.
     pub(crate) fn headers_json(&self) -> Option<String> {
         let headers = (!self.headers.is_empty()).then_some(&self.headers)?;

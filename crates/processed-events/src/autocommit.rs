@@ -23,6 +23,16 @@ pub async fn check_postgres(connection: &mut sqlx::PgConnection, function: &str)
     Ok(())
 }
 
+#[cfg(feature = "mysql")]
+pub(crate) async fn check_mysql(connection: &mut sqlx::MySqlConnection, function: &str) -> sqlx::Result<()> {
+    use sqlx::Connection;
+
+    if !has_warned() && !connection.is_in_transaction() && crate::mysql::is_autocommit(connection).await? {
+        warn(function);
+    }
+    Ok(())
+}
+
 #[cfg(feature = "_sqlite")]
 pub async fn check_sqlite(connection: &mut sqlx::SqliteConnection, function: &str) -> sqlx::Result<()> {
     use sqlx::Connection;

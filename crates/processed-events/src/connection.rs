@@ -1,7 +1,7 @@
 //! Abstracts over sqlx's connection and transaction types.
 
-use crate::autocommit;
 use crate::table::Table;
+use crate::{ProcessedError, autocommit};
 
 /// A sqlx transaction, connection or pooled connection that can mark events as processed.
 ///
@@ -21,6 +21,8 @@ pub(crate) mod sealed {
     pub enum Handle<'a> {
         #[cfg(feature = "postgres")]
         Postgres(&'a mut sqlx::PgConnection),
+        #[cfg(feature = "mysql")]
+        MySql(&'a mut sqlx::MySqlConnection),
         #[cfg(feature = "_sqlite")]
         Sqlite(&'a mut sqlx::SqliteConnection),
     }
@@ -29,12 +31,14 @@ pub(crate) mod sealed {
 use sealed::{Handle, Sealed};
 
 impl Handle<'_> {
-    pub(crate) async fn migrate(self, table: &Table) -> Result<(), sqlx::Error> {
+    pub(crate) async fn migrate(self, table: &Table) -> Result<(), ProcessedError> {
         match self {
             #[cfg(feature = "postgres")]
-            Self::Postgres(connection) => crate::postgres::migrate(connection, table).await,
+            Self::Postgres(connection) => Ok(crate::postgres::migrate(connection, table).await?),
+            #[cfg(feature = "mysql")]
+            Self::MySql(connection) => crate::mysql::migrate(connection, table).await,
             #[cfg(feature = "_sqlite")]
-            Self::Sqlite(connection) => crate::sqlite::migrate(connection, table).await,
+            Self::Sqlite(connection) => Ok(crate::sqlite::migrate(connection, table).await?),
         }
     }
 
@@ -42,6 +46,8 @@ impl Handle<'_> {
         match self {
             #[cfg(feature = "postgres")]
             Self::Postgres(connection) => autocommit::check_postgres(connection, function).await,
+            #[cfg(feature = "mysql")]
+            Self::MySql(connection) => autocommit::check_mysql(connection, function).await,
             #[cfg(feature = "_sqlite")]
             Self::Sqlite(connection) => autocommit::check_sqlite(connection, function).await,
         }
@@ -75,4 +81,5 @@ macro_rules! connections {
 }
 
 connections!("postgres", Postgres, sqlx::Postgres, sqlx::PgConnection);
+connections!("mysql", MySql, sqlx::MySql, sqlx::MySqlConnection);
 connections!("_sqlite", Sqlite, sqlx::Sqlite, sqlx::SqliteConnection);

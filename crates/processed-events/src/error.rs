@@ -4,8 +4,8 @@ use std::error::Error;
 
 /// An error from an operation on a consumer's tables.
 ///
-/// After `TryAgain` or `Database`, a PostgreSQL transaction must be rolled back. The other variants are
-/// returned before any SQL is sent, so they leave the transaction usable.
+/// After `TryAgain` or `Database`, a PostgreSQL or MySQL transaction must be rolled back. The other variants are
+/// returned before anything is changed, so they leave the transaction usable.
 ///
 /// Driver errors convert into `TryAgain` or `Database` through `From`. You can therefore use this error type
 /// for your own statements and for the commit, where serialisation failures can also occur.
@@ -35,7 +35,7 @@ pub enum ProcessedError {
     /// The transaction conflicted with another one. Roll back and retry it from the beginning.
     ///
     /// This covers serialisation failures, deadlocks and lock timeouts: PostgreSQL codes 40001, 40P01 and
-    /// 55P03, and all `SQLITE_BUSY` codes.
+    /// 55P03, MySQL errors 1020, 1205, 1213 and 3572, and all `SQLITE_BUSY` codes.
     #[error("try the transaction again: {0}")]
     TryAgain(#[source] Box<dyn Error + Send + Sync>),
     /// The database rejected the statement or is unreachable. If the table is missing, create it with
@@ -51,7 +51,13 @@ impl ProcessedError {
         matches!(self, Self::TryAgain(_))
     }
 
-    #[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
+    #[cfg(any(
+        feature = "postgres",
+        feature = "mysql",
+        feature = "_sqlite",
+        feature = "tokio-postgres",
+        feature = "_rusqlite"
+    ))]
     fn from_driver(try_again: bool, error: impl Error + Send + Sync + 'static) -> Self {
         if try_again { Self::TryAgain(error.into()) } else { Self::Database(error.into()) }
     }
@@ -63,7 +69,7 @@ fn is_retryable_sqlstate(code: &str) -> bool {
     matches!(code, "40001" | "40P01" | "55P03")
 }
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 impl From<sqlx::Error> for ProcessedError {
     fn from(error: sqlx::Error) -> Self {
         let try_again = error.as_database_error().is_some_and(is_retryable_sqlx_error);
@@ -71,11 +77,16 @@ impl From<sqlx::Error> for ProcessedError {
     }
 }
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 fn is_retryable_sqlx_error(error: &dyn sqlx::error::DatabaseError) -> bool {
     #[cfg(feature = "postgres")]
     if let Some(error) = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>() {
         return is_retryable_sqlstate(error.code());
+    }
+    #[cfg(feature = "mysql")]
+    if let Some(error) = error.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>() {
+        // ER_CHECKREAD (MariaDB's `innodb_snapshot_isolation`), ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK and ER_LOCK_NOWAIT.
+        return matches!(error.number(), 1020 | 1205 | 1213 | 3572);
     }
     #[cfg(feature = "_sqlite")]
     if error.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {

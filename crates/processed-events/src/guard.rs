@@ -2,7 +2,7 @@
 
 use crate::table::{Table, named_table};
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 use crate::{Connection, ProcessedError, connection::sealed::Handle, validate::validate_key};
 
 /// Whether an event arrived in order relative to other events of its aggregate.
@@ -39,14 +39,21 @@ pub struct SeqGuard {
 
 named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 impl SeqGuard {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// Returns an error if the database is unreachable or rejects the statement.
+    /// Returns the same errors as [`ProcessedEvents::migrate`](crate::ProcessedEvents::migrate).
     pub async fn migrate<C: Connection + ?Sized>(&self, connection: &mut C) -> Result<(), ProcessedError> {
-        Ok(connection.handle().migrate(&self.table).await?)
+        connection.handle().migrate(&self.table).await
+    }
+
+    /// Returns idempotent SQL that creates the table on MySQL or MariaDB, for use in a migration tool.
+    #[cfg(feature = "mysql")]
+    #[must_use]
+    pub fn mysql_sql(&self) -> String {
+        self.table.mysql_migration()
     }
 
     /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
@@ -77,6 +84,13 @@ impl SeqGuard {
                     return Ok(Arrival::InOrder);
                 }
                 crate::postgres::last_seen(connection, &self.table, key).await?
+            }
+            #[cfg(feature = "mysql")]
+            Handle::MySql(connection) => {
+                if crate::mysql::advance(connection, &self.table, key, seq).await? {
+                    return Ok(Arrival::InOrder);
+                }
+                crate::mysql::last_seen(connection, &self.table, key).await?
             }
             #[cfg(feature = "_sqlite")]
             Handle::Sqlite(connection) => {

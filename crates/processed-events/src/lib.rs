@@ -29,6 +29,8 @@
 //! # Features
 //!
 //! * `postgres`: supports sqlx with PostgreSQL.
+//! * `mysql`: supports sqlx with MySQL 8.0.13 or later, and MariaDB 10.11 or later. It enables only `sqlx/mysql`. For
+//!   MySQL's default login method, also enable one of sqlx's TLS features or `mysql-rsa`.
 //! * `sqlite`: supports sqlx with SQLite.
 //! * `tokio-postgres`: enables the `tokio_postgres` module.
 //! * `rusqlite`: enables the synchronous `rusqlite` module.
@@ -44,10 +46,16 @@
 //! application must use one of these versions. Dropping a version of a driver is a breaking change for this
 //! crate.
 
-#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
+#[cfg(any(
+    feature = "postgres",
+    feature = "mysql",
+    feature = "_sqlite",
+    feature = "tokio-postgres",
+    feature = "_rusqlite"
+))]
 #[doc(hidden)]
 pub mod autocommit;
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 mod connection;
 mod error;
 mod guard;
@@ -55,6 +63,8 @@ mod guard;
 mod id_column;
 mod mark;
 mod meta;
+#[cfg(feature = "mysql")]
+mod mysql;
 mod once_statement;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -68,12 +78,18 @@ mod table;
 #[cfg(feature = "tokio-postgres")]
 pub mod tokio_postgres;
 #[cfg_attr(
-    not(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite")),
+    not(any(
+        feature = "postgres",
+        feature = "mysql",
+        feature = "_sqlite",
+        feature = "tokio-postgres",
+        feature = "_rusqlite"
+    )),
     expect(dead_code, reason = "only the built-in drivers process batches, purge and check the order")
 )]
 mod validate;
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 pub use connection::Connection;
 pub use error::ProcessedError;
 pub use guard::{Arrival, SeqGuard};
@@ -81,7 +97,7 @@ pub use mark::{EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_KEY_BYTES, MAX_PURG
 pub use meta::{EventMeta, MetaError, sns_payload, sqs_payload};
 pub use once_statement::OnceStatement;
 pub use processed::ProcessedEvents;
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 pub use processed::{first_of, once};
 pub use table::{Engine, MAX_SCHEMA_BYTES, MAX_TABLE_BYTES};
 

@@ -8,9 +8,9 @@ use uuid::Uuid;
 /// Maximum length of an event id, in bytes.
 pub const MAX_EVENT_ID_BYTES: usize = 1024;
 
-/// Maximum combined length of the aggregate type and id, in bytes. This matches the limits of
-/// `outbox-schema`.
-pub const MAX_KEY_BYTES: usize = 255 + 1024;
+/// Maximum combined length of the aggregate type and id, in bytes. This covers the limits of `outbox-schema`, a store's
+/// name before the type, and a tenant's name before the id.
+pub const MAX_KEY_BYTES: usize = (64 + 255) + (64 + 1024);
 
 /// Maximum number of rows that `purge` can delete per statement.
 pub const MAX_PURGE_BATCH: u32 = 100_000;

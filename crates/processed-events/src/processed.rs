@@ -2,10 +2,10 @@
 
 use crate::table::{Table, named_table};
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 use std::{collections::HashSet, time::Duration};
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 use crate::{
     Connection, EventId, Outcome, ProcessedError,
     connection::sealed::Handle,
@@ -26,17 +26,27 @@ pub struct ProcessedEvents {
 
 named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
 
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 impl ProcessedEvents {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// If the table exists, this takes no lock and needs no privileges. The exception is a table without an index on
-    /// `processed_at`, which gets one if the role can create it.
+    /// `processed_at`, which gets one if the role can create it. On MySQL, an existing table is never changed.
     ///
     /// # Errors
     /// Returns an error if the database is unreachable or rejects the statement.
+    ///
+    /// On MySQL, returns [`ProcessedError::Invalid`] if a transaction is open, because `CREATE TABLE` would commit it. It
+    /// also does so if an existing table is not InnoDB, or if its primary key could truncate values or ignore their case.
     pub async fn migrate<C: Connection + ?Sized>(&self, connection: &mut C) -> Result<(), ProcessedError> {
-        Ok(connection.handle().migrate(&self.table).await?)
+        connection.handle().migrate(&self.table).await
+    }
+
+    /// Returns idempotent SQL that creates the table on MySQL or MariaDB, for use in a migration tool.
+    #[cfg(feature = "mysql")]
+    #[must_use]
+    pub fn mysql_sql(&self) -> String {
+        self.table.mysql_migration()
     }
 
     /// Marks one event as processed in this table. See [`once`](crate::once()).
@@ -53,6 +63,8 @@ impl ProcessedEvents {
         let inserted = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => crate::postgres::once(connection, &self.table, &id).await?,
+            #[cfg(feature = "mysql")]
+            Handle::MySql(connection) => crate::mysql::once(connection, &self.table, &id).await?,
             #[cfg(feature = "_sqlite")]
             Handle::Sqlite(connection) => crate::sqlite::once(connection, &self.table, &id).await?,
         };
@@ -76,6 +88,10 @@ impl ProcessedEvents {
                 #[cfg(feature = "postgres")]
                 Handle::Postgres(connection) => {
                     crate::postgres::first_of(connection, &self.table, ids, &mut inserted).await?;
+                }
+                #[cfg(feature = "mysql")]
+                Handle::MySql(connection) => {
+                    crate::mysql::first_of(connection, &self.table, ids, &mut inserted).await?;
                 }
                 #[cfg(feature = "_sqlite")]
                 Handle::Sqlite(connection) => {
@@ -117,6 +133,10 @@ impl ProcessedEvents {
                     crate::postgres::purge(connection, &self.table, older_than.as_micros() as i64, batch)
                         .await?
                 }
+                #[cfg(feature = "mysql")]
+                Handle::MySql(connection) => {
+                    crate::mysql::purge(connection, &self.table, older_than.as_micros() as i64, batch).await?
+                }
                 #[cfg(feature = "_sqlite")]
                 Handle::Sqlite(connection) => {
                     crate::sqlite::purge(connection, &self.table, older_than.as_millis() as i64, batch)
@@ -145,15 +165,16 @@ impl ProcessedEvents {
 /// causes are:
 ///
 /// * Under REPEATABLE READ or SERIALIZABLE, another transaction marked the event and committed after this one
-///   took its snapshot.
+///   took its snapshot. MySQL returns [`Outcome::Duplicate`] instead.
 /// * Two transactions deadlocked by marking the same events in different orders, or `lock_timeout` expired.
+/// * On MySQL, several transactions waited for one that rolled back, or `innodb_lock_wait_timeout` expired.
 /// * The SQLite database stayed locked for longer than `busy_timeout`.
 /// * A deferred SQLite transaction read the database, and another connection has written to it since.
 ///
 /// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
 /// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
 /// [`ProcessedError::Database`].
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 pub async fn once<C: Connection + ?Sized>(
     tx: &mut C,
     event_id: impl EventId,
@@ -164,14 +185,14 @@ pub async fn once<C: Connection + ?Sized>(
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
 /// Returns one outcome per id, in input order. If an id occurs more than once, each later occurrence is
-/// reported as a duplicate. Each statement inserts up to 1,000 ids.
+/// reported as a duplicate. Each statement inserts up to 1,000 ids, or one id on MySQL.
 ///
 /// The ids are inserted in sorted order, which prevents deadlocks on this table as long as each transaction
 /// marks only one batch.
 ///
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
-#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 pub async fn first_of<C: Connection + ?Sized, I: EventId>(
     tx: &mut C,
     event_ids: impl IntoIterator<Item = I>,

@@ -29,3 +29,14 @@ pub(crate) mod sqlite {
         FIRST_OF.replace("{rows}", &vec![ROW.trim_end(); rows].join(",\n"))
     }
 }
+
+#[cfg(feature = "mysql")]
+pub(crate) mod mysql {
+    pub(crate) const IS_SUITABLE: &str = include_str!("sql/mysql_is_suitable.sql");
+    pub(crate) const ONCE: &str = include_str!("sql/mysql_once.sql");
+    pub(crate) const EXPIRED: &str = include_str!("sql/mysql_expired.sql");
+    pub(crate) const PURGE: &str = include_str!("sql/mysql_purge.sql");
+    pub(crate) const LOCK_KEY: &str = include_str!("sql/mysql_lock_key.sql");
+    pub(crate) const ADVANCE: &str = include_str!("sql/mysql_advance.sql");
+    pub(crate) const LAST_SEEN: &str = include_str!("sql/mysql_last_seen.sql");
+}

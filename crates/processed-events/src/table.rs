@@ -11,7 +11,7 @@ pub const MAX_TABLE_BYTES: usize = 63 - INDEX_SUFFIX.len();
 
 const INDEX_SUFFIX: &str = "_processed_at";
 
-/// The database engine to generate SQL for.
+/// The database engine to generate SQL for. For MySQL, the tables have the method `mysql_sql` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Engine {
@@ -25,16 +25,22 @@ pub enum Engine {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Migrations {
     postgres: &'static str,
+    #[cfg(feature = "mysql")]
+    mysql: &'static str,
     sqlite: &'static str,
 }
 
 pub(crate) static PROCESSED_EVENTS: Migrations = Migrations {
     postgres: include_str!("../migrations/postgres/0001_processed_events.sql"),
+    #[cfg(feature = "mysql")]
+    mysql: include_str!("../migrations/mysql/0001_processed_events.sql"),
     sqlite: include_str!("../migrations/sqlite/0001_processed_events.sql"),
 };
 
 pub(crate) static PROCESSED_SEQS: Migrations = Migrations {
     postgres: include_str!("../migrations/postgres/0001_processed_seqs.sql"),
+    #[cfg(feature = "mysql")]
+    mysql: include_str!("../migrations/mysql/0001_processed_seqs.sql"),
     sqlite: include_str!("../migrations/sqlite/0001_processed_seqs.sql"),
 };
 
@@ -68,8 +74,8 @@ macro_rules! named_table {
                 Ok(Self { table: $crate::table::Table::new(None, table, &$crate::table::$migrations)? })
             }
 
-            /// Returns a handle to a table in an existing schema. On SQLite, `schema` names an attached
-            /// database.
+            /// Returns a handle to a table in an existing schema. On MySQL, `schema` names a database, and on SQLite
+            /// an attached database.
             ///
             /// On SQLite, keep this table in the same file as the data that your consumer changes. In WAL
             /// mode, a commit to several files is not atomic.
@@ -149,6 +155,24 @@ impl Table {
             Some(schema) => format!("{}.{}", quoted(schema), quoted(name)),
             None => quoted(name),
         }
+    }
+}
+
+#[cfg(feature = "mysql")]
+impl Table {
+    /// Works like [`Self::render`], but with backticks, which quote a name in every `sql_mode`.
+    pub(crate) fn render_mysql(&self, sql: &str) -> String {
+        let names = self.schema.iter().chain([&self.name]);
+        let quoted: Vec<_> = names.map(|name| format!("`{}`", name.replace('`', "``"))).collect();
+        sql.replace("{table}", &quoted.join("."))
+    }
+
+    pub(crate) fn mysql_migration(&self) -> String {
+        self.render_mysql(self.migrations.mysql)
+    }
+
+    pub(crate) fn schema_and_name(&self) -> (Option<&str>, &str) {
+        (self.schema.as_deref(), &self.name)
     }
 }
 

@@ -10,11 +10,12 @@ use outbox_postgres::migrations_sql_after;
 use outbox_tests::sql_files::sql_files;
 use sha2::{Digest, Sha256};
 
-const MIGRATIONS: [&str; 6] = [
+const MIGRATIONS: [&str; 7] = [
     "migrations/mysql",
     "migrations/postgres",
     "migrations/sqlite",
     "migrations/sqlite-source",
+    "crates/processed-events/migrations/mysql",
     "crates/processed-events/migrations/postgres",
     "crates/processed-events/migrations/sqlite",
 ];

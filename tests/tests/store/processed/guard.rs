@@ -27,8 +27,8 @@ async fn out_of_order_events_are_detected() {
             assert_eq!(client.advance("a", 9).await.unwrap(), InOrder);
             let nul = client.advance("a\0", 1).await.unwrap_err().to_string();
             assert_eq!(nul, "aggregate_id: must not contain NUL");
-            let long = client.advance(&"x".repeat(1275), 1).await.unwrap_err().to_string();
-            assert!(long.contains("1280 bytes, at most 1279 are allowed"), "{long}");
+            let long = client.advance(&"x".repeat(1403), 1).await.unwrap_err().to_string();
+            assert!(long.contains("1408 bytes, at most 1407 are allowed"), "{long}");
         }
     }
 }

@@ -1,0 +1,95 @@
+//! Inserts events into a source on MySQL or MariaDB through sqlx.
+//!
+//! Text is bound as bytes, which the server stores without converting them from the connection's character set.
+
+use sqlx::query_builder::Separated;
+use sqlx::{MySql, MySqlConnection, QueryBuilder};
+
+use crate::batch::{self, Table};
+use crate::{EnqueueError, NewEvent};
+
+const INSERT: &str = include_str!("sql/mysql_insert.sql");
+
+/// The server closes the connection if a statement exceeds `max_allowed_packet`, so stay far below its usual values.
+const MAX_STATEMENT_BYTES: usize = 1 << 20;
+
+/// An upper bound for a row's id and numbers, and for the types and lengths of its parameters.
+const ROW_OVERHEAD_BYTES: usize = 200;
+
+/// Inserts one of the [`batch::chunks`] and returns the number of new rows, which includes repeated ids.
+pub(crate) async fn insert(
+    connection: &mut MySqlConnection,
+    table: &Table,
+    events: &[NewEvent],
+) -> Result<u64, EnqueueError> {
+    // The table accepts any id, and the relay would silently drop the second of two events that share one.
+    events.iter().try_for_each(batch::reject_ambiguous_id)?;
+    let rows: Vec<_> = events.iter().map(Row::of).collect();
+    let (mut rest, mut inserted) = (rows.as_slice(), 0);
+    while !rest.is_empty() {
+        let (rows, later) = rest.split_at(statement_length(rest));
+        let mut statement = QueryBuilder::new(table.render_with_quote(INSERT, "`"));
+        statement.push_values(rows, |values, row| row.bind(values));
+        // Each batch size has its own SQL, and all connections share the server's `max_prepared_stmt_count`.
+        let query = statement.build().persistent(rows.len() == 1);
+        inserted += query.execute(&mut *connection).await?.rows_affected();
+        rest = later;
+    }
+    Ok(inserted)
+}
+
+/// Returns how many of the first rows fit into a statement, but at least 1.
+fn statement_length(rows: &[Row<'_>]) -> usize {
+    let mut bytes = 0;
+    let fitting = rows.iter().take_while(|row| {
+        bytes += row.bytes();
+        bytes <= MAX_STATEMENT_BYTES
+    });
+    fitting.count().max(1)
+}
+
+struct Row<'a> {
+    event: &'a NewEvent,
+    headers: Option<String>,
+}
+
+impl<'a> Row<'a> {
+    fn of(event: &'a NewEvent) -> Self {
+        Self { event, headers: event.headers_json() }
+    }
+
+    /// Returns the text columns that follow `id` in [`INSERT`].
+    fn texts(&self) -> [Option<&str>; 7] {
+        let event = self.event;
+        // Without a content type, the relay would label bytes that happen to parse as `application/json`.
+        let default_content_type = event.payload.bytes().map(|_| "application/octet-stream");
+        [
+            Some(&event.queue),
+            Some(&event.aggregate_type),
+            Some(&event.aggregate_id),
+            event.event_type.as_deref(),
+            event.content_type.as_deref().or(default_content_type),
+            self.headers.as_deref(),
+            event.destination.as_deref(),
+        ]
+    }
+
+    fn bytes(&self) -> usize {
+        let text_bytes: usize = self.texts().into_iter().flatten().map(str::len).sum();
+        ROW_OVERHEAD_BYTES + text_bytes + self.event.payload_bytes()
+    }
+
+    fn bind(&self, mut values: Separated<'_, MySql, &str>) {
+        let event = self.event;
+        values.push_bind(event.row_id().to_string().into_bytes());
+        for text in self.texts() {
+            values.push_bind(text.map(str::as_bytes));
+        }
+        match event.get_payload() {
+            // MariaDB's mode EMPTY_STRING_IS_NULL would turn an empty parameter into a tombstone.
+            Some([]) => values.push("X''"),
+            payload => values.push_bind(payload),
+        };
+        values.push_bind(event.max_retries).push_bind(event.priority).push_bind(event.delay_seconds());
+    }
+}
