@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 /// The supported forms of `store.url`, for error messages.
 pub(crate) const URLS: &str = "sqlite://PATH or postgres://USER@HOST/DATABASE";
 
-const MAX_NAME_BYTES: usize = 63;
-
 /// The `[store]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -115,16 +113,9 @@ impl StoreOptions {
         })
     }
 
-    /// Checks `name`, which must fit into headers, ids, URIs and destinations without escaping.
     pub(crate) fn name_problem(&self) -> Option<String> {
         let name = self.name.as_deref()?;
-        let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        (!is_valid).then(|| {
-            format!(
-                "store.name = {name:?}: it must have 1 to {MAX_NAME_BYTES} ASCII letters, digits, hyphens or \
-                 underscores, such as \"shard-1\""
-            )
-        })
+        let rule = outbox_sources::names::check(name).err()?;
+        Some(format!("store.name = {name:?}: {rule}, such as \"shard-1\""))
     }
 }

@@ -1,9 +1,10 @@
 //! Converts a source's rows into events. An invalid row becomes a *placeholder*, which every claim makes a dead letter.
+//!
+//! Tenants repeat each other's ids and keys, so the source's `name` becomes a part of both. It is empty for a single source.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use outbox_schema::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_DELAY, MAX_HEADERS, MAX_PAYLOAD_BYTES,
     MAX_QUEUE_BYTES, NewEvent, UNIQUE_JOB_TYPE, idempotent_id,
@@ -12,14 +13,17 @@ use outbox_store::Payload;
 use outbox_store::sources::{ImportedEvent, placeholder_headers};
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
-use uuid::{Builder, Uuid};
+use uuid::{Builder, Uuid, Variant, Version};
 
-use crate::source::{RowIdentity, RowKey, SourceRow};
+use crate::source::{Body, PayloadType, RowIdentity, RowKey, SourceRow};
 
 const DEFAULT_QUEUE: &str = "default";
 
 /// The header with the row's `seq`, which unlike the event's survives the loss of the store.
 const SEQ_HEADER: &str = "x-outbox-original-seq";
+
+/// The header with the tenant's name.
+const SOURCE_HEADER: &str = "x-outbox-source";
 
 /// More than the largest valid headers need, even if every character is escaped.
 const MAX_HEADERS_BYTES: usize = 2 << 20;
@@ -32,8 +36,9 @@ const UNSTORABLE_KEY_TYPE: &str = "outbox-source-row";
 
 /// Returns the ids that the row's event can have: its own, if that is not the generated one, and the generated one, which a
 /// placeholder always has. These derivations are permanent, because consumers deduplicate by them.
-pub(crate) fn event_ids(row: &RowIdentity) -> Vec<Uuid> {
-    own_id(row).ok().flatten().into_iter().chain([generated_id(row.key)]).collect()
+pub(crate) fn event_ids(name: &str, row: &RowIdentity) -> Vec<Uuid> {
+    let own = own_id(row).ok().flatten().map(|id| tenant_id(name, id));
+    own.into_iter().chain([generated_id(name, row.key)]).collect()
 }
 
 fn own_id(row: &RowIdentity) -> Result<Option<Uuid>, String> {
@@ -47,16 +52,33 @@ fn own_id(row: &RowIdentity) -> Result<Option<Uuid>, String> {
     }
 }
 
-/// Returns a UUIDv7 with the row's time and a hash of its key. The hashed text starts with the source's name, which is empty.
-fn generated_id(RowKey { seq, inserted_us }: RowKey) -> Uuid {
-    let hash: [u8; 32] = Sha256::digest(format!("\0{seq}\0{inserted_us}")).into();
+/// Returns the id of the event whose row has this id of its own. It keeps the first bytes, so that ids remain sorted by time.
+fn tenant_id(name: &str, own: Uuid) -> Uuid {
+    if name.is_empty() {
+        own
+    } else {
+        hashed_id(&own.as_bytes()[..6], &format!("{name}\0{own}"), Version::Custom)
+    }
+}
+
+/// Returns a UUIDv7 with the row's time and a hash of its key.
+fn generated_id(name: &str, RowKey { seq, inserted_us }: RowKey) -> Uuid {
+    hashed_id(
+        &(inserted_us / 1000).to_be_bytes()[2..],
+        &format!("{name}\0{seq}\0{inserted_us}"),
+        Version::SortRand,
+    )
+}
+
+fn hashed_id(first_bytes: &[u8], text: &str, version: Version) -> Uuid {
     let mut bytes = [0; 16];
-    bytes[..6].copy_from_slice(&(inserted_us / 1000).to_be_bytes()[2..]);
-    bytes[6..].copy_from_slice(&hash[6..16]);
-    Builder::from_bytes(bytes)
-        .with_version(uuid::Version::SortRand)
-        .with_variant(uuid::Variant::RFC4122)
-        .into_uuid()
+    bytes.copy_from_slice(&Sha256::digest(text)[..16]);
+    bytes[..first_bytes.len()].copy_from_slice(first_bytes);
+    Builder::from_bytes(bytes).with_version(version).with_variant(Variant::RFC4122).into_uuid()
+}
+
+fn tenant_key(name: &str, aggregate_id: String) -> String {
+    if name.is_empty() { aggregate_id } else { format!("{name}/{aggregate_id}") }
 }
 
 /// Fails if the row's body is too large to be valid. Such a body is never read.
@@ -70,12 +92,12 @@ pub(crate) fn check_size(row: &SourceRow) -> Result<(), String> {
 }
 
 /// Returns the row's event, or a placeholder if the row is invalid.
-pub(crate) fn to_event(row: &SourceRow) -> ImportedEvent {
-    valid_event(row).unwrap_or_else(|problem| placeholder(row, &problem))
+pub(crate) fn to_event(name: &str, row: &SourceRow) -> ImportedEvent {
+    valid_event(name, row).unwrap_or_else(|problem| placeholder(name, row, &problem))
 }
 
 /// The error starts with the name of the invalid column.
-fn valid_event(row: &SourceRow) -> Result<ImportedEvent, String> {
+fn valid_event(name: &str, row: &SourceRow) -> Result<ImportedEvent, String> {
     check_size(row)?;
     let RowKey { seq, inserted_us } = row.identity.key;
     if !(1..MAX_INSERTED_US).contains(&inserted_us) {
@@ -84,13 +106,14 @@ fn valid_event(row: &SourceRow) -> Result<ImportedEvent, String> {
     let owned = |column, value| Ok::<_, String>(text(column, value)?.map(str::to_owned));
     let body = row.body.as_ref();
     let mut headers = parse_headers(body.and_then(|body| body.headers.as_deref()))?;
+    let own_id = own_id(&row.identity)?;
     let mut event = ImportedEvent {
-        id: own_id(&row.identity)?.unwrap_or_else(|| generated_id(row.identity.key)),
+        id: own_id.unwrap_or_else(|| generated_id(name, row.identity.key)),
         queue: text("queue", &row.identity.queue)?.unwrap_or(DEFAULT_QUEUE).to_owned(),
         aggregate_type: owned("aggregate_type", &row.aggregate_type)?.unwrap_or_default(),
         aggregate_id: owned("aggregate_id", &row.aggregate_id)?.unwrap_or_default(),
         event_type: owned("event_type", &row.event_type)?,
-        payload: body.and_then(|body| body.payload.clone()).map_or(Payload::Tombstone, json_or_binary),
+        payload: body.map_or(Payload::Tombstone, payload),
         content_type: owned("content_type", &row.content_type)?,
         headers: String::new(),
         destination: owned("destination", &row.destination)?,
@@ -100,8 +123,18 @@ fn valid_event(row: &SourceRow) -> Result<ImportedEvent, String> {
         due_in: due_in(row)?,
     };
     check_limits(&event, text("idempotency_key", &row.identity.idempotency_key)?, &headers)?;
-    headers.retain(|name, _| !name.eq_ignore_ascii_case(SEQ_HEADER));
-    headers.insert(SEQ_HEADER.to_owned(), seq.to_string());
+    // The limits apply to what the application has written, so the relay's additions come afterwards.
+    event.id = own_id.map_or(event.id, |id| tenant_id(name, id));
+    event.aggregate_id = tenant_key(name, event.aggregate_id);
+    let tenant = (!name.is_empty()).then(|| (SOURCE_HEADER, name.to_owned()));
+    for (header, value) in tenant.into_iter().chain([(SEQ_HEADER, seq.to_string())]) {
+        headers.retain(|existing, _| !existing.eq_ignore_ascii_case(header));
+        headers.insert(header.to_owned(), value);
+    }
+    // A PostgreSQL store keeps plain text as bytes.
+    if matches!(event.payload, Payload::Text(_)) && event.content_type.is_none() {
+        event.content_type = event.payload.default_content_type().map(str::to_owned);
+    }
     event.headers = serde_json::json!(headers).to_string();
     Ok(event)
 }
@@ -133,19 +166,29 @@ fn parse_headers(json: Option<&[u8]>) -> Result<BTreeMap<String, String>, String
     Ok(headers.unwrap_or_default())
 }
 
-fn json_or_binary(bytes: Bytes) -> Payload {
-    let is_json = str::from_utf8(&bytes).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
-    if is_json { Payload::Json(bytes) } else { Payload::Binary(bytes) }
+fn payload(body: &Body) -> Payload {
+    let Some(bytes) = body.payload.clone() else { return Payload::Tombstone };
+    let is_json =
+        || str::from_utf8(&bytes).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+    match body.payload_type {
+        PayloadType::Untyped | PayloadType::Text if is_json() => Payload::Json(bytes),
+        PayloadType::Text => Payload::Text(bytes),
+        PayloadType::Untyped | PayloadType::Binary => Payload::Binary(bytes),
+    }
 }
 
 fn due_in(row: &SourceRow) -> Result<Option<Duration>, String> {
-    let delay = Duration::from_secs(u64::try_from(row.delay_seconds.unwrap_or(0)).unwrap_or(0));
+    let at_least_zero = |number: i64| u64::try_from(number).unwrap_or(0);
+    let (column, delay) = match row.available_at_ms {
+        Some(time) => {
+            let delay_ms = time.saturating_sub(row.identity.key.inserted_us / 1000);
+            ("available_at", Duration::from_millis(at_least_zero(delay_ms)))
+        }
+        None => ("delay_seconds", Duration::from_secs(at_least_zero(row.delay_seconds.unwrap_or(0)))),
+    };
     if delay > MAX_DELAY {
-        return Err(format!(
-            "delay_seconds: is {}, at most {} are allowed",
-            delay.as_secs(),
-            MAX_DELAY.as_secs()
-        ));
+        let [seconds, limit] = [delay, MAX_DELAY].map(|delay| delay.as_secs());
+        return Err(format!("{column}: is a delay of {seconds} seconds, at most {limit} are allowed"));
     }
     // Only unique jobs with an `available_at` are merged.
     let is_unique = row.aggregate_type.as_deref() == Some(UNIQUE_JOB_TYPE.as_bytes());
@@ -181,7 +224,7 @@ fn check_limits(
 }
 
 /// Returns an event that has the row's queue and key, as far as they are valid. Without a type, it is never merged with a unique job.
-fn placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
+fn placeholder(name: &str, row: &SourceRow, problem: &str) -> ImportedEvent {
     let key = row.identity.key;
     let repaired = |value: &Option<Vec<u8>>, max_bytes, default: &str| {
         let text =
@@ -193,14 +236,14 @@ fn placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
         }
     };
     ImportedEvent {
-        id: generated_id(key),
+        id: generated_id(name, key),
         queue: repaired(&row.identity.queue, MAX_QUEUE_BYTES, DEFAULT_QUEUE),
         aggregate_type: repaired(&row.aggregate_type, MAX_AGGREGATE_TYPE_BYTES, "?"),
-        aggregate_id: repaired(&row.aggregate_id, MAX_AGGREGATE_ID_BYTES, "?"),
+        aggregate_id: tenant_key(name, repaired(&row.aggregate_id, MAX_AGGREGATE_ID_BYTES, "?")),
         event_type: None,
         payload: Payload::Tombstone,
         content_type: None,
-        headers: placeholder_headers(key.seq, problem),
+        headers: placeholder_headers(name, key.seq, problem),
         destination: None,
         max_retries: None,
         priority: 0,
@@ -211,11 +254,11 @@ fn placeholder(row: &SourceRow, problem: &str) -> ImportedEvent {
 
 /// Returns the placeholders to try for a row that the store has rejected. The later ones do without its key and its queue, which the
 /// store's encoding may not be able to represent.
-pub(crate) fn placeholders(row: &SourceRow, problem: &str) -> [ImportedEvent; 3] {
-    let complete = placeholder(row, problem);
+pub(crate) fn placeholders(name: &str, row: &SourceRow, problem: &str) -> [ImportedEvent; 3] {
+    let complete = placeholder(name, row, problem);
     let keyless = ImportedEvent {
         aggregate_type: UNSTORABLE_KEY_TYPE.to_owned(),
-        aggregate_id: row.identity.key.seq.to_string(),
+        aggregate_id: tenant_key(name, row.identity.key.seq.to_string()),
         ..complete.clone()
     };
     let in_default_queue = ImportedEvent { queue: DEFAULT_QUEUE.to_owned(), ..keyless.clone() };

@@ -1,8 +1,9 @@
-//! The operations on a source that `outbox migrate` and `outbox check` need.
+//! The databases that a source's URL names, and the operations on them that `outbox migrate` and `outbox check` need.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use outbox_store::SchemaState;
 
 use crate::source::{Source, SourceError};
@@ -17,8 +18,44 @@ pub fn is_mysql_url(url: &str) -> bool {
     })
 }
 
+pub fn is_sqlite_url(url: &str) -> bool {
+    url.starts_with("sqlite:")
+}
+
+/// The databases that a URL names: either a single source, or the *tenants* that match a pattern.
+#[async_trait]
+pub trait Catalog: Send + Sync {
+    fn is_pattern(&self) -> bool;
+
+    /// Returns the warnings about the URL.
+    fn warnings(&self) -> Vec<String>;
+
+    /// Returns how many sources may be used at a time. Each takes a connection or an open file while it runs a statement.
+    fn max_connections(&self) -> usize;
+
+    /// Returns the script that creates a source's tables, with a first line that names its dialect.
+    fn migrations_sql(&self) -> String;
+
+    /// Returns the sorted names of the sources, which may be invalid or lack the tables. A single source has the empty name.
+    async fn names(&self) -> Result<Vec<String>, SourceError>;
+
+    /// Returns one of those sources, without connecting to it.
+    fn source(&self, name: &str) -> Box<dyn SourceDatabase>;
+}
+
+/// Runs an operation on each named source, within the limit of connections. It returns the results as they finish, so that a locked
+/// tenant delays no other.
+pub fn for_each_source<F: Future>(
+    catalog: &dyn Catalog,
+    names: Vec<String>,
+    operation: impl Fn(String, Box<dyn SourceDatabase>) -> F,
+) -> impl Stream<Item = (String, F::Output)> {
+    let run = move |name: String| operation(name.clone(), catalog.source(&name)).map(|output| (name, output));
+    stream::iter(names).map(run).buffer_unordered(catalog.max_connections())
+}
+
 /// What `outbox check` reports about a usable source.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Inspection {
     /// The server's product and version.
     pub server: String,
@@ -29,9 +66,6 @@ pub struct Inspection {
 /// A source with its schema.
 #[async_trait]
 pub trait SourceDatabase: Source {
-    /// Returns the script that creates the tables, followed by the relay's grants as comments.
-    fn migrations_sql(&self) -> String;
-
     async fn schema_state(&mut self) -> Result<SchemaState, SourceError>;
 
     /// Applies the pending migrations, and returns their versions.

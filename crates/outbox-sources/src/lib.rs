@@ -1,7 +1,8 @@
 //! Copies events from a *source*, which is an outbox table in the application's database, into the store.
 //!
-//! `protocol` has the rules, over the traits [`Source`] and `SourceStore`. [`Reader`] repeats its turns, and `mysql` implements
-//! the source. This crate is internal and has no stable API. `docs/internals/sources.md` explains the design.
+//! `protocol` has the rules, over the traits `Source` and `SourceStore`, and `reader` repeats its turns. [`Readers`] keeps a reader
+//! for each database that the URL matches. `mysql` and `sqlite` implement the source. This crate is internal and has no stable API.
+//! `docs/internals/sources.md` explains the design.
 #![allow(
     missing_docs,
     clippy::exhaustive_enums,
@@ -15,25 +16,39 @@ mod database;
 mod memory;
 #[cfg(feature = "mysql")]
 mod mysql;
+pub mod names;
 mod protocol;
 mod reader;
+mod readers;
+mod row;
+mod scheduler;
+mod schema;
 pub mod source;
+mod sqlite;
 
-pub use database::{Inspection, SourceDatabase, UrlReader, is_mysql_url};
-pub use reader::Reader;
+pub use database::{
+    Catalog, Inspection, SourceDatabase, UrlReader, for_each_source, is_mysql_url, is_sqlite_url,
+};
+pub use readers::Readers;
 pub use source::{Source, SourceError};
 
-/// Validates a source's URL without connecting, and returns the source with the warnings about its URL. After a failure, the
-/// source gets its URL from `read_again`.
+/// Validates a source's URL without connecting, and returns its databases. After a failure, a MySQL source gets its URL from
+/// `read_again`. The database in `store_url` is never a source.
 pub fn open(
     url: &str,
     read_again: Option<UrlReader>,
-) -> Result<(Box<dyn SourceDatabase>, Vec<String>), SourceError> {
+    store_url: &str,
+) -> Result<Box<dyn Catalog>, SourceError> {
+    if is_sqlite_url(url) {
+        return Ok(Box::new(sqlite::Directory::new(url, store_url)?));
+    }
     if !is_mysql_url(url) {
-        return Err("the URL has an unknown scheme: use mysql://USER:PASSWORD@HOST/DATABASE".into());
+        return Err(
+            "the URL has an unknown scheme: use mysql://USER:PASSWORD@HOST/DATABASE or sqlite://PATH".into(),
+        );
     }
     #[cfg(feature = "mysql")]
-    return mysql::open(url, read_again);
+    return Ok(Box::new(mysql::MySqlCatalog::new(url, read_again)?));
     #[cfg(not(feature = "mysql"))]
     {
         drop(read_again);

@@ -1,4 +1,4 @@
-//! A source and a store in memory. Each operation yields once, so that a schedule can interrupt the process after it.
+//! Sources and stores in memory. Each operation yields once, so that a schedule can interrupt the process after it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -52,21 +52,23 @@ pub(crate) struct Table {
 
 #[derive(Clone, Default)]
 pub(crate) struct StoreContents {
-    state: Option<SourceState>,
+    states: BTreeMap<String, SourceState>,
     pub(crate) unfinished: Vec<ImportedEvent>,
 }
 
 pub(crate) struct World {
     rng: StdRng,
-    pub(crate) primary: Table,
-    /// An earlier state of the source, which answers half of the queries.
-    pub(crate) replica: Option<Table>,
+    /// The sources by name.
+    pub(crate) primary: BTreeMap<&'static str, Table>,
+    /// An earlier state of the sources, which answers half of the queries.
+    pub(crate) replica: Option<BTreeMap<&'static str, Table>>,
     pub(crate) stores: [StoreContents; 2],
     pub(crate) removed: Option<Rule>,
     /// Without [`Rule::LastToken`], the last token of each reset, by its temporary one.
     same_tokens: HashMap<i64, i64>,
     /// Whether the first statement of a turn or a drain fails, without waiting.
     pub(crate) is_unreachable: bool,
+    pub(crate) looks: usize,
     /// The size that every row reports.
     pub(crate) payload_bytes: usize,
     /// The probability that a sweep finds a row locked.
@@ -74,15 +76,16 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, removed: Option<Rule>) -> Arc<Mutex<Self>> {
+    pub(crate) fn new(names: &[&'static str], seed: u64, removed: Option<Rule>) -> Arc<Mutex<Self>> {
         Arc::new(Mutex::new(Self {
             rng: StdRng::seed_from_u64(seed),
-            primary: Table::default(),
+            primary: names.iter().map(|name| (*name, Table::default())).collect(),
             replica: None,
             stores: Default::default(),
             removed,
             same_tokens: HashMap::new(),
             is_unreachable: false,
+            looks: 0,
             payload_bytes: 0,
             lock_probability: 0.0,
         }))
@@ -92,8 +95,13 @@ impl World {
         self.removed == Some(rule)
     }
 
-    fn queried_table(&mut self) -> Table {
-        let mut table = self.replica.as_ref().filter(|_| self.rng.random()).unwrap_or(&self.primary).clone();
+    pub(crate) fn table(&mut self, name: &str) -> &mut Table {
+        self.primary.get_mut(name).expect("the source exists")
+    }
+
+    fn queried_table(&mut self, name: &str) -> Table {
+        let mut table =
+            self.replica.as_ref().filter(|_| self.rng.random()).unwrap_or(&self.primary)[name].clone();
         table.token = self.same_tokens.get(&table.token).copied().unwrap_or(table.token);
         table
     }
@@ -114,7 +122,7 @@ async fn step<T>(world: &Mutex<World>, operation: impl FnOnce(&mut World) -> T) 
     result
 }
 
-/// Half of the rows have an id of their own. A row's time equals its `seq`, so that its event shows the `seq` too.
+/// Half of the rows have an id of their own. All tenants use the same ones. A row's time equals its `seq`, so that its event shows the `seq` too.
 fn identity(seq: i64) -> RowIdentity {
     let id = (seq % 2 == 0).then(|| Uuid::from_u128(seq.unsigned_abs().into()).to_string().into_bytes());
     RowIdentity { key: RowKey { seq, inserted_us: seq }, id, ..RowIdentity::default() }
@@ -136,14 +144,15 @@ fn row(seq: i64, key: char, payload_bytes: usize) -> SourceRow {
 /// One process's connection to the source. It always grants the lease, because no guarantee may depend on that.
 pub(crate) struct MemorySource {
     world: Arc<Mutex<World>>,
+    name: &'static str,
     store: usize,
     cursor: i64,
     reset_token: Option<i64>,
 }
 
 impl MemorySource {
-    pub(crate) fn new(world: Arc<Mutex<World>>, store: usize) -> Self {
-        Self { world, store, cursor: 0, reset_token: None }
+    pub(crate) fn new(world: Arc<Mutex<World>>, name: &'static str, store: usize) -> Self {
+        Self { world, name, store, cursor: 0, reset_token: None }
     }
 
     fn connect(&self) -> Result<(), SourceError> {
@@ -154,9 +163,9 @@ impl MemorySource {
         if let Some(reset_token) = self.reset_token.filter(|_| world.lacks(Rule::TokenOnResetPages)) {
             return reset_token;
         }
-        match &world.stores[self.store].state {
+        match world.stores[self.store].states.get(self.name).cloned() {
             Some(state) if world.lacks(Rule::Agreement) && token != state.token => {
-                world.primary.token = state.seen;
+                world.table(self.name).token = state.seen;
                 state.seen
             }
             _ => token,
@@ -175,7 +184,8 @@ impl Source for MemorySource {
     async fn look(&mut self) -> Result<Contents, SourceError> {
         self.connect()?;
         self.reset_token = None;
-        let table = step(&self.world, World::queried_table).await;
+        self.world.lock().looks += 1;
+        let table = step(&self.world, |world| world.queried_table(self.name)).await;
         Ok(match table.rows.len() {
             0 => Contents::Empty,
             count if count == table.held.len() => Contents::OnlyHeldRows,
@@ -185,13 +195,13 @@ impl Source for MemorySource {
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
         self.connect()?;
-        let Table { rows, held, token, .. } = step(&self.world, World::queried_table).await;
+        let Table { rows, held, token, .. } = step(&self.world, |world| world.queried_table(self.name)).await;
         let first_unmarked = rows.keys().copied().find(|seq| !held.contains(seq));
         Ok(Extent { token, first_unmarked, highest: rows.keys().copied().max() })
     }
 
     async fn lease(&mut self, holder: &str, _: Duration) -> Result<Lease, SourceError> {
-        step(&self.world, |world| holder.clone_into(&mut world.primary.holder)).await;
+        step(&self.world, |world| holder.clone_into(&mut world.table(self.name).holder)).await;
         Ok(Lease::Granted)
     }
 
@@ -201,7 +211,7 @@ impl Source for MemorySource {
 
     async fn unmarked(&mut self, limit: usize) -> Result<Option<UnmarkedRows>, SourceError> {
         let read = |world: &mut World| {
-            let table = world.queried_table();
+            let table = world.queried_table(self.name);
             let unmarked = table.rows.range(self.cursor + 1..).filter(|(seq, _)| !table.held.contains(seq));
             let rows: Vec<_> =
                 unmarked.take(limit).map(|(seq, key)| row(*seq, *key, world.payload_bytes)).collect();
@@ -211,7 +221,7 @@ impl Source for MemorySource {
     }
 
     async fn bodies(&mut self, rows: &[RowKey]) -> Result<HashMap<RowKey, Body>, SourceError> {
-        let table = step(&self.world, World::queried_table).await;
+        let table = step(&self.world, |world| world.queried_table(self.name)).await;
         Ok(rows
             .iter()
             .filter(|row| table.rows.contains_key(&row.seq))
@@ -221,7 +231,7 @@ impl Source for MemorySource {
 
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError> {
         let read = |world: &mut World| {
-            let Table { held, token, .. } = world.queried_table();
+            let Table { held, token, .. } = world.queried_table(self.name);
             let rows = held.range(after + 1..).take(limit).copied().map(identity).collect();
             HeldRows { token: self.reported_token(world, token), highest: held.last().copied(), rows }
         };
@@ -237,7 +247,7 @@ impl Source for MemorySource {
     ) -> Result<bool, SourceError> {
         self.advance_cursor(rows);
         let update = |world: &mut World| {
-            let (is_fenced, table) = (!world.lacks(Rule::FencedMarks), &mut world.primary);
+            let (is_fenced, table) = (!world.lacks(Rule::FencedMarks), world.table(self.name));
             let existing: Vec<_> =
                 rows.iter().map(|row| row.seq).filter(|seq| table.rows.contains_key(seq)).collect();
             let agrees = [seen, token].contains(&table.token);
@@ -255,9 +265,9 @@ impl Source for MemorySource {
     async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError> {
         let ends_reset = self.reset_token == Some(seen);
         let update = |world: &mut World| {
-            let is_allowed = world.primary.token == seen && world.primary.holder == holder;
+            let is_allowed = world.table(self.name).token == seen && world.table(self.name).holder == holder;
             if is_allowed {
-                world.primary.token = token;
+                world.table(self.name).token = token;
                 if ends_reset && world.lacks(Rule::LastToken) {
                     world.same_tokens.insert(seen, token);
                 }
@@ -278,8 +288,8 @@ impl Source for MemorySource {
         self.advance_cursor(rows);
         let delete = |world: &mut World| {
             for row in rows {
-                world.primary.rows.remove(&row.seq);
-                world.primary.held.remove(&row.seq);
+                world.table(self.name).rows.remove(&row.seq);
+                world.table(self.name).held.remove(&row.seq);
             }
         };
         step(&self.world, delete).await;
@@ -294,16 +304,16 @@ pub(crate) struct MemoryStore {
 }
 
 impl MemoryStore {
-    fn token(&self, world: &World) -> Option<i64> {
-        world.stores[self.index].state.as_ref().map(|state| state.token)
+    fn token(&self, world: &World, name: &str) -> Option<i64> {
+        world.stores[self.index].states.get(name).map(|state| state.token)
     }
 }
 
 #[async_trait]
 impl SourceStore for MemoryStore {
-    async fn state(&self, _: &str) -> Result<Option<SourceState>, StoreError> {
+    async fn state(&self, name: &str) -> Result<Option<SourceState>, StoreError> {
         let read = |world: &mut World| {
-            let state = world.stores[self.index].state.clone()?;
+            let state = world.stores[self.index].states.get(name).cloned()?;
             Some(if world.lacks(Rule::BatchRecord) {
                 SourceState { batch: "[]".to_owned(), ..state }
             } else {
@@ -315,14 +325,14 @@ impl SourceStore for MemoryStore {
 
     async fn unfinished(
         &self,
-        _: &str,
+        name: &str,
         token: i64,
         ids: Vec<Uuid>,
     ) -> Result<Option<HashSet<Uuid>>, StoreError> {
         let read = |world: &mut World| {
             let events =
                 world.stores[self.index].unfinished.iter().filter(|_| !world.lacks(Rule::DeleteWhenFinished));
-            let is_current = self.token(world) == Some(token) || world.lacks(Rule::TokenInSnapshot);
+            let is_current = self.token(world, name) == Some(token) || world.lacks(Rule::TokenInSnapshot);
             is_current.then(|| events.map(|event| event.id).filter(|id| ids.contains(id)).collect())
         };
         Ok(step(&self.world, read).await)
@@ -330,14 +340,14 @@ impl SourceStore for MemoryStore {
 
     async fn commit(
         &self,
-        _: &str,
+        name: &str,
         token: Option<i64>,
         next: &SourceState,
         _: i64,
         mut events: Vec<ImportedEvent>,
     ) -> Result<bool, StoreError> {
         let write = |world: &mut World| {
-            if self.token(world) != token && !world.lacks(Rule::FencedCopy) {
+            if self.token(world, name) != token && !world.lacks(Rule::FencedCopy) {
                 return Ok(false);
             }
             if events.iter().any(|event| event.event_type.is_some()) {
@@ -346,7 +356,7 @@ impl SourceStore for MemoryStore {
             let store = &mut world.stores[self.index];
             events.retain(|event| store.unfinished.iter().all(|existing| existing.id != event.id));
             store.unfinished.extend(events);
-            store.state = Some(next.clone());
+            store.states.insert(name.to_owned(), next.clone());
             Ok(true)
         };
         step(&self.world, write).await

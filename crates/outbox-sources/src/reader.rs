@@ -5,15 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::status::SourceStatus;
-use outbox_store::sources::SourceStore;
 use outbox_store::{ExponentialBackoff, LogLimit};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-use crate::protocol::{MAX_ROWS, Protocol, Turn};
-use crate::source::{Source, SourceError};
+use crate::protocol::{MIN_SWEEP_INTERVAL, Protocol, Turn};
+use crate::scheduler::{Scheduler, Slot};
+use crate::source::SourceError;
 
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How often to expand a pattern, and to look at a match that has no tables.
+pub(crate) const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A source that has had no new row for this long shares a budget of looks with the other idle ones.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// When that budget delays an idle source, its held rows are swept only once in this many looks.
+const IDLE_SWEEP_FACTOR: u32 = 10;
 
 /// The jitter halves a pause at most, so the first one is 1 to 2 seconds.
 const ERROR_BACKOFF: ExponentialBackoff =
@@ -33,19 +42,17 @@ const MAX_REPEATS: u32 = 20;
 const BATCH_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How long `--once` waits without progress, which is longer than the lease of a process that has died.
-const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
-const ONCE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const ONCE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time limit for each of the last two steps, which only spare the next reader some work.
 const CLOSE_STEP_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Keeps a holder's name within its column.
-const MAX_NAME_BYTES: usize = 200;
-
 /// Reads one source into the store. Its futures may be cancelled at any time.
-pub struct Reader<'s> {
+pub(crate) struct Reader<'s> {
     protocol: Protocol<'s>,
     poll_interval: Duration,
+    scheduler: Arc<Scheduler>,
     status: Arc<SourceStatus>,
     failures: u32,
     repeats: u32,
@@ -53,31 +60,41 @@ pub struct Reader<'s> {
 }
 
 impl<'s> Reader<'s> {
-    /// `process` is the name that other processes report while this one has the lease.
-    pub fn new(
-        source: Box<dyn Source>,
-        store: &'s dyn SourceStore,
-        process: &str,
+    pub(crate) fn new(
+        protocol: Protocol<'s>,
         poll_interval: Duration,
+        scheduler: Arc<Scheduler>,
         status: Arc<SourceStatus>,
     ) -> Self {
-        let name = &process[..process.floor_char_boundary(MAX_NAME_BYTES)];
-        let protocol =
-            Protocol::new(source, store, format!("{name}#{:08x}", rand::random::<u32>()), MAX_ROWS);
-        Self { protocol, poll_interval, status, failures: 0, repeats: 0, failure_log: LogLimit::default() }
+        Self {
+            protocol,
+            poll_interval,
+            scheduler,
+            status,
+            failures: 0,
+            repeats: 0,
+            failure_log: LogLimit::default(),
+        }
     }
 
     /// Copies rows until the future is dropped. It retries after any error.
-    pub async fn run(&mut self) -> Infallible {
+    pub(crate) async fn run(&mut self) -> Infallible {
         loop {
+            let slot = self.slot().await;
             let started = Instant::now();
-            match self.turn().await {
+            let turn = self.turn().await;
+            drop(slot);
+            match turn {
                 Ok(Turn::Empty) => {
-                    sleep(self.poll_interval.max(MAX_IDLE_WAIT.min(started.elapsed() * IDLE_WAIT_FACTOR)))
-                        .await;
+                    self.rest(
+                        self.poll_interval.max(MAX_IDLE_WAIT.min(started.elapsed() * IDLE_WAIT_FACTOR)),
+                    )
+                    .await;
                 }
-                Ok(Turn::Standby(_)) => sleep(STANDBY_INTERVAL).await,
+                Ok(Turn::CaughtUp) => self.rest(self.poll_interval).await,
+                Ok(Turn::Standby(_)) => self.rest(STANDBY_INTERVAL).await,
                 Ok(turn) => self.wait(turn, self.poll_interval).await,
+                Err(error) if self.skips(&error) => self.rest(DISCOVERY_INTERVAL).await,
                 Err(_) => sleep(ERROR_BACKOFF.pause(self.failures, rand::random())).await,
             }
         }
@@ -87,7 +104,7 @@ impl<'s> Reader<'s> {
     ///
     /// # Errors
     /// Fails if no row has been copied for 20 seconds.
-    pub async fn copy_backlog(&mut self) -> Result<(), SourceError> {
+    pub(crate) async fn copy_backlog(&mut self) -> Result<(), SourceError> {
         let (mut deadline, mut cause) = (Instant::now() + ONCE_TIMEOUT, None);
         let (mut last_seq, mut first_uncopied) = (None, i64::MIN);
         let mut step = async |reader: &mut Self| {
@@ -103,7 +120,10 @@ impl<'s> Reader<'s> {
             first_uncopied = first_uncopied.max(uncopied.first);
             Ok::<_, SourceError>(Some((has_advanced, reader.turn().await?)))
         };
-        while let Some(result) = before(deadline, step(self)).await {
+        loop {
+            let slot = self.slot_extending(&mut deadline).await;
+            let result = before(deadline, step(self)).await.ok_or_else(|| gave_up(cause.take()))?;
+            drop(slot);
             match result {
                 Ok(None) => {
                     self.status.record_turn(Duration::ZERO);
@@ -121,42 +141,67 @@ impl<'s> Reader<'s> {
                     }
                     self.wait(turn, self.poll_interval.min(REPEAT_INTERVAL)).await;
                 }
+                Err(error) if self.skips(&error) => return Ok(()),
                 Err(error) => {
                     cause = Some(error.to_string());
                     sleep(ONCE_RETRY_INTERVAL).await;
                 }
             }
         }
-        Err(gave_up(cause))
     }
 
     /// Deletes all finished rows, unless another process is responsible for that.
     ///
     /// # Errors
     /// Fails if no page has been swept for 20 seconds.
-    pub async fn sweep_all(&mut self) -> Result<(), SourceError> {
+    pub(crate) async fn sweep_all(&mut self) -> Result<(), SourceError> {
         let (mut deadline, mut cause) = (Instant::now() + ONCE_TIMEOUT, None);
         self.protocol.restart_sweep();
-        while let Some(result) = before(deadline, self.protocol.sweep_page()).await {
+        loop {
+            let slot = self.slot_extending(&mut deadline).await;
+            let result =
+                before(deadline, self.protocol.sweep_page()).await.ok_or_else(|| gave_up(cause.take()))?;
+            drop(slot);
             match result {
                 Ok(false) => return Ok(()),
                 Ok(true) => deadline = Instant::now() + ONCE_TIMEOUT,
+                Err(error) if self.skips(&error) => return Ok(()),
                 Err(error) => {
                     cause = Some(error.to_string());
                     sleep(ONCE_RETRY_INTERVAL).await;
                 }
             }
         }
-        Err(gave_up(cause))
     }
 
     /// Deletes the finished rows and releases the lease, as far as that is possible in a short time.
-    pub async fn close(mut self) {
+    pub(crate) async fn close(&mut self) {
         if self.protocol.has_lease() {
             let swept = timeout(CLOSE_STEP_TIMEOUT, self.sweep_all()).await;
-            let released = timeout(CLOSE_STEP_TIMEOUT, self.protocol.release()).await;
-            debug!(?swept, ?released, "closed the source");
+            let release = async {
+                let _slot = self.slot().await;
+                self.protocol.release().await
+            };
+            let released = timeout(CLOSE_STEP_TIMEOUT, release).await;
+            debug!(tenant = self.protocol.tenant(), ?swept, ?released, "closed the source");
         }
+    }
+
+    async fn slot(&mut self) -> Slot {
+        self.scheduler.slot(self.failures > 0).await
+    }
+
+    /// Waiting for other tenants does not count against a source's deadline.
+    async fn slot_extending(&mut self, deadline: &mut Instant) -> Slot {
+        let started = Instant::now();
+        let slot = self.slot().await;
+        *deadline += started.elapsed();
+        slot
+    }
+
+    /// Returns whether the error only means that a match of the pattern is not a tenant.
+    fn skips(&self, error: &SourceError) -> bool {
+        self.protocol.tenant().is_some() && matches!(error, SourceError::Absent(_))
     }
 
     async fn turn(&mut self) -> Result<Turn, SourceError> {
@@ -176,7 +221,7 @@ impl<'s> Reader<'s> {
                 }
                 self.failures = 0;
                 if self.failure_log.reset() {
-                    info!("the source is being read again");
+                    info!(tenant = self.protocol.tenant(), "the source is being read again");
                 }
             }
             Err(error) => self.failed(error),
@@ -185,13 +230,24 @@ impl<'s> Reader<'s> {
     }
 
     fn failed(&mut self, error: &SourceError) {
-        self.failures += 1;
-        let error = error.to_string();
-        // The first error is often only a lost connection, and the next one has the cause.
-        if self.failure_log.is_due() || self.status.report().error.as_ref() != Some(&error) {
-            warn!(source = self.status.url(), error, "cannot read the source; retrying with backoff");
+        if self.skips(error) {
+            self.failures = 0;
+            return self.status.record_absent();
         }
-        self.status.record_error(error, self.protocol.lag);
+        self.failures += 1;
+        let (source, tenant, error) = (self.status.url(), self.protocol.tenant(), error.to_string());
+        // The first error is often only a lost connection, and the next one has the cause.
+        if self.status.record_error(&error, self.protocol.lag) | self.failure_log.is_due() {
+            warn!(source, tenant, error, "cannot read the source; retrying with backoff");
+        }
+    }
+
+    /// Waits for `interval` after a turn that has left nothing to do. An idle source then waits for its share of the looks.
+    async fn rest(&mut self, interval: Duration) {
+        sleep(interval).await;
+        let is_idle = self.protocol.copied_at.is_none_or(|at| at.elapsed() >= IDLE_AFTER);
+        let delay = if is_idle { self.scheduler.pace_idle_look().await } else { Duration::ZERO };
+        self.protocol.sweep_interval = MIN_SWEEP_INTERVAL.max(delay * IDLE_SWEEP_FACTOR);
     }
 
     /// Waits for up to `interval`. That gives the latest batch time to finish, so that most rows are deleted without being marked.
@@ -200,7 +256,12 @@ impl<'s> Reader<'s> {
             Turn::Empty | Turn::CaughtUp | Turn::Standby(_) => sleep(interval).await,
             Turn::Backlog => {
                 let deadline = Instant::now() + interval;
-                while self.protocol.shrink_batch().await && Instant::now() < deadline {
+                // If all slots are taken, the wait for the next one gives the batch its time.
+                while let Some(slot) = self.scheduler.spare_slot()
+                    && self.protocol.shrink_batch().await
+                    && Instant::now() < deadline
+                {
+                    drop(slot);
                     sleep(BATCH_CHECK_INTERVAL).await;
                 }
             }
@@ -211,11 +272,11 @@ impl<'s> Reader<'s> {
 }
 
 /// Runs `step` until the deadline. `timeout_at` alone would never stop a step that fails without waiting.
-async fn before<T>(deadline: Instant, step: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn before<T>(deadline: Instant, step: impl Future<Output = T>) -> Option<T> {
     if Instant::now() < deadline { timeout_at(deadline, step).await.ok() } else { None }
 }
 
-fn gave_up(cause: Option<String>) -> SourceError {
+pub(crate) fn gave_up(cause: Option<String>) -> SourceError {
     let cause = cause.as_deref().unwrap_or("the source or the store does not respond");
     format!("gave up after {} seconds: {cause}", ONCE_TIMEOUT.as_secs()).into()
 }

@@ -1,4 +1,4 @@
-//! The operations that the protocol needs from a source. Each is one statement that commits by itself.
+//! The operations that the protocol needs from a source. Each is one statement or short transaction that commits by itself.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,6 +16,9 @@ pub enum SourceError {
     /// The text has the cause and the fix.
     #[error("{0}")]
     Source(String),
+    /// The database or its `outbox_tasks` does not exist, so no event can wait there.
+    #[error("{0}")]
+    Absent(String),
     #[error("cannot copy into the store: {0}")]
     Store(#[from] StoreError),
 }
@@ -53,6 +56,17 @@ pub struct RowIdentity {
 pub struct Body {
     pub headers: Option<Vec<u8>>,
     pub payload: Option<Bytes>,
+    pub payload_type: PayloadType,
+}
+
+/// The type that the source has stored with a payload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PayloadType {
+    /// MySQL stores every payload as bytes.
+    #[default]
+    Untyped,
+    Text,
+    Binary,
 }
 
 /// A row as the application wrote it. Any column can be invalid.
@@ -64,7 +78,10 @@ pub struct SourceRow {
     pub event_type: Option<Vec<u8>>,
     pub content_type: Option<Vec<u8>>,
     pub destination: Option<Vec<u8>>,
+    /// Only MySQL has this column.
     pub delay_seconds: Option<i64>,
+    /// Only SQLite has this column.
+    pub available_at_ms: Option<i64>,
     pub priority: Option<i64>,
     pub max_retries: Option<i64>,
     /// The time since `inserted_us`, by the source's clock.
@@ -122,7 +139,7 @@ pub trait Source: Send {
 
     async fn extent(&mut self) -> Result<Extent, SourceError>;
 
-    /// Takes or renews the lease. That is a durable write, which also flushes all earlier commits.
+    /// Takes or renews the lease, and flushes all earlier commits to disk.
     async fn lease(&mut self, holder: &str, duration: Duration) -> Result<Lease, SourceError>;
 
     async fn release(&mut self, holder: &str) -> Result<(), SourceError>;
@@ -137,7 +154,7 @@ pub trait Source: Send {
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError>;
 
     /// Sets the rows' marks, and the token to `token`. Returns `false` and changes nothing unless the token is `seen` or `token`, and
-    /// one of the rows exists.
+    /// one of the rows exists. When it clears marks, it may stop after the first rows.
     async fn set_held(
         &mut self,
         rows: &[RowKey],
@@ -149,7 +166,7 @@ pub trait Source: Send {
     /// Replaces the token. Returns `false` and changes nothing unless it is `seen`, and `holder` was the last to get the lease.
     async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError>;
 
-    /// Returns those of the rows that exist, and that no transaction has locked.
+    /// Leaves out the rows that a transaction has locked.
     async fn unlocked(&mut self, rows: &[RowKey]) -> Result<Vec<RowKey>, SourceError>;
 
     async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError>;

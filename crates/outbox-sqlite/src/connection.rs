@@ -22,8 +22,9 @@ const MIN_SQLITE_VERSION: i32 = 3_051_003;
 /// the same threshold it would supply both the complete checkpoint and the commit.
 pub(crate) const APPLICATION_CHECKPOINT_PAGES: i64 = 1000;
 
-/// The threshold of the store's own connections. It bounds the WAL if the application runs no checkpoints.
-const STORE_CHECKPOINT_PAGES: i64 = 3 * APPLICATION_CHECKPOINT_PAGES;
+/// The threshold of the relay's own connections. It bounds the WAL if the application runs no checkpoints.
+#[doc(hidden)]
+pub const CHECKPOINT_PAGES: i64 = 3 * APPLICATION_CHECKPOINT_PAGES;
 
 /// The number of prepared statements cached per connection. This is enough for all statements in this crate.
 const STATEMENT_CACHE_CAPACITY: usize = 128;
@@ -31,14 +32,16 @@ const STATEMENT_CACHE_CAPACITY: usize = 128;
 /// The longest busy timeout that SQLite supports, about 24 days. rusqlite panics on a longer one.
 const MAX_BUSY_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
 
-pub(crate) fn check_library() -> Result<(), Error> {
+/// Fails if the linked SQLite has the WAL-reset bug.
+#[doc(hidden)]
+pub fn check_library() -> Result<(), String> {
     if rusqlite::version_number() >= MIN_SQLITE_VERSION {
         return Ok(());
     }
-    Err(Error::unfit(format!(
+    Err(format!(
         "this binary was built with SQLite {}, which can corrupt a WAL database: rebuild with SQLite 3.51.3 or newer",
         rusqlite::version()
-    )))
+    ))
 }
 
 /// Opens a read-write connection.
@@ -87,7 +90,7 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     // could then lose transactions that the WAL no longer holds. Other systems ignore this setting.
     conn.pragma_update(None, "checkpoint_fullfsync", true)?;
     if options.auto_checkpoint {
-        conn.pragma_update(None, "wal_autocheckpoint", STORE_CHECKPOINT_PAGES)?;
+        conn.pragma_update(None, "wal_autocheckpoint", CHECKPOINT_PAGES)?;
     } else {
         conn.pragma_update(None, "wal_autocheckpoint", 0)?;
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;

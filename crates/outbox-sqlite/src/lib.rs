@@ -42,7 +42,8 @@ mod write_budget;
 mod writer;
 
 pub use config::Config;
+pub use connection::{CHECKPOINT_PAGES, check_library};
 pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub use options::{SqliteOptions, Synchronous};
 pub use store::SqliteStore;
-pub use url::url_of_file;
+pub use url::{file_of_url, url_of_file};

@@ -1,10 +1,12 @@
-//! Options for opening a SQLite store, and the parser for `sqlite:` URLs.
+//! Options for opening a SQLite store.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use outbox_store::{StoreError, percent_decoded};
+use outbox_store::StoreError;
 use serde::{Deserialize, Serialize};
+
+use crate::url::parse_path;
 
 /// Controls which of the relay's commits are flushed to disk. Claims and job heartbeats are always flushed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -61,28 +63,9 @@ impl SqliteOptions {
     /// Returns [`StoreError::Unfit`] if the URL has a different scheme, a missing or malformed path, or an
     /// unsupported parameter, or if it names an in-memory database.
     pub fn from_url(url: &str, relay: impl Into<String>) -> Result<Self, StoreError> {
-        let unfit = |problem: &str| {
-            StoreError::Unfit(format!(
-                "store.url {url:?} {problem}; use sqlite://relative/path.db or sqlite:///absolute/path.db"
-            ))
-        };
-        let rest = url.strip_prefix("sqlite:").ok_or_else(|| unfit("does not begin with sqlite:"))?;
-        let rest = rest.strip_prefix("//").unwrap_or(rest);
-        let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            if !matches!(parameter, "mode=rw" | "mode=rwc") {
-                return Err(unfit(&format!(
-                    "has the parameter {parameter:?}, but only mode=rw and mode=rwc are supported"
-                )));
-            }
-        }
         let path =
-            percent_decoded(path).ok_or_else(|| unfit("has a path that is not percent-encoded UTF-8"))?;
-        match path.as_str() {
-            "" => Err(unfit("has no file path")),
-            ":memory:" => Err(unfit("is an in-memory database, which applications cannot write to")),
-            path => Ok(Self::new(path, relay)),
-        }
+            parse_path(url).map_err(|problem| StoreError::Unfit(format!("store.url {url:?} {problem}")))?;
+        Ok(Self::new(path, relay))
     }
 }
 

@@ -1,6 +1,8 @@
-//! Builds `sqlite:` URLs from file paths, and expands `~/` in them.
+//! Converts between `sqlite:` URLs and file paths.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use outbox_store::percent_decoded;
 
 /// Returns the `sqlite://` URL of a file, percent-encoding special characters.
 #[must_use]
@@ -13,6 +15,35 @@ pub fn url_of_file(file: &Path) -> String {
         }
     }
     url
+}
+
+/// Returns the file of a `sqlite:` URL, in which `~/` is the home directory. The error continues a sentence about the URL.
+#[doc(hidden)]
+pub fn file_of_url(url: &str) -> Result<PathBuf, String> {
+    parse_path(&expand_home(url))
+}
+
+/// Works like [`file_of_url`], without expanding `~/`.
+pub(crate) fn parse_path(url: &str) -> Result<PathBuf, String> {
+    let invalid =
+        |problem: &str| format!("{problem}; use sqlite://relative/path.db or sqlite:///absolute/path.db");
+    let rest = url.strip_prefix("sqlite:").ok_or_else(|| invalid("does not begin with sqlite:"))?;
+    let rest = rest.strip_prefix("//").unwrap_or(rest);
+    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if let Some(parameter) =
+        query.split('&').find(|parameter| !matches!(*parameter, "" | "mode=rw" | "mode=rwc"))
+    {
+        return Err(invalid(&format!(
+            "has the parameter {parameter:?}, but only mode=rw and mode=rwc are supported"
+        )));
+    }
+    let path =
+        percent_decoded(path).ok_or_else(|| invalid("has a path that is not percent-encoded UTF-8"))?;
+    match path.as_str() {
+        "" => Err(invalid("has no file path")),
+        ":memory:" => Err(invalid("is an in-memory database, which applications cannot write to")),
+        _ => Ok(path.into()),
+    }
 }
 
 /// Replaces `~/` at the start of the URL's path with the home directory.

@@ -12,11 +12,12 @@ use crate::{Event, Payload, StoreError};
 const PLACEHOLDER_PREFIX: &str = "source row ";
 
 /// Returns the `headers` of a placeholder, which is the event for an invalid row. They are a JSON string instead of an object, so
-/// every release makes the event a dead letter, even after a retry.
+/// every release makes the event a dead letter, even after a retry. `name` identifies the source, and is empty unless that is a tenant.
 #[must_use]
-pub fn placeholder_headers(seq: i64, problem: &str) -> String {
+pub fn placeholder_headers(name: &str, seq: i64, problem: &str) -> String {
+    let row = if name.is_empty() { seq.to_string() } else { format!("{seq} of {name}") };
     let error = format!(
-        "{PLACEHOLDER_PREFIX}{seq}: {problem}; insert a corrected row into the source, and discard this one"
+        "{PLACEHOLDER_PREFIX}{row}: {problem}; insert a corrected row into the source, and discard this one"
     );
     serde_json::Value::String(error).to_string()
 }

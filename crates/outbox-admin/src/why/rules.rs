@@ -23,7 +23,7 @@ use super::relay::{database_errors, missing_relay, misspelt, stalled, stuck_clai
 use super::retry::retry_reasons;
 use super::schedule;
 use super::sink::sink_down;
-use super::source::stalled_source;
+use super::source::stalled_sources;
 use super::stall::{dead_letter_advice, report_stalls};
 use super::worker::failing_host;
 use crate::command_line::CommandLine;
@@ -48,7 +48,7 @@ pub fn reasons(view: &View) -> Vec<Reason> {
         Reason::new(ReasonCode::BrokenAdoption, Severity::NeedsAttention, title, text.clone())
             .command(command)
     }));
-    reasons.extend(stalled_source(view));
+    reasons.extend(stalled_sources(view));
     reasons.extend(unserved_endpoints(view));
     reasons.extend(unfinished_actions(view));
     reasons.sort_by_key(|reason| (reason.severity, !reason.is_problem(), std::cmp::Reverse(reason.waiting)));

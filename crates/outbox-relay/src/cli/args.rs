@@ -480,7 +480,7 @@ pub(super) enum MigrateCommand {
         #[arg(long)]
         no_transaction: bool,
 
-        /// Print the script and the grants for the MySQL database in source.url instead
+        /// Print the script for the source in source.url instead, with the grants for MySQL
         #[arg(long, conflicts_with_all = ["after", "no_transaction"])]
         source: bool,
     },

@@ -16,7 +16,7 @@ use super::failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use super::out::{self, Format};
 use super::relay_options::RelayOptions;
 use super::sinks::PreparedSink;
-use super::{database, why};
+use super::{database, source_check, why};
 use crate::config::ResolvedConfig;
 use crate::config::console::ConsoleConfig;
 use crate::pipeline::review_queue;
@@ -35,7 +35,7 @@ pub(super) async fn check(
     let (of_database, view) = database(settings).await;
     let mut findings = vec![configuration(settings, view.as_ref())];
     findings.extend(of_database);
-    findings.extend(source(settings).await);
+    findings.extend(source_check::findings(settings).await);
     let options = RelayOptions::load(settings, console);
     let is_valid = options.require_valid().is_ok();
     findings.extend(options.worker_api.map(|api| match api {
@@ -83,25 +83,6 @@ fn configuration(settings: &ResolvedConfig, view: Option<&View>) -> Finding {
     } else {
         Finding::failed("configuration", database::NO_QUEUE)
     }
-}
-
-/// Connects to the source, if there is one, and tries the relay's privileges.
-async fn source(settings: &ResolvedConfig) -> Vec<Finding> {
-    let Some(source) = &settings.source else { return Vec::new() };
-    let what = format!("source {}", source.url);
-    let (finding, mut warnings) = match async { source.open()?.inspect().await }.await {
-        Ok(found) => (Finding::passed(what, format!("connected to {}", found.server)), found.warnings),
-        Err(error) => (Finding::failed(what, error.to_string()), Vec::new()),
-    };
-    let fan_outs = settings.queue_names().into_iter().filter(|queue| settings.fan_out(queue).is_some());
-    warnings.extend(fan_outs.map(|queue| {
-        format!(
-            "Queue {queue:?} has fan_out, whose copies exist only in the store. If the store is lost, the source cannot replace \
-             them. Back up or replicate the store."
-        )
-    }));
-    let notes = warnings.into_iter().map(|warning| Finding::note("durability of the source", warning));
-    std::iter::once(finding).chain(notes).collect()
 }
 
 /// Checks the collector. Its problems are only notes, because delivery does not depend on it.

@@ -175,6 +175,10 @@ pub(super) async fn wait_until_ready(
     require_usable(settings, state).map(|()| true)
 }
 
+pub(super) fn migration_interrupted() -> anyhow::Error {
+    anyhow!("the migration was interrupted: run `outbox migrate up` again")
+}
+
 /// Returns the error for a database whose schema is too new for this binary.
 pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
     anyhow!(schema::newer(applied, known))

@@ -2,17 +2,16 @@
 
 use std::io::{self, IsTerminal};
 
-use anyhow::anyhow;
-use outbox_admin::command_line::CommandLine;
 use outbox_store::{SchemaState, Store, StoreError};
 
 use super::args::MigrateCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::relay_options::RelayOptions;
-use super::{announce, database, signals};
+use super::schema_status::SchemaStatus;
+use super::{announce, database, signals, source_migrate};
 use crate::config::console::ConsoleConfig;
-use crate::config::{ConfigError, ResolvedConfig, ResolvedSource};
+use crate::config::{ConfigError, ResolvedConfig};
 use crate::stores::URLS;
 
 /// Runs `outbox migrate`.
@@ -28,7 +27,7 @@ pub(super) async fn migrate(
             }
             up(settings).await?;
             match &settings.source {
-                Some(source) => source_up(source).await,
+                Some(source) => source_migrate::up(source).await,
                 None => Ok(()),
             }
         }
@@ -41,7 +40,7 @@ pub(super) async fn migrate(
             };
             let source = settings.source.as_ref().ok_or_else(missing)?;
             let sql = source.open().map_err(|error| source.error(&error))?.migrations_sql();
-            out::line(format_args!("-- SQL dialect: mysql\n{}", sql.trim_end()))
+            out::line(sql.trim_end())
         }
         MigrateCommand::Sql { after, no_transaction, .. } => {
             let sql = settings.store.database.migrations_sql(after, !no_transaction)?;
@@ -68,7 +67,7 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
     // If a signal interrupted the migration, `close` waits until the running SQL statement has been
     // cancelled.
     store.close().await;
-    let applied = outcome.ok_or_else(interrupted)??;
+    let applied = outcome.ok_or_else(database::migration_interrupted)??;
     match applied.as_slice() {
         [] => out::line("nothing to do"),
         [first, .., last] if io::stdout().is_terminal() => {
@@ -77,20 +76,6 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
         [version] if io::stdout().is_terminal() => out::line(format_args!("applied migration {version}")),
         versions => versions.iter().try_for_each(|version| out::line(format_args!("applied {version}"))),
     }
-}
-
-async fn source_up(source: &ResolvedSource) -> Result<(), Failure> {
-    let outcome =
-        signals::shutdown()?.run_until_cancelled_owned(async { source.open()?.migrate().await }).await;
-    let applied = outcome.ok_or_else(interrupted)?.map_err(|error| source.error(&error))?;
-    if applied.is_empty() {
-        return out::line("source: nothing to do");
-    }
-    applied.iter().try_for_each(|version| out::line(format_args!("source: applied {version}")))
-}
-
-fn interrupted() -> anyhow::Error {
-    anyhow!("the migration was interrupted: run `outbox migrate up` again")
 }
 
 /// Migrations leave out `outbox_endpoints` if it would need grants, which only the owner can choose.
@@ -109,58 +94,26 @@ async fn status(settings: &ResolvedConfig, format: Format) -> Result<(), Failure
     let store = database::open(settings).await?;
     let state = store.schema_state().await?;
     store.close().await;
-    let source_state = match &settings.source {
-        Some(source) => {
-            let state = async { source.open()?.schema_state().await };
-            Some(state.await.map_err(|error| source.error(&error))?)
-        }
+    let store = SchemaStatus::of(&state);
+    let source = match &settings.source {
+        Some(source) => Some(source_migrate::Status::read(source).await?),
         None => None,
     };
-    let (store, source) = (SchemaStatus::of(&state), source_state.as_ref().map(SchemaStatus::of));
     match format {
         Format::Json => {
             let mut json = store.to_json();
-            if let Some(source) = source {
+            if let Some(source) = &source {
                 json["source"] = source.to_json();
             }
-            out::json(&json)
+            out::json(&json)?;
         }
         Format::Table => {
             store.print("SCHEMA")?;
-            source.map_or(Ok(()), |source| out::line("").and_then(|()| source.print("SOURCE SCHEMA")))
+            if let Some(source) = &source {
+                out::line("")?;
+                source.print()?;
+            }
         }
     }
-}
-
-/// The state of one database's schema, as `outbox migrate status` prints it.
-struct SchemaStatus {
-    word: &'static str,
-    applied: Option<i64>,
-    known: Option<i64>,
-    next_step: String,
-}
-
-impl SchemaStatus {
-    fn of(state: &SchemaState) -> Self {
-        let run_up = format!("run: {}", CommandLine::new("migrate up"));
-        let (word, applied, known, next_step) = match *state {
-            SchemaState::Missing => ("missing", None, None, run_up),
-            SchemaState::Behind { applied, needed } => ("behind", Some(applied), Some(needed), run_up),
-            SchemaState::Current { applied } => ("current", Some(applied), Some(applied), String::new()),
-            SchemaState::Newer { applied, known } => {
-                ("newer", Some(applied), Some(known), "use a newer outbox version".to_owned())
-            }
-        };
-        Self { word, applied, known, next_step }
-    }
-
-    fn to_json(&self) -> serde_json::Value {
-        serde_json::json!({ "state": self.word, "applied": self.applied, "known": self.known })
-    }
-
-    fn print(self, heading: &str) -> Result<(), Failure> {
-        let version = |version: Option<i64>| version.map_or_else(|| "-".to_owned(), |v| v.to_string());
-        let row = [self.word.to_owned(), version(self.applied), version(self.known), self.next_step];
-        out::table([heading, "APPLIED", "LATEST KNOWN", "NEXT STEP"], &[row])
-    }
+    source.map_or(Ok(()), |source| source.require_complete())
 }

@@ -144,6 +144,11 @@ pub(super) fn progress(done: u64, all: u64) {
     let _ = write!(io::stderr().lock(), "\r{} of {}{end}", number(done), number(all));
 }
 
+/// Erases the progress line, so that other output can take its place.
+pub(super) fn clear_progress() {
+    let _ = write!(io::stderr().lock(), "\r\x1b[K");
+}
+
 /// Prints a value as one line of JSON.
 pub(super) fn json(value: &impl serde::Serialize) -> Result<(), Failure> {
     line(escape_json(&serde_json::to_string(value).map_err(anyhow::Error::from)?))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::anyhow;
 use outbox_runtime::status::SourceStatus;
-use outbox_sources::Reader;
+use outbox_sources::Readers;
 use outbox_store::Store;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
@@ -46,25 +46,25 @@ pub(super) async fn beside<T, E: From<anyhow::Error>>(
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
     let Some(SourceTask { source, status, backlog_copied }) = task else { return work.await };
-    let database = source.open().map_err(|error| source.error(&error))?;
+    let catalog = source.open().map_err(|error| source.error(&error))?;
     let store = store.sources().map_err(anyhow::Error::from)?;
-    let mut reader = Reader::new(database, store, process, source.poll_interval, Arc::clone(status));
+    let mut readers = Readers::new(catalog, store, process, source.poll_interval, Arc::clone(status));
     let mut outcome = interrupted(Some(source), once);
     let reading = async {
         if once {
-            outcome = reader.copy_backlog().await.map_err(|error| source.error(&error));
+            outcome = readers.copy_backlog().await.map_err(|error| source.error(&error));
             let _ = backlog_copied.set(());
         }
-        reader.run().await
+        readers.run().await
     };
     let result = tokio::select! {
         result = work => result,
         never = reading => match never {},
     };
     if once && result.is_ok() && outcome.is_ok() {
-        let swept = shutdown.run_until_cancelled(reader.sweep_all()).await;
+        let swept = shutdown.run_until_cancelled(readers.sweep_all()).await;
         outcome = swept.unwrap_or(Ok(())).map_err(|error| source.error(&error));
     }
-    reader.close().await;
+    readers.close().await;
     result.and_then(|value| Ok(outcome.map(|()| value)?))
 }

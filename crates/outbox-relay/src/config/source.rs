@@ -1,4 +1,4 @@
-//! Validates the `[source]` table, which names an outbox table in the application's MySQL or MariaDB database.
+//! Validates the `[source]` table, which names the outbox tables in the application's MySQL, MariaDB or SQLite databases.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::secret::SecretUrl;
-use outbox_sources::{SourceDatabase, SourceError, UrlReader};
+use outbox_sources::{Catalog, SourceError, UrlReader};
 
 use super::format::SourceOptions;
 use super::secrets;
@@ -21,37 +21,45 @@ pub(super) const NOT_A_STORE: &str = r#"MySQL and MariaDB cannot be the store. M
 pub(crate) struct ResolvedSource {
     pub(crate) url: SecretUrl,
     pub(crate) poll_interval: Duration,
+    store_url: SecretUrl,
 }
 
 impl SourceOptions {
     /// Returns the source and the warnings about it. `origin` describes where the URL was set.
-    pub(super) fn resolve(&self, origin: &str) -> Result<(ResolvedSource, Vec<String>), String> {
-        let url = self
-            .url
-            .clone()
-            .ok_or("source.url is missing: set it to the URL of a MySQL database, or remove [source]")?;
+    pub(super) fn resolve(
+        &self,
+        origin: &str,
+        store_url: &SecretUrl,
+    ) -> Result<(ResolvedSource, Vec<String>), String> {
+        let url = self.url.clone().ok_or(
+            "source.url is missing: set it to the URL of a MySQL or SQLite database, or remove [source]",
+        )?;
         if !POLL_INTERVALS.contains(&self.poll_interval) {
             let [interval, min, max] = [self.poll_interval, *POLL_INTERVALS.start(), *POLL_INTERVALS.end()]
                 .map(humantime::format_duration);
             return Err(format!("source.poll_interval is {interval}: it must be from {min} to {max}"));
         }
         let about_url = |text: String| format!("source.url ({origin}): {text}");
-        let (_, warnings) =
-            outbox_sources::open(url.expose(), None).map_err(|error| about_url(error.to_string()))?;
-        Ok((
-            ResolvedSource { url, poll_interval: self.poll_interval },
-            warnings.into_iter().map(about_url).collect(),
-        ))
+        let source = ResolvedSource { url, poll_interval: self.poll_interval, store_url: store_url.clone() };
+        let warnings = source.open().map_err(|error| about_url(error.to_string()))?.warnings();
+        Ok((source, warnings.into_iter().map(about_url).collect()))
     }
 }
 
 impl ResolvedSource {
-    /// Returns the source, without connecting to it.
-    pub(crate) fn open(&self) -> Result<Box<dyn SourceDatabase>, SourceError> {
+    /// Returns the source's databases, without connecting to them.
+    pub(crate) fn open(&self) -> Result<Box<dyn Catalog>, SourceError> {
         let read_again = self.url.file().map(Path::to_owned).map(|file| -> UrlReader {
             Arc::new(move || secrets::read_url(&file).map_err(|error| error.to_string()))
         });
-        Ok(outbox_sources::open(self.url.expose(), read_again)?.0)
+        outbox_sources::open(self.url.expose(), read_again, self.store_url.expose())
+    }
+
+    /// Returns the source's databases with their names.
+    pub(crate) async fn list(&self) -> Result<(Box<dyn Catalog>, Vec<String>), SourceError> {
+        let catalog = self.open()?;
+        let names = catalog.names().await?;
+        Ok((catalog, names))
     }
 
     /// Adds the URL to an error.

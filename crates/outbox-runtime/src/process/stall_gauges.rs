@@ -73,7 +73,7 @@ impl StallGauges {
             _ => {}
         }
         match (&survey.source, &self.source) {
-            (Some(source), _) => gauge!("outbox_source_lag_seconds").set(source.lag),
+            (Some(source), _) => gauge!("outbox_source_lag_seconds").set(source.progress.lag),
             (None, Some(_)) => gauge!("outbox_source_lag_seconds").set(REMOVED),
             (None, None) => {}
         }
@@ -95,5 +95,5 @@ impl StallGauges {
 }
 
 fn is_stalled(source: Option<&SourceProgress>) -> bool {
-    source.is_some_and(|source| source.stall.is_some())
+    source.is_some_and(SourceProgress::is_stalled)
 }

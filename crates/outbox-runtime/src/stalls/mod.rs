@@ -17,6 +17,6 @@ pub use endpoints::EndpointProgress;
 pub use lines::{LineProgress, MAX_COUNTED_DELIVERIES};
 pub use progress::{AlertLimits, QueueProgress};
 pub use rules::{Stall, Symptom};
-pub use source::{OwnSource, SourceProgress, SourceStall};
+pub use source::{OwnSource, ReadProgress, SourceProgress, SourceStall};
 pub use survey::{Caller, Subjects, Survey};
 pub use tables::TableCheck;

@@ -1,11 +1,9 @@
 //! Finds out whether the rows of a source reach the store. The evidence is the heartbeats, so this needs no access to the source.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::status::{RelayView, SourceReport};
-
-/// A source is stalled if no process has completed a turn for this long. Taking over from a dead process takes less time.
-const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
+use crate::status::{MAX_IDLE_TIME, MAX_LISTED_TENANTS, RelayView, SourceReport};
 
 /// What the caller of a survey knows about the source.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,11 +17,21 @@ pub enum OwnSource<'a> {
     Reading(&'a SourceReport),
 }
 
-/// The progress of all readers of the source.
+/// The progress of the source and its tenants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceProgress {
     /// The URL, without its secrets.
     pub url: String,
+    pub progress: ReadProgress,
+    /// The number of tenants, if a running process has found any.
+    pub tenant_count: Option<usize>,
+    /// Up to 20 stalled tenants, by name. It is empty if the whole source is stalled.
+    pub stalled_tenants: Vec<(String, ReadProgress)>,
+}
+
+/// The progress of all readers of a source or a tenant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadProgress {
     /// The time since any process completed a turn, if one is known to have done so.
     pub idle_for: Option<Duration>,
     /// The age of the first uncopied row.
@@ -46,6 +54,7 @@ pub enum SourceStall {
 }
 
 /// One process that has a source.
+#[derive(Clone, Copy)]
 struct SourceReader<'a> {
     report: &'a SourceReport,
     is_alive: bool,
@@ -64,6 +73,23 @@ impl SourceProgress {
             }
             OwnSource::None | OwnSource::Reading(_) => readers.first()?.report.url.clone(),
         };
+        let progress = ReadProgress::of(&readers);
+        let tenant_count = readers
+            .iter()
+            .filter(|reader| reader.is_alive)
+            .filter_map(|reader| reader.report.tenant_count)
+            .max();
+        let stalled_tenants = if progress.stall.is_none() { stalled_tenants(&readers) } else { Vec::new() };
+        Some(Self { url, progress, tenant_count, stalled_tenants })
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.progress.stall.is_some() || !self.stalled_tenants.is_empty()
+    }
+}
+
+impl ReadProgress {
+    fn of(readers: &[SourceReader<'_>]) -> Self {
         let idle_times = readers.iter().filter_map(|reader| {
             Some(Duration::from_secs(reader.report.idle_seconds?).saturating_add(reader.silent_for))
         });
@@ -83,8 +109,42 @@ impl SourceProgress {
             _ => Some(SourceStall::Failing),
         };
         let lag = Duration::from_secs(running.iter().map(|report| report.lag_seconds).max().unwrap_or(0));
-        Some(Self { url, idle_for, lag, error, stall })
+        Self { idle_for, lag, error, stall }
     }
+}
+
+/// Applies the rules for a source to each tenant that a running process lists.
+fn stalled_tenants(readers: &[SourceReader<'_>]) -> Vec<(String, ReadProgress)> {
+    let listed = || readers.iter().filter(|reader| reader.is_alive).flat_map(|reader| &reader.report.tenants);
+    let names: BTreeSet<&String> = listed().filter_map(|tenant| tenant.name.as_ref()).collect();
+    let progress = names.into_iter().map(|name| {
+        let is_failing =
+            listed().any(|tenant| tenant.name.as_ref() == Some(name) && tenant.lease_holder.is_none());
+        let reports: Vec<_> = readers
+            .iter()
+            .filter_map(|reader| Some((reader, tenant_report(reader.report, name, is_failing)?)))
+            .collect();
+        let readers: Vec<_> =
+            reports.iter().map(|(reader, report)| SourceReader { report, ..**reader }).collect();
+        (name.clone(), ReadProgress::of(&readers))
+    });
+    progress.filter(|(_, progress)| progress.stall.is_some()).take(MAX_LISTED_TENANTS).collect()
+}
+
+/// Returns what a process's report shows about a tenant. The process keeps up with one that it does not list, unless the list is
+/// full. That is normal when processes stand by for each other's tenants, but it must not hide another process's failure.
+fn tenant_report(source: &SourceReport, name: &str, is_failing: bool) -> Option<SourceReport> {
+    if let Some(tenant) = source.tenants.iter().find(|tenant| tenant.name.as_deref() == Some(name)) {
+        return Some(tenant.clone());
+    }
+    let is_unknown = is_failing && source.tenants.len() >= MAX_LISTED_TENANTS;
+    let (running_seconds, idle_seconds) = (source.running_seconds, source.idle_seconds);
+    // A process that cannot expand the pattern shows nothing about its tenants.
+    (!is_unknown && source.error.is_none()).then(|| SourceReport {
+        running_seconds,
+        idle_seconds,
+        ..SourceReport::default()
+    })
 }
 
 fn readers<'a>(own: OwnSource<'a>, processes: &'a [RelayView]) -> Vec<SourceReader<'a>> {

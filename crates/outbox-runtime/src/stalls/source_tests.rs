@@ -17,7 +17,7 @@ fn idle(seconds: Option<u64>) -> SourceReport {
 }
 
 fn stall(processes: &[RelayView]) -> Option<SourceStall> {
-    SourceProgress::of(OwnSource::Configured("mysql://db/shop"), processes).unwrap().stall
+    SourceProgress::of(OwnSource::Configured("mysql://db/shop"), processes).unwrap().progress.stall
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_source_stalls_after_thirty_seconds_without_a_turn() {
 fn a_dead_reader_is_reported_until_a_process_of_its_kind_replaces_it() {
     let stall = |other: RelayView| {
         SourceProgress::of(OwnSource::None, &[process(10, 60, Some(idle(Some(0)))), other])
-            .and_then(|source| source.stall)
+            .and_then(|source| source.progress.stall)
     };
     let mut worker = process(20, 0, None);
     worker.report.is_worker = true;
@@ -70,4 +70,57 @@ async fn a_long_lag_is_a_stall_only_while_it_does_not_fall() {
         tokio::time::advance(Duration::from_mins(1)).await;
     }
     assert_eq!(stalled_minutes, Vec::from_iter(7..=12));
+}
+
+/// Returns the report of a process that has run for a minute. `turn` records the latest turn of the tenant with that number.
+async fn pattern_report(tenants: usize, turn: impl Fn(usize, &SourceStatus)) -> RelayView {
+    let status = SourceStatus::new(String::new());
+    let tenants: Vec<_> = (0..tenants).map(|number| status.add_tenant(&format!("t{number:02}"))).collect();
+    tokio::time::advance(Duration::from_mins(1)).await;
+    status.record_turn(Duration::ZERO);
+    tenants.iter().enumerate().for_each(|(number, tenant)| turn(number, tenant));
+    process(0, 0, Some(status.report()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_stalls_only_if_no_process_reads_it() {
+    // Each letter is a tenant that the process reads, fails to read, stands by for, finds without tables, or never finishes.
+    let many = |first: &str, second: &str| first.repeat(25) + &second.repeat(25);
+    for (turns, expected) in [
+        (["rfsa-".to_owned(), "rfsa-".to_owned()], vec![1, 2, 4]),
+        (["rsfr".to_owned(), "srrf".to_owned()], vec![]),
+        (["fs".to_owned(), "sr".to_owned()], vec![0]),
+        ([many("r", "s"), many("s", "r")], vec![]),
+        ([many("r", "s") + "f", many("s", "r") + "s"], vec![50]),
+        ([many("f", "s"), many("s", "f")], Vec::from_iter(0..20)),
+        ([many("s", "s"), many("s", "s")], Vec::from_iter(0..20)),
+    ] {
+        let mut processes = Vec::new();
+        for turns in &turns {
+            let turn = |number: usize, tenant: &SourceStatus| match turns.as_bytes()[number] {
+                b'r' => tenant.record_turn(Duration::ZERO),
+                b'f' => assert!(tenant.record_error("locked", Duration::ZERO)),
+                b's' => tenant.record_standby("other"),
+                b'a' => tenant.record_absent(),
+                _ => {}
+            };
+            processes.push(pattern_report(turns.len(), turn).await);
+        }
+        let source = SourceProgress::of(OwnSource::None, &processes).unwrap();
+        let stalled: Vec<usize> =
+            source.stalled_tenants.iter().map(|(name, _)| name[1..].parse().unwrap()).collect();
+        assert_eq!((stalled, source.progress.stall), (expected, None), "{turns:?}");
+        assert_eq!(source.tenant_count, Some(turns[0].replace('a', "").len()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_heartbeat_lists_the_worst_tenants_and_the_highest_lag() {
+    let turn = |number: usize, tenant: &SourceStatus| match number {
+        7 => assert!(tenant.record_error("locked", Duration::ZERO)),
+        _ => tenant.record_turn(Duration::from_secs(number as u64)),
+    };
+    let report = pattern_report(50, turn).await.report.source.unwrap();
+    let names: Vec<_> = report.tenants.iter().filter_map(|tenant| tenant.name.as_deref()).collect();
+    assert_eq!((&names[..3], names.len(), report.lag_seconds), (&["t07", "t49", "t48"][..], 20, 49));
 }

@@ -26,5 +26,6 @@ pub use observations::{EndpointSummary, Observations};
 pub(crate) use observations::{FirstRow, PendingRows};
 pub use relay_view::{RelayState, RelayView};
 pub use schedule_view::{ScheduleProcess, ScheduleState, ScheduleView};
+pub(crate) use source::{MAX_IDLE_TIME, MAX_LISTED_TENANTS};
 pub use source::{SourceReport, SourceStatus};
 pub use unsettled_count::UnsettledCount;

@@ -1,6 +1,8 @@
 //! The progress of a process that reads a source, which is an outbox table in another database.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -8,23 +10,33 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+/// A source is stalled if no process has completed a turn for this long. Taking over from a dead process takes less time.
+pub(crate) const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
+
+/// The most tenants that a heartbeat or a diagnosis lists.
+pub(crate) const MAX_LISTED_TENANTS: usize = 20;
+
 /// A lag is a stall if it has been above this for the same time, and has not fallen.
 const MAX_SOURCE_LAG: Duration = Duration::from_mins(5);
 
 const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The part of a heartbeat that describes the source.
+/// The part of a heartbeat that describes the source, or one of its tenants. For a pattern, a turn is an expansion of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct SourceReport {
-    /// The URL, without its secrets.
+    /// The URL, without its secrets. A tenant has none.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub url: String,
-    /// The seconds since the process started.
+    /// The name of a tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The seconds since the process started, or found the tenant.
     pub running_seconds: u64,
     /// The seconds since its last complete turn, if it has had one.
     pub idle_seconds: Option<u64>,
-    /// The age of the first uncopied row, in seconds.
+    /// The age of the first uncopied row, in seconds. For a pattern, it is the highest of all tenants.
     pub lag_seconds: u64,
     /// The lag five minutes ago, if it has been above five minutes since then.
     pub earlier_lag_seconds: Option<u64>,
@@ -32,6 +44,34 @@ pub struct SourceReport {
     pub error: Option<String>,
     /// The process that had the lease at the latest turn, if that is another one.
     pub lease_holder: Option<String>,
+    /// The number of tenants, if the source has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant_count: Option<usize>,
+    /// The worst of the tenants that this process does not keep up with.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<SourceReport>,
+}
+
+/// Why a process does not keep up with a tenant, starting with the worst.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    Failing,
+    Lagging(Reverse<u64>),
+    Standby,
+}
+
+impl SourceReport {
+    fn trouble(&self) -> Option<Trouble> {
+        if self.lease_holder.is_some() {
+            Some(Trouble::Standby)
+        } else if self.error.is_some()
+            || self.idle_seconds.unwrap_or(self.running_seconds) >= MAX_IDLE_TIME.as_secs()
+        {
+            Some(Trouble::Failing)
+        } else {
+            (self.lag_seconds > 0).then_some(Trouble::Lagging(Reverse(self.lag_seconds)))
+        }
+    }
 }
 
 /// Collects the results of a reader's turns for its heartbeats.
@@ -39,7 +79,9 @@ pub struct SourceStatus {
     url: String,
     started: Instant,
     turns: Mutex<Turns>,
-    changed: Notify,
+    tenants: Mutex<BTreeMap<String, Arc<SourceStatus>>>,
+    /// The tenants share this with their source.
+    changed: Arc<Notify>,
 }
 
 #[derive(Default)]
@@ -50,12 +92,35 @@ struct Turns {
     lag_samples: VecDeque<(Instant, Duration)>,
     error: Option<String>,
     lease_holder: Option<String>,
+    /// Whether a match of the pattern has no tables, and so is not a tenant.
+    is_absent: bool,
 }
 
 impl SourceStatus {
     /// `url` must not contain secrets.
     pub fn new(url: String) -> Self {
-        Self { url, started: Instant::now(), turns: Mutex::default(), changed: Notify::new() }
+        Self {
+            url,
+            started: Instant::now(),
+            turns: Mutex::default(),
+            tenants: Mutex::default(),
+            changed: Arc::default(),
+        }
+    }
+
+    /// Returns the status of a new match of the source's pattern.
+    pub fn add_tenant(&self, name: &str) -> Arc<Self> {
+        let tenant = Arc::new(Self { changed: Arc::clone(&self.changed), ..Self::new(self.url.clone()) });
+        self.tenants.lock().insert(name.to_owned(), Arc::clone(&tenant));
+        tenant
+    }
+
+    pub fn remove_tenant(&self, name: &str) {
+        self.tenants.lock().remove(name);
+    }
+
+    pub fn tenant_count(&self) -> usize {
+        self.tenants.lock().values().filter(|tenant| !tenant.turns.lock().is_absent).count()
     }
 
     pub fn url(&self) -> &str {
@@ -88,20 +153,33 @@ impl SourceStatus {
         });
     }
 
-    pub fn record_error(&self, error: String, lag: Duration) {
-        self.update(|turns| (turns.error, turns.lag, turns.lease_holder) = (Some(error), lag, None));
+    /// Returns whether the error differs from that of the previous turn.
+    pub fn record_error(&self, error: &str, lag: Duration) -> bool {
+        self.update(|turns| {
+            (turns.lag, turns.lease_holder) = (lag, None);
+            turns.error.replace(error.to_owned()).as_deref() != Some(error)
+        })
     }
 
-    fn update(&self, change: impl FnOnce(&mut Turns)) {
+    /// Records that a match of the pattern has no tables.
+    pub fn record_absent(&self) {
+        self.update(|turns| {
+            *turns = Turns { completed_at: Some(Instant::now()), is_absent: true, ..Turns::default() }
+        });
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut Turns) -> T) -> T {
         let state = |turns: &Turns| {
             (turns.completed_at.is_some(), turns.error.is_some(), turns.lease_holder.is_some())
         };
         let mut turns = self.turns.lock();
         let before = state(&turns);
-        change(&mut turns);
+        turns.is_absent = false;
+        let result = change(&mut turns);
         if state(&turns) != before {
             self.changed.notify_one();
         }
+        result
     }
 
     /// Returns when the reader has started, failed, recovered or changed its role, which the next heartbeat should report soon.
@@ -114,16 +192,32 @@ impl SourceStatus {
     }
 
     pub fn report(&self) -> SourceReport {
+        let named = |(name, tenant): (&String, &Arc<Self>)| SourceReport {
+            name: Some(name.clone()),
+            ..tenant.own_report()
+        };
+        let mut tenants: Vec<_> =
+            self.tenants.lock().iter().map(named).filter(|tenant| tenant.trouble().is_some()).collect();
+        let own = self.own_report();
+        let lag_seconds = tenants.iter().map(|tenant| tenant.lag_seconds).fold(own.lag_seconds, u64::max);
+        // The sort is stable, so processes that have the same trouble with many tenants list the same ones.
+        tenants.sort_by_key(SourceReport::trouble);
+        tenants.truncate(MAX_LISTED_TENANTS);
+        let tenant_count = Some(self.tenant_count()).filter(|count| *count > 0);
+        SourceReport { url: self.url.clone(), lag_seconds, tenant_count, tenants, ..own }
+    }
+
+    fn own_report(&self) -> SourceReport {
         let turns = self.turns.lock();
         let earlier = turns.lag_samples.front().filter(|(at, _)| at.elapsed() >= MAX_SOURCE_LAG);
         SourceReport {
-            url: self.url.clone(),
             running_seconds: self.started.elapsed().as_secs(),
             idle_seconds: turns.completed_at.map(|at| at.elapsed().as_secs()),
             lag_seconds: turns.lag.as_secs(),
             earlier_lag_seconds: earlier.map(|(_, lag)| lag.as_secs()),
             error: turns.error.clone(),
             lease_holder: turns.lease_holder.clone(),
+            ..SourceReport::default()
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::fmt::{self, Display};
 use std::time::Duration;
 
-use sqlx::mysql::{MySqlConnection, MySqlDatabaseError};
+use sqlx::mysql::{MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions};
 use tokio::time::timeout;
 
-use super::row::Row;
 use super::url::SourceUrl;
+use crate::database::Inspection;
 use crate::source::SourceError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,6 +56,7 @@ const DRIVER_HINTS: [(&str, &str); 7] = [
 pub(super) enum ErrorKind {
     Login,
     UnknownDatabase,
+    DeniedDatabase,
     MissingPrivilege,
     MissingTable,
     ChangedTable,
@@ -82,7 +83,7 @@ impl MySqlError {
     fn hint(&self) -> Option<&'static str> {
         Some(match self.kind {
             ErrorKind::Login => "check the user, the password and the ssl parameters in source.url",
-            ErrorKind::UnknownDatabase => {
+            ErrorKind::UnknownDatabase | ErrorKind::DeniedDatabase => {
                 "check the database's name in source.url, and that its user has privileges there"
             }
             ErrorKind::MissingPrivilege => "grant the privileges that `outbox migrate sql --source` lists",
@@ -117,7 +118,8 @@ impl From<sqlx::Error> for MySqlError {
         };
         let kind = match database.number() {
             1045 | 1698 | 3159 => ErrorKind::Login,
-            1044 | 1049 => ErrorKind::UnknownDatabase,
+            1049 => ErrorKind::UnknownDatabase,
+            1044 => ErrorKind::DeniedDatabase,
             1142 | 1143 => ErrorKind::MissingPrivilege,
             1146 => ErrorKind::MissingTable,
             1054 | 1176 => ErrorKind::ChangedTable,
@@ -138,11 +140,22 @@ impl Display for MySqlError {
 
 impl From<MySqlError> for SourceError {
     fn from(error: MySqlError) -> Self {
-        Self::Source(error.to_string())
+        match error.kind {
+            ErrorKind::UnknownDatabase => Self::Absent(error.to_string()),
+            _ => Self::Source(error.to_string()),
+        }
     }
 }
 
-pub(super) struct Connection(MySqlConnection);
+pub(super) struct Connection {
+    driver: MySqlConnection,
+    pub(super) server: Inspection,
+    /// Whether tenants share the connection.
+    is_shared: bool,
+    /// The tenant whose database is known to be the session's default.
+    tenant: Option<String>,
+    is_reusable: bool,
+}
 
 impl Connection {
     pub(super) async fn open(url: &SourceUrl) -> Result<Self, SourceError> {
@@ -150,7 +163,21 @@ impl Connection {
         let options = url.options()?;
         let connected = timeout(CONNECT_TIMEOUT, options.connect()).await;
         let connected = connected.map_err(|_| MySqlError::timed_out("connecting", CONNECT_TIMEOUT))?;
-        Ok(Self(connected.map_err(MySqlError::from)?))
+        Ok(Self {
+            driver: connected.map_err(MySqlError::from)?,
+            server: Inspection::default(),
+            is_shared: url.pattern.is_some(),
+            tenant: None,
+            is_reusable: true,
+        })
+    }
+
+    pub(super) fn tenant(&self) -> Option<&str> {
+        self.tenant.as_deref()
+    }
+
+    pub(super) fn is_reusable(&self) -> bool {
+        self.is_reusable
     }
 
     pub(super) async fn configure(&mut self) -> Result<(), MySqlError> {
@@ -160,17 +187,43 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) async fn query(&mut self, sql: impl Into<String>) -> Result<Vec<Row>, MySqlError> {
-        let rows = within_timeout(sqlx::raw_sql(AssertSqlSafe(sql.into())).fetch_all(&mut self.0)).await?;
-        Ok(rows.into_iter().map(Row).collect())
+    /// Makes the tenant's database the default. Qualified names would not suffice, because a DELETE with a join needs a default.
+    pub(super) async fn select(&mut self, tenant: Option<&str>) -> Result<(), MySqlError> {
+        if let Some(name) = tenant.filter(|_| tenant != self.tenant()) {
+            self.execute(format!("USE {}", identifier(name))).await?;
+            self.tenant = Some(name.to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn query(&mut self, sql: impl Into<String>) -> Result<Vec<MySqlRow>, MySqlError> {
+        self.is_reusable = false;
+        let rows = within_timeout(sqlx::raw_sql(AssertSqlSafe(sql.into())).fetch_all(&mut self.driver)).await;
+        self.finish(rows)
     }
 
     /// Returns the number of matched rows, whether or not they have changed.
     pub(super) async fn execute(&mut self, sql: impl Into<String>) -> Result<u64, MySqlError> {
-        Ok(within_timeout(sqlx::raw_sql(AssertSqlSafe(sql.into())).execute(&mut self.0))
-            .await?
-            .rows_affected())
+        self.is_reusable = false;
+        let done = within_timeout(sqlx::raw_sql(AssertSqlSafe(sql.into())).execute(&mut self.driver)).await;
+        Ok(self.finish(done)?.rows_affected())
     }
+
+    /// A new connection can cure an error, for example after a failover. The errors of one tenant do not cost the others theirs.
+    fn finish<T>(&mut self, result: Result<T, MySqlError>) -> Result<T, MySqlError> {
+        use ErrorKind::{ChangedTable, Locked, MissingTable, UnknownDatabase};
+        self.is_reusable = match &result {
+            Ok(_) => true,
+            Err(error) => {
+                self.is_shared && matches!(error.kind, ChangedTable | Locked | MissingTable | UnknownDatabase)
+            }
+        };
+        result
+    }
+}
+
+pub(super) fn identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
 }
 
 async fn within_timeout<T>(statement: impl Future<Output = sqlx::Result<T>>) -> Result<T, MySqlError> {

@@ -1,93 +1,135 @@
 //! Implements a source on MySQL and MariaDB.
 //!
-//! No statement is prepared, because proxies handle that badly. Every value in a statement is an integer or a hexadecimal literal.
+//! No statement is prepared, because proxies handle that badly. Every value in a statement is an integer or a hexadecimal literal,
+//! and a tenant's name is a quoted identifier.
 
 mod connection;
+mod pool;
 mod row;
 mod schema;
 mod server;
 mod url;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::SchemaState;
+use sqlx::mysql::MySqlRow;
 
-use self::connection::{Connection, fill};
-use self::row::Row;
+use self::connection::{fill, identifier};
+use self::pool::{Pool, PooledConnection};
 use self::url::SourceUrl;
-use crate::database::{Inspection, SourceDatabase, UrlReader};
+use crate::database::{Catalog, Inspection, SourceDatabase, UrlReader};
+use crate::row::{MAX_INLINE_BYTES, Row};
+use crate::schema::{VERSION, not_migrated, require_current, state_of};
 use crate::source::{Body, Contents, Extent, HeldRows, Lease, RowKey, Source, SourceError, UnmarkedRows};
 
-/// Larger headers or payloads are read by a second statement.
-const MAX_INLINE_BYTES: usize = 16 << 10;
+const MAX_CONNECTIONS: usize = 4;
 
-pub(crate) fn open(
-    url: &str,
-    read_again: Option<UrlReader>,
-) -> Result<(Box<dyn SourceDatabase>, Vec<String>), SourceError> {
-    let url = SourceUrl::parse(url)?;
-    let warnings = url.warnings.clone();
-    Ok((Box::new(MySqlSource { url, read_again, has_connected: false, connection: None }), warnings))
+pub(crate) struct MySqlCatalog(Arc<Pool>);
+
+impl MySqlCatalog {
+    pub(crate) fn new(url: &str, read_again: Option<UrlReader>) -> Result<Self, SourceError> {
+        Ok(Self(Arc::new(Pool::new(SourceUrl::parse(url)?, read_again))))
+    }
+}
+
+#[async_trait]
+impl Catalog for MySqlCatalog {
+    fn is_pattern(&self) -> bool {
+        self.0.url().pattern.is_some()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.0.url().warnings.clone()
+    }
+
+    fn max_connections(&self) -> usize {
+        MAX_CONNECTIONS
+    }
+
+    fn migrations_sql(&self) -> String {
+        ["-- SQL dialect: mysql", schema::SCRIPT, include_str!("sql/grants.sql")].join("\n")
+    }
+
+    async fn names(&self) -> Result<Vec<String>, SourceError> {
+        let Some(pattern) = self.0.url().pattern.clone() else { return Ok(vec![String::new()]) };
+        let rows = self.0.acquire(None).await?.query(fill(include_str!("sql/databases.sql"), &[])).await?;
+        let mut names = rows.iter().map(|row| row.text("name")).collect::<Result<Vec<_>, _>>()?;
+        names.retain(|name| pattern.matches(name));
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn source(&self, name: &str) -> Box<dyn SourceDatabase> {
+        let tenant = self.is_pattern().then(|| name.to_owned());
+        Box::new(MySqlSource { pool: Arc::clone(&self.0), tenant, is_usable: false })
+    }
 }
 
 struct MySqlSource {
-    url: SourceUrl,
-    read_again: Option<UrlReader>,
-    has_connected: bool,
-    /// A connection to a usable source. A statement takes it, and puts it back only if it succeeds.
-    connection: Option<Connection>,
+    pool: Arc<Pool>,
+    /// The name of the database, unless the URL has it.
+    tenant: Option<String>,
+    /// Whether the tables have been checked, and every statement since then has succeeded.
+    is_usable: bool,
 }
 
 impl MySqlSource {
-    /// Connects to a supported server, whose tables may be missing.
-    async fn connect(&mut self) -> Result<(Connection, Inspection), SourceError> {
-        // The previous URL remains in use while its file is unreadable, for example during a rotation.
-        if std::mem::replace(&mut self.has_connected, true)
-            && let Some(Ok(url)) = self.read_again.as_ref().map(|read| read())
-        {
-            self.url = SourceUrl::parse(&url).map_err(|error| format!("source.url_file: {error}"))?;
-        }
-        let mut connection = Connection::open(&self.url).await?;
-        let inspection = server::prepare(&mut connection).await?;
-        Ok((connection, inspection))
-    }
-
-    async fn take_connection(&mut self) -> Result<Connection, SourceError> {
-        if let Some(connection) = self.connection.take() {
-            return Ok(connection);
-        }
-        let (mut connection, _) = self.connect().await?;
-        schema::require_usable(&mut connection).await?;
+    /// Returns a connection to the source's database, whose tables may be missing.
+    async fn connect(&self) -> Result<PooledConnection<'_>, SourceError> {
+        let mut connection = self.pool.acquire(self.tenant.as_deref()).await?;
+        connection.select(self.tenant.as_deref()).await?;
         Ok(connection)
     }
 
-    async fn query(&mut self, sql: impl Into<String>) -> Result<Vec<Row>, SourceError> {
-        let mut connection = self.take_connection().await?;
-        let rows = connection.query(sql).await?;
-        self.connection = Some(connection);
+    /// Checks the tables if that is due. The caller sets `is_usable` again once its statement has succeeded.
+    async fn check_tables(&mut self) -> Result<(), SourceError> {
+        if !std::mem::take(&mut self.is_usable) {
+            schema::require_usable(&mut *self.connect().await?).await?;
+        }
+        Ok(())
+    }
+
+    async fn query(&mut self, sql: impl Into<String>) -> Result<Vec<MySqlRow>, SourceError> {
+        self.check_tables().await?;
+        let rows = self.connect().await?.query(sql).await?;
+        self.is_usable = true;
         Ok(rows)
     }
 
     /// Returns whether the statement has matched a row.
     async fn execute(&mut self, sql: String) -> Result<bool, SourceError> {
-        let mut connection = self.take_connection().await?;
-        let matched = connection.execute(sql).await?;
-        self.connection = Some(connection);
+        self.check_tables().await?;
+        let matched = self.connect().await?.execute(sql).await?;
+        self.is_usable = true;
         Ok(matched > 0)
     }
 
     /// Returns the first row of a query that reads `outbox_reader`.
-    async fn query_reader(&mut self, sql: &str) -> Result<Row, SourceError> {
-        self.query(sql).await?.pop().ok_or_else(schema::not_migrated)
+    async fn query_reader(&mut self, sql: &str) -> Result<MySqlRow, SourceError> {
+        self.query(sql).await?.pop().ok_or_else(not_migrated)
     }
 }
 
 #[async_trait]
 impl Source for MySqlSource {
     async fn look(&mut self) -> Result<Contents, SourceError> {
-        Ok(match self.query(include_str!("sql/look.sql")).await?.first() {
+        self.check_tables().await?;
+        // This is an idle tenant's only statement. Naming the database saves the round trip that would select it.
+        let qualifier = self.tenant.as_deref().map(|name| identifier(name) + ".").unwrap_or_default();
+        let sql = fill(include_str!("sql/look.sql"), &[("qualifier", &qualifier)]);
+        let rows = self
+            .pool
+            .acquire(self.tenant.as_deref())
+            .await?
+            .query(sql)
+            .await
+            .map_err(schema::absent_if_missing)?;
+        self.is_usable = true;
+        Ok(match rows.first() {
             None => Contents::Empty,
             Some(row) if row.integer("held")? > 0 => Contents::OnlyHeldRows,
             Some(_) => Contents::UnmarkedRows,
@@ -95,12 +137,7 @@ impl Source for MySqlSource {
     }
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
-        let row = self.query_reader(include_str!("sql/extent.sql")).await?;
-        Ok(Extent {
-            token: row.integer("token")?,
-            first_unmarked: row.optional_integer("first_unmarked")?,
-            highest: row.optional_integer("highest")?,
-        })
+        self.query_reader(include_str!("sql/extent.sql")).await?.extent()
     }
 
     async fn lease(&mut self, holder: &str, duration: Duration) -> Result<Lease, SourceError> {
@@ -109,7 +146,7 @@ impl Source for MySqlSource {
             &[
                 ("holder", &text_literal(holder)),
                 ("seconds", &duration.as_secs()),
-                ("known_version", &schema::VERSION),
+                ("known_version", &VERSION),
             ],
         );
         if self.execute(sql).await? {
@@ -117,7 +154,7 @@ impl Source for MySqlSource {
         }
         let row =
             self.query_reader("SELECT version, min_version, holder FROM outbox_reader WHERE one = 1").await?;
-        schema::require_current(&schema::state_of(&row)?)?;
+        require_current(&state_of(&row)?)?;
         Ok(Lease::HeldBy(row.text("holder")?))
     }
 
@@ -134,8 +171,8 @@ impl Source for MySqlSource {
             fill(include_str!("sql/unmarked.sql"), &[("limit", &limit), ("max_bytes", &MAX_INLINE_BYTES)]);
         let rows = self.query(sql).await?;
         let Some(first) = rows.first() else { return Ok(None) };
-        let token = first.optional_integer("token")?.ok_or_else(schema::not_migrated)?;
-        let rows = rows.iter().map(|row| row.source_row(MAX_INLINE_BYTES)).collect::<Result<_, _>>()?;
+        let token = first.optional_integer("token")?.ok_or_else(not_migrated)?;
+        let rows = rows.iter().map(Row::source_row).collect::<Result<_, _>>()?;
         Ok(Some(UnmarkedRows { token, rows }))
     }
 
@@ -150,7 +187,7 @@ impl Source for MySqlSource {
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError> {
         let sql = fill(include_str!("sql/held.sql"), &[("after", &after), ("limit", &limit)]);
         let page = self.query(sql).await?;
-        let first = page.first().ok_or_else(schema::not_migrated)?;
+        let first = page.first().ok_or_else(not_migrated)?;
         let mut rows = match first.optional_integer("seq")? {
             Some(_) => page.iter().map(Row::identity).collect::<Result<_, _>>()?,
             None => Vec::new(),
@@ -198,22 +235,15 @@ impl Source for MySqlSource {
 
 #[async_trait]
 impl SourceDatabase for MySqlSource {
-    fn migrations_sql(&self) -> String {
-        [schema::SCRIPT, include_str!("sql/grants.sql")].join("\n")
-    }
-
     async fn schema_state(&mut self) -> Result<SchemaState, SourceError> {
-        schema::state(&mut self.connect().await?.0).await
+        schema::state(&mut *self.connect().await?).await
     }
 
     async fn migrate(&mut self) -> Result<Vec<i64>, SourceError> {
-        schema::migrate(&mut self.connect().await?.0).await
+        schema::migrate(&mut *self.connect().await?).await
     }
 
     async fn inspect(&mut self) -> Result<Inspection, SourceError> {
-        let (mut connection, inspection) = self.connect().await?;
-        schema::require_usable(&mut connection).await?;
-        self.connection = Some(connection);
         self.unmarked(0).await?;
         self.set_held(&[], true, 0, 0).await?;
         self.unlocked(&[]).await?;
@@ -222,7 +252,7 @@ impl SourceDatabase for MySqlSource {
             "UPDATE outbox_reader SET holder = holder, lease_until = lease_until WHERE one = 0".to_owned(),
         )
         .await?;
-        Ok(inspection)
+        Ok(self.connect().await?.server.clone())
     }
 }
 

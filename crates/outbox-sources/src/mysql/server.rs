@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use super::connection::Connection;
 use crate::database::Inspection;
+use crate::row::Row;
 use crate::source::SourceError;
 
 /// The first version with expressions as column defaults.

@@ -7,6 +7,8 @@ use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use url::Url;
 
+use crate::names::Pattern;
+
 const FORM: &str = "mysql://USER:PASSWORD@HOST:PORT/DATABASE";
 const ESCAPING_HINT: &str =
     "percent-encode characters such as # / ? @ and % in the password, for example # as %23";
@@ -35,6 +37,7 @@ pub(super) struct SourceUrl {
     host: String,
     port: u16,
     database: String,
+    pub(super) pattern: Option<Pattern>,
     ssl_mode: SslMode,
     parameters: BTreeMap<String, String>,
     pub(super) warnings: Vec<String>,
@@ -58,9 +61,10 @@ impl SourceUrl {
         {
             return Err(format!("the URL is invalid: write {FORM}, and {ESCAPING_HINT}"));
         }
-        if path.is_empty() || path.contains('*') {
-            return Err(format!("the URL must name one database: write {FORM}"));
+        if path.is_empty() {
+            return Err(format!("the URL must name one database or a pattern: write {FORM}"));
         }
+        let database = decode(path)?;
         let (parameters, mut warnings) = parameters(&url)?;
         let ssl_mode = ssl_mode(&parameters)?;
         if ssl_mode == SslMode::VerifyCa {
@@ -78,7 +82,8 @@ impl SourceUrl {
             password: url.password().map(decode).transpose()?,
             host: url.host_str().unwrap_or("localhost").to_owned(),
             port: url.port().unwrap_or(DEFAULT_PORT),
-            database: decode(path)?,
+            pattern: Pattern::parse(&database)?,
+            database,
             ssl_mode,
             parameters,
             warnings,
@@ -91,7 +96,6 @@ impl SourceUrl {
             .host(&self.host)
             .port(self.port)
             .username(&self.user)
-            .database(&self.database)
             .ssl_mode(match self.ssl_mode {
                 SslMode::Disabled => MySqlSslMode::Disabled,
                 SslMode::Preferred => MySqlSslMode::Preferred,
@@ -106,6 +110,9 @@ impl SourceUrl {
             .timezone(None)
             .set_names(false)
             .disable_statement_logging();
+        if self.pattern.is_none() {
+            options = options.database(&self.database);
+        }
         if let Some(password) = &self.password {
             options = options.password(password);
         }

@@ -71,10 +71,12 @@ fn other_parameters_get_a_warning_without_their_value() {
 }
 
 #[test]
-fn a_url_must_name_one_database() {
-    for url in ["mysql://u@db", "mysql://u@db/", "mysql://u@db/tenant_*"] {
+fn a_url_must_name_one_database_or_a_pattern() {
+    for url in ["mysql://u@db", "mysql://u@db/"] {
         assert!(error_of(url).contains("one database"), "{url}");
     }
+    assert!(SourceUrl::parse("mysql://u:*@db/shop").unwrap().pattern.is_none());
+    assert!(SourceUrl::parse("mysql://u:*@db/tenant_*").unwrap().pattern.unwrap().matches("tenant_1"));
 }
 
 #[test]

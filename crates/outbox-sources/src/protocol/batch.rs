@@ -17,8 +17,8 @@ pub(super) struct CopiedRow {
 }
 
 impl CopiedRow {
-    pub(super) fn of(row: &RowIdentity) -> Self {
-        Self { key: row.key, ids: event_ids(row) }
+    pub(super) fn of(name: &str, row: &RowIdentity) -> Self {
+        Self { key: row.key, ids: event_ids(name, row) }
     }
 }
 
@@ -31,7 +31,7 @@ pub(super) fn to_json(rows: &[CopiedRow]) -> String {
 pub(super) fn from_json(json: &str) -> Result<Vec<CopiedRow>, SourceError> {
     let rows: Vec<(i64, i64, Vec<Uuid>)> = serde_json::from_str(json).map_err(|error| {
         format!(
-            "cannot read outbox_sources.batch in the store: {error}; delete that table's row, which copies the remaining rows again"
+            "cannot read outbox_sources.batch in the store: {error}; delete this source's row from that table, which copies the remaining rows again"
         )
     })?;
     Ok(rows

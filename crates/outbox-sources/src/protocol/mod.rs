@@ -16,18 +16,15 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use self::batch::CopiedRow;
-use crate::convert;
 use crate::source::{Contents, INITIAL_TOKEN, Lease, RowKey, Source, SourceError, SourceRow, UnmarkedRows};
-
-/// The name of the only source in `outbox_sources`.
-const NAME: &str = "";
+use crate::{convert, names};
 
 /// The number of rows in a full batch, and in a full page of held rows.
 pub(crate) const MAX_ROWS: usize = 1000;
 
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The store's counter is not raised above this, so that a mistaken `seq` cannot exhaust it.
 const MAX_SEQ: i64 = 1 << 52;
@@ -102,6 +99,8 @@ pub(crate) struct Uncopied {
 /// One process's part in the protocol.
 pub(crate) struct Protocol<'s> {
     source: Box<dyn Source + 's>,
+    /// The source's name in `outbox_sources`, which is empty unless it is a tenant.
+    name: String,
     store: &'s dyn SourceStore,
     holder: String,
     max_rows: usize,
@@ -112,6 +111,9 @@ pub(crate) struct Protocol<'s> {
     lap: Option<Lap>,
     /// The time of the last sweep, unless the next one should follow at once.
     swept_at: Option<Instant>,
+    pub(crate) sweep_interval: Duration,
+    /// The time of the last turn that copied a row.
+    pub(crate) copied_at: Option<Instant>,
     /// The age of the first uncopied row, as far as it is known.
     pub(crate) lag: Duration,
 }
@@ -120,12 +122,14 @@ impl<'s> Protocol<'s> {
     /// `holder` must differ between processes.
     pub(crate) fn new(
         source: Box<dyn Source + 's>,
+        name: String,
         store: &'s dyn SourceStore,
         holder: String,
         max_rows: usize,
     ) -> Self {
         Self {
             source,
+            name,
             store,
             holder,
             max_rows,
@@ -134,8 +138,15 @@ impl<'s> Protocol<'s> {
             leased_at: None,
             lap: None,
             swept_at: None,
+            sweep_interval: MIN_SWEEP_INTERVAL,
+            copied_at: None,
             lag: Duration::ZERO,
         }
+    }
+
+    /// Returns the source's name if it is a tenant.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        (!self.name.is_empty()).then_some(&self.name)
     }
 
     /// Hands over the previous batch, sweeps a page if that is due, and copies the next batch.
@@ -158,8 +169,11 @@ impl<'s> Protocol<'s> {
             true => Contents::UnmarkedRows,
             false => self.source.look().await?,
         };
-        if contents == Contents::Empty {
-            return Ok(Turn::Empty);
+        names::check_source(&self.name)?;
+        match contents {
+            Contents::Empty => return Ok(Turn::Empty),
+            Contents::OnlyHeldRows if !self.is_sweep_due(now) => return Ok(Turn::CaughtUp),
+            Contents::OnlyHeldRows | Contents::UnmarkedRows => {}
         }
         let mut session = self.take_session(now).await?;
         let turn = match session.reset_token {
@@ -194,7 +208,9 @@ impl<'s> Protocol<'s> {
     }
 
     async fn read_session(&mut self) -> Result<Option<Session>, SourceError> {
-        let Some(SourceState { token, seen, batch }) = self.store.state(NAME).await? else { return Ok(None) };
+        let Some(SourceState { token, seen, batch }) = self.store.state(&self.name).await? else {
+            return Ok(None);
+        };
         Ok(Some(Session { token, seen, batch: batch::from_json(&batch)?, reset_token: None }))
     }
 
@@ -216,7 +232,7 @@ impl<'s> Protocol<'s> {
         now: Instant,
     ) -> Result<Turn, Interruption> {
         self.hand_over(session).await?;
-        if self.swept_at.is_none_or(|at| now >= at + SWEEP_INTERVAL) {
+        if self.is_sweep_due(now) {
             self.sweep(session, now).await?;
         }
         if contents == Contents::UnmarkedRows
@@ -225,6 +241,10 @@ impl<'s> Protocol<'s> {
             return Ok(turn);
         }
         Ok(if self.swept_at.is_none() { Turn::MorePages } else { Turn::CaughtUp })
+    }
+
+    fn is_sweep_due(&self, now: Instant) -> bool {
+        self.swept_at.is_none_or(|at| now >= at + self.sweep_interval)
     }
 
     /// Deletes the finished rows of the store's latest batch, and marks the others. Repeating this changes nothing.
@@ -257,7 +277,7 @@ impl<'s> Protocol<'s> {
             return Ok(Vec::new());
         }
         let ids = rows.iter().flat_map(|row| &row.ids).copied().collect();
-        let unfinished = self.store.unfinished(NAME, token, ids).await?.ok_or(Interruption::Stale)?;
+        let unfinished = self.store.unfinished(&self.name, token, ids).await?.ok_or(Interruption::Stale)?;
         let finished = rows.extract_if(.., |row| !row.ids.iter().any(|id| unfinished.contains(id)));
         Ok(finished.map(|row| row.key).collect())
     }
@@ -269,8 +289,8 @@ impl<'s> Protocol<'s> {
             session.require_agreement(page.token)?;
         }
         let rows = page.rows;
-        let mut finished =
-            self.take_finished(session.token, &mut rows.iter().map(CopiedRow::of).collect()).await?;
+        let mut copied = rows.iter().map(|row| CopiedRow::of(&self.name, row)).collect();
+        let mut finished = self.take_finished(session.token, &mut copied).await?;
         // A locked row can wait for the next lap. Waiting for it now would stop the copying too.
         if !finished.is_empty() {
             finished = self.source.unlocked(&finished).await?;
@@ -303,9 +323,10 @@ impl<'s> Protocol<'s> {
         session.require_agreement(seen).inspect_err(|_| self.read_limit = limit)?;
         rows.truncate(batch::fitting_rows(&rows));
         self.read_large_bodies(&mut rows).await?;
-        // InnoDB can show a commit before it is on disk. This write flushes it, so that a crash cannot undo a delivered event.
+        // A source can show a commit before it is on disk. Renewing the lease flushes it, so that a crash cannot undo a delivered event.
         self.renew_lease(now).await?;
         *session = self.copy(session.token, seen, &rows).await?;
+        self.copied_at = Some(now);
 
         let count = session.batch.len();
         let is_cut = count < ages.len();
@@ -334,21 +355,21 @@ impl<'s> Protocol<'s> {
 
     /// Copies as many of the first rows as the store accepts. If it rejects the first, a placeholder takes its place.
     async fn copy(&mut self, token: i64, seen: i64, mut rows: &[SourceRow]) -> Result<Session, Interruption> {
-        let mut events = rows.iter().map(convert::to_event).collect();
+        let mut events = rows.iter().map(|row| convert::to_event(&self.name, row)).collect();
         let mut placeholders = None;
         loop {
-            let batch = rows.iter().map(|row| CopiedRow::of(&row.identity)).collect();
+            let batch = rows.iter().map(|row| CopiedRow::of(&self.name, &row.identity)).collect();
             let cause = match self.commit(Some(token), seen, batch, events).await {
                 Err(StoreError::Failed(cause)) => cause,
                 session => return session?.ok_or(Interruption::Stale),
             };
             if rows.len() > 1 {
                 rows = &rows[..rows.len() / 2];
-                events = rows.iter().map(convert::to_event).collect();
+                events = rows.iter().map(|row| convert::to_event(&self.name, row)).collect();
             } else {
                 let problem = format!("the store rejected it: {cause}");
-                let remaining =
-                    placeholders.get_or_insert_with(|| convert::placeholders(&rows[0], &problem).into_iter());
+                let remaining = placeholders
+                    .get_or_insert_with(|| convert::placeholders(&self.name, &rows[0], &problem).into_iter());
                 events = vec![remaining.next().ok_or(StoreError::Failed(cause))?];
             }
         }
@@ -364,19 +385,23 @@ impl<'s> Protocol<'s> {
     ) -> Result<Option<Session>, StoreError> {
         let next = SourceState { token: new_token(), seen, batch: batch::to_json(&batch) };
         let min_seq = batch.last().map_or(0, |row| row.key.seq.clamp(0, MAX_SEQ));
-        let is_current = self.store.commit(NAME, token, &next, min_seq, events).await?;
+        let is_current = self.store.commit(&self.name, token, &next, min_seq, events).await?;
         Ok(is_current.then_some(Session { token: next.token, seen, batch, reset_token: None }))
     }
 
     /// Gives the source a temporary token, with which no store agrees, unless the session was merely stale.
     async fn begin_reset(&mut self, session: &mut Session, seen: i64) -> Result<Turn, Interruption> {
         let token = new_token();
-        let is_current = self.store.state(NAME).await?.is_some_and(|state| state.token == session.token);
+        let is_current =
+            self.store.state(&self.name).await?.is_some_and(|state| state.token == session.token);
         if !is_current || !self.source.set_token(&self.holder, seen, token).await? {
+            // A source that was restored or replaced does not have this process's lease.
+            self.leased_at = None;
             return Err(Interruption::Stale);
         }
         if seen != INITIAL_TOKEN {
             warn!(
+                tenant = self.tenant(),
                 "the source was last read into another store, or one of them was restored; copying its rows again"
             );
         }

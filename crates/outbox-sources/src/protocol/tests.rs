@@ -1,4 +1,4 @@
-//! Runs three processes through seeded schedules, which kill or freeze them after any statement.
+//! Runs three processes for each source through seeded schedules, which kill or freeze them after any statement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::{Pin, pin};
@@ -14,7 +14,11 @@ use tokio::time::Instant;
 
 use super::{Protocol, Turn};
 use crate::memory::{MemorySource, MemoryStore, Rule, StoreContents, World, pause};
+use crate::source::Source;
+use crate::sqlite::mirror::Mirror;
 
+const SINGLE_SOURCE: &[&str] = &[""];
+const TENANTS: &[&str] = &["one", "two"];
 const KEYS: [char; 3] = ['a', 'b', 'c'];
 const BATCH_ROWS: usize = 2;
 const TURN_INTERVAL: Duration = Duration::from_millis(300);
@@ -43,46 +47,60 @@ enum Fault {
 
 type Process = Pin<Box<dyn Future<Output = ()>>>;
 
-struct Run {
-    deployment: Deployment,
-    world: Arc<Mutex<World>>,
-    rng: StdRng,
-    started_processes: usize,
+/// What has happened to the events of one source.
+#[derive(Default)]
+struct History {
     /// The `seq` of each key's open transaction.
     open: BTreeMap<char, i64>,
     last_seq: i64,
     committed: BTreeMap<i64, char>,
     delivered: Vec<i64>,
+}
+
+struct Run {
+    deployment: Deployment,
+    names: &'static [&'static str],
+    world: Arc<Mutex<World>>,
+    /// The SQLite files that repeat every operation of the processes.
+    mirror: Option<Arc<Mirror>>,
+    rng: StdRng,
+    started_processes: usize,
+    histories: BTreeMap<&'static str, History>,
     backups: Vec<StoreContents>,
 }
 
 impl Run {
-    fn new(deployment: Deployment, removed: Option<Rule>, seed: u64) -> Self {
+    fn new(deployment: Deployment, names: &'static [&'static str], removed: Option<Rule>, seed: u64) -> Self {
         Self {
             deployment,
-            world: World::new(!seed, removed),
+            names,
+            world: World::new(names, !seed, removed),
+            mirror: None,
             rng: StdRng::seed_from_u64(seed),
             started_processes: 0,
-            open: BTreeMap::new(),
-            last_seq: 0,
-            committed: BTreeMap::new(),
-            delivered: Vec::new(),
+            histories: names.iter().map(|name| (*name, History::default())).collect(),
             backups: vec![StoreContents::default()],
         }
     }
 
-    fn connect(&self, store: usize) -> (Box<MemorySource>, MemoryStore) {
-        let source = Box::new(MemorySource::new(Arc::clone(&self.world), store));
+    fn connect(&self, name: &'static str, store: usize) -> (Box<dyn Source>, MemoryStore) {
+        let source = MemorySource::new(Arc::clone(&self.world), name, store);
+        let source = match &self.mirror {
+            Some(mirror) => mirror.source(name, source),
+            None => Box::new(source),
+        };
         (source, MemoryStore { world: Arc::clone(&self.world), index: store })
     }
 
     fn start_process(&mut self, slot: usize) -> Process {
+        let (name, is_third) = (self.names[slot / 3], slot % 3 == 2);
         let (source, store) =
-            self.connect(if self.deployment == Deployment::OneStore { 0 } else { slot / 2 });
+            self.connect(name, usize::from(is_third && self.deployment != Deployment::OneStore));
         self.started_processes += 1;
         let holder = self.started_processes.to_string();
         Box::pin(async move {
-            let (mut protocol, mut now) = (Protocol::new(source, &store, holder, BATCH_ROWS), Instant::now());
+            let mut protocol = Protocol::new(source, name.to_owned(), &store, holder, BATCH_ROWS);
+            let mut now = Instant::now();
             loop {
                 if protocol.turn(now).await.expect("no statement fails") == Turn::Backlog {
                     protocol.shrink_batch().await;
@@ -94,20 +112,28 @@ impl Run {
     }
 
     /// Begins or commits a transaction. Those of different keys overlap, so rows commit out of `seq` order.
-    fn write(&mut self, key: char) {
-        if let Some(seq) = self.open.remove(&key) {
-            self.world.lock().primary.rows.insert(seq, key);
-            self.committed.insert(seq, key);
+    fn write(&mut self, name: &'static str, key: char) {
+        let history = self.histories.entry(name).or_default();
+        if let Some(seq) = history.open.remove(&key) {
+            self.world.lock().table(name).rows.insert(seq, key);
+            history.committed.insert(seq, key);
+            self.mirror.iter().for_each(|mirror| mirror.insert(name, seq));
         } else {
-            self.last_seq += 1;
-            self.open.insert(key, self.last_seq);
+            history.last_seq += 1;
+            history.open.insert(key, history.last_seq);
         }
     }
 
-    fn deliver(&mut self, store: usize, key: char) {
+    fn deliver(&mut self, store: usize, name: &'static str, key: char) {
         let events = &mut self.world.lock().stores[store].unfinished;
-        let first = events.iter().position(|event| event.aggregate_id.starts_with(key));
-        self.delivered.extend(first.map(|index| events.remove(index).created_us));
+        let first = events
+            .iter()
+            .position(|event| event.aggregate_id.starts_with(name) && event.aggregate_id.ends_with(key));
+        self.histories
+            .entry(name)
+            .or_default()
+            .delivered
+            .extend(first.map(|index| events.remove(index).created_us));
     }
 
     fn disturb_databases(&mut self, store: usize) {
@@ -126,9 +152,9 @@ impl Run {
     }
 
     /// Checks that every row before the first uncopied one is in the store, or has been delivered.
-    fn reports_uncopied_rows(&self, store: usize) -> bool {
-        let (source, connection) = self.connect(store);
-        let mut protocol = Protocol::new(source, &connection, String::new(), BATCH_ROWS);
+    fn reports_uncopied_rows(&self, name: &'static str, store: usize) -> bool {
+        let (source, connection) = self.connect(name, store);
+        let mut protocol = Protocol::new(source, name.to_owned(), &connection, String::new(), BATCH_ROWS);
         let mut query = pin!(protocol.uncopied());
         let uncopied = loop {
             if let Poll::Ready(uncopied) = query.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -136,30 +162,35 @@ impl Run {
             }
         };
         let events = &self.world.lock().stores[store].unfinished;
-        let mut earlier = self.committed.range(..uncopied.map_or(i64::MAX, |rows| rows.first));
+        let History { committed, delivered, .. } = &self.histories[name];
+        let mut earlier = committed.range(..uncopied.map_or(i64::MAX, |rows| rows.first));
         earlier.all(|(seq, _)| {
-            self.delivered.contains(seq) || events.iter().any(|event| event.created_us == *seq)
+            delivered.contains(seq)
+                || events.iter().any(|event| event.aggregate_id.starts_with(name) && event.created_us == *seq)
         })
     }
 
     fn is_finished(&self) -> bool {
         let world = self.world.lock();
-        world.primary.rows.is_empty() && world.stores.iter().all(|store| store.unfinished.is_empty())
+        world.primary.values().all(|table| table.rows.is_empty())
+            && world.stores.iter().all(|store| store.unfinished.is_empty())
     }
 
     fn play(mut self) -> Result<(), Fault> {
-        let mut processes = [0, 1, 2].map(|slot| self.start_process(slot));
+        let slots = 3 * self.names.len();
+        let mut processes: Vec<_> = (0..slots).map(|slot| self.start_process(slot)).collect();
         self.world.lock().lock_probability = 0.1;
-        let mut frozen_until = [0; 3];
+        let mut frozen_until = vec![0; slots];
         let delivery_rate = *[0.02, 0.1, 0.3].choose(&mut self.rng).unwrap();
-        for now in 0..STEPS {
-            let (slot, store) = (self.rng.random_range(0..3), self.rng.random_range(0..2));
+        for now in 0..STEPS * self.names.len() {
+            let (slot, store) = (self.rng.random_range(0..slots), self.rng.random_range(0..2));
+            let name = self.names[slot / 3];
             let [written, delivered] = [(); 2].map(|()| *KEYS.choose(&mut self.rng).unwrap());
             if self.rng.random_bool(0.1) {
-                self.write(written);
+                self.write(name, written);
             }
             if self.rng.random_bool(delivery_rate) {
-                self.deliver(store, delivered);
+                self.deliver(store, name, delivered);
             }
             if self.rng.random_bool(0.01) {
                 processes[slot] = self.start_process(slot);
@@ -176,7 +207,7 @@ impl Run {
             if is_complete
                 && self.deployment != Deployment::Replica
                 && now % 50 == 0
-                && !self.reports_uncopied_rows(store)
+                && !self.reports_uncopied_rows(name, store)
             {
                 return Err(Fault::NotCopied);
             }
@@ -185,18 +216,22 @@ impl Run {
         processes.iter_mut().for_each(resume);
         for _ in 0..MAX_FINAL_STEPS {
             if self.is_finished() {
-                return self.check_deliveries();
+                return self.histories.values().try_for_each(|history| history.check(self.deployment));
             }
-            resume(&mut processes[0]);
-            for key in KEYS {
-                self.deliver(0, key);
-                self.deliver(1, key);
+            for (name, own_processes) in self.names.iter().zip(processes.chunks_mut(3)) {
+                resume(&mut own_processes[0]);
+                for key in KEYS {
+                    self.deliver(0, name, key);
+                    self.deliver(1, name, key);
+                }
             }
         }
         Err(Fault::Stuck)
     }
+}
 
-    fn check_deliveries(&self) -> Result<(), Fault> {
+impl History {
+    fn check(&self, deployment: Deployment) -> Result<(), Fault> {
         let mut seen = BTreeSet::new();
         let first: Vec<i64> = self.delivered.iter().copied().filter(|seq| seen.insert(*seq)).collect();
         let is_ordered = |key: &char| first.iter().filter(|seq| self.committed[seq] == *key).is_sorted();
@@ -204,7 +239,7 @@ impl Run {
             Err(Fault::Loss)
         } else if !KEYS.iter().all(is_ordered) {
             Err(Fault::Inversion)
-        } else if self.deployment == Deployment::OneStore && first.len() < self.delivered.len() {
+        } else if deployment == Deployment::OneStore && first.len() < self.delivered.len() {
             Err(Fault::Duplicate)
         } else {
             Ok(())
@@ -226,11 +261,20 @@ fn no_schedule_loses_reorders_or_strands_an_event() {
     let first_seed = number_from("OUTBOX_TEST_SEED", 1);
     for deployment in [Deployment::OneStore, Deployment::ReplacedStores, Deployment::Replica] {
         for seed in first_seed..first_seed + number_from("OUTBOX_TEST_CASES", 100) {
-            assert_eq!(
-                Run::new(deployment, None, seed).play(),
-                Ok(()),
-                "{deployment:?}, OUTBOX_TEST_SEED={seed}"
-            );
+            let names = if seed % 3 == 0 { TENANTS } else { SINGLE_SOURCE };
+            let result = Run::new(deployment, names, None, seed).play();
+            assert_eq!(result, Ok(()), "{deployment:?}, {names:?}, OUTBOX_TEST_SEED={seed}");
+        }
+    }
+}
+
+#[test]
+fn no_schedule_loses_an_event_in_sqlite_files() {
+    let first_seed = number_from("OUTBOX_TEST_SEED", 1);
+    for deployment in [Deployment::OneStore, Deployment::ReplacedStores] {
+        for seed in first_seed..first_seed + number_from("OUTBOX_TEST_CASES", 100).div_ceil(100) {
+            let run = Run { mirror: Some(Mirror::new(TENANTS)), ..Run::new(deployment, TENANTS, None, seed) };
+            assert_eq!(run.play(), Ok(()), "{deployment:?}, OUTBOX_TEST_SEED={seed}");
         }
     }
 }
@@ -249,8 +293,15 @@ fn the_schedules_detect_the_removal_of_each_rule() {
         (Rule::TokenOnResetPages, Deployment::Replica),
         (Rule::LastToken, Deployment::Replica),
     ] {
-        let seed = (0..MAX_SEED).find(|seed| Run::new(deployment, Some(rule), *seed).play().is_err());
-        let seed = seed.unwrap_or_else(|| panic!("no schedule needs {rule:?}"));
-        assert_eq!(Run::new(deployment, None, seed).play(), Ok(()), "seed {seed} fails even with {rule:?}");
+        for names in [SINGLE_SOURCE, TENANTS] {
+            let seed =
+                (0..MAX_SEED).find(|seed| Run::new(deployment, names, Some(rule), *seed).play().is_err());
+            let seed = seed.unwrap_or_else(|| panic!("no schedule of {names:?} needs {rule:?}"));
+            assert_eq!(
+                Run::new(deployment, names, None, seed).play(),
+                Ok(()),
+                "seed {seed} fails even with {rule:?}"
+            );
+        }
     }
 }

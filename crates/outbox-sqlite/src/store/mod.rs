@@ -79,7 +79,7 @@ impl SqliteStore {
     /// Returns [`StoreError::Unfit`] if the file cannot be used or the linked SQLite library is too old.
     pub async fn open(options: SqliteOptions) -> Result<Self, StoreError> {
         spawn(move || {
-            connection::check_library()?;
+            connection::check_library().map_err(Error::unfit)?;
             let writer = connection::open(&options)?;
             // Disable SQLite's busy handler. `retry_while_busy` waits for locks instead, because it adds
             // jitter and counts retries in a metric.

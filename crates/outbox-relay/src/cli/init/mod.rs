@@ -11,6 +11,7 @@ use anyhow::anyhow;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use outbox_admin::command_line::{CommandLine, context};
 use outbox_sinks::secret::{SecretUrl, redact_url};
+use outbox_sources::{is_mysql_url, is_sqlite_url};
 use percent_encoding::percent_decode_str;
 
 use super::failure::Failure;
@@ -23,7 +24,8 @@ use template::SinkTemplate;
 const LOCAL_FILE: &str = "outbox.toml";
 const SYSTEM_FILE: &str = "/etc/outbox/outbox.toml";
 
-const SOURCE_INSERT: &str = r#"mysql DATABASE -e "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) VALUES ('Order', '1', '{}')""#;
+const SOURCE_INSERT: &str =
+    "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) VALUES ('Order', '1', '{}')";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -58,14 +60,14 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
     }
     context::init(config.map(crate::text::expand_home), &[], |_| false);
     let mut store = StoreOptions::default();
-    let source_url = args.database.as_deref().filter(|url| outbox_sources::is_mysql_url(url));
+    let source_url = args.database.as_deref().filter(|url| is_source(url));
     if let Some(url) = args.database.as_ref().filter(|_| source_url.is_none()) {
         store.url = SecretUrl::new(url);
     }
     let remarks = match source_url {
-        Some(url) => {
-            outbox_sources::open(url, None).map(|(_, remarks)| remarks).map_err(|error| error.to_string())
-        }
+        Some(url) => outbox_sources::open(url, None, store.url.expose())
+            .map(|catalog| catalog.warnings())
+            .map_err(|error| error.to_string()),
         None => check_url(&store),
     };
     let remarks = remarks.map_err(|problem| ConfigError::from(format!("--database: {problem}")))?;
@@ -88,7 +90,12 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
             "The file contains a password, so only you can read it. If the relay runs as another user, give that user access.",
         )?;
     }
-    print_next_steps(args.sink, source_url.is_some())
+    print_next_steps(args.sink, source_url)
+}
+
+/// MySQL and a pattern of files cannot be the store.
+fn is_source(url: &str) -> bool {
+    is_mysql_url(url) || is_sqlite_url(url) && url.contains('*')
 }
 
 /// Validates the URL as loading the configuration would, and returns the warnings about it.
@@ -145,7 +152,7 @@ fn warn_about_environment(args: &InitArgs) {
     }
 }
 
-fn print_next_steps(sink: SinkTemplate, has_source: bool) -> Result<(), Failure> {
+fn print_next_steps(sink: SinkTemplate, source_url: Option<&str>) -> Result<(), Failure> {
     out::line("")?;
     if sink.has_address() {
         out::message("Set your sink's address or region under [sinks.events] in that file.")?;
@@ -165,9 +172,12 @@ fn print_next_steps(sink: SinkTemplate, has_source: bool) -> Result<(), Failure>
         .option("payload", r#"{"total": 42}"#);
     let check = CommandLine::new("check").to_string();
     // `check` reports a source that has not been read, and `enqueue` would bypass it.
-    let commands = match has_source {
-        true => [migrate, SOURCE_INSERT.to_owned(), run, check],
-        false => [migrate, check, enqueue.to_string(), run],
+    let commands = match source_url {
+        Some(url) => {
+            let client = if is_mysql_url(url) { "mysql DATABASE -e" } else { "sqlite3 FILE" };
+            [migrate, format!("{client} \"{SOURCE_INSERT}\""), run, check]
+        }
+        None => [migrate, check, enqueue.to_string(), run],
     };
     for command in commands {
         out::single_line(format_args!("  {command}"))?;

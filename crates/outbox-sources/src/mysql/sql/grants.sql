@@ -3,3 +3,5 @@
 -- GRANT SELECT, UPDATE ON outbox_reader TO 'relay'@'%';
 -- The application's user needs this one:
 -- GRANT INSERT ON outbox_tasks TO 'app'@'%';
+-- With a pattern such as tenant_*, this grant also covers the databases that you create later:
+-- GRANT SELECT, UPDATE, DELETE ON `tenant\_%`.* TO 'relay'@'%';

@@ -1,1 +1,1 @@
-SELECT held FROM outbox_tasks FORCE INDEX (outbox_order) ORDER BY held, seq LIMIT 1
+SELECT held FROM {qualifier}outbox_tasks FORCE INDEX (outbox_order) ORDER BY held, seq LIMIT 1

@@ -2,6 +2,6 @@
 SELECT (SELECT token FROM outbox_reader WHERE one = 1) AS token,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS now_us,
     seq, inserted_us, id, idempotency_key, queue, aggregate_type, aggregate_id, event_type, content_type, destination,
-    delay_seconds, priority, max_retries, LENGTH(headers) AS header_bytes, LENGTH(payload) AS payload_bytes,
+    delay_seconds, NULL AS available_at, priority, max_retries, LENGTH(headers) AS header_bytes, LENGTH(payload) AS payload_bytes,
     IF(LENGTH(headers) <= {max_bytes}, headers, NULL) AS headers, IF(LENGTH(payload) <= {max_bytes}, payload, NULL) AS payload
 FROM outbox_tasks FORCE INDEX (outbox_order) WHERE held = 0 ORDER BY seq LIMIT {limit}

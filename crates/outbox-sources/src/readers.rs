@@ -1,0 +1,191 @@
+//! Keeps a reader for each database that the source's URL matches, as tenants come and go.
+
+use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::{abortable, join_all};
+use futures_util::stream::FuturesUnordered;
+use outbox_runtime::status::SourceStatus;
+use outbox_store::LogLimit;
+use outbox_store::sources::SourceStore;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use crate::database::Catalog;
+use crate::names::NO_TENANT;
+use crate::protocol::{MAX_ROWS, Protocol};
+use crate::reader::{DISCOVERY_INTERVAL, ONCE_RETRY_INTERVAL, ONCE_TIMEOUT, Reader, before, gave_up};
+use crate::scheduler::Scheduler;
+use crate::source::SourceError;
+
+/// Keeps a holder's name within its column.
+const MAX_PROCESS_NAME_BYTES: usize = 200;
+
+/// An error names at most this many tenants.
+const MAX_NAMED_TENANTS: usize = 20;
+
+/// Reads a single source, or all tenants, into the store. Its futures may be cancelled at any time.
+pub struct Readers<'s> {
+    catalog: Box<dyn Catalog>,
+    store: &'s dyn SourceStore,
+    holder: String,
+    poll_interval: Duration,
+    scheduler: Arc<Scheduler>,
+    /// With a pattern, each expansion counts as a turn, and the tenants have statuses of their own.
+    status: Arc<SourceStatus>,
+    readers: BTreeMap<String, Arc<Mutex<Reader<'s>>>>,
+    failure_log: LogLimit,
+}
+
+impl<'s> Readers<'s> {
+    /// `process` is the name that other processes report while this one has a lease.
+    pub fn new(
+        catalog: Box<dyn Catalog>,
+        store: &'s dyn SourceStore,
+        process: &str,
+        poll_interval: Duration,
+        status: Arc<SourceStatus>,
+    ) -> Self {
+        let process = &process[..process.floor_char_boundary(MAX_PROCESS_NAME_BYTES)];
+        let holder = format!("{process}#{:08x}", rand::random::<u32>());
+        let scheduler = Arc::new(Scheduler::new(catalog.max_connections()));
+        let (readers, failure_log) = Default::default();
+        Self { catalog, store, holder, poll_interval, scheduler, status, readers, failure_log }
+    }
+
+    /// Copies rows until the future is dropped. It retries after any error.
+    pub async fn run(&mut self) -> Infallible {
+        let (mut running, mut handles, mut pause) = (FuturesUnordered::new(), HashMap::new(), Duration::ZERO);
+        loop {
+            let discover = async {
+                sleep(pause).await;
+                // The status has the error, and the known tenants are still read.
+                let _ = self.discover().await;
+            };
+            let read = async {
+                while running.next().await.is_some() {}
+                pending::<Infallible>().await
+            };
+            tokio::select! {
+                () = discover => pause = DISCOVERY_INTERVAL,
+                never = read => match never {},
+            }
+            for (name, reader) in &self.readers {
+                if !handles.contains_key(name) {
+                    let reader = Arc::clone(reader);
+                    let (future, handle) = abortable(async move { reader.lock().await.run().await });
+                    running.push(future);
+                    handles.insert(name.clone(), handle);
+                }
+            }
+            handles
+                .extract_if(|name, _| !self.readers.contains_key(name))
+                .for_each(|(_, handle)| handle.abort());
+        }
+    }
+
+    /// Returns once the store has every row that was committed before the call, whichever process has copied it.
+    ///
+    /// # Errors
+    /// Fails if a source has made no progress for 20 seconds, but only after it has copied the others.
+    pub async fn copy_backlog(&mut self) -> Result<(), SourceError> {
+        let (deadline, mut cause) = (Instant::now() + ONCE_TIMEOUT, None);
+        while let Err(error) = before(deadline, self.discover()).await.ok_or_else(|| gave_up(cause.take()))? {
+            cause = Some(error.to_string());
+            sleep(ONCE_RETRY_INTERVAL).await;
+        }
+        let copies = self.readers.values().map(|reader| async { reader.lock().await.copy_backlog().await });
+        self.combine(join_all(copies).await)?;
+        if self.lacks_tenants() { Err(NO_TENANT.into()) } else { Ok(()) }
+    }
+
+    /// Deletes all finished rows, unless another process is responsible for that.
+    ///
+    /// # Errors
+    /// Fails if no page of a source has been swept for 20 seconds.
+    pub async fn sweep_all(&mut self) -> Result<(), SourceError> {
+        let sweeps = self.readers.values().map(|reader| async { reader.lock().await.sweep_all().await });
+        self.combine(join_all(sweeps).await)
+    }
+
+    /// Deletes the finished rows and releases the leases, as far as that is possible in a short time.
+    pub async fn close(self) {
+        join_all(self.readers.values().map(|reader| async { reader.lock().await.close().await })).await;
+    }
+
+    /// Adds a reader for each new match, and removes those of the databases that are gone.
+    async fn discover(&mut self) -> Result<(), SourceError> {
+        let slot = self.scheduler.slot(false).await;
+        let names = self.catalog.names().await.inspect_err(|error| self.failed(&error.to_string()))?;
+        drop(slot);
+        for (name, _) in self.readers.extract_if(.., |name, _| names.binary_search(name).is_err()) {
+            info!(tenant = name, "a database no longer matches the source's pattern");
+            self.status.remove_tenant(&name);
+        }
+        let (is_pattern, is_first) = (self.catalog.is_pattern(), self.readers.is_empty());
+        if is_pattern && is_first && !names.is_empty() {
+            info!(matches = names.len(), "expanded the source's pattern");
+        }
+        for name in names {
+            self.readers.entry(name).or_insert_with_key(|name| {
+                if !is_first {
+                    info!(tenant = name, "a new database matches the source's pattern");
+                }
+                let status = if is_pattern { self.status.add_tenant(name) } else { Arc::clone(&self.status) };
+                let source = self.catalog.source(name);
+                let protocol = Protocol::new(source, name.clone(), self.store, self.holder.clone(), MAX_ROWS);
+                Arc::new(Mutex::new(Reader::new(
+                    protocol,
+                    self.poll_interval,
+                    Arc::clone(&self.scheduler),
+                    status,
+                )))
+            });
+        }
+        if self.lacks_tenants() {
+            self.failed(NO_TENANT);
+        } else if is_pattern {
+            self.status.record_turn(Duration::ZERO);
+            if self.failure_log.reset() {
+                info!("the source's tenants are being found again");
+            }
+        }
+        Ok(())
+    }
+
+    fn lacks_tenants(&self) -> bool {
+        self.catalog.is_pattern() && self.status.tenant_count() == 0
+    }
+
+    fn failed(&mut self, error: &str) {
+        if self.status.record_error(error, Duration::ZERO) | self.failure_log.is_due() {
+            warn!(source = self.status.url(), error, "cannot find the source's tenants; retrying");
+        }
+    }
+
+    /// Turns the results of all readers into one, whose error names the tenants.
+    fn combine(&self, results: Vec<Result<(), SourceError>>) -> Result<(), SourceError> {
+        if !self.catalog.is_pattern() {
+            return results.into_iter().collect();
+        }
+        let errors =
+            self.readers.keys().zip(results).filter_map(|(name, result)| Some((name, result.err()?)));
+        let mut errors: Vec<_> = errors.map(|(name, error)| format!("tenant {name}: {error}")).collect();
+        let count = errors.len();
+        errors.truncate(MAX_NAMED_TENANTS);
+        match count {
+            0 => Ok(()),
+            _ => Err(format!(
+                "{count} of {} tenants failed: {}",
+                self.status.tenant_count(),
+                errors.join("; ")
+            )
+            .into()),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Decodes the results of a source's queries, whose columns have the same names on every engine.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::source::{Body, Extent, PayloadType, RowIdentity, RowKey, SourceError, SourceRow};
+
+/// Larger headers or payloads are read by a second statement.
+pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
+
+/// A row of a result. Text is read as bytes, whatever its type and collation.
+pub(crate) trait Row {
+    fn bytes(&self, column: &str) -> Result<Option<&[u8]>, SourceError>;
+
+    fn optional_integer(&self, column: &str) -> Result<Option<i64>, SourceError>;
+
+    fn payload_type(&self) -> PayloadType;
+
+    fn owned(&self, column: &str) -> Result<Option<Vec<u8>>, SourceError> {
+        Ok(self.bytes(column)?.map(<[u8]>::to_vec))
+    }
+
+    /// Returns an empty string for NULL.
+    fn text(&self, column: &str) -> Result<String, SourceError> {
+        Ok(String::from_utf8_lossy(self.bytes(column)?.unwrap_or_default()).into_owned())
+    }
+
+    fn integer(&self, column: &str) -> Result<i64, SourceError> {
+        self.optional_integer(column)?.ok_or_else(|| wrong_type(column))
+    }
+
+    fn key(&self) -> Result<RowKey, SourceError> {
+        Ok(RowKey { seq: self.integer("seq")?, inserted_us: self.integer("inserted_us")? })
+    }
+
+    fn identity(&self) -> Result<RowIdentity, SourceError> {
+        Ok(RowIdentity {
+            key: self.key()?,
+            id: self.owned("id")?,
+            idempotency_key: self.owned("idempotency_key")?,
+            queue: self.owned("queue")?,
+        })
+    }
+
+    fn body(&self) -> Result<Body, SourceError> {
+        Ok(Body {
+            headers: self.owned("headers")?,
+            payload: self.bytes("payload")?.map(Bytes::copy_from_slice),
+            payload_type: self.payload_type(),
+        })
+    }
+
+    /// Decodes the row of `extent.sql`.
+    fn extent(&self) -> Result<Extent, SourceError> {
+        Ok(Extent {
+            token: self.integer("token")?,
+            first_unmarked: self.optional_integer("first_unmarked")?,
+            highest: self.optional_integer("highest")?,
+        })
+    }
+
+    /// Decodes a row of `unmarked.sql`, which omits headers and payloads above [`MAX_INLINE_BYTES`].
+    fn source_row(&self) -> Result<SourceRow, SourceError> {
+        let size = |column| {
+            Ok::<_, SourceError>(
+                usize::try_from(self.optional_integer(column)?.unwrap_or(0)).unwrap_or(usize::MAX),
+            )
+        };
+        let (identity, header_bytes, payload_bytes) =
+            (self.identity()?, size("header_bytes")?, size("payload_bytes")?);
+        let age_us = self.integer("now_us")?.saturating_sub(identity.key.inserted_us);
+        Ok(SourceRow {
+            identity,
+            aggregate_type: self.owned("aggregate_type")?,
+            aggregate_id: self.owned("aggregate_id")?,
+            event_type: self.owned("event_type")?,
+            content_type: self.owned("content_type")?,
+            destination: self.owned("destination")?,
+            delay_seconds: self.optional_integer("delay_seconds")?,
+            available_at_ms: self.optional_integer("available_at")?,
+            priority: self.optional_integer("priority")?,
+            max_retries: self.optional_integer("max_retries")?,
+            age: Duration::from_micros(u64::try_from(age_us).unwrap_or(0)),
+            header_bytes,
+            payload_bytes,
+            body: (header_bytes.max(payload_bytes) <= MAX_INLINE_BYTES).then(|| self.body()).transpose()?,
+        })
+    }
+}
+
+pub(crate) fn wrong_type(column: &str) -> SourceError {
+    format!(
+        "the column {column} has the wrong type: restore the one that `outbox migrate sql --source` prints"
+    )
+    .into()
+}

@@ -1,0 +1,1 @@
+UPDATE outbox_reader SET holder = :holder, lease_until = unixepoch() + :seconds
