@@ -11,6 +11,7 @@ use outbox_tests::seed;
 
 use crate::enqueue::database;
 use producer::Producer;
+use property::Driver;
 
 fn order() -> NewEvent {
     NewEvent::new("Order", "101").header("tenant", "acme").json_text("1")

@@ -3,6 +3,8 @@
 use outbox_schema::{EnqueueError, EnqueueStatement, Enqueued, NewEvent};
 use sqlx::{AssertSqlSafe, PgConnection, SqliteConnection};
 
+use super::property::Driver;
+
 pub(super) enum Producer {
     SqlxPostgres(PgConnection),
     TokioPostgres(tokio_postgres::Client),
@@ -10,8 +12,8 @@ pub(super) enum Producer {
     Rusqlite(rusqlite::Connection),
 }
 
-impl Producer {
-    pub(super) async fn execute(&mut self, sql: &'static str) {
+impl Driver for Producer {
+    async fn execute(&mut self, sql: &'static str) {
         match self {
             Self::SqlxPostgres(connection) => sqlx::raw_sql(sql).execute(connection).await.map(drop).unwrap(),
             Self::TokioPostgres(client) => client.batch_execute(sql).await.unwrap(),
@@ -20,7 +22,7 @@ impl Producer {
         }
     }
 
-    pub(super) async fn enqueue_all(&mut self, events: Vec<NewEvent>) -> Result<Vec<Enqueued>, EnqueueError> {
+    async fn enqueue_all(&mut self, events: Vec<NewEvent>) -> Result<Vec<Enqueued>, EnqueueError> {
         match self {
             Self::SqlxPostgres(connection) => outbox_schema::enqueue_all(connection, events).await,
             Self::TokioPostgres(client) => outbox_schema::tokio_postgres::enqueue_all(client, events).await,
@@ -29,12 +31,7 @@ impl Producer {
         }
     }
 
-    /// With `as_statement`, the sqlx producers run an [`EnqueueStatement`].
-    pub(super) async fn enqueue(
-        &mut self,
-        event: NewEvent,
-        as_statement: bool,
-    ) -> Result<Enqueued, EnqueueError> {
+    async fn enqueue(&mut self, event: NewEvent, as_statement: bool) -> Result<Enqueued, EnqueueError> {
         macro_rules! run {
             ($statement:expr, $connection:expr) => {{
                 let statement = $statement;

@@ -1,18 +1,27 @@
 //! Builds, clones, changes and enqueues events at random, and compares the reported outcomes with the table.
+//! The binary `integrations` includes this file for MySQL.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_schema::{EnqueueError, NewEvent};
+use outbox_schema::{EnqueueError, Enqueued, NewEvent};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
-use super::producer::Producer;
-
 const CASES: usize = 150;
 const STEPS_PER_CASE: usize = 25;
 const DAY_SECONDS: u64 = 24 * 3600;
+
+/// A connection that can enqueue events.
+pub(super) trait Driver {
+    async fn execute(&mut self, sql: &'static str);
+
+    async fn enqueue_all(&mut self, events: Vec<NewEvent>) -> Result<Vec<Enqueued>, EnqueueError>;
+
+    /// With `as_statement`, a driver that can do so runs an `EnqueueStatement`.
+    async fn enqueue(&mut self, event: NewEvent, as_statement: bool) -> Result<Enqueued, EnqueueError>;
+}
 
 /// Each event's id and [`content`], in insertion order.
 type Rows = Vec<(Uuid, String)>;
@@ -55,7 +64,7 @@ fn change(event: NewEvent, random: &mut StdRng) -> NewEvent {
 }
 
 /// Runs random programs, and returns the rows that they reported as inserted and committed.
-pub(super) async fn run(producer: &mut Producer, uses_keys: bool) -> Rows {
+pub(super) async fn run(producer: &mut impl Driver, uses_keys: bool) -> Rows {
     let mut random = StdRng::seed_from_u64(outbox_tests::seed());
     let mut committed = Rows::new();
     for case in 0..CASES {
@@ -105,7 +114,7 @@ pub(super) async fn run(producer: &mut Producer, uses_keys: bool) -> Rows {
 
 /// Adds the inserted events to `rows`, and checks that each duplicate without a key equals its row.
 async fn enqueue(
-    producer: &mut Producer,
+    producer: &mut impl Driver,
     batch: Vec<NewEvent>,
     rows: &mut Rows,
     random: &mut StdRng,

@@ -55,6 +55,10 @@ impl Database {
         matches!(self, Self::Postgres { .. })
     }
 
+    pub(super) fn has_row_locks(&self) -> bool {
+        self.is_postgres()
+    }
+
     /// Returns the `BEGIN` statement that the consumer guide recommends for this engine.
     pub(super) fn begin(&self) -> &'static str {
         if self.is_postgres() { "BEGIN" } else { "BEGIN IMMEDIATE" }

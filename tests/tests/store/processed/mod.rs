@@ -3,6 +3,7 @@
 mod autocommit;
 mod batches;
 mod client;
+mod contract;
 mod guard;
 mod kills;
 mod races;

@@ -4,56 +4,10 @@ use processed_events::{Outcome, ProcessedError};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Database, LIBRARIES};
-
-/// Spawns a task that marks the event as processed in a new transaction. The returned channel is notified
-/// just before the transaction begins.
-fn spawn_mark(db: &Database, mut client: Client, id: String) -> (oneshot::Receiver<()>, MarkTask) {
-    let (notify_started, started) = oneshot::channel();
-    let begin = db.begin();
-    let task = tokio::spawn(async move {
-        let _ = notify_started.send(());
-        client.execute(begin).await?;
-        let outcome = client.once(&id).await?;
-        client.execute("COMMIT").await?;
-        Ok(outcome)
-    });
-    (started, task)
-}
-
-type MarkTask = tokio::task::JoinHandle<Result<Outcome, ProcessedError>>;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_concurrent_duplicate_waits_for_the_first_transaction() {
-    for db in Database::all().await {
-        let mut observer = db.connect(super::client::Library::Sqlx).await;
-        for (round, (one, other)) in pairs().into_iter().enumerate() {
-            for (end, expected) in [("COMMIT", Outcome::Duplicate), ("ROLLBACK", Outcome::First)] {
-                let id = format!("{round}-{end}");
-                let (mut a, b) = (db.connect(one).await, db.connect(other).await);
-                a.execute(db.begin()).await.unwrap();
-                assert_eq!(a.once(&id).await.unwrap(), Outcome::First);
-                let (started, waiting) = spawn_mark(&db, b, id.clone());
-                started.await.unwrap();
-                if db.is_postgres() {
-                    observer.until_waiting(1).await;
-                }
-                assert!(!waiting.is_finished(), "{one:?}, {other:?}: the second transaction did not wait");
-                a.execute(end).await.unwrap();
-                let outcome = waiting.await.unwrap().unwrap();
-                assert_eq!(outcome, expected, "{one:?}, {other:?}, {end}");
-                assert_eq!(a.once(&id).await.unwrap(), Outcome::Duplicate);
-            }
-        }
-    }
-}
-
-fn pairs() -> Vec<(super::client::Library, super::client::Library)> {
-    LIBRARIES.into_iter().flat_map(|one| LIBRARIES.map(|other| (one, other))).collect()
-}
+use super::contract::pairs;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_stale_snapshot_causes_a_retryable_error() {
@@ -176,31 +130,4 @@ async fn consume(mut client: Client, begin: &str, seed: u64) -> usize {
         firsts += usize::from(outcome.is_first());
     }
     firsts
-}
-
-/// Two batches contain the same ids in opposite orders, and each needs several statements.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn batches_in_opposite_orders_never_deadlock() {
-    const ROUNDS: usize = 12;
-    for db in Database::all().await {
-        for round in 0..ROUNDS {
-            let (one, other) = pairs()[round % 4];
-            let (a, b) = (db.connect(one).await, db.connect(other).await);
-            let mut ids: Vec<String> = (0..1500).map(|n| format!("{round}-{n:04}")).collect();
-            ids.shuffle(&mut StdRng::seed_from_u64(round as u64));
-            let reversed: Vec<String> = ids.iter().rev().cloned().collect();
-            let begin = db.begin();
-            let batch = |mut client: Client, ids: Vec<String>| async move {
-                client.execute(begin).await?;
-                let outcomes = client.first_of(&ids).await?;
-                client.execute("COMMIT").await?;
-                Ok::<_, ProcessedError>(outcomes)
-            };
-            let (one, other) = (tokio::spawn(batch(a, ids)), tokio::spawn(batch(b, reversed)));
-            let (one, other) = (one.await.unwrap(), other.await.unwrap());
-            let firsts = |outcomes: Vec<Outcome>| outcomes.iter().filter(|one| one.is_first()).count();
-            let split = [firsts(one.unwrap()), firsts(other.unwrap())];
-            assert!(split == [1500, 0] || split == [0, 1500], "{split:?}");
-        }
-    }
 }

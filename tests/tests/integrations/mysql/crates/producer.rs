@@ -1,0 +1,191 @@
+//! Tests the rows that `outbox-schema` writes to a source.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use anyhow::Result;
+use outbox_schema::{
+    EnqueueError, Enqueued, MAX_DELAY, MAX_PAYLOAD_BYTES, NewEvent, Outbox, enqueue, enqueue_all,
+};
+use outbox_tests::mysql::{Flavor, MySql, execute, number, shared};
+use outbox_tests::seed;
+use sqlx::mysql::MySqlRow;
+use sqlx::{Connection, MySqlConnection, Row};
+
+use super::client::UNUSUAL_SESSION;
+use super::property::{self, Driver};
+
+const TABLES: &str = include_str!("../../../../../migrations/mysql/0001_source.sql");
+
+impl Driver for MySqlConnection {
+    async fn execute(&mut self, sql: &'static str) {
+        execute(self, sql).await.unwrap();
+    }
+
+    async fn enqueue_all(&mut self, events: Vec<NewEvent>) -> Result<Vec<Enqueued>, EnqueueError> {
+        enqueue_all(self, events).await
+    }
+
+    async fn enqueue(&mut self, event: NewEvent, _: bool) -> Result<Enqueued, EnqueueError> {
+        enqueue(self, event).await
+    }
+}
+
+/// Creates a source. Returns a connection as `root`, and one whose user can only insert events.
+async fn source(server: &MySql) -> Result<(MySqlConnection, MySqlConnection)> {
+    let name = server.create_database().await?;
+    let mut admin = server.connect(&name).await?;
+    execute(&mut admin, &format!("{TABLES} CREATE USER {name}; GRANT INSERT ON outbox_tasks TO {name}"))
+        .await?;
+    Ok((admin, MySqlConnection::connect(&server.url_as(&name, &name)).await?))
+}
+
+async fn stored(admin: &mut MySqlConnection) -> Result<Vec<NewEvent>> {
+    sqlx::query("SELECT * FROM outbox_tasks ORDER BY seq").fetch_all(admin).await?.iter().map(event).collect()
+}
+
+fn event(row: &MySqlRow) -> Result<NewEvent> {
+    type Setter = fn(NewEvent, String) -> NewEvent;
+    let text = |column| row.get_unchecked::<Option<String>, _>(column);
+    let required = |column| text(column).unwrap();
+    let headers: BTreeMap<String, String> = serde_json::from_str(text("headers").as_deref().unwrap_or("{}"))?;
+    let mut event = NewEvent::new(required("aggregate_type"), required("aggregate_id"))
+        .id(required("id").parse()?)
+        .queue(required("queue"))
+        .headers(headers)
+        .priority(row.get::<i64, _>("priority").try_into()?)
+        .delay(Duration::from_secs(row.get::<Option<i64>, _>("delay_seconds").unwrap_or(0).try_into()?));
+    let content_type = text("content_type").filter(|name| name != "application/octet-stream");
+    let optional: [(_, Setter); 3] = [
+        (text("event_type"), NewEvent::event_type),
+        (text("destination"), NewEvent::destination),
+        (content_type, NewEvent::content_type),
+    ];
+    for (value, set) in optional {
+        event = value.into_iter().fold(event, set);
+    }
+    let retries = row.get::<Option<i64>, _>("max_retries").map(u32::try_from).transpose()?;
+    event = retries.into_iter().fold(event, NewEvent::max_retries);
+    Ok(row.get::<Option<Vec<u8>>, _>("payload").into_iter().fold(event, NewEvent::bytes))
+}
+
+fn order() -> NewEvent {
+    NewEvent::new("Order", "101")
+}
+
+#[tokio::test]
+async fn the_rows_equal_the_reported_insertions() -> Result<()> {
+    let (mut admin, mut producer) = source(shared()).await?;
+    let reported = property::run(&mut producer, true).await;
+    let rows = property::rows(&stored(&mut admin).await?);
+    assert!(rows == reported, "OUTBOX_TEST_SEED={}", seed());
+    // The relay keeps only the first row with an id, so a later one must be the same event, unless a key chose the id.
+    let mut contents = HashMap::new();
+    for (id, content) in rows.iter().filter(|(id, _)| id.get_version_num() == 7) {
+        assert_eq!(*contents.entry(id).or_insert(content), content, "OUTBOX_TEST_SEED={}", seed());
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_repeated_key_is_inserted_and_an_ambiguous_id_is_rejected() -> Result<()> {
+    let (mut admin, mut producer) = source(shared()).await?;
+    let keyed = order().idempotency_key("paid");
+    let inserted = Enqueued::Inserted(outbox_schema::idempotent_id("default", "paid"));
+    assert_eq!(enqueue_all(&mut producer, [keyed.clone(), keyed.clone()]).await?, [inserted; 2]);
+    assert_eq!(enqueue(&mut producer, keyed).await?, inserted);
+
+    let original = order();
+    let (_, clone) = (original.event_id(), original.clone());
+    let result = enqueue_all(&mut producer, [clone, original.priority(1)]).await;
+    assert!(matches!(result, Err(EnqueueError::AmbiguousId { .. })), "{result:?}");
+    assert_eq!(number(&mut admin, "SELECT count(*) FROM outbox_tasks").await?, 3);
+    Ok(())
+}
+
+#[tokio::test]
+async fn values_are_stored_unchanged_in_any_session() -> Result<()> {
+    let (mut admin, mut producer) = source(shared()).await?;
+    execute(&mut producer, UNUSUAL_SESSION).await?;
+    if *shared().flavor() == Flavor::MariaDb {
+        execute(&mut producer, "SET sql_mode = CONCAT(@@sql_mode, ',EMPTY_STRING_IS_NULL')").await?;
+    }
+    let text = r#"é 📦 \ ' " ? "#;
+    let events = [
+        NewEvent::new(text, text)
+            .queue(text)
+            .event_type(text)
+            .destination(text)
+            .header("a", text)
+            .json(text)?,
+        NewEvent::new("t".repeat(255), "📦".repeat(256)).priority(i16::MIN).max_retries(i32::MAX.try_into()?),
+        order().bytes([0, 0xff, 0x80]).content_type(text),
+        order().bytes([]),
+    ];
+    enqueue_all(&mut producer, events.clone()).await?;
+    // Each column's cached parameter must also accept a value after NULL, and the reverse.
+    for event in events.iter().rev().chain(&events) {
+        enqueue(&mut producer, event.clone()).await?;
+    }
+    let expected: Vec<_> = events.iter().chain(events.iter().rev()).chain(&events).cloned().collect();
+    assert_eq!(property::rows(&stored(&mut admin).await?), property::rows(&expected));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_delay_is_rounded_up_to_seconds() -> Result<()> {
+    let (mut admin, mut producer) = source(shared()).await?;
+    let delays =
+        [0, 1, 1_000_000_000, 1_000_000_001].map(Duration::from_nanos).into_iter().chain([MAX_DELAY]);
+    enqueue_all(&mut producer, delays.map(|delay| order().delay(delay))).await?;
+    let seconds: Vec<_> = stored(&mut admin).await?.iter().map(|event| event.get_delay().as_secs()).collect();
+    assert_eq!(seconds, [0, 1, 1, 2, MAX_DELAY.as_secs()]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_outbox_in_another_database_shares_the_transaction() -> Result<()> {
+    let own = shared().create_database().await?;
+    let (mut connection, name) = (shared().connect(&own).await?, format!("{own}`.\"?"));
+    let quoted = format!("`{}`", name.replace('`', "``"));
+    execute(&mut connection, &format!("CREATE DATABASE {quoted}; USE {quoted}; {TABLES} USE {own}")).await?;
+    let outbox = Outbox::in_schema(&name)?;
+    let mut tx = connection.begin().await?;
+    outbox.enqueue(&mut tx, order()).await?;
+    tx.rollback().await?;
+    let mut tx = connection.begin().await?;
+    outbox.enqueue_all(&mut tx, [order(), order()]).await?;
+    assert!(matches!(enqueue(&mut tx, order()).await, Err(EnqueueError::Database(_))));
+    tx.commit().await?;
+    assert_eq!(number(&mut connection, &format!("SELECT count(*) FROM {quoted}.outbox_tasks")).await?, 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn batches_stay_within_the_limits_of_the_server() -> Result<()> {
+    let server = MySql::start(&["--max-allowed-packet=2M", "--max-prepared-stmt-count=8"])?;
+    let (mut admin, mut producer) = source(&server).await?;
+    let headers = || (0..64).map(|n| (format!("h{n}"), "x".repeat(4096)));
+    // One statement can have 65,535 parameters. The headers and the payloads each exceed a packet.
+    let mut events: Vec<_> = (0..6000).map(|_| order()).collect();
+    events.extend((0..9).map(|_| order().headers(headers())));
+    events.extend((0..3).map(|_| order().bytes(vec![7; 1500 << 10])));
+    let mut expected: Vec<_> = enqueue_all(&mut producer, events).await?;
+    for size in 2..12 {
+        expected.extend(enqueue_all(&mut producer, (0..size).map(|_| order())).await?);
+    }
+    let ids = sqlx::query_scalar("SELECT CAST(id AS BINARY) FROM outbox_tasks ORDER BY seq");
+    let ids: Vec<Vec<u8>> = ids.fetch_all(&mut admin).await?;
+    assert!(ids.into_iter().eq(expected.iter().map(|outcome| outcome.id().to_string().into_bytes())));
+    Ok(())
+}
+
+/// The protocol splits a statement of 16 MiB into several packets.
+#[tokio::test]
+async fn the_largest_payload_is_stored_whole() -> Result<()> {
+    let (mut admin, mut producer) = source(shared()).await?;
+    enqueue(&mut producer, order().bytes(vec![b'x'; MAX_PAYLOAD_BYTES])).await?;
+    let whole = format!("SELECT count(*) FROM outbox_tasks WHERE payload = REPEAT('x', {MAX_PAYLOAD_BYTES})");
+    assert_eq!(number(&mut admin, &whole).await?, 1);
+    Ok(())
+}
