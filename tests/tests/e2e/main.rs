@@ -26,6 +26,7 @@ mod role_notes;
 mod schedules;
 mod shells;
 mod shutdown;
+mod sqlite_sources;
 mod tls;
 mod triggers;
 mod typed_input;

@@ -32,6 +32,7 @@ mod retry;
 mod running;
 mod sandbox;
 mod schedules;
+mod sqlite_sources;
 mod store_name;
 mod store_settings;
 mod suggestions;
