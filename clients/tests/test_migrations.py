@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+import sqlite3
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -88,6 +89,22 @@ def test_packaged_migrations_give_the_same_schema_as_migrate_up(create, dialect,
         client(database, **options)
         assert database.describe(**options) == expected
         assert dialect == "postgres" or database.query("PRAGMA journal_mode") == [("wal",)]
+
+
+@pytest.mark.parametrize("dialect", ["sqlite"])
+def test_migrating_a_source_fails_and_keeps_its_tables_and_rows(create, clients, capfd):
+    (python, typescript), source = clients, create()
+    with source.connect() as conn:
+        conn.executescript((ROOT / "migrations/sqlite-source/0001_source.sql").read_text())
+        conn.executescript("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '1')")
+        expected = list(conn.iterdump())
+    with pytest.raises(sqlite3.OperationalError, match="outbox_tasks already exists"):
+        python(source)
+    with pytest.raises(subprocess.CalledProcessError):
+        typescript(source)
+    assert "outbox_tasks already exists" in capfd.readouterr().err
+    with source.connect() as conn:
+        assert list(conn.iterdump()) == expected
 
 
 @pytest.mark.parametrize("dialect", ["postgres"])
