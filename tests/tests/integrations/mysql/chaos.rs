@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Delivery, Recorded, Reply};
 use outbox_tests::checker::{Attempt, Outcome};
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::mysql::MySql;
+use outbox_tests::mysql::{self, MySql};
 use outbox_tests::process::Relay;
 use outbox_tests::{HANG_TIMEOUT, seed};
 use rand::rngs::StdRng;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::setup::{Setup, source_seq, until};
+use super::sources::{Kind, Session};
 use super::writers::{self, Writers};
 
 /// The store deletes delivered events, so it cannot drop a second copy as a repeated id.
@@ -32,10 +33,11 @@ retry = { initial = "200ms", max = "200ms" }
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// The relay that reads the source is killed and restarted.
+    /// The relay that reads one of the sources is killed and restarted.
     KillReader,
     /// That relay is suspended until another one has taken over.
     FreezeReader,
+    /// The MySQL server is killed and restarted. Nothing happens to SQLite files.
     CrashSource,
     /// The store is lost with undelivered events, and is replaced by an empty one.
     DeleteStore,
@@ -70,6 +72,10 @@ struct System<'a> {
 }
 
 impl System<'_> {
+    fn case(&self) -> (Kind, Engine) {
+        (self.setup.kind, self.setup.store.engine())
+    }
+
     fn start_relay(&mut self) -> Result<()> {
         self.started_relays += 1;
         let name = format!("relay{:04}", self.started_relays);
@@ -78,34 +84,44 @@ impl System<'_> {
         Ok(())
     }
 
-    /// Removes the holder of the source's lease from the list of relays.
+    /// Removes the holder of one source's lease from the list of relays.
     async fn take_reader(&mut self) -> Result<(String, Relay)> {
-        let index = self.wait_for_reader().await?;
+        let source = self.rng.random_range(0..self.setup.sources.len());
+        let index = self.wait_for_readers().await?[source];
         Ok(self.relays.remove(index))
     }
 
-    /// Ends the lease until one of the listed relays has it, and returns that relay's index.
-    async fn wait_for_reader(&mut self) -> Result<usize> {
-        let mut index = None;
-        let has_reader = async || {
-            let holder = self.setup.lease_holder().await?;
-            index = self.relays.iter().position(|(name, _)| holder.contains(name));
-            if index.is_none() {
-                self.setup.expire_lease().await?;
+    /// Ends each source's lease until one of the listed relays has it, and returns the indexes of those relays.
+    async fn wait_for_readers(&mut self) -> Result<Vec<usize>> {
+        let mut readers = Vec::new();
+        let has_readers = async || {
+            readers.clear();
+            'sources: for source in &mut self.setup.sources {
+                for (index, (name, _)) in self.relays.iter().enumerate() {
+                    if source.is_leased_by(name).await? {
+                        readers.push(index);
+                        continue 'sources;
+                    }
+                }
+                source.expire_lease().await?;
             }
-            Ok(index.is_some())
+            Ok(readers.len() == self.setup.sources.len())
         };
-        until("a relay to take the lease", has_reader).await?;
-        index.context("no relay has the lease")
+        until("the relays to take the leases", has_readers).await?;
+        Ok(readers)
     }
 
     async fn wait_for_new_delivery(&mut self) -> Result<()> {
         let id = Uuid::now_v7();
         let key = id.to_string();
-        self.setup.execute(&writers::insert_for(id, &key)).await?;
-        let is_probe = |one: &Recorded| one.delivery.aggregate_id == key && one.reply.delivers();
-        let has_arrived = self.setup.sink.wait_for(HANG_TIMEOUT, |all| all.iter().rev().any(is_probe)).await;
-        ensure!(has_arrived, "delivery has not resumed");
+        self.setup.execute(&writers::insert_for(self.setup.kind, id, &key)).await?;
+        for source in &self.setup.sources {
+            let key = source.key(&key);
+            let is_probe = |one: &Recorded| one.delivery.aggregate_id == key && one.reply.delivers();
+            let has_arrived =
+                self.setup.sink.wait_for(HANG_TIMEOUT, |all| all.iter().rev().any(is_probe)).await;
+            ensure!(has_arrived, "the delivery of {key} has not resumed");
+        }
         self.probes.push(Attempt { id, key, position: 0, outcome: Outcome::Committed });
         Ok(())
     }
@@ -113,9 +129,13 @@ impl System<'_> {
     /// Kills the relays at a time when the store has events that no receiver has seen.
     async fn lose_store(&mut self, replacement: Fixture) -> Result<()> {
         self.setup.sink.set_script(|_| Reply::Ignore);
-        let newest = self.setup.sink.delivered().iter().filter_map(source_seq).max();
-        let unseen = format!("held AND seq > {}", newest.unwrap_or_default());
-        until("undelivered events", async || Ok(self.setup.rows(&unseen).await? >= 5)).await?;
+        for index in 0..self.setup.sources.len() {
+            let newest =
+                self.setup.delivered_from(&self.setup.sources[index]).iter().filter_map(source_seq).max();
+            let unseen = format!("held AND seq > {}", newest.unwrap_or_default());
+            let source = &mut self.setup.sources[index];
+            until("undelivered events", async || Ok(source.rows(&unseen).await? >= 5)).await?;
+        }
         self.relays.clear();
         self.setup.store = replacement;
         self.setup.sink.set_script(uneven_receiver(self.rng.random()));
@@ -131,15 +151,18 @@ impl System<'_> {
             }
             Fault::FreezeReader => {
                 let (name, frozen) = self.take_reader().await?;
-                self.setup.store.pause(&frozen).await?;
-                self.wait_for_reader().await?;
+                self.setup.pause(&frozen).await?;
+                self.wait_for_readers().await?;
                 self.wait_for_new_delivery().await?;
                 frozen.resume();
                 self.relays.push((name, frozen));
             }
+            Fault::CrashSource if self.setup.kind == Kind::Files => {}
             Fault::CrashSource => {
                 self.setup.server.restart()?;
-                self.setup.application = self.setup.server.connect(&self.setup.database).await?;
+                for source in &mut self.setup.sources {
+                    source.session = Session::open(&source.url).await?;
+                }
             }
             Fault::DeleteStore => self.lose_store(self.setup.empty_store().await?).await?,
             Fault::RestoreStore => {
@@ -153,11 +176,11 @@ impl System<'_> {
                 let _old_relays = std::mem::take(&mut self.relays);
                 self.start_relay()?;
                 self.start_relay()?;
-                self.wait_for_reader().await?;
+                self.wait_for_readers().await?;
                 self.wait_for_new_delivery().await?;
             }
         }
-        self.wait_for_reader().await?;
+        self.wait_for_readers().await?;
         self.wait_for_new_delivery().await
     }
 
@@ -168,7 +191,7 @@ impl System<'_> {
             faults.shuffle(&mut self.rng);
             for &fault in &faults {
                 sleep(Duration::from_millis(self.rng.random_range(0..1000))).await;
-                eprintln!("{:?}: {fault:?} after {:.1?}", self.setup.store.engine(), started.elapsed());
+                eprintln!("{:?}: {fault:?} after {:.1?}", self.case(), started.elapsed());
                 self.inject(fault).await.with_context(|| format!("{fault:?}"))?;
             }
             if started.elapsed() >= duration {
@@ -179,7 +202,7 @@ impl System<'_> {
 
     async fn run(&mut self, duration: Duration) -> Result<()> {
         self.setup.sink.set_script(uneven_receiver(self.rng.random()));
-        let writers = Writers::start(&self.setup.server.url(&self.setup.database), self.rng.random());
+        let writers = Writers::start(&self.setup, self.rng.random());
         self.start_relay()?;
         self.start_relay()?;
         self.wait_for_new_delivery().await?;
@@ -196,21 +219,26 @@ impl System<'_> {
         let later_faults = if duration.is_zero() { &[] } else { FAULTS_WITH_ONE_STORE };
         self.inject_all(&[FAULTS_OF_THE_STORE, later_faults].concat(), duration / 2).await?;
 
-        let attempts = [writers.stop().await?, self.probes.clone()].concat();
+        let mut attempts = writers.stop().await?;
+        for attempts in &mut attempts {
+            attempts.extend(self.probes.clone());
+        }
         self.setup.until_empty(&self.relays[0].1).await?;
         self.setup.until_stored("TRUE", 0, &self.relays[0].1).await?;
-        let report = writers::check(&attempts, &self.setup.sink.delivered())?;
-        eprintln!("{:?}: {report:?}", self.setup.store.engine());
-        ensure!(report.committed > self.probes.len(), "the writers have committed nothing");
+        for report in writers::check(&self.setup, &attempts)? {
+            eprintln!("{:?}: {report:?}", self.case());
+            ensure!(report.committed > self.probes.len(), "the writers have committed nothing");
+        }
         self.setup.store.check_invariants().await
     }
 }
 
 /// Injects every fault at least once, and more of them until `duration` has passed.
-pub(crate) async fn run(engine: Engine, duration: Duration) -> Result<()> {
+pub(crate) async fn run(kind: Kind, engine: Engine, duration: Duration) -> Result<()> {
     eprintln!("OUTBOX_TEST_SEED={}", seed());
-    let server = MySql::start(&[])?;
-    let mut setup = Setup::on(&server, engine, QUEUE).await?;
+    let crashing = (kind != Kind::Files).then(|| MySql::start(&[])).transpose()?;
+    let mut setup =
+        Setup::of_on(kind, crashing.as_ref().unwrap_or_else(|| mysql::shared()), engine, QUEUE).await?;
     // With short waits, a fault is more likely to interrupt a turn.
     setup.set("OUTBOX_SOURCE__POLL_INTERVAL", "20ms".to_owned());
     let rng = StdRng::seed_from_u64(seed());

@@ -6,20 +6,29 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::Reply;
-use outbox_tests::fixture::{Engine, on_both_engines};
+use outbox_tests::fixture::Engine;
 use outbox_tests::mysql::{self, MySql};
 use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
 use sqlx::{MySqlConnection, Row};
 
 use super::chaos;
 use super::setup::{Setup, insert, until, until_within};
+use super::sources::{Kind, Session, all_kinds, on_each};
 use super::writers::{self, Writers};
 
 const BULK_QUEUE: &str = "[queues.bulk]\nsink = \"null\"";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn faults_cause_no_loss_or_reordering() -> Result<()> {
-    on_both_engines(async |engine| chaos::run(engine, Duration::ZERO).await).await
+    let cases = [(Kind::Single, Engine::Postgres), (Kind::Single, Engine::Sqlite)];
+    on_each(cases, async |kind, engine| chaos::run(kind, engine, Duration::ZERO).await).await
+}
+
+/// The other tests of patterns pair the stores the other way, and the random group has all pairs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn faults_cause_no_loss_or_reordering_among_tenants_with_the_same_keys_and_ids() -> Result<()> {
+    let cases = [(Kind::Databases, Engine::Sqlite), (Kind::Files, Engine::Postgres)];
+    on_each(cases, async |kind, engine| chaos::run(kind, engine, Duration::ZERO).await).await
 }
 
 /// Returns how often any session has waited for a row lock since the server started.
@@ -30,13 +39,12 @@ async fn lock_waits(connection: &mut MySqlConnection) -> Result<u64> {
 
 /// Makes the relay copy, mark, sweep and reset among the writers' transactions, and one that stays open.
 async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
-    let server = setup.server;
     setup.set("OUTBOX_SOURCE__POLL_INTERVAL", "5ms".to_owned());
     // Half of the events take long enough for their rows to be marked.
     setup.sink.set_script(|delivery| Reply::AckAfter(Duration::from_millis(delivery.number % 2 * 50)));
-    let writers = Writers::start(&server.url(&setup.database), seed());
-    let mut open = server.connect(&setup.database).await?;
-    mysql::execute(&mut open, "BEGIN").await?;
+    let writers = Writers::start(setup, seed());
+    let mut open = Session::open(&setup.sources[0].url).await?;
+    open.execute("BEGIN").await?;
     for name in ["first", "second"] {
         setup.store = setup.empty_store().await?;
         let relay = setup.store.relay(name)?;
@@ -47,11 +55,12 @@ async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
                 .with_context(|| relay.log())?;
             // A suspended relay holds no lock in the source, wherever it stops.
             relay.pause();
-            mysql::execute(&mut open, &insert(&[])).await?;
+            open.execute(&insert(&[])).await?;
             relay.resume();
         }
         setup.succeeds(&["pause", "default"]).await?;
-        until("marked rows", async || Ok(setup.rows("held").await? >= 10)).await?;
+        until("marked rows", async || Ok(setup.rows_of_each("held").await?.iter().all(|&rows| rows >= 10)))
+            .await?;
         // The counter would also show a statement that waits for the previous relay's last one.
         drop(relay);
         let sessions =
@@ -67,17 +76,21 @@ async fn write_beside_a_relay(setup: &mut Setup<'_>) -> Result<()> {
     setup.store = setup.empty_store().await?;
     let relay = setup.store.relay("last")?;
     setup.until_empty(&relay).await?;
-    writers::check(&attempts, &setup.sink.delivered()).map(drop)
+    writers::check(setup, &attempts).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inserts_never_wait_for_the_relay() -> Result<()> {
     let server = MySql::start(&[])?;
+    // A SQLite file has one lock for all writers.
+    let cases = all_kinds().into_iter().filter(|&(kind, _)| kind != Kind::Files);
+    on_each(cases, async |kind, engine| {
+        let mut setup = Setup::of_on(kind, &server, engine, "").await?;
+        setup.use_least_privileges().await?;
+        write_beside_a_relay(&mut setup).await
+    })
+    .await?;
     let mut setup = Setup::on(&server, Engine::Sqlite, "").await?;
-    let mut on_postgres = Setup::on(&server, Engine::Postgres, "").await?;
-    setup.use_least_privileges().await?;
-    on_postgres.use_least_privileges().await?;
-    tokio::try_join!(write_beside_a_relay(&mut setup), write_beside_a_relay(&mut on_postgres))?;
     assert_eq!(lock_waits(&mut setup.application).await?, 0);
 
     // The control: the counter does show the gap lock of a textbook poller.
@@ -90,13 +103,18 @@ async fn inserts_never_wait_for_the_relay() -> Result<()> {
     Ok(())
 }
 
+/// Large backlogs take much CPU time, so only a long run repeats them with tenants.
+fn cases_for_backlogs() -> impl Iterator<Item = (Kind, Engine)> {
+    all_kinds().into_iter().filter(|&(kind, _)| kind == Kind::Single || is_long_run())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
     const POLL_SECONDS: u64 = 10;
     // With one poll per batch of 1,000 rows, this backlog would take longer than the timeout.
     let rows = i64::try_from(HANG_TIMEOUT.as_secs() / POLL_SECONDS + 2)? * 1000;
-    for engine in [Engine::Sqlite, Engine::Postgres] {
-        let mut setup = Setup::new(engine, BULK_QUEUE).await?;
+    for (kind, engine) in cases_for_backlogs() {
+        let mut setup = Setup::of(kind, engine, BULK_QUEUE).await?;
         setup.set("OUTBOX_SOURCE__POLL_INTERVAL", format!("{POLL_SECONDS}s"));
         setup.insert_many("bulk", rows, "n").await?;
         let relay = setup.store.relay("relay")?;
@@ -107,18 +125,21 @@ async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
 }
 
 /// Copies a whole backlog into a paused queue, and then delivers it. Returns the relay's peak resident memory.
-async fn peak_kib(engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
+async fn peak_kib(kind: Kind, engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
     const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
     let server = MySql::start(&["--innodb-flush-log-at-trx-commit=2"])?;
-    let mut setup = Setup::on(&server, engine, BULK_QUEUE).await?;
+    let mut setup = Setup::of_on(kind, &server, engine, BULK_QUEUE).await?;
+    let rows = rows / i64::try_from(setup.sources.len())?;
     setup.succeeds(&["pause", "bulk"]).await?;
-    setup.insert_many("bulk", rows, &format!("REPEAT('x', {bytes})")).await?;
+    setup.insert_many("bulk", rows, &kind.repeat("'x'", usize::try_from(bytes)?)).await?;
     let relay = setup.store.relay("relay")?;
     for (condition, command) in [("held = 0", "resume"), ("held = 1", "pause")] {
         let exists =
             format!("SELECT count(*) FROM (SELECT seq FROM outbox_tasks WHERE {condition} LIMIT 1) found");
-        let is_gone = async || Ok(mysql::number(&mut setup.application, &exists).await? == 0);
-        until_within(DRAIN_TIMEOUT, condition, is_gone).await.with_context(|| relay.log())?;
+        for source in &mut setup.sources {
+            let is_gone = async || Ok(source.session.number(&exists).await? == 0);
+            until_within(DRAIN_TIMEOUT, condition, is_gone).await.with_context(|| relay.log())?;
+        }
         setup.succeeds(&[command, "bulk"]).await?;
     }
     assert_eq!(setup.stored("status = 'PUBLISHED'").await?, rows);
@@ -132,9 +153,12 @@ async fn peak_kib(engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_does_not_grow_with_the_backlog() -> Result<()> {
     let (few, many, bytes) = if is_long_run() { (50_000, 1_000_000, 100) } else { (4_000, 16_000, 6_000) };
-    on_both_engines(async |engine| {
-        let (short, long) = (peak_kib(engine, few, bytes).await?, peak_kib(engine, many, bytes).await?);
-        let peaks = format!("{engine:?}: the peak is {short} KiB for {few} rows, and {long} KiB for {many}");
+    on_each(cases_for_backlogs(), async |kind, engine| {
+        let (short, long) =
+            (peak_kib(kind, engine, few, bytes).await?, peak_kib(kind, engine, many, bytes).await?);
+        let peaks = format!(
+            "{kind:?}, {engine:?}: the peak is {short} KiB for {few} rows, and {long} KiB for {many}"
+        );
         eprintln!("{peaks}");
         ensure!(long < short + (many - few) * bytes / 1024 / 3, peaks);
         Ok(())

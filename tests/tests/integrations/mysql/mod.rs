@@ -3,11 +3,15 @@
 mod chaos;
 mod commands;
 mod connections;
+mod crates;
 mod guide;
 mod limit_overrides;
 mod load;
 mod recovery;
 mod rows;
 mod setup;
+mod sources;
 mod stalls;
+mod tenant_stalls;
+mod tenants;
 mod writers;

@@ -2,10 +2,11 @@
 
 use anyhow::Result;
 use outbox_sinks::scripted::Reply;
-use outbox_tests::fixture::{Engine, on_both_engines};
+use outbox_tests::fixture::Engine;
 use outbox_tests::mysql;
 
 use super::setup::{Setup, source_seq, stop, until};
+use super::sources::{all_kinds, on_each};
 
 const RUN_ONCE: &[&str] = &["run", "--once"];
 
@@ -13,15 +14,15 @@ const RUN_ONCE: &[&str] = &["run", "--once"];
 async fn a_new_store_sends_the_unfinished_rows_in_order_and_with_the_same_ids() -> Result<()> {
     // The reset needs more than one page.
     const ROWS: i64 = 1200;
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         setup.succeeds(&["pause", "default"]).await?;
         setup.insert_many("default", ROWS, "n").await?;
-        setup.insert(&[("aggregate_id", "'later'"), ("delay_seconds", "3600")]).await?;
+        setup.insert(&[("aggregate_id", "'later'"), kind.in_an_hour()]).await?;
         let mut relay = setup.store.relay("lost")?;
         setup.until_rows("held", ROWS + 1, &relay).await?;
         relay.kill();
-        let select_ids = "SELECT CAST(id AS TEXT) FROM outbox_tasks ORDER BY seq";
+        let select_ids = "SELECT CAST(id AS TEXT) FROM outbox_tasks ORDER BY aggregate_id, seq";
         let ids = setup.store.texts(select_ids).await?;
 
         setup.store = setup.empty_store().await?;
@@ -30,7 +31,7 @@ async fn a_new_store_sends_the_unfinished_rows_in_order_and_with_the_same_ids() 
         setup.until_rows("TRUE", 1, &relay).await?;
         assert_eq!(setup.store.texts(select_ids).await?, ids);
         let mut delivered = setup.sink.delivered();
-        assert_eq!(i64::try_from(delivered.len())?, ROWS);
+        assert_eq!(i64::try_from(delivered.len() / setup.sources.len())?, ROWS);
         delivered.sort_by(|a, b| a.aggregate_id.cmp(&b.aggregate_id));
         assert!(delivered.is_sorted_by_key(|delivery| (&delivery.aggregate_id, source_seq(delivery))));
         Ok(())
@@ -40,8 +41,8 @@ async fn a_new_store_sends_the_unfinished_rows_in_order_and_with_the_same_ids() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_store_gets_the_rows_that_its_backup_lacks() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         setup.succeeds(&["pause", "default"]).await?;
         let relay = setup.store.relay("relay")?;
         setup.insert(&[("payload", "'before'")]).await?;
@@ -64,8 +65,8 @@ async fn a_restored_store_gets_the_rows_that_its_backup_lacks() -> Result<()> {
 /// `EventMeta::position` is the lower of the store's `seq` and the source's.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_position_of_events_keeps_rising_in_a_new_store() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         for seqs in [&["1", "2", "3"][..], &["4"], &["5", "500000"]] {
             setup.store = setup.empty_store().await?;
             for seq in seqs {
@@ -73,39 +74,52 @@ async fn the_position_of_events_keeps_rising_in_a_new_store() -> Result<()> {
             }
             setup.succeeds(RUN_ONCE).await?;
         }
-        let delivered = setup.sink.delivered();
-        let positions = delivered.iter().filter_map(|delivery| source_seq(delivery).min(Some(delivery.seq)));
-        assert_eq!(positions.collect::<Vec<_>>(), [1, 2, 3, 4, 5, 500_000]);
+        for source in &setup.sources {
+            let delivered = setup.delivered_from(source);
+            let positions =
+                delivered.iter().filter_map(|delivery| source_seq(delivery).min(Some(delivery.seq)));
+            assert_eq!(positions.collect::<Vec<_>>(), [1, 2, 3, 4, 5, 500_000]);
+        }
         Ok(())
     })
     .await
 }
 
+const BACK_UP_MYSQL: &str = "
+    CREATE TABLE old_tasks LIKE outbox_tasks; INSERT INTO old_tasks SELECT * FROM outbox_tasks;
+    CREATE TABLE old_reader LIKE outbox_reader; INSERT INTO old_reader SELECT * FROM outbox_reader";
+const RESTORE_MYSQL: &str = "
+    RENAME TABLE outbox_tasks TO lost_tasks, old_tasks TO outbox_tasks,
+                 outbox_reader TO lost_reader, old_reader TO outbox_reader";
+const BACK_UP_SQLITE: &str = "CREATE TABLE old_reader AS SELECT * FROM outbox_reader";
+/// The backup had only the first row, which has not changed since.
+const RESTORE_SQLITE: &str = "
+    BEGIN IMMEDIATE;
+    DELETE FROM outbox_tasks WHERE seq > 1; UPDATE sqlite_sequence SET seq = 1;
+    REPLACE INTO outbox_reader SELECT * FROM old_reader;
+    COMMIT";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_source_loses_no_row_that_reuses_a_seq() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         setup.succeeds(&["pause", "default"]).await?;
         let relay = setup.store.relay("relay")?;
         for (payload, held) in [("'1'", 1), ("'2'", 2), ("'3'", 3)] {
             setup.insert(&[("payload", payload)]).await?;
             setup.until_rows("held", held, &relay).await?;
             if held == 1 {
-                setup.execute("CREATE TABLE old_tasks LIKE outbox_tasks").await?;
-                setup.execute("CREATE TABLE old_reader LIKE outbox_reader").await?;
-                setup.execute("INSERT INTO old_tasks SELECT * FROM outbox_tasks").await?;
-                setup.execute("INSERT INTO old_reader SELECT * FROM outbox_reader").await?;
+                setup.execute(kind.dialect(BACK_UP_MYSQL, BACK_UP_SQLITE)).await?;
             }
         }
-        let restore = "RENAME TABLE outbox_tasks TO lost_tasks, old_tasks TO outbox_tasks,
-                                    outbox_reader TO lost_reader, old_reader TO outbox_reader";
-        setup.execute(restore).await?;
+        setup.execute(kind.dialect(RESTORE_MYSQL, RESTORE_SQLITE)).await?;
         setup.insert(&[("payload", "'4'")]).await?;
         assert_eq!(setup.rows("seq = 2").await?, 1);
         setup.succeeds(&["resume", "default"]).await?;
         setup.until_empty(&relay).await?;
 
-        setup.execute("TRUNCATE outbox_tasks").await?;
+        let truncate = "DELETE FROM outbox_tasks; DELETE FROM sqlite_sequence";
+        setup.execute(kind.dialect("TRUNCATE outbox_tasks", truncate)).await?;
         setup.delivers("5", &relay).await?;
         setup.until_empty(&relay).await?;
         assert_eq!(setup.payloads(), ["1", "2", "3", "4", "5"]);
@@ -114,25 +128,30 @@ async fn a_restored_source_loses_no_row_that_reuses_a_seq() -> Result<()> {
     .await
 }
 
+const KEEP_ROWS_MYSQL: &str =
+    "CREATE TRIGGER keep_rows BEFORE DELETE ON outbox_tasks FOR EACH ROW SIGNAL SQLSTATE '45000'";
+const KEEP_ROWS_SQLITE: &str =
+    "CREATE TRIGGER keep_rows BEFORE DELETE ON outbox_tasks BEGIN SELECT raise(ABORT, 'no'); END";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_that_retention_deletes_before_its_row_is_not_copied_again() -> Result<()> {
-    on_both_engines(async |engine| {
+    on_each(all_kinds(), async |kind, engine| {
         let mut setup =
-            Setup::new(engine, "published = \"delete\"\nlease = \"2h\"\npublish_timeout = \"1h\"").await?;
+            Setup::of(kind, engine, "published = \"delete\"\nlease = \"2h\"\npublish_timeout = \"1h\"")
+                .await?;
         setup.sink.set_script(|_| Reply::Hold);
         setup.use_least_privileges().await?;
-        let user = setup.database.clone();
         let mut relay = setup.store.relay("first")?;
         setup.insert(&[]).await?;
-        until("the delivery", async || Ok(setup.sink.held() == 1)).await?;
-        setup.execute(&format!("REVOKE DELETE ON outbox_tasks FROM {user}")).await?;
+        until("the delivery", async || Ok(setup.sink.held() == setup.sources.len())).await?;
+        setup.execute(kind.dialect(KEEP_ROWS_MYSQL, KEEP_ROWS_SQLITE)).await?;
         setup.sink.answer_held(|_| Some(Reply::Ack));
         setup.until_stored("TRUE", 0, &relay).await?;
         relay.kill();
         assert_eq!(setup.rows("TRUE").await?, 1);
 
         setup.sink.set_script(|_| Reply::Ack);
-        setup.execute(&format!("GRANT DELETE ON outbox_tasks TO {user}")).await?;
+        setup.execute("DROP TRIGGER keep_rows").await?;
         setup.expire_lease().await?;
         setup.succeeds(RUN_ONCE).await?;
         assert_eq!((setup.payloads().len(), setup.rows("TRUE").await?), (1, 0));
@@ -144,8 +163,8 @@ async fn an_event_that_retention_deletes_before_its_row_is_not_copied_again() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancel_reaches_a_backlog_of_several_batches() -> Result<()> {
     const ROWS: i64 = 2100;
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         setup.succeeds(&["pause", "default"]).await?;
         setup.insert_many("default", ROWS, "n").await?;
         let relay = setup.store.relay("relay")?;

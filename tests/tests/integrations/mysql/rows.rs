@@ -1,36 +1,54 @@
 //! Tests how valid and invalid rows become events, jobs and dead letters.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use futures_util::future::try_join_all;
 use outbox_sinks::scripted::Delivery;
-use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
-use outbox_tests::mysql;
+use outbox_tests::fixture::{Engine, Fixture};
+use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::setup::{Columns, Setup, header, insert, source_seq};
+use super::sources::{Kind, Session, Source, all_kinds, on_each};
 
 const ID: &str = "'0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90'";
 const DEAD: &str = "failed_at IS NOT NULL";
 const MAIL_QUEUE: &str = "[queues.mail]\nworkers = true";
 
-/// Invalid rows, each with the text that its dead letter's error must contain.
-const INVALID_ROWS: &[(Columns<'_>, &str)] = &[
-    (&[("payload", "REPEAT('x', 20 << 20)")], "payload: "),
+/// A row, and the text that its dead letter's error must contain.
+type InvalidRow = (Columns<'static>, &'static str);
+
+const INVALID_ROWS: &[InvalidRow] = &[
     (&[("headers", "'{'")], "headers: "),
     (&[("headers", "'[]'")], "headers: "),
     (&[("headers", r#"'{"a": 1}'"#)], "headers: "),
     (&[("id", "'17'")], "id: "),
-    (&[("id", ID), ("idempotency_key", "'paid'")], "idempotency_key"),
-    (&[("aggregate_id", "REPEAT('k', 5000)")], "aggregate_id: "),
-    (&[("aggregate_id", r"'a\0b'")], "aggregate_id: "),
     (&[("aggregate_type", "''")], "aggregate_type: "),
-    (&[("event_type", "REPEAT('é', 200)")], "event_type: "),
     (&[("priority", "1 << 40")], "priority: "),
     (&[("max_retries", "-1")], "max_retries: "),
-    (&[("delay_seconds", "1 << 60")], "delay_seconds: "),
     (&[("inserted_us", "0")], "inserted_us: "),
     (&[("event_type", "'vetoed'")], "the store rejected it: "),
 ];
+const INVALID_MYSQL_ROWS: &[InvalidRow] = &[
+    (&[("payload", "REPEAT('x', 20 << 20)")], "payload: "),
+    (&[("id", ID), ("idempotency_key", "'paid'")], "idempotency_key"),
+    (&[("aggregate_id", "REPEAT('k', 5000)")], "aggregate_id: "),
+    (&[("aggregate_id", r"'a\0b'")], "aggregate_id: "),
+    (&[("event_type", "REPEAT('é', 200)")], "event_type: "),
+    (&[("delay_seconds", "1 << 60")], "delay_seconds: "),
+];
+const INVALID_SQLITE_ROWS: &[InvalidRow] = &[
+    (&[("payload", "zeroblob(20 << 20)")], "payload: "),
+    (&[("aggregate_id", "hex(zeroblob(2500))")], "aggregate_id: "),
+    (&[("aggregate_id", "'a' || char(0) || 'b'")], "aggregate_id: "),
+    (&[("event_type", "hex(zeroblob(200))")], "event_type: "),
+    (&[("available_at", "1 << 60")], "available_at: "),
+];
+
+/// Makes MySQL truncate a value that is too long.
+async fn leave_strict_mode(setup: &mut Setup<'_>) -> Result<()> {
+    setup.execute(setup.kind.dialect("SET sql_mode = ''", "")).await
+}
 
 /// Makes the store reject events of the type `vetoed`.
 async fn add_veto(store: &mut Fixture) -> Result<()> {
@@ -53,27 +71,33 @@ async fn add_veto(store: &mut Fixture) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_row_is_a_dead_letter_and_stays_until_that_is_discarded() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         add_veto(&mut setup.store).await?;
-        // This session truncates a value that is too long.
-        setup.execute("SET sql_mode = ''").await?;
-        for (index, (columns, _)) in INVALID_ROWS.iter().enumerate() {
+        let rows = [INVALID_ROWS, kind.dialect(INVALID_MYSQL_ROWS, INVALID_SQLITE_ROWS)].concat();
+        leave_strict_mode(&mut setup).await?;
+        for (index, (columns, _)) in rows.iter().enumerate() {
             setup.insert(columns).await?;
-            setup.insert(&[("payload", &index.to_string())]).await?;
+            setup.insert(&[("payload", &format!("'{index}'"))]).await?;
         }
-        let valid: Vec<_> = (0..INVALID_ROWS.len()).map(|index| index.to_string()).collect();
-        let invalid = i64::try_from(INVALID_ROWS.len())?;
+        let valid: Vec<_> = (0..rows.len()).map(|index| index.to_string()).collect();
+        let invalid = i64::try_from(rows.len())?;
 
         let relay = setup.store.relay("relay")?;
         // A retry cannot send a dead letter that has no payload.
         for command in [&["retry"][..], &["failed", "discard"]] {
             setup.until_stored(DEAD, invalid, &relay).await?;
             setup.until_rows("TRUE", invalid, &relay).await?;
-            let select = format!("SELECT last_error FROM outbox_tasks WHERE {DEAD} ORDER BY seq");
-            let errors = setup.store.texts(&select).await?;
-            for ((error, (_, text)), seq) in errors.iter().zip(INVALID_ROWS).zip((1..).step_by(2)) {
-                ensure!(error.starts_with(&format!("source row {seq}: ")) && error.contains(text), "{error}");
+            for source in &setup.sources {
+                let own = source.in_store();
+                let select =
+                    format!("SELECT last_error FROM outbox_tasks WHERE {DEAD} AND {own} ORDER BY seq");
+                let errors = setup.store.texts(&select).await?;
+                let tenant = source.tenant.as_ref().map(|name| format!(" of {name}")).unwrap_or_default();
+                for ((error, (_, text)), seq) in errors.iter().zip(&rows).zip((1..).step_by(2)) {
+                    let start = format!("source row {seq}{tenant}: ");
+                    ensure!(error.starts_with(&start) && error.contains(text), "{error}");
+                }
             }
             assert_eq!(setup.rows("LENGTH(payload) = 20 << 20").await?, 1);
             setup.succeeds(&[command, &["--queue", "default", "--yes"]].concat()).await?;
@@ -87,18 +111,21 @@ async fn an_invalid_row_is_a_dead_letter_and_stays_until_that_is_discarded() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_cannot_be_delivered_hold_up_only_their_own_keys() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "on_failed = \"block\"").await?;
-        setup.execute("SET sql_mode = ''").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "on_failed = \"block\"").await?;
+        leave_strict_mode(&mut setup).await?;
         setup.insert(&[("queue", "'unknown'")]).await?;
-        setup.insert(&[("queue", "REPEAT('q', 500)"), ("aggregate_id", "'3'")]).await?;
+        setup.insert(&[("queue", &kind.repeat("'q'", 500)), ("aggregate_id", "'3'")]).await?;
         setup.insert(&[("headers", "'{'")]).await?;
         setup.insert(&[("payload", "'follower'")]).await?;
         setup.insert(&[("payload", "'other'"), ("aggregate_id", "'2'")]).await?;
         setup.succeeds(&["run", "--once"]).await?;
         assert_eq!((setup.payloads(), setup.rows("TRUE").await?), (vec!["other".to_owned()], 4));
 
-        setup.succeeds(&["failed", "discard", "--key", "Order/1", "--yes"]).await?;
+        for source in &setup.sources {
+            let key = format!("Order/{}", source.key("1"));
+            setup.succeeds(&["failed", "discard", "--key", &key, "--yes"]).await?;
+        }
         setup.succeeds(&["run", "--once"]).await?;
         assert_eq!(setup.payloads(), ["other", "follower"]);
         assert_eq!((setup.rows("TRUE").await?, setup.rows("queue = 'default'").await?), (2, 0));
@@ -120,26 +147,31 @@ async fn payloads_of_every_kind_and_size_arrive_unchanged_and_in_order() -> Resu
         br#""\ud800""#,
         "\"\u{1f600}\"".as_bytes(),
     ];
-    let mut payloads: Vec<(String, Option<Vec<u8>>)> =
-        small.iter().map(|bytes| (format!("x'{}'", hex::encode(bytes)), Some(bytes.to_vec()))).collect();
-    // The relay fetches these separately, and one batch cannot hold them all.
-    for (index, (byte, length)) in [(b'[', 20_000), (b'x', 9 << 20), (0xfe, 9 << 20)].into_iter().enumerate()
-    {
-        payloads.insert(index * 2 + 1, (format!("REPEAT(x'{byte:x}', {length})"), Some(vec![byte; length])));
-    }
-    payloads.push(("NULL".to_owned(), None));
+    on_each(all_kinds(), async |kind, engine| {
+        let mut payloads: Vec<(String, Option<Vec<u8>>)> =
+            small.iter().map(|bytes| (format!("x'{}'", hex::encode(bytes)), Some(bytes.to_vec()))).collect();
+        // The relay fetches these separately, and one batch cannot hold them all.
+        for (index, (byte, length)) in
+            [(b'[', 20_000), (b'x', 9 << 20), (0xfe, 9 << 20)].into_iter().enumerate()
+        {
+            let bytes = kind.repeat(&format!("x'{byte:x}'"), length);
+            let expression = format!("CAST({bytes} AS {})", kind.dialect("BINARY", "BLOB"));
+            payloads.insert(index * 2 + 1, (expression, Some(vec![byte; length])));
+        }
+        payloads.push(("NULL".to_owned(), None));
 
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+        let mut setup = Setup::of(kind, engine, "").await?;
         for (expression, _) in &payloads {
             setup.insert(&[("payload", expression)]).await?;
         }
         setup.succeeds(&["run", "--once"]).await?;
-        let delivered = setup.sink.delivered();
         let errors = setup.store.texts("SELECT last_error FROM outbox_tasks WHERE last_error <> ''").await?;
-        assert_eq!(delivered.len(), payloads.len(), "{engine:?}: {errors:?}");
-        for (delivery, (expression, expected)) in delivered.iter().zip(&payloads) {
-            ensure!(delivery.body() == *expected, "{expression} was changed or is out of order");
+        for source in &setup.sources {
+            let delivered = setup.delivered_from(source);
+            ensure!(delivered.len() == payloads.len(), "{errors:?}");
+            for (delivery, (expression, expected)) in delivered.iter().zip(&payloads) {
+                ensure!(delivery.body() == *expected, "{expression} was changed or is out of order");
+            }
         }
         assert_eq!(setup.rows("TRUE").await?, 0);
         Ok(())
@@ -147,17 +179,27 @@ async fn payloads_of_every_kind_and_size_arrive_unchanged_and_in_order() -> Resu
     .await
 }
 
+/// Returns the id of the event for a row that has its own. This derivation is permanent, because consumers deduplicate by it.
+fn event_id(source: &Source, own: Uuid) -> Uuid {
+    let Some(name) = &source.tenant else { return own };
+    let mut bytes = own.into_bytes();
+    bytes[6..].copy_from_slice(&Sha256::digest(format!("{name}\0{own}"))[6..16]);
+    Uuid::new_v8(bytes)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn columns_reach_the_message_and_unset_ones_get_their_defaults() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
-        setup.execute("SET time_zone = '+09:00'; ALTER TABLE outbox_tasks ADD COLUMN note TEXT").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
+        setup.execute(kind.dialect("SET time_zone = '+09:00'", "")).await?;
+        setup.execute("ALTER TABLE outbox_tasks ADD COLUMN note TEXT").await?;
         let before = OffsetDateTime::now_utc().unix_timestamp();
-        let texts =
-            ["id", "idempotency_key", "queue", "event_type", "content_type", "destination", "headers"];
-        let numbers = ["delay_seconds", "priority", "max_retries"];
-        setup.insert(&texts.map(|name| (name, "''"))).await?;
-        setup.insert(&texts.iter().chain(&numbers).map(|&name| (name, "NULL")).collect::<Vec<_>>()).await?;
+        let mut texts = vec!["event_type", "content_type", "destination", "headers"];
+        texts.extend(kind.dialect(&["id", "idempotency_key", "queue"][..], &[]));
+        let numbers =
+            kind.dialect(&["delay_seconds", "priority", "max_retries"][..], &["available_at", "max_retries"]);
+        setup.insert(&texts.iter().map(|&name| (name, "''")).collect::<Vec<_>>()).await?;
+        setup.insert(&texts.iter().chain(numbers).map(|&name| (name, "NULL")).collect::<Vec<_>>()).await?;
         let after = OffsetDateTime::now_utc().unix_timestamp();
         let full = [
             ("id", "'0198F0C27E1A7C3E9D4E2F1B6A5C8D90'"),
@@ -173,30 +215,36 @@ async fn columns_reach_the_message_and_unset_ones_get_their_defaults() -> Result
         setup.insert(&full).await?;
         setup.succeeds(&["run", "--once"]).await?;
 
-        let mut delivered = setup.sink.delivered();
-        delivered.sort_by_key(source_seq);
-        assert_eq!(delivered.iter().map(source_seq).collect::<Vec<_>>(), [Some(1), Some(2), Some(3)]);
-        for unset in &delivered[..2] {
+        for source in &setup.sources {
+            let mut delivered = setup.delivered_from(source);
+            delivered.sort_by_key(source_seq);
+            assert_eq!(delivered.iter().map(source_seq).collect::<Vec<_>>(), [Some(1), Some(2), Some(3)]);
+            for unset in &delivered[..2] {
+                assert_eq!(
+                    (unset.queue.as_str(), &unset.event_type, &unset.destination),
+                    ("default", &None, &None)
+                );
+                let inserted = (unset.id.as_u128() >> 80) / 1000;
+                ensure!(
+                    (before..=after).contains(&i64::try_from(inserted)?),
+                    "{} has the wrong time",
+                    unset.id
+                );
+            }
+            let full: &Delivery = &delivered[2];
             assert_eq!(
-                (unset.queue.as_str(), &unset.event_type, &unset.destination),
-                ("default", &None, &None)
+                (full.id, full.key()),
+                (event_id(source, ID.trim_matches('\'').parse()?), ("Order", &*source.key("Zoë \u{1f600}")))
             );
-            let (inserted, _) = unset.id.get_timestamp().context("the id has no time")?.to_unix();
-            ensure!((before..=after).contains(&i64::try_from(inserted)?), "{} has the wrong time", unset.id);
+            assert_eq!(
+                (full.event_type.as_deref(), full.destination.as_deref()),
+                (Some("Paid"), Some("payments"))
+            );
+            assert_eq!(
+                (header(full, "content-type"), header(full, "tenant")),
+                (Some("text/plain"), Some("Åcme"))
+            );
         }
-        let full: &Delivery = &delivered[2];
-        assert_eq!(
-            (full.id, full.key()),
-            (ID.trim_matches('\'').parse::<Uuid>()?, ("Order", "Zoë \u{1f600}"))
-        );
-        assert_eq!(
-            (full.event_type.as_deref(), full.destination.as_deref()),
-            (Some("Paid"), Some("payments"))
-        );
-        assert_eq!(
-            (header(full, "content-type"), header(full, "tenant")),
-            (Some("text/plain"), Some("Åcme"))
-        );
         assert_eq!(setup.stored("priority = 7 AND max_retries = 3").await?, 1);
         Ok(())
     })
@@ -205,20 +253,29 @@ async fn columns_reach_the_message_and_unset_ones_get_their_defaults() -> Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_id_or_idempotency_key_is_delivered_once() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         let key = ["--aggregate-type=Order", "--aggregate-id=1", "--idempotency-key=shipped", "--payload=0"];
         setup.succeeds(&[&["enqueue"], &key[..]].concat()).await?;
         assert_eq!(setup.rows("TRUE").await?, 0);
+        let (by_id, by_key) = (("id", ID), ("idempotency_key", "'paid'"));
+        let identities = [by_id, by_id, by_key, by_key, ("idempotency_key", "'shipped'")];
+        // A tenant's ids are not those of the store's own events. A SQLite source has no idempotency keys.
+        let (identities, expected): (_, &[&str]) = match kind {
+            Kind::Single => (&identities[..], &["0", "1", "3"]),
+            Kind::Databases => (&identities[..], &["1", "3", "5"]),
+            Kind::Files => (&identities[..2], &["1"]),
+        };
         // The second round repeats events that are already delivered.
         for _ in 0..2 {
-            let (by_id, by_key) = (("id", ID), ("idempotency_key", "'paid'"));
-            let identities = [by_id, by_id, by_key, by_key, ("idempotency_key", "'shipped'")];
-            for (identity, payload) in identities.into_iter().zip(["1", "2", "3", "4", "5"]) {
-                setup.insert(&[identity, ("payload", payload)]).await?;
+            for (&identity, payload) in identities.iter().zip(1..) {
+                let insert = insert(&[identity, ("payload", &format!("'{payload}'"))]);
+                setup
+                    .execute(&format!("{insert} {}", kind.dialect("", "ON CONFLICT (id) DO NOTHING")))
+                    .await?;
             }
             setup.succeeds(&["run", "--once"]).await?;
-            assert_eq!(setup.payloads(), ["0", "1", "3"]);
+            assert_eq!(setup.payloads(), expected);
             assert_eq!(setup.rows("TRUE").await?, 0);
         }
         Ok(())
@@ -228,8 +285,8 @@ async fn a_repeated_id_or_idempotency_key_is_delivered_once() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, MAIL_QUEUE).await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, MAIL_QUEUE).await?;
         let (valid, invalid) = ("NULL", "'{'");
         let jobs = [
             ("outbox-job", "plain", invalid),
@@ -241,10 +298,14 @@ async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
             ("outbox-unique", "reindex/merged", valid),
             ("outbox-unique", "reindex/merged", valid),
         ];
-        for (kind, key, headers) in jobs {
-            let (kind, key) = (format!("'{kind}'"), format!("'{key}'"));
-            let job =
-                [("aggregate_type", &*kind), ("aggregate_id", &key), ("payload", &key), ("headers", headers)];
+        for (job_kind, key, headers) in jobs {
+            let (job_kind, key) = (format!("'{job_kind}'"), format!("'{key}'"));
+            let job = [
+                ("aggregate_type", &*job_kind),
+                ("aggregate_id", &key),
+                ("payload", &key),
+                ("headers", headers),
+            ];
             setup.insert(&[&job[..], &[("queue", "'mail'"), ("event_type", "'reindex'")]].concat()).await?;
         }
         let runs = setup.store.path("runs");
@@ -253,7 +314,9 @@ async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
 
         let mut runs: Vec<_> = std::fs::read_to_string(runs)?.lines().map(str::to_owned).collect();
         runs.sort();
-        assert_eq!(runs, ["ran reindex/first", "ran reindex/last", "ran reindex/merged"], "{engine:?}");
+        // Unique jobs of different tenants are not merged.
+        let expected = ["ran reindex/first", "ran reindex/last", "ran reindex/merged"];
+        assert_eq!(runs, expected.map(|run| vec![run; setup.sources.len()]).concat(), "{kind:?}, {engine:?}");
         assert_eq!(setup.stored(&format!("{DEAD} AND last_error LIKE 'source row %: headers: %'")).await?, 3);
         assert_eq!((setup.rows("TRUE").await?, setup.rows("headers = '{'").await?), (3, 3));
         Ok(())
@@ -263,9 +326,9 @@ async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_is_deleted_after_its_fan_out_and_check_notes_that_risk() -> Result<()> {
-    on_both_engines(async |engine| {
+    on_each(all_kinds(), async |kind, engine| {
         let queues = format!("{MAIL_QUEUE}\n[queues.all.fan_out]\ndefault = true\nmail = true");
-        let mut setup = Setup::new(engine, &queues).await?;
+        let mut setup = Setup::of(kind, engine, &queues).await?;
         setup.insert(&[("queue", "'all'"), ("headers", "'{'")]).await?;
         setup.insert(&[("queue", "'all'"), ("payload", "'copied'")]).await?;
         let relay = setup.store.relay("relay")?;
@@ -291,21 +354,22 @@ async fn a_row_is_deleted_after_its_fan_out_and_check_notes_that_risk() -> Resul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_committed_rows_are_delivered_even_if_they_commit_late_or_come_from_a_trigger() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    // SQLite has one writer at a time, so no commit is late.
+    on_each(all_kinds().into_iter().filter(|&(kind, _)| kind != Kind::Files), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         let forward = insert(&[("id", "NEW.id"), ("payload", "NEW.body")]);
         setup.execute("CREATE TABLE events (id CHAR(36) PRIMARY KEY, body JSON)").await?;
         setup
             .execute(&format!("CREATE TRIGGER forward AFTER INSERT ON events FOR EACH ROW {forward}"))
             .await?;
         let relay = setup.store.relay("relay")?;
-        let mut slow = setup.server.connect(&setup.database).await?;
+        let mut slow = try_join_all(setup.sources.iter().map(|source| Session::open(&source.url))).await?;
         for (late, early, end) in [("1", "2", "ROLLBACK"), ("3", "4", "COMMIT")] {
             let write = format!("BEGIN; INSERT INTO events VALUES (UUID(), '{late}'); DELETE FROM events");
-            mysql::execute(&mut slow, &write).await?;
+            try_join_all(slow.iter_mut().map(|session| session.execute(&write))).await?;
             setup.delivers(early, &relay).await?;
             setup.until_empty(&relay).await?;
-            mysql::execute(&mut slow, end).await?;
+            try_join_all(slow.iter_mut().map(|session| session.execute(end))).await?;
         }
         setup.until_empty(&relay).await?;
         assert_eq!(setup.payloads(), ["2", "4", "3"]);

@@ -1,18 +1,27 @@
 //! The fixture of these tests: a source, a store and a scripted sink.
+//!
+//! A pattern starts with two tenants. The fixture runs each statement in both, so they repeat each other's keys and ids. Counts and
+//! payloads are those of one tenant, and must be the same for the other.
 
+use std::fmt::Debug;
+use std::fs::File;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::try_join_all;
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::mysql::{self, MySql};
 use outbox_tests::process::{Relay, outbox_bin, poll_interval};
 use outbox_tests::{HANG_TIMEOUT, postgres};
-use sqlx::{AssertSqlSafe, MySqlConnection};
+use sqlx::MySqlConnection;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
+
+use super::sources::{Kind, Session, Source};
 
 /// The columns of a row, each with a SQL expression.
 pub(crate) type Columns<'a> = &'a [(&'a str, &'a str)];
@@ -22,30 +31,55 @@ pub(crate) const PASSWORD: &str = "hunter2";
 /// The relays and commands get `[source]` from their environment, so that a test can change it for each process.
 pub(crate) struct Setup<'a> {
     pub(crate) server: &'a MySql,
+    /// The single source's database. With a pattern, it is empty, and the tenants' names start with its name.
     pub(crate) database: String,
-    /// The application's connection, as `root`.
+    /// A connection to that database, as `root`.
     pub(crate) application: MySqlConnection,
+    pub(crate) kind: Kind,
+    pub(crate) sources: Vec<Source>,
     pub(crate) store: Fixture,
     pub(crate) sink: Controller,
     template: String,
+    /// The directory of SQLite sources.
+    files: TempDir,
 }
 
 impl Setup<'static> {
     /// Creates a migrated source on the shared server. `settings` continues the table `[queues.default]`.
     pub(crate) async fn new(engine: Engine, settings: &str) -> Result<Self> {
-        Self::on(mysql::shared(), engine, settings).await
+        Self::of(Kind::Single, engine, settings).await
+    }
+
+    pub(crate) async fn of(kind: Kind, engine: Engine, settings: &str) -> Result<Self> {
+        Self::of_on(kind, mysql::shared(), engine, settings).await
     }
 }
 
 impl<'a> Setup<'a> {
     pub(crate) async fn on(server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
-        let setup = Self::without_tables(server, engine, settings).await?;
+        Self::of_on(Kind::Single, server, engine, settings).await
+    }
+
+    pub(crate) async fn of_on(kind: Kind, server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
+        let mut setup = Self::empty(kind, server, engine, settings).await?;
+        if kind != Kind::Single {
+            let (mut north, south) =
+                (setup.create_tenant("north").await?, setup.create_tenant("south").await?);
+            // The other file keeps its rollback journal.
+            north.session.execute(kind.dialect("", "PRAGMA journal_mode = WAL")).await?;
+            setup.sources = vec![north, south];
+        }
         setup.succeeds(&["migrate", "up"]).await?;
         Ok(setup)
     }
 
     /// Migrates only the store.
     pub(crate) async fn without_tables(server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
+        Self::empty(Kind::Single, server, engine, settings).await
+    }
+
+    /// Creates a single source that has no tables, or a pattern that has no match.
+    pub(crate) async fn empty(kind: Kind, server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
         let sink = Controller::bind(|_| Reply::Ack).await?;
         let template = format!(
             "[workers]\nlisten = \"off\"\n[sweeper]\ninterval = \"500ms\"\n[sinks.null]\ntype = \"null\"\n\
@@ -56,9 +90,43 @@ impl<'a> Setup<'a> {
         let database = server.create_database().await?;
         let application = server.connect(&database).await?;
         let store = Fixture::new(engine, template.clone()).await?;
-        let mut setup = Self { server, database, application, store, sink, template };
-        setup.set_url(server.url(&setup.database));
+        let (sources, files) = (Vec::new(), TempDir::new()?);
+        let mut setup = Self { server, database, application, kind, sources, store, sink, template, files };
+        let url = setup.url_of(&setup.selector());
+        if kind == Kind::Single {
+            setup.sources.push(Source {
+                tenant: None,
+                session: Session::open(&url).await?,
+                url: url.clone(),
+            });
+        }
+        setup.set_url(url);
         Ok(setup)
+    }
+
+    /// Returns the name of the single source's database, or the pattern of the tenants' names.
+    fn selector(&self) -> String {
+        if self.kind == Kind::Single { self.database.clone() } else { format!("{}_*", self.database) }
+    }
+
+    fn url_of(&self, name: &str) -> String {
+        self.kind.dialect(self.server.url(name), format!("sqlite://{}", self.file_of(name).display()))
+    }
+
+    pub(crate) fn file_of(&self, name: &str) -> PathBuf {
+        self.files.path().join(format!("{name}.db"))
+    }
+
+    /// Creates a match of the pattern, without tables. It is not added to `sources`.
+    pub(crate) async fn create_tenant(&mut self, suffix: &str) -> Result<Source> {
+        let name = format!("{}_{suffix}", self.database);
+        if self.kind == Kind::Files {
+            File::create_new(self.file_of(&name))?;
+        } else {
+            mysql::execute(&mut self.application, &format!("CREATE DATABASE `{name}`")).await?;
+        }
+        let url = self.url_of(&name);
+        Ok(Source { tenant: Some(name), session: Session::open(&url).await?, url })
     }
 
     /// Sets a variable for the processes that start from now on.
@@ -71,17 +139,36 @@ impl<'a> Setup<'a> {
         self.set("OUTBOX_SOURCE__URL", url);
     }
 
-    /// Creates a user with the privileges that the relay needs, and connects as that user from now on.
+    /// Creates a user with the privileges that the relay needs, and connects as that user from now on. Files have no users.
     pub(crate) async fn use_least_privileges(&mut self) -> Result<()> {
         let user = self.database.clone();
-        self.execute(&format!(
-            "CREATE USER {user} IDENTIFIED BY '{PASSWORD}';
-             GRANT SELECT, UPDATE (held), DELETE ON outbox_tasks TO {user};
-             GRANT SELECT, UPDATE ON outbox_reader TO {user}"
-        ))
-        .await?;
-        self.set_url(self.server.url_as(&format!("{user}:{PASSWORD}"), &user));
+        let grants = match self.kind {
+            Kind::Single => format!(
+                "GRANT SELECT, UPDATE (held), DELETE ON outbox_tasks TO {user};
+                 GRANT SELECT, UPDATE ON outbox_reader TO {user}"
+            ),
+            Kind::Databases => format!(r"GRANT SELECT, UPDATE, DELETE ON `{user}\_%`.* TO {user}"),
+            Kind::Files => return Ok(()),
+        };
+        let create = format!("CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; {grants}");
+        mysql::execute(&mut self.application, &create).await?;
+        self.set_url(self.server.url_as(&format!("{user}:{PASSWORD}"), &self.selector()));
         Ok(())
+    }
+
+    /// Suspends a relay at a time when it has no lock on a SQLite file, which would block all other writers.
+    pub(crate) async fn pause(&mut self, relay: &Relay) -> Result<()> {
+        let is_paused = async || {
+            self.store.pause(relay).await?;
+            for source in &mut self.sources {
+                if source.is_file_locked().await? {
+                    relay.resume();
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        until("the relay to hold no lock", is_paused).await
     }
 
     /// Returns a new, empty store with the same configuration.
@@ -114,9 +201,12 @@ impl<'a> Setup<'a> {
         Ok(store)
     }
 
-    /// Runs statements in the source.
+    /// Runs statements in each source.
     pub(crate) async fn execute(&mut self, sql: &str) -> Result<()> {
-        mysql::execute(&mut self.application, sql).await
+        for source in &mut self.sources {
+            source.session.execute(sql).await?;
+        }
+        Ok(())
     }
 
     /// Inserts a row with the key `Order/1` and the payload `{}`, unless `columns` replaces them.
@@ -127,7 +217,13 @@ impl<'a> Setup<'a> {
     /// Inserts a row with this payload, and waits until it is delivered.
     pub(crate) async fn delivers(&mut self, payload: &str, relay: &Relay) -> Result<()> {
         self.insert(&[("payload", &format!("'{payload}'"))]).await?;
-        let is_delivered = async || Ok(self.payloads().iter().any(|delivered| delivered == payload));
+        self.until_delivered(payload, relay).await
+    }
+
+    /// Waits until each source's event with this payload is delivered.
+    pub(crate) async fn until_delivered(&self, payload: &str, relay: &Relay) -> Result<()> {
+        let has_payload = |source| self.payloads_of(source).iter().any(|delivered| delivered == payload);
+        let is_delivered = async || Ok(self.sources.iter().all(has_payload));
         until(&format!("the delivery of {payload}"), is_delivered).await.with_context(|| relay.log())
     }
 
@@ -139,54 +235,72 @@ impl<'a> Setup<'a> {
             self.execute(&format!(
                 "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, payload)
                  WITH RECURSIVE numbers (n) AS (SELECT {first} UNION ALL SELECT n + 1 FROM numbers WHERE n < {last})
-                 SELECT '{queue}', 'Order', n % 50, {payload} FROM numbers ORDER BY n"
+                 SELECT '{queue}', 'Order', n % 50, CAST({payload} AS CHAR) FROM numbers ORDER BY n"
             ))
             .await?;
         }
         Ok(())
     }
 
-    /// Counts the source's rows that match `condition`.
+    /// Counts the rows that match `condition` in each source.
+    pub(crate) async fn rows_of_each(&mut self, condition: &str) -> Result<Vec<i64>> {
+        try_join_all(self.sources.iter_mut().map(|source| source.rows(condition))).await
+    }
+
     pub(crate) async fn rows(&mut self, condition: &str) -> Result<i64> {
-        let count = format!("SELECT count(*) FROM outbox_tasks WHERE {condition}");
-        mysql::number(&mut self.application, &count).await
+        Ok(common(self.rows_of_each(condition).await?))
     }
 
     pub(crate) async fn until_rows(&mut self, condition: &str, expected: i64, relay: &Relay) -> Result<()> {
         let what = format!("{expected} rows in the source WHERE {condition}");
-        let waited = until(&what, async || Ok(self.rows(condition).await? == expected)).await;
-        let found = self.rows(condition).await?;
-        waited.with_context(|| format!("found {found} rows: {}", relay.log()))
+        let has_rows = async || Ok(self.rows_of_each(condition).await?.iter().all(|&rows| rows == expected));
+        let waited = until(&what, has_rows).await;
+        let found = self.rows_of_each(condition).await?;
+        waited.with_context(|| format!("found {found:?} rows: {}", relay.log()))
     }
 
     pub(crate) async fn until_empty(&mut self, relay: &Relay) -> Result<()> {
         self.until_rows("TRUE", 0, relay).await
     }
 
+    /// Returns a query for each source that counts its events in the store.
+    fn store_counts(&self, condition: &str) -> Vec<String> {
+        let count = |own| format!("SELECT count(*) FROM outbox_tasks WHERE ({condition}) AND {own}");
+        self.sources.iter().map(Source::in_store).map(count).collect()
+    }
+
     /// Counts the store's events that match `condition`.
     pub(crate) async fn stored(&mut self, condition: &str) -> Result<i64> {
-        self.store.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {condition}")).await
+        let mut counts = Vec::new();
+        for count in self.store_counts(condition) {
+            counts.push(self.store.number(&count).await?);
+        }
+        Ok(common(counts))
     }
 
     pub(crate) async fn until_stored(&mut self, condition: &str, expected: i64, relay: &Relay) -> Result<()> {
-        let count = format!("SELECT count(*) FROM outbox_tasks WHERE {condition}");
-        self.store.until(&count, expected, HANG_TIMEOUT).await.with_context(|| relay.log())
+        for count in self.store_counts(condition) {
+            self.store.until(&count, expected, HANG_TIMEOUT).await.with_context(|| relay.log())?;
+        }
+        Ok(())
     }
 
-    /// Ends the source's lease, so that the next reader does not wait for a dead one.
     pub(crate) async fn expire_lease(&mut self) -> Result<()> {
-        self.execute("UPDATE outbox_reader SET lease_until = '2000-01-01'").await
+        try_join_all(self.sources.iter_mut().map(Source::expire_lease)).await.map(drop)
     }
 
-    /// Returns the name of the process that last took the source's lease.
-    pub(crate) async fn lease_holder(&mut self) -> Result<String> {
-        let query = sqlx::query_scalar(AssertSqlSafe("SELECT CAST(holder AS BINARY) FROM outbox_reader"));
-        Ok(String::from_utf8(query.fetch_one(&mut self.application).await?)?)
+    /// Returns the delivered events of one source, in order of arrival.
+    pub(crate) fn delivered_from(&self, source: &Source) -> Vec<Delivery> {
+        self.sink.delivered().into_iter().filter(|delivery| source.has_sent(delivery)).collect()
+    }
+
+    pub(crate) fn payloads_of(&self, source: &Source) -> Vec<String> {
+        self.delivered_from(source).iter().map(payload).collect()
     }
 
     /// Returns the delivered payloads, in order of arrival.
     pub(crate) fn payloads(&self) -> Vec<String> {
-        self.sink.delivered().iter().map(payload).collect()
+        common(self.sources.iter().map(|source| self.payloads_of(source)).collect())
     }
 
     /// Starts a command with a configuration file of its own.
@@ -203,6 +317,13 @@ impl<'a> Setup<'a> {
     pub(crate) async fn succeeds(&self, arguments: &[&str]) -> Result<String> {
         self.exits(arguments, 0, &[]).await
     }
+}
+
+/// Returns the result that all sources have in common.
+fn common<T: PartialEq + Debug>(mut results: Vec<T>) -> T {
+    results.dedup();
+    assert_eq!(results.len(), 1, "the tenants differ: {results:?}");
+    results.remove(0)
 }
 
 /// Returns the statement of [`Setup::insert`].

@@ -10,16 +10,21 @@ use outbox_tests::process::Relay;
 use serde_json::Value;
 
 use super::setup::{PASSWORD, Setup, stop, until};
+use super::sources::{all_kinds, on_each};
 
 const CODE: &str = "source-stalled";
 const NO_READER: &str = "No running process";
 const BEHIND: &str = "not shrinking";
 
-/// Returns the reason that `outbox why` gives for the source, if any.
-async fn reason(setup: &Setup<'_>) -> Result<Option<Value>> {
+/// Returns the reasons that `outbox why` gives for the source and its tenants.
+pub(super) async fn reasons(setup: &Setup<'_>) -> Result<Vec<Value>> {
     let output = setup.succeeds(&["why", "--format=json"]).await?;
     let reasons: Vec<Value> = serde_json::from_str(&output).with_context(|| output.clone())?;
-    Ok(reasons.into_iter().find(|reason| reason["code"] == CODE))
+    Ok(reasons.into_iter().filter(|reason| reason["code"] == CODE).collect())
+}
+
+async fn reason(setup: &Setup<'_>) -> Result<Option<Value>> {
+    Ok(reasons(setup).await?.into_iter().next())
 }
 
 /// Checks that the commands report a stall with this cause, and returns its title.
@@ -29,22 +34,23 @@ async fn commands_report(setup: &Setup<'_>, cause: &str) -> Result<String> {
     ensure!((reason["severity"] == "stopped") == (cause != BEHIND), "{reason}");
     let title = reason["title"].as_str().context("the reason has no title")?;
     // The URL follows, and then a duration that differs between two commands.
-    let title = title.split("mysql://").next().unwrap_or_default().to_owned();
+    let scheme = setup.kind.dialect("mysql://", "sqlite://");
+    let title = title.split(scheme).next().unwrap_or_default().to_owned();
     setup.exits(&["check"], 1, &[&title]).await?;
-    setup.exits(&["status"], 0, &["Source mysql://", &format!("warning: {title}")]).await?;
+    setup.exits(&["status"], 0, &[&format!("Source {scheme}"), &format!("warning: {title}")]).await?;
     Ok(title)
 }
 
 /// A relay that serves its metrics and the console.
-struct Monitored {
-    relay: Relay,
-    metrics: String,
+pub(super) struct Monitored {
+    pub(super) relay: Relay,
+    pub(super) metrics: String,
     console: String,
 }
 
 impl Monitored {
     /// Starts the relay, and waits for its first heartbeat.
-    async fn start(setup: &mut Setup<'_>, name: &str, has_source: bool) -> Result<Self> {
+    pub(super) async fn start(setup: &mut Setup<'_>, name: &str, has_source: bool) -> Result<Self> {
         let (metrics, console) = (free_address()?, free_address()?);
         let (config, log) = setup.store.relay_files(name, &metrics)?;
         let environment = if has_source { &setup.store.environment[..] } else { &[] };
@@ -59,12 +65,12 @@ impl Monitored {
         Ok(Self { relay, metrics, console })
     }
 
-    fn gauge(&self, name: &str) -> Option<f64> {
+    pub(super) fn gauge(&self, name: &str) -> Option<f64> {
         let metrics = scrape(&self.metrics).ok()?;
         metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
 
-    async fn until_stalled_tables(&self, expected: f64) -> Result<()> {
+    pub(super) async fn until_stalled_tables(&self, expected: f64) -> Result<()> {
         let is_exported = async || {
             tokio::time::sleep(Duration::from_millis(500)).await;
             Ok(self.gauge("outbox_stalled_tables") == Some(expected))
@@ -75,7 +81,7 @@ impl Monitored {
     }
 
     /// Waits until the metrics report a stall, and checks that the commands and the console give this cause.
-    async fn reports(&self, setup: &Setup<'_>, cause: &str) -> Result<()> {
+    pub(super) async fn reports(&self, setup: &Setup<'_>, cause: &str) -> Result<()> {
         self.until_stalled_tables(1.0).await?;
         // A heartbeat with the cause may follow up to ten seconds later.
         let has_cause = async || {
@@ -92,7 +98,7 @@ impl Monitored {
     }
 }
 
-async fn until_healthy(setup: &Setup<'_>) -> Result<()> {
+pub(super) async fn until_healthy(setup: &Setup<'_>) -> Result<()> {
     let waited = until("the stall to end", async || Ok(reason(setup).await?.is_none())).await;
     let remaining = reason(setup).await?;
     waited.with_context(|| format!("{remaining:?}"))
@@ -216,8 +222,8 @@ async fn each_cause_of_a_stall_is_reported_until_it_is_repaired() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_that_has_never_been_read_is_stalled_at_once() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, "").await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "").await?;
         setup.insert(&[]).await?;
         commands_report(&setup, NO_READER).await?;
 

@@ -1,25 +1,28 @@
 //! Simulates applications that insert events into a source, with late commits and rollbacks.
 //!
 //! Each key belongs to one writer, so writes to a key are serialised. An attempt's id is the `event_type` of its row,
-//! because only some rows have an `id`.
+//! because only some rows have an `id`. All tenants' writers make the same choices, so they repeat each other's keys and ids.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use outbox_sinks::scripted::Delivery;
 use outbox_tests::checker::{self, Attempt, Outcome, Report};
+use processed_events::EventMeta;
+use processed_events::rusqlite::{ProcessedEvents, SeqGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use sqlx::mysql::MySqlDatabaseError;
-use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::setup::{insert, source_seq};
+use super::setup::{Setup, insert, source_seq};
+use super::sources::{Kind, Session};
 
+/// The sources share this many writers.
 const WRITERS: u64 = 4;
 const KEYS_PER_WRITER: u64 = 8;
 const ROLLBACK_FRACTION: f64 = 0.1;
@@ -30,28 +33,41 @@ const TRANSACTION_INTERVAL: Duration = Duration::from_millis(80);
 const LOCK_ERRORS: [u16; 2] = [1205, 1213];
 
 pub(crate) struct Writers {
-    tasks: JoinSet<Result<Vec<Attempt>>>,
+    /// The writers of each source.
+    tasks: Vec<JoinSet<Result<Vec<Attempt>>>>,
     stop: CancellationToken,
 }
 
 impl Writers {
-    /// Starts writers, of which half use REPEATABLE READ and half READ COMMITTED.
-    pub(crate) fn start(url: &str, seed: u64) -> Self {
-        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
-        for writer in 0..WRITERS {
-            tasks.spawn(write(format!("{url}?ssl-mode=disabled"), writer, seed, stop.clone()));
-        }
-        Self { tasks, stop }
+    /// Starts writers. On MySQL, half of them use REPEATABLE READ and half READ COMMITTED.
+    pub(crate) fn start(setup: &Setup<'_>, seed: u64) -> Self {
+        let stop = CancellationToken::new();
+        let writers = 0..WRITERS / setup.sources.len() as u64;
+        let tasks = setup.sources.iter().map(|source| {
+            let start = |writer| write(setup.kind, source.url.clone(), writer, seed, stop.clone());
+            writers.clone().map(start).collect()
+        });
+        Self { tasks: tasks.collect(), stop }
     }
 
-    /// Returns every attempted insert. Fails if one of them deadlocked or timed out on a lock.
-    pub(crate) async fn stop(self) -> Result<Vec<Attempt>> {
+    /// Returns the attempted inserts of each source. Fails if one of them deadlocked or timed out on a lock.
+    pub(crate) async fn stop(self) -> Result<Vec<Vec<Attempt>>> {
         self.stop.cancel();
-        Ok(self.tasks.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat())
+        let mut attempts = Vec::new();
+        for tasks in self.tasks {
+            attempts.push(tasks.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat());
+        }
+        Ok(attempts)
     }
 }
 
-async fn write(url: String, writer: u64, seed: u64, stop: CancellationToken) -> Result<Vec<Attempt>> {
+async fn write(
+    kind: Kind,
+    url: String,
+    writer: u64,
+    seed: u64,
+    stop: CancellationToken,
+) -> Result<Vec<Attempt>> {
     let mut rng = StdRng::seed_from_u64(seed ^ writer);
     let isolation = if writer.is_multiple_of(2) { "REPEATABLE READ" } else { "READ COMMITTED" };
     let (mut attempts, mut connection) = (Vec::new(), None);
@@ -59,32 +75,35 @@ async fn write(url: String, writer: u64, seed: u64, stop: CancellationToken) -> 
         sleep(TRANSACTION_INTERVAL).await;
         // The server may be down. In that case, the next iteration tries again.
         if connection.is_none() {
-            connection = MySqlConnection::connect(&url).await.ok();
+            connection = Session::open(&url).await.ok();
         }
         let Some(open) = &mut connection else { continue };
 
         let planned =
             if rng.random_bool(ROLLBACK_FRACTION) { Outcome::RolledBack } else { Outcome::Committed };
-        let delay_ms = if rng.random_bool(LATE_FRACTION) { rng.random_range(100..1500) } else { 0 };
-        let mut statements = format!("SET TRANSACTION ISOLATION LEVEL {isolation}; BEGIN");
+        // An open transaction locks a whole SQLite file.
+        let late_ms = kind.dialect(100..1500, 10..150);
+        let delay_ms = if rng.random_bool(LATE_FRACTION) { rng.random_range(late_ms) } else { 0 };
+        let begin = format!("SET TRANSACTION ISOLATION LEVEL {isolation}; BEGIN");
+        let mut statements = kind.dialect(begin, "BEGIN IMMEDIATE".to_owned());
         let first = attempts.len();
         for _ in 0..rng.random_range(1..=3) {
             let id = uuid::Builder::from_random_bytes(rng.random()).into_uuid();
             let key = format!("{writer}-{}", rng.random_range(0..KEYS_PER_WRITER));
-            statements += &format!("; {}", insert_for(id, &key));
+            statements += &format!("; {}", insert_for(kind, id, &key));
             attempts.push(Attempt { id, key, position: attempts.len() as u64, outcome: planned });
         }
         let transaction = async {
-            sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *open).await?;
+            open.execute(&statements).await?;
             sleep(Duration::from_millis(delay_ms)).await;
-            sqlx::raw_sql(if planned == Outcome::Committed { "COMMIT" } else { "ROLLBACK" })
-                .execute(open)
-                .await
+            open.execute(if planned == Outcome::Committed { "COMMIT" } else { "ROLLBACK" }).await
         };
         if let Err(error) = transaction.await {
-            let cause = error.as_database_error().and_then(|error| error.try_downcast_ref());
+            ensure!(kind != Kind::Files, "a write to a file failed: {error:#}");
+            let cause = error.downcast_ref().and_then(sqlx::Error::as_database_error);
+            let cause = cause.and_then(|error| error.try_downcast_ref());
             if cause.is_some_and(|cause: &MySqlDatabaseError| LOCK_ERRORS.contains(&cause.number())) {
-                bail!("an insert was blocked at {isolation}: {error}");
+                bail!("an insert was blocked at {isolation}: {error:#}");
             }
             connection = None;
             if planned == Outcome::Committed {
@@ -96,11 +115,12 @@ async fn write(url: String, writer: u64, seed: u64, stop: CancellationToken) -> 
 }
 
 /// Returns the statement for an attempt. The row has an id, an idempotency key or neither.
-pub(crate) fn insert_for(id: Uuid, key: &str) -> String {
+pub(crate) fn insert_for(kind: Kind, id: Uuid, key: &str) -> String {
     let (quoted_id, quoted_key) = (format!("'{id}'"), format!("'{key}'"));
     let payload = format!("x'{}'", hex::encode(payload_for(id)));
     let mut columns = vec![("event_type", &*quoted_id), ("aggregate_id", &quoted_key), ("payload", &payload)];
-    let identity = ["id", "idempotency_key"].get(usize::from(id.as_bytes()[15]) % 3);
+    let identities = ["id", kind.dialect("idempotency_key", "id")];
+    let identity = identities.get(usize::from(id.as_bytes()[15]) % 3);
     columns.extend(identity.map(|&column| (column, &*quoted_id)));
     insert(&columns)
 }
@@ -114,11 +134,49 @@ fn payload_for(id: Uuid) -> Vec<u8> {
     }
 }
 
+fn attempt_of(delivery: &Delivery) -> Result<Uuid> {
+    Ok(delivery.event_type.as_deref().unwrap_or_default().parse()?)
+}
+
+/// Checks the deliveries against the attempts of each source, and returns a report for each.
+pub(crate) fn check(setup: &Setup<'_>, attempts: &[Vec<Attempt>]) -> Result<Vec<Report>> {
+    check_consumers(setup)?;
+    let sources = setup.sources.iter().zip(attempts);
+    sources.map(|(source, attempts)| check_source(attempts, &setup.delivered_from(source))).collect()
+}
+
+/// Checks that `once` and `SeqGuard` each accept the first delivery of every source's event, and no other.
+fn check_consumers(setup: &Setup<'_>) -> Result<()> {
+    let mut consumer = rusqlite::Connection::open_in_memory()?;
+    let (processed, guard) = (ProcessedEvents::default(), SeqGuard::default());
+    processed.migrate(&consumer)?;
+    guard.migrate(&consumer)?;
+    let (transaction, mut seen) = (consumer.transaction()?, HashSet::new());
+    for delivery in &setup.sink.delivered() {
+        let source = setup.sources.iter().position(|source| source.has_sent(delivery));
+        ensure!(source.is_some(), "the source is unknown: {delivery:?}");
+        let is_first = seen.insert((source, attempt_of(delivery)?));
+        let meta = EventMeta::from_redis(delivery.headers.iter().map(|(name, value)| (name, value)))?;
+        let outcome = processed.once(&transaction, meta.qualified_id())?;
+        let arrival = guard.advance(
+            &transaction,
+            &meta.qualified_aggregate_type(),
+            &meta.aggregate_id,
+            meta.position(),
+        )?;
+        ensure!(
+            (outcome.is_first(), arrival.is_in_order()) == (is_first, is_first),
+            "the consumer got {outcome:?} and {arrival:?} for {meta:?}"
+        );
+    }
+    Ok(())
+}
+
 /// Checks that exactly the committed events were delivered, unchanged, in order for each key, and each under one id.
-pub(crate) fn check(attempts: &[Attempt], deliveries: &[Delivery]) -> Result<Report> {
+fn check_source(attempts: &[Attempt], deliveries: &[Delivery]) -> Result<Report> {
     let (mut arrivals, mut identities) = (Vec::new(), HashMap::new());
     for delivery in deliveries {
-        let attempt: Uuid = delivery.event_type.as_deref().unwrap_or_default().parse()?;
+        let attempt = attempt_of(delivery)?;
         ensure!(delivery.body() == Some(payload_for(attempt)), "the payload has changed: {delivery:?}");
         let identity = (delivery.id, source_seq(delivery));
         ensure!(

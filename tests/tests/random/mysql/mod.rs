@@ -1,24 +1,43 @@
-//! Soak tests for a MySQL source. The integrations run the same scenario briefly, with a fixed seed.
+//! Soak tests for a MySQL source, and for patterns of MySQL databases and SQLite files. The integrations run the same scenario briefly, with a fixed seed.
 
 #[path = "../../integrations/mysql/chaos.rs"]
 mod chaos;
 #[allow(dead_code, reason = "the integrations use the rest")]
 #[path = "../../integrations/mysql/setup.rs"]
 mod setup;
+#[allow(dead_code, reason = "the integrations use the rest")]
+#[path = "../../integrations/mysql/sources.rs"]
+mod sources;
 #[path = "../../integrations/mysql/writers.rs"]
 mod writers;
 
 use anyhow::Result;
 use outbox_tests::fixture::Engine;
 
+use self::sources::{Kind, on_each};
 use crate::faults::plan::soak_duration_or;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_survives_random_faults_on_postgres() -> Result<()> {
-    chaos::run(Engine::Postgres, soak_duration_or(60)).await
+    chaos::run(Kind::Single, Engine::Postgres, soak_duration_or(60)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_survives_random_faults_on_sqlite() -> Result<()> {
-    chaos::run(Engine::Sqlite, soak_duration_or(60)).await
+    chaos::run(Kind::Single, Engine::Sqlite, soak_duration_or(60)).await
+}
+
+async fn soak_on_both_stores(kind: Kind) -> Result<()> {
+    let cases = [(kind, Engine::Postgres), (kind, Engine::Sqlite)];
+    on_each(cases, async |kind, engine| chaos::run(kind, engine, soak_duration_or(60)).await).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tenants_on_mysql_survive_random_faults() -> Result<()> {
+    soak_on_both_stores(Kind::Databases).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tenants_in_sqlite_files_survive_random_faults() -> Result<()> {
+    soak_on_both_stores(Kind::Files).await
 }
