@@ -26,7 +26,8 @@ pub fn check_source(name: &str) -> Result<(), SourceError> {
         return Ok(());
     }
     check(name).map_err(|rule| {
-        format!("{name:?} is not a valid name for a tenant, because {rule}: rename the database, or narrow the pattern").into()
+        format!("{name:?} is not a valid name for a tenant, because {rule}: rename the database, or narrow the pattern. A pattern \
+                 of files must end with their extension, as in *.db").into()
     })
 }
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
 use crate::protocol::{MIN_SWEEP_INTERVAL, Protocol, Turn};
-use crate::scheduler::{Scheduler, Slot};
+use crate::scheduler::{Activity, Scheduler, Slot};
 use crate::source::SourceError;
 
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
@@ -187,8 +187,16 @@ impl<'s> Reader<'s> {
         }
     }
 
+    fn activity(&self) -> Activity {
+        match self.protocol.copied_at {
+            _ if self.failures > 0 => Activity::Failing,
+            Some(at) if at.elapsed() < IDLE_AFTER => Activity::Busy,
+            _ => Activity::Idle,
+        }
+    }
+
     async fn slot(&mut self) -> Slot {
-        self.scheduler.slot(self.failures > 0).await
+        self.scheduler.slot(self.activity()).await
     }
 
     /// Waiting for other tenants does not count against a source's deadline.
@@ -245,7 +253,7 @@ impl<'s> Reader<'s> {
     /// Waits for `interval` after a turn that has left nothing to do. An idle source then waits for its share of the looks.
     async fn rest(&mut self, interval: Duration) {
         sleep(interval).await;
-        let is_idle = self.protocol.copied_at.is_none_or(|at| at.elapsed() >= IDLE_AFTER);
+        let is_idle = self.activity() == Activity::Idle;
         let delay = if is_idle { self.scheduler.pace_idle_look().await } else { Duration::ZERO };
         self.protocol.sweep_interval = MIN_SWEEP_INTERVAL.max(delay * IDLE_SWEEP_FACTOR);
     }

@@ -133,9 +133,9 @@ async fn idle_tenants_share_their_looks_and_a_busy_one_keeps_its_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tenants_that_keep_failing_leave_slots_for_the_others() {
+async fn failing_and_idle_tenants_leave_slots_for_the_others() {
     let scheduler = Scheduler::new(4);
-    let retries: Vec<_> = (0..4).filter_map(|_| scheduler.slot(true).now_or_never()).collect();
-    let others: Vec<_> = (0..4).filter_map(|_| scheduler.slot(false).now_or_never()).collect();
-    assert_eq!((retries.len(), others.len()), (2, 2));
+    let take_all = |activity| Vec::from_iter((0..4).filter_map(|_| scheduler.slot(activity).now_or_never()));
+    let slots = [Activity::Failing, Activity::Idle, Activity::Busy].map(take_all);
+    assert_eq!(slots.each_ref().map(Vec::len), [2, 1, 1]);
 }

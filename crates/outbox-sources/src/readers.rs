@@ -1,6 +1,6 @@
 //! Keeps a reader for each database that the source's URL matches, as tenants come and go.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::database::Catalog;
 use crate::names::NO_TENANT;
 use crate::protocol::{MAX_ROWS, Protocol};
 use crate::reader::{DISCOVERY_INTERVAL, ONCE_RETRY_INTERVAL, ONCE_TIMEOUT, Reader, before, gave_up};
-use crate::scheduler::Scheduler;
+use crate::scheduler::{Activity, Scheduler};
 use crate::source::SourceError;
 
 /// Keeps a holder's name within its column.
@@ -39,6 +39,8 @@ pub struct Readers<'s> {
     /// With a pattern, each expansion counts as a turn, and the tenants have statuses of their own.
     status: Arc<SourceStatus>,
     readers: BTreeMap<String, Arc<Mutex<Reader<'s>>>>,
+    /// The readers whose backlog `copy_backlog` has copied.
+    copied: BTreeSet<String>,
     failure_log: LogLimit,
 }
 
@@ -54,8 +56,8 @@ impl<'s> Readers<'s> {
         let process = &process[..process.floor_char_boundary(MAX_PROCESS_NAME_BYTES)];
         let holder = format!("{process}#{:08x}", rand::random::<u32>());
         let scheduler = Arc::new(Scheduler::new(catalog.max_connections()));
-        let (readers, failure_log) = Default::default();
-        Self { catalog, store, holder, poll_interval, scheduler, status, readers, failure_log }
+        let (readers, copied, failure_log) = Default::default();
+        Self { catalog, store, holder, poll_interval, scheduler, status, readers, copied, failure_log }
     }
 
     /// Copies rows until the future is dropped. It retries after any error.
@@ -99,17 +101,25 @@ impl<'s> Readers<'s> {
             cause = Some(error.to_string());
             sleep(ONCE_RETRY_INTERVAL).await;
         }
-        let copies = self.readers.values().map(|reader| async { reader.lock().await.copy_backlog().await });
-        self.combine(join_all(copies).await)?;
+        let copies = self
+            .readers
+            .iter()
+            .map(|(name, reader)| async move { (name, reader.lock().await.copy_backlog().await) });
+        let results = join_all(copies).await;
+        self.copied =
+            results.iter().filter(|(_, result)| result.is_ok()).map(|(name, _)| (*name).clone()).collect();
+        self.combine(results)?;
         if self.lacks_tenants() { Err(NO_TENANT.into()) } else { Ok(()) }
     }
 
-    /// Deletes all finished rows, unless another process is responsible for that.
+    /// Deletes all finished rows of the sources whose backlog was copied, unless another process is responsible for that.
     ///
     /// # Errors
     /// Fails if no page of a source has been swept for 20 seconds.
     pub async fn sweep_all(&mut self) -> Result<(), SourceError> {
-        let sweeps = self.readers.values().map(|reader| async { reader.lock().await.sweep_all().await });
+        let copied = self.readers.iter().filter(|(name, _)| self.copied.contains(*name));
+        let sweeps =
+            copied.map(|(name, reader)| async move { (name, reader.lock().await.sweep_all().await) });
         self.combine(join_all(sweeps).await)
     }
 
@@ -120,7 +130,7 @@ impl<'s> Readers<'s> {
 
     /// Adds a reader for each new match, and removes those of the databases that are gone.
     async fn discover(&mut self) -> Result<(), SourceError> {
-        let slot = self.scheduler.slot(false).await;
+        let slot = self.scheduler.slot(Activity::Busy).await;
         let names = self.catalog.names().await.inspect_err(|error| self.failed(&error.to_string()))?;
         drop(slot);
         for (name, _) in self.readers.extract_if(.., |name, _| names.binary_search(name).is_err()) {
@@ -169,12 +179,11 @@ impl<'s> Readers<'s> {
     }
 
     /// Turns the results of all readers into one, whose error names the tenants.
-    fn combine(&self, results: Vec<Result<(), SourceError>>) -> Result<(), SourceError> {
+    fn combine(&self, results: Vec<(&String, Result<(), SourceError>)>) -> Result<(), SourceError> {
         if !self.catalog.is_pattern() {
-            return results.into_iter().collect();
+            return results.into_iter().try_for_each(|(_, result)| result);
         }
-        let errors =
-            self.readers.keys().zip(results).filter_map(|(name, result)| Some((name, result.err()?)));
+        let errors = results.into_iter().filter_map(|(name, result)| Some((name, result.err()?)));
         let mut errors: Vec<_> = errors.map(|(name, error)| format!("tenant {name}: {error}")).collect();
         let count = errors.len();
         errors.truncate(MAX_NAMED_TENANTS);

@@ -61,9 +61,9 @@ pub(super) async fn beside<T, E: From<anyhow::Error>>(
         result = work => result,
         never = reading => match never {},
     };
-    if once && result.is_ok() && outcome.is_ok() {
+    if once && result.is_ok() {
         let swept = shutdown.run_until_cancelled(readers.sweep_all()).await;
-        outcome = swept.unwrap_or(Ok(())).map_err(|error| source.error(&error));
+        outcome = outcome.and(swept.unwrap_or(Ok(())).map_err(|error| source.error(&error)));
     }
     readers.close().await;
     result.and_then(|value| Ok(outcome.map(|()| value)?))

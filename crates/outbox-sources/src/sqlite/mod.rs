@@ -259,3 +259,24 @@ impl SourceDatabase for SqliteSource {
         Ok(Inspection { server: format!("SQLite {}", rusqlite::version()), warnings: Vec::new() })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_delete_removes_every_row() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("shop.db");
+        let application = Connection::open(&path).unwrap();
+        schema::migrate(&application).unwrap();
+        // The trigger makes each row take longer than a transaction may.
+        let sql = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('a', '1'), ('a', '2'), ('a', '3');
+            CREATE TRIGGER slow AFTER DELETE ON outbox_tasks BEGIN SELECT length(hex(randomblob(20000000))); END";
+        application.execute_batch(sql).unwrap();
+        let mut source = SqliteSource::new(path);
+        let rows = source.unmarked(3).await.unwrap().unwrap().rows;
+        source.delete(&Vec::from_iter(rows.iter().map(|row| row.identity.key))).await.unwrap();
+        assert_eq!(source.look().await.unwrap(), Contents::Empty);
+    }
+}
