@@ -3,7 +3,6 @@
 //! Only SQLite may open the database and its `-shm` file. Closing any other descriptor would drop this process's locks on them.
 
 use std::fs::{self, Metadata, OpenOptions};
-use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -48,6 +47,23 @@ pub(super) async fn unblock<T: Send + 'static>(
     tokio::task::spawn_blocking(calls).await.map_err(|error| error.to_string())?
 }
 
+/// Opens the file for one operation. It never creates the file.
+pub(super) fn with_file<T>(
+    path: &Path,
+    operation: impl FnOnce(&mut OpenFile) -> Result<T, SourceError>,
+) -> Result<T, SourceError> {
+    // Deleting the file can make any step fail.
+    OpenFile::open(path.to_owned()).and_then(|mut file| operation(&mut file)).map_err(|error| {
+        match path.try_exists() {
+            Ok(false) => SourceError::Absent(format!(
+                "{} does not exist: check the path in source.url, or let your application create the file",
+                path.display()
+            )),
+            Ok(true) | Err(_) => error,
+        }
+    })
+}
+
 pub(super) struct OpenFile {
     connection: Connection,
     path: PathBuf,
@@ -56,18 +72,12 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    /// Never creates the file.
-    pub(super) fn open(path: PathBuf) -> Result<Self, SourceError> {
+    fn open(path: PathBuf) -> Result<Self, SourceError> {
         check_library()?;
         let shown = path.display();
         let id = match fs::metadata(&path) {
             Ok(file) if file.is_file() => FileId::of(&file),
             Ok(_) => return Err(format!("{shown} is not a file: check the path in source.url").into()),
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Err(SourceError::Absent(format!(
-                    "{shown} does not exist: check the path in source.url, or let your application create the file"
-                )));
-            }
             Err(error) => return Err(format!("cannot access {shown}: {error}; {ACCESS_HINT}").into()),
         };
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -113,9 +123,7 @@ impl OpenFile {
         let result = statements(&transaction);
         // SQLite finds the WAL by its name, so it may belong to the new file.
         if self.is_replaced() {
-            return Err(
-                format!("{} was replaced or deleted while it was being read", self.path.display()).into()
-            );
+            return Err(format!("{} was replaced while it was being read", self.path.display()).into());
         }
         let value = result?;
         transaction.commit()?;

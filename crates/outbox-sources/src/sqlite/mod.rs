@@ -17,7 +17,7 @@ use outbox_store::SchemaState;
 use rusqlite::{Connection, named_params, params};
 
 pub(crate) use self::directory::Directory;
-use self::file::{OpenFile, unblock};
+use self::file::{OpenFile, unblock, with_file};
 use self::fingerprint::Fingerprint;
 use self::row::query;
 use crate::database::{Inspection, SourceDatabase};
@@ -47,7 +47,7 @@ impl SqliteSource {
     ) -> Result<T, SourceError> {
         self.last_look = None;
         let path = self.path.clone();
-        unblock(move || operation(&mut OpenFile::open(path)?)).await
+        unblock(move || with_file(&path, operation)).await
     }
 
     async fn read<T: Send + 'static>(
