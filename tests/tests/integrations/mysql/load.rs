@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::Reply;
-use outbox_tests::fixture::Engine;
+use outbox_tests::fixture::{Engine, on_both_engines};
 use outbox_tests::mysql::{self, MySql};
 use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
 use sqlx::{MySqlConnection, Row};
@@ -103,17 +103,13 @@ async fn inserts_never_wait_for_the_relay() -> Result<()> {
     Ok(())
 }
 
-/// Large backlogs take much CPU time, so only a long run repeats them with tenants.
-fn cases_for_backlogs() -> impl Iterator<Item = (Kind, Engine)> {
-    all_kinds().into_iter().filter(|&(kind, _)| kind == Kind::Single || is_long_run())
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
     const POLL_SECONDS: u64 = 10;
     // With one poll per batch of 1,000 rows, this backlog would take longer than the timeout.
     let rows = i64::try_from(HANG_TIMEOUT.as_secs() / POLL_SECONDS + 2)? * 1000;
-    for (kind, engine) in cases_for_backlogs() {
+    // This takes much CPU time, so only a long run repeats it with tenants.
+    for (kind, engine) in all_kinds().into_iter().filter(|&(kind, _)| kind == Kind::Single || is_long_run()) {
         let mut setup = Setup::of(kind, engine, BULK_QUEUE).await?;
         setup.set("OUTBOX_SOURCE__POLL_INTERVAL", format!("{POLL_SECONDS}s"));
         setup.insert_many("bulk", rows, "n").await?;
@@ -125,21 +121,18 @@ async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
 }
 
 /// Copies a whole backlog into a paused queue, and then delivers it. Returns the relay's peak resident memory.
-async fn peak_kib(kind: Kind, engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
+async fn peak_kib(engine: Engine, rows: i64, bytes: i64) -> Result<i64> {
     const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
     let server = MySql::start(&["--innodb-flush-log-at-trx-commit=2"])?;
-    let mut setup = Setup::of_on(kind, &server, engine, BULK_QUEUE).await?;
-    let rows = rows / i64::try_from(setup.sources.len())?;
+    let mut setup = Setup::on(&server, engine, BULK_QUEUE).await?;
     setup.succeeds(&["pause", "bulk"]).await?;
-    setup.insert_many("bulk", rows, &kind.repeat("'x'", usize::try_from(bytes)?)).await?;
+    setup.insert_many("bulk", rows, &format!("REPEAT('x', {bytes})")).await?;
     let relay = setup.store.relay("relay")?;
     for (condition, command) in [("held = 0", "resume"), ("held = 1", "pause")] {
         let exists =
             format!("SELECT count(*) FROM (SELECT seq FROM outbox_tasks WHERE {condition} LIMIT 1) found");
-        for source in &mut setup.sources {
-            let is_gone = async || Ok(source.session.number(&exists).await? == 0);
-            until_within(DRAIN_TIMEOUT, condition, is_gone).await.with_context(|| relay.log())?;
-        }
+        let is_gone = async || Ok(mysql::number(&mut setup.application, &exists).await? == 0);
+        until_within(DRAIN_TIMEOUT, condition, is_gone).await.with_context(|| relay.log())?;
         setup.succeeds(&[command, "bulk"]).await?;
     }
     assert_eq!(setup.stored("status = 'PUBLISHED'").await?, rows);
@@ -153,12 +146,9 @@ async fn peak_kib(kind: Kind, engine: Engine, rows: i64, bytes: i64) -> Result<i
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_does_not_grow_with_the_backlog() -> Result<()> {
     let (few, many, bytes) = if is_long_run() { (50_000, 1_000_000, 100) } else { (4_000, 16_000, 6_000) };
-    on_each(cases_for_backlogs(), async |kind, engine| {
-        let (short, long) =
-            (peak_kib(kind, engine, few, bytes).await?, peak_kib(kind, engine, many, bytes).await?);
-        let peaks = format!(
-            "{kind:?}, {engine:?}: the peak is {short} KiB for {few} rows, and {long} KiB for {many}"
-        );
+    on_both_engines(async |engine| {
+        let (short, long) = (peak_kib(engine, few, bytes).await?, peak_kib(engine, many, bytes).await?);
+        let peaks = format!("{engine:?}: the peak is {short} KiB for {few} rows, and {long} KiB for {many}");
         eprintln!("{peaks}");
         ensure!(long < short + (many - few) * bytes / 1024 / 3, peaks);
         Ok(())
