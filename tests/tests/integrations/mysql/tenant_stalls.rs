@@ -86,6 +86,7 @@ async fn once_delivers_the_others_and_fails(mut setup: Setup<'_>) -> Result<()> 
     broken.session.execute(BREAK).await?;
     setup.exits(RUN_ONCE, 1, &[broken.name()]).await?;
     assert_eq!((setup.payloads().len(), setup.payloads_of(&broken).len()), (1, 0));
+    assert_eq!(setup.sources[0].rows("TRUE").await?, 0, "the healthy tenant's finished row remains");
 
     broken.session.execute(REPAIR).await?;
     setup.sources.push(broken);
