@@ -208,7 +208,7 @@ fn there_are_no_import_cycles() {
 /// The Pub/Sub sink shows that the public interface is enough for a real broker.
 #[test]
 fn the_pubsub_sink_imports_only_the_interface_for_custom_sinks() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/outbox-sinks/src");
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/outbox-sinks/src/sinks");
     let mut modules = Crate::default();
     modules.load(
         &src,

@@ -4,91 +4,24 @@
 //! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
 //! To write a sink of your own, use the [`custom`] module.
 
-#[allow(dead_code, reason = "a build with few sinks uses only some of the conversions")]
-mod answer;
-#[cfg(feature = "_aws")]
-mod aws;
-#[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
-pub mod batch;
-pub mod classify;
 mod compat;
 pub mod custom;
-mod error;
-mod event_json;
-mod headers;
-#[cfg(any(feature = "stdout", feature = "file"))]
-mod json_lines;
-mod line_waker;
-mod message;
-#[cfg(feature = "_network")]
-#[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
-mod options;
-#[cfg(feature = "_network")]
-mod pem;
-#[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
-#[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
-mod pool;
-mod progress;
-#[cfg(feature = "pubsub")]
-mod pubsub;
-#[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
-mod reconnect;
+mod interface;
 mod registry;
-mod reload;
-mod report;
-mod requests;
-pub mod secret;
-mod secret_command;
-mod sink;
-#[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
-mod text;
-mod warnings;
+mod shared;
+mod sinks;
 
-#[cfg(feature = "file")]
-pub mod file;
-#[cfg(feature = "http")]
-pub mod http;
-#[cfg(feature = "kafka")]
-pub mod kafka;
-#[cfg(feature = "nats")]
-pub mod nats;
-#[cfg(feature = "null")]
-pub mod null;
-#[cfg(feature = "rabbitmq")]
-pub mod rabbitmq;
-#[cfg(feature = "redis")]
-pub mod redis;
-#[cfg(feature = "scripted")]
-pub mod scripted;
-#[cfg(feature = "stdout")]
-pub mod stdout;
-
-pub use answer::{Answer, Cause, Refusal};
-pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
+pub use compat::{About, Complaint, Place, Seen, SinkConfig, batch, blame, build};
+pub use interface::{
+    Answer, Cause, ErrorKind, Header, Message, Progress, Refusal, Report, Scope, SendError, SendResult, Sink,
+    classify,
+};
 #[doc(hidden)]
-pub use event_json::push_event_fields;
-pub use headers::Header;
-#[doc(hidden)]
-pub use line_waker::LineWaker;
-pub use message::Message;
-pub use progress::Progress;
+pub use interface::{LineWaker, PROXY_IS_DOWN, SLOW_RESPONSE_TIME, SendMode, report::error_kind_name};
 pub use registry::{NotInThisBuild, SinkSpec};
+pub use shared::secrets::secret;
+pub use shared::tls::install_crypto_provider;
 #[doc(hidden)]
-pub use report::error_kind_name;
-pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
-#[doc(hidden)]
-pub use secret_command::SecretCommand;
-pub use sink::Sink;
-#[doc(hidden)]
-pub use sink::{PROXY_IS_DOWN, SLOW_RESPONSE_TIME, SendMode};
-#[doc(hidden)]
-pub use warnings::split_warnings;
-
-/// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.
-///
-/// Call this at the start of `main`, before you build a sink that uses TLS.
-pub fn install_crypto_provider() {
-    // This fails only if a provider is already installed.
-    #[cfg(feature = "_crypto-provider")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
-}
+pub use shared::{event_json::push_event_fields, secrets::command::SecretCommand, warnings::split_warnings};
+#[allow(unused_imports, unreachable_pub, reason = "a build without features has no sinks")]
+pub use sinks::*;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::Sink;
 use crate::custom::CustomSink;
 use crate::custom::spec::CustomSpec;
+use crate::interface::Sink;
 
 /// The parsed configuration of a built-in sink: a `[sinks.NAME]` table without its `envelope` key.
 ///
@@ -85,24 +85,24 @@ macro_rules! registry {
 }
 
 registry! {
-    Null, crate::null::Config, "null";
-    Stdout, crate::stdout::Config, "stdout";
-    File, crate::file::Config, "file";
-    Kafka, crate::kafka::Options, "kafka";
-    RabbitMq, crate::rabbitmq::config::Options, "rabbitmq";
-    Redis, crate::redis::Config, "redis";
-    Nats, crate::nats::Config, "nats";
-    Http, crate::http::Config, "http";
-    Sqs, crate::aws::sqs::SqsOptions, "sqs";
-    Sns, crate::aws::sns::SnsOptions, "sns";
-    PubSub, crate::pubsub::Options, "pubsub";
-    Scripted, crate::scripted::Config, "scripted";
+    Null, crate::sinks::null::Config, "null";
+    Stdout, crate::sinks::stdout::Config, "stdout";
+    File, crate::sinks::file::Config, "file";
+    Kafka, crate::sinks::kafka::Options, "kafka";
+    RabbitMq, crate::sinks::rabbitmq::config::Options, "rabbitmq";
+    Redis, crate::sinks::redis::Config, "redis";
+    Nats, crate::sinks::nats::Config, "nats";
+    Http, crate::sinks::http::Config, "http";
+    Sqs, crate::sinks::aws::sqs::SqsOptions, "sqs";
+    Sns, crate::sinks::aws::sns::SnsOptions, "sns";
+    PubSub, crate::sinks::pubsub::Options, "pubsub";
+    Scripted, crate::sinks::scripted::Config, "scripted";
 }
 
 #[cfg(feature = "pubsub")]
-impl crate::pubsub::Options {
+impl crate::sinks::pubsub::Options {
     fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        CustomSpec::new("pubsub", crate::pubsub::PubSub::new, self, |_| false)?.build(name)
+        CustomSpec::new("pubsub", crate::sinks::pubsub::PubSub::new, self, |_| false)?.build(name)
     }
 }
 
@@ -127,7 +127,7 @@ impl SinkSpec {
     ) {
         #[cfg(feature = "kafka")]
         if let Kind::Kafka(options) = &mut self.0 {
-            options.convert_key = Some(crate::kafka::KeyConverter(Arc::new(convert)));
+            options.convert_key = Some(crate::sinks::kafka::KeyConverter(Arc::new(convert)));
         }
     }
 }

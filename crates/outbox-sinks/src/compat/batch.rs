@@ -1,4 +1,4 @@
-//! The [`Answer`]-based functions of the [`batch`](crate::batch) module.
+//! Helpers for a [`Sink`](crate::Sink) that sends each message individually, in order within each key.
 
 use std::hash::Hash;
 
@@ -6,9 +6,9 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::batch::{BatchReports, TargetActivity, destination, send_keyed};
-use crate::classify::shared_checks::PassedInBatch;
-use crate::{Answer, Cause, Message, Progress, Refusal, Report};
+use crate::interface::classify::shared_checks::PassedInBatch;
+use crate::interface::{Answer, Cause, Message, Progress, Refusal, Report};
+use crate::shared::sending::batch::{BatchReports, TargetActivity, destination, send_keyed};
 
 /// Sends a batch with up to `concurrency` messages in flight, but only one at a time for each key.
 ///

@@ -1,20 +1,22 @@
 //! Names and types from earlier releases, kept for backward compatibility.
 
-pub(crate) mod batch;
-#[cfg(feature = "rabbitmq")]
-pub(crate) mod rabbitmq;
+pub mod batch;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Sink;
+use crate::interface::Sink;
+pub use crate::interface::report::{
+    ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen,
+};
 use crate::registry::{Kind, SinkSpec};
-pub use crate::report::{ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen};
 
 /// The former name of the [`classify`](crate::classify) module, kept for backward compatibility.
 pub mod blame {
-    pub use crate::classify::{Classifier as Judge, Failure as Blame, FailureClass as Fault, Finding};
+    pub use crate::interface::classify::{
+        Classifier as Judge, Failure as Blame, FailureClass as Fault, Finding,
+    };
 }
 
 macro_rules! released_sinks {
@@ -29,11 +31,11 @@ macro_rules! released_sinks {
                 #[doc = concat!("`type = \"", $feature, "\"`")]
                 #[cfg(feature = $feature)]
                 #[serde(rename = $feature)]
-                $variant(crate::$module::Config),
+                $variant(crate::sinks::$module::Config),
                 #[doc = concat!("`type = \"", $feature, "\"`, which is not compiled into this build.")]
                 #[cfg(not(feature = $feature))]
                 #[serde(rename = $feature)]
-                $variant(crate::NotInThisBuild),
+                $variant(crate::registry::NotInThisBuild),
             )*
         }
 

@@ -8,12 +8,14 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
 use super::interface::CustomSink;
-use crate::answer::answers;
-use crate::reload::Reloading;
-use crate::report::TIMEOUT_ERROR;
-use crate::requests::{self, ConcurrencyLimiter, Requests};
-use crate::secret::{HIDDEN, MIN_SECRET_BYTES, Secret};
-use crate::{Answer, ErrorKind, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink};
+use crate::interface::answer::answers;
+use crate::interface::report::TIMEOUT_ERROR;
+use crate::interface::{
+    Answer, ErrorKind, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink,
+};
+use crate::shared::secrets::reload::Reloading;
+use crate::shared::secrets::secret::{HIDDEN, MIN_SECRET_BYTES, Secret};
+use crate::shared::sending::requests::{self, ConcurrencyLimiter, Requests};
 
 pub(super) const PANIC_ERROR: &str = "the sink panicked; the relay's log has the details";
 const CREDENTIALS_TIMEOUT_ERROR: &str =

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::warnings::with_warnings;
-use crate::{Message, SendError};
+use crate::interface::{Message, SendError};
+use crate::shared::warnings::with_warnings;
 
 const DEFAULT_CONCURRENCY: u32 = 64;
 

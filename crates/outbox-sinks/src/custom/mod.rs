@@ -8,8 +8,8 @@ pub use adapter::into_sink;
 pub use interface::{CheckSummary, CustomSink};
 pub use outbox_store::Event;
 
-pub use crate::secret::Secret;
-pub use crate::{ErrorKind, Header, Message, SendError};
+pub use crate::interface::{ErrorKind, Header, Message, SendError};
+pub use crate::shared::secrets::secret::Secret;
 
 /// The format of durations in the configuration, such as `"5s"`. Use it with `#[serde(with = "duration")]`.
 pub mod duration {

@@ -12,9 +12,9 @@ use serde_json::Value;
 
 use super::adapter::{Instance, PANIC_ERROR, adapt, printable};
 use super::interface::CustomSink;
-use crate::Sink;
-use crate::reload::{ReloadableConfig, Reloading};
-use crate::secret::Secret;
+use crate::interface::Sink;
+use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
+use crate::shared::secrets::secret::Secret;
 
 /// The options whose files are watched, in addition to the files of secrets. A sink may write to other files.
 const WATCHED_OPTIONS: [&str; 4] = ["ca_file", "cert_file", "key_file", "credentials_file"];
@@ -44,7 +44,7 @@ impl CustomSpec {
             .collect();
         let table = Table { values, secrets };
         let build = move |name: &str| {
-            crate::install_crypto_provider();
+            crate::shared::tls::install_crypto_provider();
             let instance = Reloading::new(name, &table, move |table: &Table, name: &str| {
                 catch_unwind(|| table.instance(create))
                     .unwrap_or_else(|_| Err(PANIC_ERROR.to_owned()))

@@ -1,0 +1,13 @@
+//! Reads a sink's certificates, and explains TLS errors.
+
+#[cfg(feature = "_network")]
+pub(crate) mod pem;
+
+/// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.
+///
+/// Call this at the start of `main`, before you build a sink that uses TLS.
+pub fn install_crypto_provider() {
+    // This fails only if a provider is already installed.
+    #[cfg(feature = "_crypto-provider")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}

@@ -1,0 +1,61 @@
+//! The `null` sink, which acknowledges and discards every event. Intended for benchmarks and dry runs.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::interface::{Answer, Message, Progress, Report, SendResult, Sink};
+
+/// The configuration of the null sink, which has no options.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+pub struct Config {}
+
+impl Config {
+    /// Creates the sink.
+    ///
+    /// # Errors
+    /// This function never fails.
+    pub fn build(&self, _name: &str) -> Result<Arc<dyn Sink>, String> {
+        Ok(Arc::new(Null))
+    }
+}
+
+/// A sink that acknowledges and discards every event.
+#[derive(Debug)]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+pub struct Null;
+
+#[async_trait]
+impl Sink for Null {
+    fn kind(&self) -> &'static str {
+        "null"
+    }
+
+    fn needs_destination(&self) -> bool {
+        false
+    }
+
+    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
+        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
+    }
+
+    async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
+        let now = Instant::now();
+        let result = if now < progress.deadline() {
+            SendResult::Accepted { receipt: None }
+        } else {
+            SendResult::Unsent
+        };
+        vec![Report::new(result, now); batch.len()]
+    }
+
+    async fn check(&self, _deadline: Instant) -> Result<String, String> {
+        Ok("acknowledges and discards every event".to_owned())
+    }
+
+    async fn close(&self) {}
+}

@@ -1,0 +1,99 @@
+//! The Redis Streams sink (`type = "redis"`). It sends one `XADD` per event.
+//!
+//! A batch has exclusive use of its connections, and all messages with the same ordering key use the same
+//! connection. Redis executes a connection's commands in order, but it can reject one `XADD` and accept the
+//! next, for example if it briefly runs out of memory. To preserve order, the sink wraps consecutive messages
+//! with the same key in a transaction, which adds all of them or none.
+
+mod check;
+mod config;
+mod connection;
+mod errors;
+mod message;
+mod publish;
+
+use async_trait::async_trait;
+use tokio::time::{Instant, timeout_at};
+
+pub use config::Config;
+
+use crate::interface::{Answer, Message, Progress, Report, SendError, Sink};
+use crate::shared::error::Unreachable;
+use crate::shared::sending::pool::Pool;
+use crate::shared::warnings::with_warnings;
+use connection::Server;
+use message::Trim;
+
+/// Adds events to streams.
+struct Streams {
+    pool: Pool<Server>,
+    trim: Option<Trim>,
+    create: bool,
+    confirmation: Option<publish::Confirmation>,
+}
+
+#[async_trait]
+impl Sink for Streams {
+    fn kind(&self) -> &'static str {
+        "redis"
+    }
+
+    fn needs_destination(&self) -> bool {
+        true
+    }
+
+    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
+        Answer::from_reports(self.send_all(batch, deadline).await)
+    }
+
+    async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
+        self.send_all(batch, progress.deadline()).await
+    }
+
+    async fn check(&self, deadline: Instant) -> Result<String, String> {
+        self.check_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+        let connection = self.pool.get(deadline).await?;
+        let address = self.pool.address();
+        let found = timeout_at(deadline, check::inspect(&connection)).await;
+        let found = found.map_err(|_| Unreachable::from(format!("{address}: the check timed out")))?;
+        let found = found.map_err(|error| error.map_message(|error| format!("{address}: {error}")))?;
+        let (replicas, aof) = self.confirmation.as_ref().map_or((0, false), |wait| (wait.replicas, wait.aof));
+        let described = found.describe(&address, replicas, aof);
+        match &described {
+            Ok(_) => connection.release(),
+            // Drop the connections, so that the next check resolves the host name again and can follow a
+            // failover.
+            Err(_) => drop(self.pool.take_idle()),
+        }
+        let trimming = self.trim.as_ref().map(|Trim { length, .. }| {
+            format!("with `max_length` = {length}, a consumer that falls further behind loses events")
+        });
+        Ok(with_warnings(described?, trimming))
+    }
+
+    async fn reach(&self, deadline: Instant) -> Result<(), String> {
+        self.reach_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+        Ok(self.pool.reach(deadline).await?)
+    }
+
+    async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
+        if self.create {
+            return Ok(None);
+        }
+        let connection = self.pool.get(deadline).await?;
+        let found = timeout_at(deadline, check::find(&connection, destination)).await;
+        let found = found.map_err(|_| format!("stream `{destination}`: the lookup timed out"))?;
+        connection.release();
+        Ok(found?)
+    }
+
+    async fn close(&self) {
+        drop(self.pool.take_idle());
+    }
+}
