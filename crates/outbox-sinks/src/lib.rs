@@ -22,6 +22,8 @@ pub use registry::{NotInThisBuild, SinkSpec};
 pub use shared::secrets::secret;
 pub use shared::tls::install_crypto_provider;
 #[doc(hidden)]
-pub use shared::{event_json::push_event_fields, secrets::command::SecretCommand, warnings::split_warnings};
+pub use shared::{
+    check_summary::split_warnings, event_json::push_event_fields, secrets::command::SecretCommand,
+};
 #[allow(unused_imports, unreachable_pub, reason = "a build without features has no sinks")]
 pub use sinks::*;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::interface::{Message, SendError};
-use crate::shared::warnings::with_warnings;
+use crate::shared::check_summary::with_warnings;
 
 const DEFAULT_CONCURRENCY: u32 = 64;
 

@@ -1,5 +1,6 @@
 //! The code that several sinks share.
 
+pub(crate) mod check_summary;
 pub(crate) mod error;
 pub(crate) mod event_json;
 #[cfg(any(feature = "stdout", feature = "file"))]
@@ -9,7 +10,4 @@ pub(crate) mod json_lines;
 pub(crate) mod options;
 pub(crate) mod secrets;
 pub(crate) mod sending;
-#[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
-pub(crate) mod text;
 pub(crate) mod tls;
-pub(crate) mod warnings;

@@ -21,8 +21,8 @@ use tokio::time::Instant;
 
 use crate::interface::progress::StopWhenDropped;
 use crate::interface::{Answer, ErrorKind, Message, Progress, Report, SendError, SendResult, Sink};
+use crate::shared::check_summary::with_warnings;
 use crate::shared::json_lines::{Lines, lines};
-use crate::shared::warnings::with_warnings;
 
 /// How often to retry the lock. A blocking `flock` could not be interrupted at the deadline.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::interface::{ErrorKind, Report, SendResult};
 use crate::shared::error::Unreachable;
-use crate::shared::options::tls_hint;
 use crate::shared::sending::reconnect::Backoff;
+use crate::shared::tls::hints::tls_hint;
 
 /// The maximum number of idle connections to keep.
 const MAX_IDLE_CONNECTIONS: usize = 64;

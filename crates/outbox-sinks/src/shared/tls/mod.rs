@@ -1,7 +1,11 @@
 //! Reads a sink's certificates, and explains TLS errors.
 
 #[cfg(feature = "_network")]
-pub(crate) mod pem;
+pub(crate) mod files;
+#[cfg(feature = "_network")]
+pub(crate) mod hints;
+#[cfg(feature = "_network")]
+mod pem;
 
 /// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.
 ///

@@ -8,7 +8,7 @@ use super::message::is_fifo;
 use super::region::SinkRegion;
 use super::service::Service;
 use crate::interface::{ErrorKind, SendError};
-use crate::shared::warnings::with_warnings;
+use crate::shared::check_summary::with_warnings;
 
 /// Checks that the service is reachable and accepts the credentials.
 pub(super) async fn health<S: Service>(

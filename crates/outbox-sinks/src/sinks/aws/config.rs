@@ -6,9 +6,10 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::shared::error::OptionError;
-use crate::shared::options::{TlsFiles, check_request_limits, lenient, lenient_option};
+use crate::shared::options::{check_request_limits, lenient, lenient_option};
 use crate::shared::secrets::reload::ReloadableConfig;
 use crate::shared::secrets::secret::Secret;
+use crate::shared::tls::files::TlsFiles;
 
 /// The largest message that either service can be configured to accept.
 pub(super) const MAX_MESSAGE_BYTES: u32 = 1 << 20;

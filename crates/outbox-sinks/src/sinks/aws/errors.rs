@@ -12,7 +12,7 @@ use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use aws_smithy_types::error::operation::BuildError;
 
 use crate::interface::{ErrorKind, SendResult};
-use crate::shared::options::tls_hint;
+use crate::shared::tls::hints::tls_hint;
 
 const MAX_ERROR_CHARS: usize = 600;
 

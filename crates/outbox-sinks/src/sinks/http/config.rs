@@ -13,9 +13,10 @@ use super::Http;
 use super::resolver::{self, PrivateAddress};
 use crate::interface::Sink;
 use crate::shared::error::OptionError;
-use crate::shared::options::{self, TlsFiles};
+use crate::shared::options;
 use crate::shared::secrets::reload::ReloadableConfig;
 use crate::shared::secrets::secret::{Secret, SecretUrl};
+use crate::shared::tls::files::TlsFiles;
 
 /// The configuration of the HTTP sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]

@@ -11,7 +11,7 @@ use time::format_description::well_known::Rfc2822;
 
 use super::resolver::{PrivateAddress, Unresolved};
 use crate::interface::{ErrorKind, SendError, SendResult};
-use crate::shared::options::tls_hint;
+use crate::shared::tls::hints::tls_hint;
 
 /// Fragments of transport errors, each with the cause that a customer is shown. The first match counts.
 const CUSTOMER_CAUSES: [(&[&str], &str); 9] = [

@@ -25,9 +25,8 @@ use super::connection::{Event, Pool, PooledProducer};
 use super::errors::{error_kind, topic_name_error};
 use super::token::Subscription;
 use crate::interface::{ErrorKind, SendError};
+use crate::shared::check_summary::{counted, with_warnings};
 use crate::shared::error::Unreachable;
-use crate::shared::text::counted;
-use crate::shared::warnings::with_warnings;
 
 /// How long a broker may take to create a topic.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -14,9 +14,10 @@ use super::token::Tokens;
 use super::{Kafka, KeyConverter, NewTopicSettings, RecordSettings, kerberos};
 use crate::interface::Sink;
 use crate::shared::error::OptionError;
-use crate::shared::options::{TlsFiles, TlsPem, lenient, lenient_option};
+use crate::shared::options::{lenient, lenient_option};
 use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::Secret;
+use crate::shared::tls::files::{TlsFiles, TlsPem};
 
 /// Capacity of a producer's local queue in KiB. This is several times the default size limit for a batch of
 /// events.

@@ -27,8 +27,8 @@ use super::message::{headers, millis};
 use super::token::{Subscription, Tokens};
 use crate::interface::Message;
 use crate::shared::error::Unreachable;
-use crate::shared::options::tls_hint;
 use crate::shared::secrets::reload::Reloading;
+use crate::shared::tls::hints::tls_hint;
 
 /// Maximum idle producers per queue. A queue normally has two batches in flight.
 const MAX_IDLE: usize = 2;

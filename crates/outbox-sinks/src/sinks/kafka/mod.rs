@@ -35,7 +35,7 @@ pub(crate) use self::options::Options;
 pub use self::properties::Properties;
 use crate::interface::answer::answers;
 use crate::interface::{Answer, Message, Progress, Report, Scope, SendError, Sink};
-use crate::shared::warnings::with_warnings;
+use crate::shared::check_summary::with_warnings;
 
 /// Settings for topics that the sink creates. A value of -1 selects the broker default.
 #[derive(Clone, Copy, Debug)]

@@ -7,9 +7,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connection::{Connection, LOOKUP_TIMEOUT};
 use super::new_stream::NewStream;
+use crate::shared::check_summary::{counted, with_warnings};
 use crate::shared::error::Unreachable;
-use crate::shared::text::counted;
-use crate::shared::warnings::with_warnings;
 
 /// Maximum number of stream names listed in a warning.
 const MAX_LISTED_STREAMS: usize = 5;

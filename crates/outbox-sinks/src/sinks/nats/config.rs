@@ -16,10 +16,11 @@ use super::connection::{ConnectSettings, Servers};
 use super::new_stream::NewStream;
 use crate::interface::Sink;
 use crate::shared::error::{OptionError, read_error};
-use crate::shared::options::{self, TlsFiles, TlsPem, decoded};
+use crate::shared::options::{self, decoded};
 use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::{self, Secret, SecretUrl};
 use crate::shared::sending::pool::Pool;
+use crate::shared::tls::files::{TlsFiles, TlsPem};
 use crate::shared::tls::install_crypto_provider;
 
 /// The default for `ack_timeout`.

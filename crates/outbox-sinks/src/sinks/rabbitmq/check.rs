@@ -9,8 +9,8 @@ use super::connection::Link;
 use super::errors::{describe, is_denied, is_missing};
 use super::probe::{ALTERNATE_EXCHANGE, AUTO_DELETE, DURABLE, Declaration, MESSAGE_TTL, QUEUE_TYPE, Target};
 use super::{BLOCKED, RabbitMq};
+use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
-use crate::shared::warnings::with_warnings;
 
 impl fmt::Display for Target<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

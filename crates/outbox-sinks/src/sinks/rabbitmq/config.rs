@@ -16,10 +16,11 @@ use super::connection::{ConnectSettings, Endpoint};
 use super::properties::PropertyHeaders;
 use crate::interface::Sink;
 use crate::shared::error::OptionError;
-use crate::shared::options::{TlsFiles, lenient};
+use crate::shared::options::lenient;
 use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::{Secret, SecretUrl};
 use crate::shared::sending::pool::Pool;
+use crate::shared::tls::files::TlsFiles;
 
 /// Options for the RabbitMQ sink. [`Config`](super::Config) describes the fields that it shares.
 #[derive(Clone, Debug, Deserialize)]

@@ -33,9 +33,9 @@ use self::config::Options;
 use self::connection::{Endpoint, Link};
 use self::probe::Target;
 use crate::interface::{Answer, Message, Progress, Report, SendError, SendMode, Sink};
+use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
-use crate::shared::warnings::with_warnings;
 
 const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or disk alarm";
 

@@ -3,9 +3,8 @@
 use ::redis::{Value, pipe};
 
 use super::connection::{Pooled, describe, setting_of, text_of, version};
+use crate::shared::check_summary::{counted, with_warnings};
 use crate::shared::error::Unreachable;
-use crate::shared::text::counted;
-use crate::shared::warnings::with_warnings;
 
 /// The server's `INFO` output and durability settings. A setting is `None` if it could not be read.
 #[derive(Debug, Default)]

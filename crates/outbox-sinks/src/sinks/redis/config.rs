@@ -14,10 +14,11 @@ use super::message::Trim;
 use super::publish::Confirmation;
 use crate::interface::Sink;
 use crate::shared::error::OptionError;
-use crate::shared::options::{self, TlsFiles};
+use crate::shared::options;
 use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::{Secret, SecretUrl};
 use crate::shared::sending::pool::Pool;
+use crate::shared::tls::files::TlsFiles;
 use crate::shared::tls::install_crypto_provider;
 
 /// The default for `wait_timeout`. With `appendfsync everysec`, the flush alone can take more than a second.

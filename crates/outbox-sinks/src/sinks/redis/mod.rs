@@ -18,9 +18,9 @@ use tokio::time::{Instant, timeout_at};
 pub use config::Config;
 
 use crate::interface::{Answer, Message, Progress, Report, SendError, Sink};
+use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
-use crate::shared::warnings::with_warnings;
 use connection::Server;
 use message::Trim;
 

@@ -1,4 +1,4 @@
-//! Carries durability warnings in the one-line summary that a sink's checks return.
+//! Formats the one-line summary that a sink's checks return, which also carries durability warnings.
 
 const SEPARATOR: &str = "; warning: ";
 
@@ -11,4 +11,11 @@ pub(crate) fn with_warnings(summary: String, warnings: impl IntoIterator<Item = 
 pub fn split_warnings(line: &str) -> (&str, impl Iterator<Item = &str>) {
     let mut parts = line.split(SEPARATOR);
     (parts.next().unwrap_or_default(), parts)
+}
+
+/// Formats a count with its noun, such as `1 broker` or `3 brokers`.
+#[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
+pub(crate) fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
