@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{ExtendedConfig, Pooler, WakeUp};
-use outbox_sinks::SecretCommand;
+use outbox_sinks::internal::SecretCommand;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::Database;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::OptionFuture;
-use outbox_sinks::{Answer, ErrorKind, Message, Progress, Report, Scope, SendResult, Sink};
+use outbox_sinks::internal::InternalSink;
+use outbox_sinks::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult};
 use outbox_store::jobs::JobStore;
 use outbox_store::routing::{MissingTenants, RoutingStore};
 use outbox_store::{Published, Store, StoreError};
@@ -114,17 +115,9 @@ impl FanOut {
 }
 
 #[async_trait]
-impl Sink for FanOut {
+impl InternalSink for FanOut {
     fn kind(&self) -> &'static str {
         outbox_runtime::status::SinkReport::FAN_OUT
-    }
-
-    fn needs_destination(&self) -> bool {
-        false
-    }
-
-    async fn publish(&self, _batch: &[Message<'_>], _deadline: Instant) -> Vec<Answer> {
-        unreachable!("the relay calls `deliver`, and nothing else has this sink")
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -191,24 +184,22 @@ impl Sink for FanOut {
         self.missing_tenants.summaries()
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         self.reach(deadline).await?;
         let queues: Vec<&str> = self.settings.targets.iter().map(|target| &*target.queue).collect();
         // A queue in `workers.queues` has its policy only in the database.
         let stored = OptionFuture::from(self.store.jobs().map(JobStore::job_queues)).await;
-        for queue in stored.transpose().map_err(|error| error.to_string())?.unwrap_or_default() {
+        for queue in stored.transpose().map_err(SendError::outage)?.unwrap_or_default() {
             if queues.contains(&&*queue.name)
                 && queue.policy().is_ok_and(|policy| policy.published == Published::Delete)
             {
-                return Err(deleting_job_queue(&queue.name));
+                return Err(SendError::outage(deleting_job_queue(&queue.name)));
             }
         }
         Ok(format!("copies to {}", queues.join(", ")))
     }
 
-    async fn reach(&self, _deadline: Instant) -> Result<(), String> {
-        self.try_statements().await.map_err(|error| error.to_string())
+    async fn reach(&self, _deadline: Instant) -> Result<(), SendError> {
+        self.try_statements().await.map_err(SendError::outage)
     }
-
-    async fn close(&self) {}
 }

@@ -10,7 +10,8 @@ use opentelemetry_sdk::trace::{
     SpanProcessor,
 };
 use outbox_runtime::trace_context::TraceContext;
-use outbox_sinks::{ErrorKind, Message, SendResult, error_kind_name};
+use outbox_sinks::internal::error_kind_name;
+use outbox_sinks::{ErrorKind, Message, SendResult};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tracing::warn;

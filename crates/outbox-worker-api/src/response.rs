@@ -57,7 +57,7 @@ fn push_jobs(out: &mut Vec<u8>, jobs: &[ClaimedJob], received_at: Instant) {
         let _ = write!(out, r#"{{"token":"{token}","attempt":{attempt},"max_attempts":{max_attempts},"#);
         let _ = write!(out, r#""lost_count":{lost_count},"lease_seconds":{lease},"#);
         let _ = write!(out, r#""lease_offset_seconds":{offset},"#);
-        outbox_sinks::push_event_fields(out, event, queue, event.destination.as_deref());
+        outbox_sinks::internal::push_event_fields(out, event, queue, event.destination.as_deref());
         out.push(b'}');
     }
     out.push(b']');

@@ -698,7 +698,9 @@ fn dead_endpoints_are_named_in_notices_that_do_not_fail_the_check() {
 fn a_broken_relay_is_named_although_another_leaves_nothing_waiting() {
     let may_have_recovered = vec![busy_relay(3), relay(3, Some("HTTP 503"))];
     assert!(codes(&view(vec![queue("orders", 0, 0)], may_have_recovered)).is_empty());
-    for (kind, error) in [("sink", outbox_sinks::PROXY_IS_DOWN), (SinkReport::NETWORK_FAULT, "timed out")] {
+    for (kind, error) in
+        [("sink", outbox_sinks::internal::PROXY_IS_DOWN), (SinkReport::NETWORK_FAULT, "timed out")]
+    {
         let mut broken = relay(3, Some(error));
         broken.heartbeat.relay = "zone-b".to_owned();
         broken.report.sinks.get_mut("kafka").unwrap().error_kind = Some(kind.to_owned());

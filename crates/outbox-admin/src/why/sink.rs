@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use outbox_runtime::status::SinkReport;
-use outbox_sinks::{ErrorKind, PROXY_IS_DOWN, error_kind_name};
+use outbox_sinks::ErrorKind;
+use outbox_sinks::internal::{PROXY_IS_DOWN, error_kind_name};
 use outbox_store::{ChangeKind, QueueStats, SINK_IS_DOWN};
 
 use super::causes::names;

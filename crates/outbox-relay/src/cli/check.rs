@@ -7,7 +7,7 @@ use outbox_admin::check::{self, Finding};
 use outbox_admin::format::sentence;
 use outbox_admin::status::view::{View, with_timeout};
 use outbox_runtime::process::schema::require_current;
-use outbox_sinks::{Sink, split_warnings};
+use outbox_sinks::internal::{InternalSink, split_warnings};
 use outbox_store::{AdminStore, Ordering, SchemaState, Store, StoreError};
 use outbox_tracing::{Tracer, unused_endpoint_notice};
 use tokio::time::Instant;
@@ -196,6 +196,7 @@ async fn sinks(settings: &ResolvedConfig, prepared: Vec<Result<PreparedSink, Str
                 continue;
             }
         };
+        let sink = sink.into_internal();
         let checked = sink.check(Instant::now() + SINK_TIMEOUT).await;
         let is_reachable = checked.is_ok();
         match checked {
@@ -224,7 +225,7 @@ async fn sinks(settings: &ResolvedConfig, prepared: Vec<Result<PreparedSink, Str
 
 /// Checks a queue's destination at its sink. Templated destinations are not looked up, because their value depends on
 /// the event.
-async fn destination(queue: &ResolvedQueue, sink: &dyn Sink) -> Vec<Finding> {
+async fn destination(queue: &ResolvedQueue, sink: &dyn InternalSink) -> Vec<Finding> {
     let mut findings = Vec::new();
     let Some(destination) = &queue.destination else { return findings };
     if let Some(warning) = sink.order_warning(destination).filter(|_| queue.policy.ordering == Ordering::Key)

@@ -18,7 +18,7 @@ pub(crate) struct ResolvedSink {
 pub(crate) enum SinkKind {
     Standalone(SinkSpec),
     #[cfg(feature = "http")]
-    Endpoints(outbox_sinks::http::EndpointOptions),
+    Endpoints(outbox_sinks::internal::EndpointOptions),
     FanOut(Arc<FanOutSettings>),
 }
 

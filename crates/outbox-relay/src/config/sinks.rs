@@ -7,7 +7,7 @@ use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Value};
 use outbox_runtime::hints::{closest, quoted, suggestion};
 #[cfg(feature = "http")]
-use outbox_sinks::http::EndpointOptions;
+use outbox_sinks::internal::EndpointOptions;
 use serde::de::DeserializeOwned;
 
 use super::envelope::EnvelopeOptions;

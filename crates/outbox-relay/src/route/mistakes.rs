@@ -5,7 +5,7 @@
 //! valid destination from being used. They only explain the invalid ones.
 
 use minijinja::{Environment, ErrorKind, UndefinedBehavior};
-use outbox_sinks::Sink;
+use outbox_sinks::internal::InternalSink;
 use outbox_store::Event;
 
 use super::{DestinationTemplate, Fields, STORE, TEMPLATE, non_empty};
@@ -39,7 +39,7 @@ pub(crate) enum Mistake {
 
 impl DestinationTemplate {
     /// Looks for a mistake in the template, without any event.
-    pub(crate) fn review(&self, queue: &str, sink: &dyn Sink) -> Option<Mistake> {
+    pub(crate) fn review(&self, queue: &str, sink: &dyn InternalSink) -> Option<Mistake> {
         if let Some(fixed) = &self.fixed {
             return sink.validate_destination(fixed).err().map(Mistake::Certain);
         }
@@ -58,7 +58,7 @@ impl DestinationTemplate {
     }
 
     /// Returns whether a value that the template inserts is the reason that `event` has no valid destination.
-    pub(crate) fn is_event_at_fault(&self, queue: &str, event: &Event, sink: &dyn Sink) -> bool {
+    pub(crate) fn is_event_at_fault(&self, queue: &str, event: &Event, sink: &dyn InternalSink) -> bool {
         let id = event.id.to_string();
         let fields = Fields::of(queue, &id, event);
         // The event's own values select the branch here, so this tests the literal text that the event gets.
@@ -107,7 +107,7 @@ fn review_branch(
     mut environment: Environment<'_>,
     source: &str,
     sample: &Fields<'_>,
-    sink: &dyn Sink,
+    sink: &dyn InternalSink,
 ) -> Option<Mistake> {
     environment.set_undefined_behavior(UndefinedBehavior::Lenient);
     environment.add_template_owned(TEMPLATE, source.to_owned()).ok()?;
@@ -175,7 +175,7 @@ fn render_text(
 }
 
 /// Checks the result of rendering. A sink that needs no destination gets none if rendering fails.
-fn validate(sink: &dyn Sink, rendered: Result<String, String>) -> Result<(), String> {
+fn validate(sink: &dyn InternalSink, rendered: Result<String, String>) -> Result<(), String> {
     match rendered {
         Ok(destination) => sink.validate_destination(&destination),
         Err(error) if sink.needs_destination() => Err(error),

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::*;
 
-fn sink(kind: &str) -> Arc<dyn Sink> {
+fn sink(kind: &str) -> Arc<dyn InternalSink> {
     outbox_sinks::install_crypto_provider();
     let mut options = match kind {
         "kafka" => json!({ "brokers": "127.0.0.1:1" }),
@@ -20,7 +20,7 @@ fn sink(kind: &str) -> Arc<dyn Sink> {
         }),
     };
     options["type"] = kind.into();
-    serde_json::from_value::<SinkSpec>(options).unwrap().build(kind).unwrap()
+    serde_json::from_value::<SinkSpec>(options).unwrap().build(kind).unwrap().into_internal()
 }
 
 fn review(kind: &str, source: &str) -> Option<Mistake> {

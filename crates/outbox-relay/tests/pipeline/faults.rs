@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_sinks::internal::SLOW_RESPONSE_TIME;
 use outbox_sinks::scripted::{Delivery, Reply};
-use outbox_sinks::{Answer, Cause, Message, SLOW_RESPONSE_TIME, Sink};
+use outbox_sinks::{Answer, Cause, Message, Sink};
 use outbox_store::OnFailed;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,6 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::interface::classify::shared_checks::PassedInBatch;
 use crate::interface::{Answer, Cause, Message, Progress, Refusal, Report};
 use crate::shared::sending::batch::{BatchReports, TargetActivity, destination, send_keyed};
 
@@ -57,12 +56,12 @@ where
     };
     let BatchReports { reports, activity } =
         send_keyed(batch, &targets, &Progress::new(deadline), concurrency, send).await;
-    let answer = |((answer, report), activity): ((_, Report), _)| match answer {
+    let answer = |((answer, report), activity): ((_, Report), TargetActivity)| match answer {
         Some(Answer::Refused(refusal @ Refusal { cause: Cause::Unclear, silent: true, .. })) => {
-            Answer::Refused(Refusal { cause: timeout_cause(activity), ..refusal })
+            Answer::Refused(Refusal { cause: activity.timeout_cause(), ..refusal })
         }
         Some(answer) => answer,
-        None => Answer::from_result(report.seen, timeout_cause(activity)),
+        None => Answer::from_result(report.seen, activity.timeout_cause()),
     };
     let answers = std::mem::take(&mut *answers.lock());
     answers.into_iter().zip(reports).zip(activity).map(answer).collect()
@@ -77,25 +76,5 @@ pub fn silence_cause(sent: u64, last_acked_at_same_target: Option<u64>) -> Cause
     match last_acked_at_same_target {
         Some(acked) if acked > sent => Cause::Unclear,
         _ => Cause::Sink,
-    }
-}
-
-impl BatchReports {
-    /// Converts the reports to the result of [`Sink::publish`](crate::Sink::publish).
-    #[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
-    pub(crate) fn into_answers(self) -> Vec<Answer> {
-        let passed = PassedInBatch::of(&self.reports);
-        let answer = |(report, activity): (Report, _)| match report.seen.error() {
-            Some(error) if passed.rejects_all(&report) => Answer::refused(Cause::Destination, error),
-            _ => Answer::from_result(report.seen, timeout_cause(activity)),
-        };
-        self.reports.into_iter().zip(self.activity).map(answer).collect()
-    }
-}
-
-fn timeout_cause(activity: TargetActivity) -> Cause {
-    match activity {
-        TargetActivity::AcceptedLater => Cause::Unclear,
-        TargetActivity::Busy | TargetActivity::Idle => Cause::Sink,
     }
 }

@@ -1,4 +1,4 @@
-//! Implements the relay's batch interface, [`Sink`], for a [`CustomSink`].
+//! Implements the relay's batch interface, [`InternalSink`], for a [`CustomSink`].
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -8,10 +8,9 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
 use super::interface::CustomSink;
-use crate::interface::answer::answers;
 use crate::interface::report::TIMEOUT_ERROR;
 use crate::interface::{
-    Answer, ErrorKind, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink,
+    ErrorKind, InternalSink, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink,
 };
 use crate::shared::secrets::reload::Reloading;
 use crate::shared::secrets::secret::{HIDDEN, MIN_SECRET_BYTES, Secret};
@@ -117,17 +116,13 @@ struct Adapter<S> {
 }
 
 #[async_trait]
-impl<S: CustomSink> Sink for Adapter<S> {
+impl<S: CustomSink> InternalSink for Adapter<S> {
     fn kind(&self) -> &'static str {
         self.kind
     }
 
     fn needs_destination(&self) -> bool {
         self.instance.cached().sink.needs_destination()
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -158,22 +153,14 @@ impl<S: CustomSink> Sink for Adapter<S> {
         self.instance.cached().sink.order_warning(destination)
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.check_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         let instance = self.instance.get();
         let summary = instance.run_check(deadline, async { instance.sink.check().await }).await?;
         Ok(printable(&summary.0, &instance.secrets))
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.reach_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
-        match self.check_with_kind(deadline).await {
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
+        match self.check_health(deadline).await {
             Err(error) if matches!(error.about, ErrorKind::Sink | ErrorKind::Authentication) => Err(error),
             // The check's own request may be denied or throttled while sending works.
             _ => Ok(()),
@@ -185,6 +172,4 @@ impl<S: CustomSink> Sink for Adapter<S> {
         let found = instance.run_check(deadline, async { instance.sink.look_up(destination).await }).await;
         Ok(found.map_err(|error| error.error)?.map(|summary| printable(&summary.0, &instance.secrets)))
     }
-
-    async fn close(&self) {}
 }

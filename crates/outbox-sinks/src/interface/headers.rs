@@ -63,7 +63,6 @@ impl Message<'_> {
 }
 
 /// Percent-encodes an attribute value, as the CloudEvents bindings for HTTP and NATS require.
-#[allow(dead_code, reason = "only the HTTP and NATS sinks use this")]
 pub(crate) fn attribute_value(value: &str) -> Cow<'_, str> {
     utf8_percent_encode(value, ENCODED).into()
 }

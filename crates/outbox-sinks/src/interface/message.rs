@@ -26,13 +26,11 @@ pub struct Message<'a> {
 }
 
 impl Message<'_> {
-    #[allow(dead_code, reason = "some sets of features do not need it")]
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(own, _)| own == name).map(|(_, value)| &**value)
     }
 
     /// Returns the event's id, after the store's name if it has one. Different databases can have events with the same id.
-    #[cfg(any(feature = "http", feature = "nats", feature = "rabbitmq", feature = "_aws"))]
     pub(crate) fn qualified_id(&self) -> String {
         match self.header(outbox_store::STORE_HEADER) {
             Some(store) => format!("{store}:{}", self.event.id),
@@ -41,7 +39,6 @@ impl Message<'_> {
     }
 
     /// Returns the id by which a broker drops duplicates. Each replay gets its own, or it would be dropped like a retry.
-    #[cfg(any(feature = "nats", feature = "_aws"))]
     pub(crate) fn deduplication_id(&self) -> String {
         match self.header(outbox_store::REPLAY_HEADER) {
             Some(replay) => format!("{}:{replay}", self.qualified_id()),

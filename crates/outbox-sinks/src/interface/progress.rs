@@ -173,14 +173,3 @@ impl Progress {
         self.shared.accepted.lock()
     }
 }
-
-/// A guard that stops the batch on drop, so that the writer thread exits if the `publish` call is cancelled.
-#[cfg(any(feature = "stdout", feature = "file"))]
-pub(crate) struct StopWhenDropped(pub(crate) Progress);
-
-#[cfg(any(feature = "stdout", feature = "file"))]
-impl Drop for StopWhenDropped {
-    fn drop(&mut self) {
-        self.0.stop();
-    }
-}

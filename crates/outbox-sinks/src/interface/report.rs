@@ -3,6 +3,7 @@
 //! A report contains only what the sink observed. The [`classify`](crate::classify) module finds the cause of
 //! a failure by comparing the reports of many messages.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -34,10 +35,7 @@ pub(crate) struct SharedCheck {
 }
 
 impl SharedCheck {
-    #[cfg(any(test, feature = "kafka", feature = "rabbitmq"))]
     pub(crate) fn new(name: &str, passed: bool) -> Self {
-        use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-
         Self { id: BuildHasherDefault::<DefaultHasher>::new().hash_one(name), passed }
     }
 }
@@ -118,7 +116,6 @@ pub enum ErrorKind {
 /// Returns the name of a sink's error in a heartbeat. `kind` is `None` if the sink gave no definite response.
 ///
 /// The names are stored in the database and printed by `outbox relays`, so they must not change.
-#[doc(hidden)]
 #[must_use]
 pub fn error_kind_name(kind: Option<ErrorKind>) -> &'static str {
     match kind {
@@ -148,7 +145,6 @@ impl Report {
     }
 
     /// Creates one report per result, for messages that were sent together.
-    #[allow(dead_code, reason = "unused in builds without a sink that sends a whole batch at once")]
     pub(crate) fn all(results: Vec<SendResult>, sent: Instant) -> Vec<Self> {
         results.into_iter().map(|result| Self::new(result, sent)).collect()
     }
@@ -194,6 +190,13 @@ impl SendError {
     #[must_use]
     pub fn new(about: ErrorKind, error: impl Into<String>) -> Self {
         Self { about, error: error.into(), retry_after: None }
+    }
+
+    /// Creates the error for a sink that is unavailable.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outage(error: impl ToString) -> Self {
+        Self::new(ErrorKind::Sink, error.to_string())
     }
 
     /// Sets the retry delay that the sink requested.

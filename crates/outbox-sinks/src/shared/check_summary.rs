@@ -14,7 +14,6 @@ pub fn split_warnings(line: &str) -> (&str, impl Iterator<Item = &str>) {
 }
 
 /// Formats a count with its noun, such as `1 broker` or `3 brokers`.
-#[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
 pub(crate) fn counted(count: impl std::fmt::Display, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })

@@ -10,7 +10,6 @@ macro_rules! string_errors {
     ($(#[$doc:meta] $name:ident;)*) => {$(
         #[$doc]
         #[derive(Clone, Debug, PartialEq, Eq)]
-        #[allow(dead_code, reason = "some feature combinations do not use every error type")]
         pub(crate) struct $name(String);
 
         impl From<String> for $name {
@@ -69,13 +68,11 @@ pub(crate) struct Unreachable {
 
 impl Unreachable {
     /// Creates the error for a server that rejects the credentials.
-    #[allow(dead_code, reason = "unused in builds without a broker sink")]
     pub(crate) fn authentication(message: String) -> Self {
         Self { kind: ErrorKind::Authentication, message }
     }
 
     /// Rewrites the message and keeps the kind.
-    #[allow(dead_code, reason = "unused in builds without a connection pool")]
     pub(crate) fn map_message(self, rewrite: impl FnOnce(&str) -> String) -> Self {
         Self { message: rewrite(&self.message), ..self }
     }

@@ -8,7 +8,6 @@ use time::format_description::well_known::Rfc3339;
 
 /// Appends the event's fields to a JSON object, without the braces. The headers must be valid JSON. They and
 /// a JSON payload are copied byte for byte.
-#[doc(hidden)]
 pub fn push_event_fields(out: &mut Vec<u8>, event: &Event, queue: &str, destination: Option<&str>) {
     push_metadata(out, event, queue, destination);
     push_payload(out, &event.payload);

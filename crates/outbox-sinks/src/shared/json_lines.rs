@@ -1,6 +1,8 @@
-//! Encodes events as JSON Lines for the stdout and file sinks.
+//! Encodes and writes events as JSON Lines for the stdout and file sinks.
 
-use crate::interface::Message;
+use tokio::time::Instant;
+
+use crate::interface::{ErrorKind, Message, Progress, Report, SendResult};
 use crate::shared::event_json::{push_metadata, push_payload, push_text};
 
 /// The estimated size of a line without its payload, used to preallocate the buffer.
@@ -15,15 +17,40 @@ pub(crate) struct Lines {
 
 impl Lines {
     /// Returns the line of the message at `index`, including its newline.
-    #[cfg(feature = "stdout")]
     pub(crate) fn line(&self, index: usize) -> &[u8] {
         let end = self.starts.get(index + 1).copied().unwrap_or(self.bytes.len());
         &self.bytes[self.starts[index]..end]
     }
 }
 
+/// Stops the writer's thread if the send is cancelled.
+struct StopWhenDropped(Progress);
+
+impl Drop for StopWhenDropped {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// Encodes a batch, and runs `write` on a thread that may block.
+pub(crate) async fn write_blocking(
+    batch: &[Message<'_>],
+    deadline: Instant,
+    write: impl FnOnce(&Lines, &Progress) -> Vec<SendResult> + Send + 'static,
+) -> Vec<Report> {
+    let (sent, lines) = (Instant::now(), lines(batch));
+    // The writer gets its own tracker, so that only the deadline or a cancellation interrupts it.
+    let progress = Progress::new(deadline);
+    let _guard = StopWhenDropped(progress.clone());
+    let results =
+        tokio::task::spawn_blocking(move || write(&lines, &progress)).await.unwrap_or_else(|error| {
+            vec![SendResult::refused(ErrorKind::Sink, format!("the writer failed: {error}")); batch.len()]
+        });
+    Report::all(results, sent)
+}
+
 /// Encodes each message as one line of JSON.
-pub(crate) fn lines(batch: &[Message<'_>]) -> Lines {
+fn lines(batch: &[Message<'_>]) -> Lines {
     let capacity = batch.iter().map(|message| METADATA_BYTES + message.event.payload.len()).sum();
     let mut bytes = Vec::with_capacity(capacity);
     let mut starts = Vec::with_capacity(batch.len());

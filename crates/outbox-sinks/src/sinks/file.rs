@@ -19,10 +19,9 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::interface::progress::StopWhenDropped;
-use crate::interface::{Answer, ErrorKind, Message, Progress, Report, SendError, SendResult, Sink};
+use crate::interface::{ErrorKind, InternalSink, Message, Progress, Report, SendError, SendResult, Sink};
 use crate::shared::check_summary::with_warnings;
-use crate::shared::json_lines::{Lines, lines};
+use crate::shared::json_lines::{Lines, write_blocking};
 
 /// How often to retry the lock. A blocking `flock` could not be interrupted at the deadline.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -81,46 +80,26 @@ impl AppendFile {
 }
 
 #[async_trait]
-impl Sink for AppendFile {
+impl InternalSink for AppendFile {
     fn kind(&self) -> &'static str {
         "file"
     }
 
-    fn needs_destination(&self) -> bool {
-        false
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
-    }
-
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-        let sent = Instant::now();
-        let lines = lines(batch);
-        let count = batch.len();
         let (path, file) = (Arc::clone(&self.path), Arc::clone(&self.file));
-        // The writer gets its own tracker, so that only the deadline or a cancellation interrupts it.
-        let progress = Progress::new(progress.deadline());
-        let _guard = StopWhenDropped(progress.clone());
-        let append = move || append_batch(&path, &file, &lines, &progress);
-        let results = match tokio::task::spawn_blocking(append).await {
-            Ok(results) => results,
-            Err(error) => {
-                vec![SendResult::refused(ErrorKind::Sink, format!("the writer failed: {error}")); count]
-            }
-        };
-        Report::all(results, sent)
+        write_blocking(batch, progress.deadline(), move |lines, progress| {
+            append_batch(&path, &file, lines, progress)
+        })
+        .await
     }
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {
         self.check_path(check_writable).await
     }
 
-    // A running relay uses this check. It creates the file, so that a reader can open it before the first event.
-    async fn check_with_kind(&self, _deadline: Instant) -> Result<String, SendError> {
-        self.check_path(|path| open(path).map(drop))
-            .await
-            .map_err(|error| SendError::new(ErrorKind::Sink, error))
+    // This creates the file, so that a reader can open it before the first event.
+    async fn check_health(&self, _deadline: Instant) -> Result<String, SendError> {
+        self.check_path(|path| open(path).map(drop)).await.map_err(SendError::outage)
     }
 
     async fn close(&self) {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::interface::{Answer, Message, Progress, Report, SendResult, Sink};
+use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendResult, Sink};
 
 /// The configuration of the null sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -30,17 +30,9 @@ impl Config {
 pub struct Null;
 
 #[async_trait]
-impl Sink for Null {
+impl InternalSink for Null {
     fn kind(&self) -> &'static str {
         "null"
-    }
-
-    fn needs_destination(&self) -> bool {
-        false
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -53,9 +45,7 @@ impl Sink for Null {
         vec![Report::new(result, now); batch.len()]
     }
 
-    async fn check(&self, _deadline: Instant) -> Result<String, String> {
+    async fn check_health(&self, _deadline: Instant) -> Result<String, SendError> {
         Ok("acknowledges and discards every event".to_owned())
     }
-
-    async fn close(&self) {}
 }

@@ -12,9 +12,10 @@ use rustix::io::{Errno, write};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::interface::progress::StopWhenDropped;
-use crate::interface::{Answer, ErrorKind, Message, Progress, Report, SendResult, Sink};
-use crate::shared::json_lines::{Lines, lines};
+use crate::interface::{
+    Answer, ErrorKind, InternalSink, Message, Progress, Report, SendError, SendResult, Sink,
+};
+use crate::shared::json_lines::{Lines, write_blocking};
 
 /// How often a blocked writer checks whether its batch was cancelled.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -68,45 +69,26 @@ impl Stdout {
 }
 
 #[async_trait]
-impl Sink for Stdout {
+impl InternalSink for Stdout {
     fn kind(&self) -> &'static str {
         "stdout"
     }
 
-    fn needs_destination(&self) -> bool {
-        false
-    }
-
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
+        Answer::from_reports(InternalSink::deliver(self, batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-        let sent = Instant::now();
-        let lines = lines(batch);
         let output = Arc::clone(&self.output);
-        // The writer gets its own tracker, so that only the deadline or a cancellation interrupts it.
-        let progress = Progress::new(progress.deadline());
-        let _guard = StopWhenDropped(progress.clone());
-        let count = batch.len();
-        let write = move || {
-            let mut output = output.lock();
-            write_lines(&mut output, &lines, &progress)
-        };
-        let results = match tokio::task::spawn_blocking(write).await {
-            Ok(results) => results,
-            Err(error) => {
-                vec![SendResult::refused(ErrorKind::Sink, format!("the writer failed: {error}")); count]
-            }
-        };
-        Report::all(results, sent)
+        write_blocking(batch, progress.deadline(), move |lines, progress| {
+            write_lines(&mut output.lock(), lines, progress)
+        })
+        .await
     }
 
-    async fn check(&self, _deadline: Instant) -> Result<String, String> {
+    async fn check_health(&self, _deadline: Instant) -> Result<String, SendError> {
         Ok("writes to standard output".to_owned())
     }
-
-    async fn close(&self) {}
 }
 
 fn write_lines(output: &mut Output, lines: &Lines, progress: &Progress) -> Vec<SendResult> {

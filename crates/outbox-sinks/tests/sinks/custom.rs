@@ -140,7 +140,7 @@ async fn a_rotated_secret_replaces_the_sink_unless_that_panics() {
 #[tokio::test(start_paused = true)]
 async fn missing_credentials_fail_sends_and_checks_as_an_authentication_error() {
     let sink = puppet(1, "no token").unwrap();
-    let error = sink.reach_with_kind(soon()).await.unwrap_err();
+    let error = Arc::clone(&sink).into_internal().reach(soon()).await.unwrap_err();
     assert_eq!(error.about, ErrorKind::Authentication);
     assert_eq!(deliver(&*sink, &messages(&[event(1, "a", "accept")])).await, [SendResult::Refused(error)]);
 }

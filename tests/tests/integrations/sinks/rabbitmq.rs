@@ -530,7 +530,7 @@ async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() ->
         let error =
             sink.check(Instant::now() + TIMEOUT).await.err().context("the sink check should have failed")?;
         ensure!(error.contains(fragment) && !error.contains("hunter2"), "{error}");
-        let reached = sink.reach_with_kind(Instant::now() + TIMEOUT).await;
+        let reached = sink.into_internal().reach(Instant::now() + TIMEOUT).await;
         ensure!(reached.as_ref().is_err_and(|error| error.about == kind), "{reached:?}");
     }
     let found = node.direct()?.check(Instant::now() + TIMEOUT).await.map_err(anyhow::Error::msg)?;

@@ -128,7 +128,7 @@ async fn a_missing_password_is_an_authentication_error() -> Result<()> {
         let url = format!("redis://127.0.0.1:{}/{database}", server.redis.port());
         let spec: SinkSpec = serde_json::from_value(serde_json::json!({ "type": "redis", "url": url }))?;
         let sink = spec.build("broker").map_err(anyhow::Error::msg)?;
-        let reached = sink.reach_with_kind(tokio::time::Instant::now() + TIMEOUT).await;
+        let reached = sink.into_internal().reach(tokio::time::Instant::now() + TIMEOUT).await;
         ensure!(reached.as_ref().is_err_and(|error| error.about == ErrorKind::Authentication), "{reached:?}");
     }
     Ok(())

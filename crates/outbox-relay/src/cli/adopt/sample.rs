@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use outbox_admin::format::counted;
 use outbox_runtime::jobs::dispatch::unset_empty;
 use outbox_sinks::Sink;
+use outbox_sinks::internal::InternalSink;
 use outbox_store::adoption::{AdoptionStore, Mapping, SourceTable};
 use outbox_store::{Event, StoreError};
 
@@ -23,7 +24,7 @@ pub(super) struct Sample {
     pub(super) errors: Vec<String>,
     /// The events' queues that the configuration lacks.
     unknown_queues: BTreeSet<String>,
-    sinks: BTreeMap<String, Option<Arc<dyn Sink>>>,
+    sinks: BTreeMap<String, Option<Arc<dyn InternalSink>>>,
     /// The database's error for a sample of rows that are not imported.
     old_row_error: Option<String>,
 }
@@ -63,7 +64,10 @@ impl Sample {
         let destination_error = || {
             let (route, SinkKind::Standalone(spec)) = (route?, &sink?.kind) else { return None };
             // A sink may need secrets that this command lacks.
-            let built = self.sinks.entry(route.sink.clone()).or_insert_with(|| spec.build(&route.sink).ok());
+            let built = self
+                .sinks
+                .entry(route.sink.clone())
+                .or_insert_with(|| spec.build(&route.sink).ok().map(Sink::into_internal));
             destination_error(route, built.as_deref()?, &event)
         };
         let error = encoding_error.map(|error| error.0).or_else(destination_error);
@@ -104,7 +108,7 @@ impl Sample {
 }
 
 /// Returns why the event's own values give it an invalid destination. A mistake in the configuration makes no dead letter.
-fn destination_error(route: &ResolvedQueue, sink: &dyn Sink, event: &Event) -> Option<String> {
+fn destination_error(route: &ResolvedQueue, sink: &dyn InternalSink, event: &Event) -> Option<String> {
     if let Some(own) = event.destination.as_deref().filter(|own| !own.is_empty()) {
         return sink.validate_destination(own).err();
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use outbox_sinks::Sink;
 use outbox_sinks::classify::Classifier;
+use outbox_sinks::internal::InternalSink;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -17,7 +17,7 @@ use crate::settings::EnvelopeFormat;
 /// A sink and the state shared by all queues that use it.
 pub(crate) struct BoundSink {
     pub(crate) name: String,
-    pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) sink: Arc<dyn InternalSink>,
     pub(crate) envelope: EnvelopeFormat,
     pub(crate) breaker: Arc<Breaker>,
     pub(crate) failures: Mutex<FailureState>,
@@ -32,7 +32,7 @@ pub(crate) struct BoundSink {
 }
 
 impl BoundSink {
-    pub(crate) fn new(name: String, sink: Arc<dyn Sink>, envelope: EnvelopeFormat) -> Self {
+    pub(crate) fn new(name: String, sink: Arc<dyn InternalSink>, envelope: EnvelopeFormat) -> Self {
         let (breaker, failures, latency) = (Breaker::new(), Mutex::default(), Mutex::default());
         Self {
             name,

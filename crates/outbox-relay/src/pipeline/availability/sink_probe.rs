@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use outbox_sinks::PROXY_IS_DOWN;
+use outbox_sinks::internal::PROXY_IS_DOWN;
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
@@ -35,20 +35,19 @@ impl BoundSink {
         let deadline = Instant::now() + queue.publish_timeout;
         let is_proxy_down =
             health.sink_error(&self.name).is_some_and(|error| error.message.starts_with(PROXY_IS_DOWN));
-        let (error, kind) =
-            match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach_with_kind(deadline)).await {
-                // A customer's response would prove no more, and other relays may leave no event for a probe.
-                Ok(Ok(())) if is_proxy_down => {
-                    self.report(&queue.policy.name, health, permit, &SinkHealth::Up);
-                    return None;
-                }
-                Ok(Ok(())) => {
-                    permit.mark_reachable();
-                    return Some(permit);
-                }
-                Ok(Err(error)) => (error.error, Some(error.about)),
-                Err(_) => ("cannot reach the sink: no response before the deadline".to_owned(), None),
-            };
+        let (error, kind) = match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach(deadline)).await {
+            // A customer's response would prove no more, and other relays may leave no event for a probe.
+            Ok(Ok(())) if is_proxy_down => {
+                self.report(&queue.policy.name, health, permit, &SinkHealth::Up);
+                return None;
+            }
+            Ok(Ok(())) => {
+                permit.mark_reachable();
+                return Some(permit);
+            }
+            Ok(Err(error)) => (error.error, Some(error.about)),
+            Err(_) => ("cannot reach the sink: no response before the deadline".to_owned(), None),
+        };
         self.report(&queue.policy.name, health, permit, &SinkHealth::Down { error, kind, retry_after: None });
         None
     }

@@ -11,7 +11,7 @@ use anyhow::Context;
 use outbox_runtime::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, PAUSED_POLL_INTERVAL};
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
-use outbox_sinks::LineWaker;
+use outbox_sinks::internal::LineWaker;
 use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Remainder, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -6,7 +6,8 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use outbox_sinks::{Message, Sink};
+use outbox_sinks::Message;
+use outbox_sinks::internal::InternalSink;
 use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::{Event, Store};
 use tokio::time::Instant;
@@ -32,7 +33,7 @@ const SNOOZED_WINDOW: u32 = 5_000;
 /// Returns the mistake in a queue's configuration that can be found without events or a connection, if any.
 pub(crate) fn review_queue(
     queue: &ResolvedQueue,
-    sink: &dyn Sink,
+    sink: &dyn InternalSink,
     envelope: &EnvelopeFormat,
 ) -> Option<Mistake> {
     let name = &queue.policy.name;
@@ -56,7 +57,7 @@ pub(crate) fn review_queue(
 }
 
 /// Returns an error if the sink cannot send the headers that the relay adds to every event of the queue.
-fn header_error(queue: &ResolvedQueue, sink: &dyn Sink, envelope: &EnvelopeFormat) -> Option<String> {
+fn header_error(queue: &ResolvedQueue, sink: &dyn InternalSink, envelope: &EnvelopeFormat) -> Option<String> {
     let (name, event) = (&queue.policy.name, Event::bare(1, "1"));
     let headers = encode(envelope.clone(), queue.store_name.as_deref(), name, &event).ok()?.headers;
     let sample = Message {

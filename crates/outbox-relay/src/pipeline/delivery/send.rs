@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use outbox_sinks::{Message, Progress, Report, SendMode, SendResult};
+use outbox_sinks::internal::SendMode;
+use outbox_sinks::{Message, Progress, Report, SendResult};
 use outbox_store::Ordering;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};

@@ -49,7 +49,7 @@ impl RelayBuilder {
         sink: Arc<dyn Sink>,
         envelope: EnvelopeFormat,
     ) -> Self {
-        self.sinks.insert(name.clone(), Arc::new(BoundSink::new(name, sink, envelope)));
+        self.sinks.insert(name.clone(), Arc::new(BoundSink::new(name, sink.into_internal(), envelope)));
         self
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use outbox_runtime::process::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use outbox_runtime::schedule::ScheduleSummary;
 use outbox_runtime::status::{ClientWorker, QueueReport, RelayReport, SinkReport, SourceStatus};
-use outbox_sinks::error_kind_name;
+use outbox_sinks::internal::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};

@@ -53,7 +53,7 @@ pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>, source: O
 
 async fn check(shared: &Shared, sink: &BoundSink) {
     let deadline = Instant::now() + CHECK_TIMEOUT;
-    let checked = timeout_at(deadline + CHECK_TIMEOUT / 10, sink.sink.check_with_kind(deadline)).await;
+    let checked = timeout_at(deadline + CHECK_TIMEOUT / 10, sink.sink.check_health(deadline)).await;
     let found = match checked {
         Ok(found) => found.map_err(|error| SinkError { message: error.error, kind: Some(error.about) }),
         Err(_) => Err(SinkError {

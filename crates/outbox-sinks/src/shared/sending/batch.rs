@@ -12,7 +12,8 @@ use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::interface::{Message, Progress, Report, SendResult};
+use crate::interface::classify::shared_checks::PassedInBatch;
+use crate::interface::{Answer, Cause, Message, Progress, Report, SendResult};
 
 /// The reports of a batch, with the evidence that is needed to interpret its timeouts.
 pub(crate) struct BatchReports {
@@ -34,6 +35,16 @@ pub(crate) enum TargetActivity {
     Idle,
 }
 
+impl TargetActivity {
+    /// Returns the cause that [`Sink::publish`](crate::Sink::publish) reports for a timeout.
+    pub(crate) fn timeout_cause(self) -> Cause {
+        match self {
+            Self::AcceptedLater => Cause::Unclear,
+            Self::Busy | Self::Idle => Cause::Sink,
+        }
+    }
+}
+
 impl BatchReports {
     /// Gives every message of a batch the same result, for example because connecting failed.
     pub(crate) fn uniform(result: SendResult, sent: Instant, count: usize) -> Self {
@@ -49,6 +60,16 @@ impl BatchReports {
             }
         }
         self.reports
+    }
+
+    /// Converts the reports to the result of [`Sink::publish`](crate::Sink::publish).
+    pub(crate) fn into_answers(self) -> Vec<Answer> {
+        let passed = PassedInBatch::of(&self.reports);
+        let answer = |(report, activity): (Report, TargetActivity)| match report.seen.error() {
+            Some(error) if passed.rejects_all(&report) => Answer::refused(Cause::Destination, error),
+            _ => Answer::from_result(report.seen, activity.timeout_cause()),
+        };
+        self.reports.into_iter().zip(self.activity).map(answer).collect()
     }
 }
 

@@ -4,11 +4,6 @@
 //! preserve order, at most one message per ordering key is in flight. The two sinks share everything except their
 //! API calls, which are behind the [`Service`] trait.
 
-#![cfg_attr(
-    not(any(feature = "sns", feature = "sqs")),
-    allow(dead_code, reason = "MSK needs only the credentials")
-)]
-
 mod check;
 mod client_cache;
 mod config;
@@ -39,8 +34,7 @@ use self::connection::Connection;
 use self::region::SinkRegion;
 use self::request_groups::MAX_ENTRIES;
 use self::service::Service;
-use crate::interface::answer::answers;
-use crate::interface::{Answer, Message, Progress, Report, SendError, SendMode, Sink};
+use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendMode, Sink};
 use crate::shared::secrets::reload::Reloading;
 
 /// Delivers to the AWS service `S`.
@@ -75,17 +69,13 @@ impl<S: Service> Aws<S> {
 }
 
 #[async_trait]
-impl<S: Service> Sink for Aws<S> {
+impl<S: Service> InternalSink for Aws<S> {
     fn kind(&self) -> &'static str {
         S::KIND
     }
 
     fn needs_destination(&self) -> bool {
         true
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -105,25 +95,15 @@ impl<S: Service> Sink for Aws<S> {
         check::order_warning::<S>(destination)
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.check_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         check::health(&self.connection.get(), &self.region, deadline).await
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.check(deadline).await.map(drop)
-    }
-
-    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
-        self.check_with_kind(deadline).await.map(drop)
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
+        self.check_health(deadline).await.map(drop)
     }
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
         check::look_up(&self.connection.get(), &self.region, destination, deadline).await.map(Some)
     }
-
-    async fn close(&self) {}
 }

@@ -39,8 +39,8 @@ pub use self::options::EndpointOptions;
 use self::proxy::Proxy;
 use self::reachability::Reachability;
 use self::waker::Waker;
-use crate::interface::answer::answers;
-use crate::interface::{Answer, LineWaker, Message, Progress, Report, SendMode, Sink};
+use crate::interface::line_waker::LineWaker;
+use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendMode};
 use crate::shared::secrets::reload::Reloading;
 
 struct Endpoints {
@@ -62,17 +62,9 @@ impl Endpoints {
 }
 
 #[async_trait]
-impl Sink for Endpoints {
+impl InternalSink for Endpoints {
     fn kind(&self) -> &'static str {
         "endpoints"
-    }
-
-    fn needs_destination(&self) -> bool {
-        false
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -110,17 +102,16 @@ impl Sink for Endpoints {
         self.reachability.lock().fault()
     }
 
-    async fn check(&self, _deadline: Instant) -> Result<String, String> {
+    async fn check_health(&self, _deadline: Instant) -> Result<String, SendError> {
         // `outbox check` may run on a host that has no access to the proxy.
-        self.try_statements().await.map_err(|error| error.to_string())?;
+        self.try_statements().await.map_err(SendError::outage)?;
         Ok("can read and update outbox_endpoints".to_owned())
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.check(deadline).await?;
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
+        self.check_health(deadline).await?;
         let Some(proxy) = &self.proxy else { return Ok(()) };
-        timeout_at(deadline, proxy.check()).await.map_err(|_| proxy.error("timed out"))?
+        let checked = timeout_at(deadline, proxy.check()).await;
+        checked.unwrap_or_else(|_| Err(proxy.error("timed out"))).map_err(SendError::outage)
     }
-
-    async fn close(&self) {}
 }

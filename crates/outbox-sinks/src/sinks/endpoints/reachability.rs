@@ -54,7 +54,7 @@ impl Reachability {
         }
     }
 
-    /// See [`Sink::network_fault`](crate::Sink::network_fault).
+    /// See [`InternalSink::network_fault`](crate::interface::InternalSink::network_fault).
     pub(super) fn fault(&self) -> Option<(Duration, String)> {
         let (first, latest, error) = self.evidence.as_ref()?;
         (self.tenants.len() >= MIN_TENANTS && latest.elapsed() < MAX_EVIDENCE_AGE)

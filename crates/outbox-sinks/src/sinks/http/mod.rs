@@ -19,12 +19,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::Instant;
 
-#[doc(hidden)]
-pub use super::endpoints::EndpointOptions;
 pub use config::Config;
 
-use crate::interface::answer::answers;
-use crate::interface::{Answer, Message, Progress, Report, Scope, SendError, SendMode, Sink};
+use crate::interface::{InternalSink, Message, Progress, Report, Scope, SendError, SendMode};
 use crate::shared::error::OptionError;
 use crate::shared::secrets::reload::Reloading;
 use crate::shared::sending::requests::{self, ConcurrencyLimiter};
@@ -51,17 +48,9 @@ impl Http {
 }
 
 #[async_trait]
-impl Sink for Http {
+impl InternalSink for Http {
     fn kind(&self) -> &'static str {
         "http"
-    }
-
-    fn needs_destination(&self) -> bool {
-        false
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -88,17 +77,11 @@ impl Sink for Http {
         Ok(self.endpoint.get().template.validate_headers(message)?)
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.check_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         check::health(&self.endpoint.get(), deadline).await
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
         Ok(check::reach(&self.endpoint.get(), deadline).await?)
     }
-
-    async fn close(&self) {}
 }

@@ -33,8 +33,7 @@ pub use self::config::{Compression, Config, Partitioner, SaslMechanism};
 use self::connection::Pool;
 pub(crate) use self::options::Options;
 pub use self::properties::Properties;
-use crate::interface::answer::answers;
-use crate::interface::{Answer, Message, Progress, Report, Scope, SendError, Sink};
+use crate::interface::{InternalSink, Message, Progress, Report, Scope, SendError};
 use crate::shared::check_summary::with_warnings;
 
 /// Settings for topics that the sink creates. A value of -1 selects the broker default.
@@ -115,17 +114,13 @@ impl Kafka {
 }
 
 #[async_trait]
-impl Sink for Kafka {
+impl InternalSink for Kafka {
     fn kind(&self) -> &'static str {
         "kafka"
     }
 
     fn needs_destination(&self) -> bool {
         true
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -145,20 +140,12 @@ impl Sink for Kafka {
         errors::topic_name_error(destination).map_or(Ok(()), Err)
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.check_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         let found = check::check(&self.pool, self.creation, &self.warnings, deadline).await?;
         Ok(with_warnings(found, &self.property_warnings))
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.reach_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
         Ok(check::reach(&self.pool, deadline).await?)
     }
 

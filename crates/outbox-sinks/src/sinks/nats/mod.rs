@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub use config::Config;
 
-use crate::interface::{Answer, Message, Progress, Report, SendError, SendMode, Sink};
+use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendError, SendMode};
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
 use check::ServerReport;
@@ -50,7 +50,7 @@ impl JetStream {
 }
 
 #[async_trait]
-impl Sink for JetStream {
+impl InternalSink for JetStream {
     fn kind(&self) -> &'static str {
         "nats"
     }
@@ -87,16 +87,12 @@ impl Sink for JetStream {
     }
 
     // A running relay repeats this check, so it reads only the first page of streams.
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         let connection = self.pool.get(deadline).await?;
         Ok(self.inspect(&connection, deadline).await?.describe(&self.pool.address(), self.create.as_ref()))
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.reach_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
         Ok(self.pool.reach(deadline).await?)
     }
 

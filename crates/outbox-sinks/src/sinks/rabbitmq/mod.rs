@@ -32,7 +32,7 @@ use self::address::Address;
 use self::config::Options;
 use self::connection::{Endpoint, Link};
 use self::probe::Target;
-use crate::interface::{Answer, Message, Progress, Report, SendError, SendMode, Sink};
+use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendError, SendMode};
 use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
@@ -48,7 +48,7 @@ struct RabbitMq {
 }
 
 #[async_trait]
-impl Sink for RabbitMq {
+impl InternalSink for RabbitMq {
     fn kind(&self) -> &'static str {
         "rabbitmq"
     }
@@ -77,11 +77,7 @@ impl Sink for RabbitMq {
         Ok(self.config.property_headers.read(message).map(drop)?)
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.check_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         let server = self.pool.address();
         let link = self.pool.get(deadline).await?;
         let Ok(found) = timeout_at(deadline, self.inspect(&link)).await else {
@@ -94,11 +90,7 @@ impl Sink for RabbitMq {
         Ok(format!("{server}{version}: {found}"))
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.reach_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
         Ok(self.pool.reach(deadline).await?)
     }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub use config::Config;
 
-use crate::interface::{Answer, Message, Progress, Report, SendError, Sink};
+use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendError};
 use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
@@ -33,7 +33,7 @@ struct Streams {
 }
 
 #[async_trait]
-impl Sink for Streams {
+impl InternalSink for Streams {
     fn kind(&self) -> &'static str {
         "redis"
     }
@@ -50,11 +50,7 @@ impl Sink for Streams {
         self.send_all(batch, progress.deadline()).await
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
-        self.check_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         let connection = self.pool.get(deadline).await?;
         let address = self.pool.address();
         let found = timeout_at(deadline, check::inspect(&connection)).await;
@@ -74,11 +70,7 @@ impl Sink for Streams {
         Ok(with_warnings(described?, trimming))
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.reach_with_kind(deadline).await.map_err(|error| error.error)
-    }
-
-    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
         Ok(self.pool.reach(deadline).await?)
     }
 

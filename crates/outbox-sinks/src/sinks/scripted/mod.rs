@@ -23,7 +23,9 @@ use tokio::time::{Instant, timeout_at};
 pub use controller::{Controller, Recorded, Script};
 pub use wire::{Delivery, Reply};
 
-use crate::interface::{Answer, ErrorKind, Message, Progress, Report, SendMode, SendResult, Sink};
+use crate::interface::{
+    Answer, ErrorKind, InternalSink, Message, Progress, Report, SendError, SendMode, SendResult, Sink,
+};
 use crate::shared::error::Unreachable;
 use crate::shared::sending::batch::{BatchReports, TargetActivity, deliver_keyed};
 use wire::WireReply;
@@ -85,13 +87,9 @@ struct Request {
 type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<SendResult>>>>;
 
 #[async_trait]
-impl Sink for Scripted {
+impl InternalSink for Scripted {
     fn kind(&self) -> &'static str {
         "scripted"
-    }
-
-    fn needs_destination(&self) -> bool {
-        false
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
@@ -106,16 +104,16 @@ impl Sink for Scripted {
         if self.pipelined { SendMode::Pipelined } else { SendMode::OnePerKey }
     }
 
-    async fn check(&self, deadline: Instant) -> Result<String, String> {
+    async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {
         match timeout_at(deadline, self.link()).await {
             Ok(Ok(_)) => Ok(format!("connected to {}", self.address)),
             Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(format!("timed out connecting to {}", self.address)),
+            Err(_) => Err(SendError::outage(format!("timed out connecting to {}", self.address))),
         }
     }
 
-    async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.check(deadline).await.map(|_| ())
+    async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
+        self.check_health(deadline).await.map(drop)
     }
 
     async fn close(&self) {

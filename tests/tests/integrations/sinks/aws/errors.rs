@@ -231,7 +231,10 @@ async fn checks_need_valid_credentials_but_no_permission() -> Result<()> {
             "{found:?}"
         );
         gateway.inject(|_| Some(Fault::Request(403, "InvalidClientTokenId", "no")));
-        assert_eq!(sink.reach_with_kind(deadline).await.map_err(|error| error.about), Err(Authentication));
+        assert_eq!(
+            sink.into_internal().reach(deadline).await.map_err(|error| error.about),
+            Err(Authentication)
+        );
     }
     Ok(())
 }

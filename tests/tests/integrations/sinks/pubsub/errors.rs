@@ -1,7 +1,8 @@
 //! Injects each error that Google documents, and checks how the sink reports it.
 
 use anyhow::{Result, bail, ensure};
-use outbox_sinks::{SendResult, error_kind_name};
+use outbox_sinks::SendResult;
+use outbox_sinks::internal::error_kind_name;
 use outbox_store::Event;
 use serde_json::json;
 

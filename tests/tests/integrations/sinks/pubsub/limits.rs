@@ -115,6 +115,7 @@ async fn every_valid_topic_name_is_reached_and_the_others_are_rejected() -> Resu
     }
     let sink = toml::from_str::<SinkSpec>(&server.sink())?.build("broker").map_err(anyhow::Error::msg)?;
     let too_long = "t".repeat(256);
+    let sink = sink.into_internal();
     for topic in
         ["", "ab", &too_long, "1st", "google", "bücher", "a b", "a/b", "abc?x", "projects/../topics/abc"]
     {

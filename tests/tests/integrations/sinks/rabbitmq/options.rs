@@ -1,7 +1,8 @@
 //! Tests `on_unroutable`, `property_headers` and the warnings about a queue's arguments.
 
 use anyhow::{Result, ensure};
-use outbox_sinks::{Answer, Cause, split_warnings};
+use outbox_sinks::internal::split_warnings;
+use outbox_sinks::{Answer, Cause};
 use outbox_tests::brokers::rabbitmq::shared;
 use serde_json::json;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_sinks::SendMode;
+use outbox_sinks::internal::SendMode;
 
 use crate::settings::ResolvedQueue;
 

@@ -11,7 +11,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_sinks::{SLOW_RESPONSE_TIME, Scope, SendMode};
+use outbox_sinks::Scope;
+use outbox_sinks::internal::{SLOW_RESPONSE_TIME, SendMode};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
 use outbox_store::{ClaimLimits, Event, Ordering, weight};
 use parking_lot::Mutex;

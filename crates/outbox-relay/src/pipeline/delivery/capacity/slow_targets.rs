@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_sinks::{SLOW_RESPONSE_TIME, Scope};
+use outbox_sinks::Scope;
+use outbox_sinks::internal::SLOW_RESPONSE_TIME;
 use outbox_store::Event;
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use outbox_runtime::process::claim_pacing::{IDLE_POLL_INTERVAL, MIN_DELAY};
-use outbox_sinks::LineWaker;
+use outbox_sinks::internal::LineWaker;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::trace;
