@@ -13,7 +13,7 @@ use crate::rows;
 pub(crate) enum Admission {
     /// At most this many rows, and at least one.
     Rows(u64),
-    /// Nothing. See [`outbox_store::Claimer::limit_wait`] for the duration.
+    /// Nothing. See [`outbox_store::ClaimOutcome::limit_wait`] for the duration.
     Wait(Duration),
 }
 

@@ -125,6 +125,32 @@ pub enum Claimed {
     Paused,
 }
 
+/// The result of a claim, with the facts that tell the relay when to claim again.
+#[doc(hidden)]
+#[derive(Debug)]
+#[expect(clippy::exhaustive_structs, reason = "this type is internal")]
+pub struct ClaimOutcome {
+    /// The events, or why there are none.
+    pub claimed: Claimed,
+    /// What [`Claimed::Rows`] or [`Claimed::Held`] has left in the queue. Unless that is [`Remainder::Claimable`], the relay
+    /// waits without a further claim. [`Claimer::wait`](crate::Claimer::wait) must then end for every event that the
+    /// claim did not see, and when the next delayed event or retry is due.
+    pub remainder: Remainder,
+    /// Set if the queue's limits caused [`Claimed::Held`]. It is the time until `rate_limit` allows more events, or zero
+    /// if `max_in_flight` is reached.
+    pub limit_wait: Option<Duration>,
+    /// Whether another relay that claims from the queue caused [`Claimed::Busy`].
+    pub is_contended: bool,
+}
+
+impl ClaimOutcome {
+    /// Creates the outcome of a claim about which nothing else is known.
+    #[must_use]
+    pub fn new(claimed: Claimed) -> Self {
+        Self { claimed, remainder: Remainder::Claimable, limit_wait: None, is_contended: false }
+    }
+}
+
 /// What a claim has left in its queue. Events that are due later or wait for a blocking event do not count.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

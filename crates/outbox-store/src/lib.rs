@@ -73,7 +73,7 @@ pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;
 pub use claim::{Claim, Claimed, Settled, Verdict};
 #[doc(hidden)]
-pub use claim::{ClaimLimits, Remainder};
+pub use claim::{ClaimLimits, ClaimOutcome, Remainder};
 pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
 pub use error::{Refused, StoreError};

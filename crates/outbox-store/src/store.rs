@@ -15,8 +15,8 @@ use crate::routing::RoutingStore;
 use crate::schedules::ScheduleStore;
 use crate::sources::SourceStore;
 use crate::{
-    AdminStore, Change, Claim, ClaimLimits, Claimed, FailedEvent, OrphansFrom, PurgeBatch, PurgeCursor,
-    QueueAlarm, QueuePolicy, QueueStats, Remainder, SchemaState, Selection, Settled, StoreError, Swept,
+    AdminStore, Change, Claim, ClaimLimits, ClaimOutcome, Claimed, FailedEvent, OrphansFrom, PurgeBatch,
+    PurgeCursor, QueueAlarm, QueuePolicy, QueueStats, SchemaState, Selection, Settled, StoreError, Swept,
     Verdict, WalCheckpoint,
 };
 
@@ -331,11 +331,11 @@ pub trait Claimer: Send {
     /// resets the saved scan position.
     async fn claim(&mut self) -> Result<Claimed, StoreError>;
 
-    /// Claims like [`Claimer::claim`], but within lower limits. The default implementation ignores them.
+    /// Claims like [`Claimer::claim`], but within lower limits, and tells what to do next. The default implementation
+    /// ignores the limits.
     #[doc(hidden)]
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
-        let _ = limits;
-        self.claim().await
+    async fn claim_within(&mut self, _limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
+        self.claim().await.map(ClaimOutcome::new)
     }
 
     /// Waits until new events may be available or `at_most` has elapsed. Waiting must be cheap, and spurious
@@ -349,33 +349,11 @@ pub trait Claimer: Send {
         false
     }
 
-    /// Tells whether the last claim returned [`Claimed::Held`] because of the queue's limits. The duration is the
-    /// time until `rate_limit` allows more events, or zero if `max_in_flight` is reached.
-    #[doc(hidden)]
-    fn limit_wait(&self) -> Option<Duration> {
-        None
-    }
-
-    /// Tells what the last claim left in the queue, if it returned [`Claimed::Rows`] or [`Claimed::Held`].
-    ///
-    /// Unless that is [`Remainder::Claimable`], the relay waits without a further claim. [`Claimer::wait`] must
-    /// then end for every event that the claim did not see, and when the next delayed event or retry is due.
-    #[doc(hidden)]
-    fn remainder(&self) -> Remainder {
-        Remainder::Claimable
-    }
-
     /// Lets new events accumulate until `interval` has passed since the start of the last claim that returned
     /// events. Returns earlier if more than a batch is waiting. The relay calls [`Claimer::wait`] next, and may
     /// cancel either call.
     #[doc(hidden)]
     async fn linger(&mut self, interval: Duration) {
         let _ = interval;
-    }
-
-    /// Tells whether the last claim returned [`Claimed::Busy`] because another relay is claiming from the queue.
-    #[doc(hidden)]
-    fn is_contended(&self) -> bool {
-        false
     }
 }

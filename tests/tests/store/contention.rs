@@ -21,9 +21,9 @@ async fn yields(h: &PostgresHarness, claimer: &mut dyn Claimer, key: &str, concu
     limits.concurrency = concurrency;
     insert(h, &[row(key, key)]).await;
     claimer.linger(Duration::from_millis(1)).await;
-    let claimed = claimer.claim_within(limits).await.expect("claim");
-    assert_eq!(matches!(claimed, Claimed::Rows(_)), !claimer.is_contended(), "{claimed:?}");
-    claimer.is_contended()
+    let outcome = claimer.claim_within(limits).await.expect("claim");
+    assert_eq!(matches!(outcome.claimed, Claimed::Rows(_)), !outcome.is_contended, "{outcome:?}");
+    outcome.is_contended
 }
 
 #[tokio::test]
@@ -66,8 +66,10 @@ async fn a_locked_queue_is_contended_only_if_a_claim_holds_the_lock() {
     ] {
         let mut transaction = db.begin().await.expect("begin");
         sqlx::query(lock).execute(&mut *transaction).await.expect("lock");
-        assert!(matches!(claimer.claim().await, Ok(Claimed::Busy)), "{lock}");
-        assert_eq!(claimer.is_contended(), is_contended, "{lock}");
+        let outcome =
+            claimer.claim_within(ClaimLimits::of(&QueuePolicy::named("default"))).await.expect("claim");
+        assert!(matches!(outcome.claimed, Claimed::Busy), "{lock}");
+        assert_eq!(outcome.is_contended, is_contended, "{lock}");
         transaction.rollback().await.expect("rollback");
     }
 }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use outbox_store::contract::{Harness, Relay, insert, labels, published, retry, row};
 use outbox_store::jobs::{JobReport, JobsClaimed};
 use outbox_store::limits::{MAX_RATE_BURST, QueueLimits};
-use outbox_store::{Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
+use outbox_store::{ClaimLimits, Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use crate::engines::{on_each_engine, on_each_postgres};
@@ -142,15 +142,16 @@ async fn a_claim_reports_when_the_next_token_is_due() {
             let mut claimer =
                 store.claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") }));
             insert_keys(h, 3).await;
-            assert!(
-                matches!(claimer.claim().await.unwrap(), Claimed::Rows(claim) if claim.events.len() == 1)
-            );
-            assert_eq!(claimer.limit_wait(), None);
+            let full_batch = ClaimLimits::of(&QueuePolicy::named("default"));
+            let outcome = claimer.claim_within(full_batch).await.unwrap();
+            assert!(matches!(outcome.claimed, Claimed::Rows(claim) if claim.events.len() == 1));
+            assert_eq!(outcome.limit_wait, None);
 
             // A restart declares the same limits again, which must not refill the bucket.
             assert!(!store.set_limits("default", limits).await.unwrap());
-            assert!(matches!(claimer.claim().await.unwrap(), Claimed::Held));
-            let wait = claimer.limit_wait().unwrap();
+            let outcome = claimer.claim_within(full_batch).await.unwrap();
+            assert!(matches!(outcome.claimed, Claimed::Held));
+            let wait = outcome.limit_wait.unwrap();
             assert!((Duration::from_mins(25)..=Duration::from_secs(1801)).contains(&wait), "{wait:?}");
 
             assert!(store.set_limits("default", QueueLimits::default()).await.unwrap());

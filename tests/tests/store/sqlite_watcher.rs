@@ -8,7 +8,8 @@ use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::contract::Harness;
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{
-    Claim, Claimed, Claimer, JobPolicy, Ordering, QueuePolicy, Remainder, Store, StoreError, Verdict,
+    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, Ordering, QueuePolicy, Remainder, Store,
+    StoreError, Verdict,
 };
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::harness::SqliteHarness;
@@ -42,9 +43,17 @@ impl Relay {
         self.claimer.claim().await.expect("claim")
     }
 
+    async fn outcome(&mut self) -> ClaimOutcome {
+        self.claimer.claim_within(ClaimLimits::of(&self.policy)).await.expect("claim")
+    }
+
     async fn rows(&mut self) -> Claim {
-        match self.claim().await {
-            Claimed::Rows(claim) => claim,
+        self.rows_and_remainder().await.0
+    }
+
+    async fn rows_and_remainder(&mut self) -> (Claim, Remainder) {
+        match self.outcome().await {
+            ClaimOutcome { claimed: Claimed::Rows(claim), remainder, .. } => (claim, remainder),
             other => panic!("expected events, got {other:?}"),
         }
     }
@@ -162,8 +171,8 @@ async fn the_stores_own_commits_wake_its_claimers() {
         .expect("resume");
 
     for verdict in [Verdict::Release, Verdict::Retry { after: QUIET_DURATION, error: "failed".to_owned() }] {
-        let claim = relay.rows().await;
-        assert_eq!(relay.claimer.remainder(), Remainder::Nothing);
+        let (claim, remainder) = relay.rows_and_remainder().await;
+        assert_eq!(remainder, Remainder::Nothing);
         assert_ended_by(relay.claimer.wait(HOUR), admin.settle(&claim, verdict)).await;
     }
     relay.rows().await;
@@ -181,8 +190,7 @@ async fn an_event_behind_a_key_in_flight_wakes_the_claimer_only_after_the_settle
     for key in ["A", "B"] {
         insert(&h, "default", key, "NULL").await;
     }
-    second.rows().await;
-    assert_eq!(second.claimer.remainder(), Remainder::Held);
+    assert_eq!(second.rows_and_remainder().await.1, Remainder::Held);
     assert_ended_by(second.claimer.wait(HOUR), first.settle(&claim, PUBLISHED)).await;
     second.rows().await;
 }
@@ -217,8 +225,7 @@ async fn lingering_ends_once_more_than_a_batch_waits() {
         insert(&h, "default", "B", "NULL").await;
     }
     assert_ended_by(relay.claimer.linger(HOUR), insert(&h, "default", "C", "1")).await;
-    relay.rows().await;
-    assert_eq!(relay.claimer.remainder(), Remainder::Claimable);
+    assert_eq!(relay.rows_and_remainder().await.1, Remainder::Claimable);
 }
 
 #[tokio::test]
@@ -231,7 +238,10 @@ async fn a_relay_that_loses_a_race_stands_by_until_the_other_falls_behind() {
     for key in ["B", "C", "D"] {
         first.rows().await;
         insert(&h, "default", key, "NULL").await;
-        assert!(matches!(second.claim().await, Claimed::Busy) && second.claimer.is_contended());
+        assert!(matches!(
+            second.outcome().await,
+            ClaimOutcome { claimed: Claimed::Busy, is_contended: true, .. }
+        ));
     }
     for _ in 0..second.policy.batch {
         insert(&h, "default", "E", "NULL").await;
@@ -243,7 +253,7 @@ async fn a_relay_that_loses_a_race_stands_by_until_the_other_falls_behind() {
 async fn a_relay_stops_standing_by_when_the_other_has_more_events_than_its_sink_sends_at_once() {
     let h = SqliteHarness::new().await;
     let (mut first, mut second) = (Relay::new(&h).await, Relay::new(&h).await);
-    let mut limits = outbox_store::ClaimLimits::of(&second.policy);
+    let mut limits = ClaimLimits::of(&second.policy);
     limits.concurrency = 2;
     second.claim().await;
     second.claimer.linger(HOUR).await;
@@ -251,7 +261,7 @@ async fn a_relay_stops_standing_by_when_the_other_has_more_events_than_its_sink_
     for (key, helps) in [("B", false), ("C", false), ("D", true)] {
         first.rows().await;
         insert(&h, "default", key, "NULL").await;
-        let claimed = second.claimer.claim_within(limits).await.expect("claim");
+        let claimed = second.claimer.claim_within(limits).await.expect("claim").claimed;
         assert_eq!(matches!(claimed, Claimed::Rows(_)), helps, "{key}: {claimed:?}");
     }
 }

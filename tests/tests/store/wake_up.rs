@@ -319,7 +319,7 @@ async fn a_claimer_with_a_saturated_sink_releases_the_lock() {
     insert(&h, &[row("A", "A1")]).await;
     let mut limits = ClaimLimits::of(&QueuePolicy::named("default"));
     limits.is_saturated = true;
-    assert!(matches!(claimer.claim_within(limits).await, Ok(Claimed::Rows(_))));
+    assert!(matches!(claimer.claim_within(limits).await.expect("claim").claimed, Claimed::Rows(_)));
     let mut db = PgConnection::connect(h.url()).await.expect("connect");
     until_true(&mut db, &format!("({COUNT_SLEEPERS}) = 0")).await.expect("the lock was not released");
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use outbox_store::{
-    Claim, ClaimLimits, Claimed, Claimer, Event, Ordering, QueuePolicy, Remainder, StoreError,
+    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, Event, Ordering, QueuePolicy, Remainder, StoreError,
 };
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
@@ -59,18 +59,15 @@ pub(crate) struct PostgresClaimer {
     pub(crate) last_token: i64,
     /// The transaction id of the last claim of events.
     transaction_id: Option<String>,
-    /// See [`Claimer::remainder`].
-    remainder: Remainder,
-    /// See [`Claimer::is_contended`].
-    is_contended: bool,
-    /// See [`Claimer::limit_wait`].
-    limit_wait: Option<Duration>,
 }
 
 /// The result of a claim statement.
 pub(crate) struct ClaimResponse {
     /// Why nothing was claimed, or `None` if rows were claimed.
     pub(crate) nothing: Option<Claimed>,
+    pub(crate) remainder: Remainder,
+    /// See [`ClaimOutcome::limit_wait`].
+    pub(crate) limit_wait: Option<Duration>,
     pub(crate) token: i64,
     pub(crate) outcome: PgRow,
     /// The other rows of the result, which have claimed events or jobs.
@@ -92,9 +89,6 @@ impl PostgresClaimer {
             scan_failure_logged: false,
             last_token: 0,
             transaction_id: None,
-            remainder: Remainder::Claimable,
-            is_contended: false,
-            limit_wait: None,
         }
     }
 
@@ -139,8 +133,7 @@ impl PostgresClaimer {
             tracing::warn!(queue = self.policy.name, "queue is no longer registered; registering it again");
             shared.register_queues(&[&self.policy.name]).await?;
         }
-        let nothing = self.apply_outcome(&outcome, full, sent_at.elapsed()).map_err(store_error)?;
-        Ok(Some(ClaimResponse { nothing, token, outcome, events: rows.collect(), sent_at }))
+        self.read_response(outcome, rows.collect(), full, sent_at).map(Some).map_err(store_error)
     }
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
@@ -180,19 +173,19 @@ impl PostgresClaimer {
         self.cursor.bind_to(query)
     }
 
-    /// Updates the cursor and the polling state from a claim's outcome row. Returns why nothing was claimed, or
-    /// `None` if rows were claimed.
-    fn apply_outcome(
+    /// Updates the cursor and the polling state from a claim's outcome row.
+    fn read_response(
         &mut self,
-        outcome: &PgRow,
+        outcome: PgRow,
+        events: Vec<PgRow>,
         full: bool,
-        elapsed: Duration,
-    ) -> Result<Option<Claimed>, sqlx::Error> {
+        sent_at: Instant,
+    ) -> Result<ClaimResponse, sqlx::Error> {
         let number =
             |column| outcome.try_get::<Option<i64>, _>(column).map(|n| n.map(|n| n.max(0).cast_unsigned()));
-        if let Some(cursor) = ScanCursor::read(outcome)? {
+        if let Some(cursor) = ScanCursor::read(&outcome)? {
             if full {
-                self.record_scan(elapsed);
+                self.record_scan(sent_at.elapsed());
             }
             self.cursor = cursor;
             self.shared.scan_starts.record(&self.policy.name, self.cursor.from);
@@ -207,35 +200,37 @@ impl PostgresClaimer {
                 .increment(rows);
         }
         let outcome_name = outcome.try_get("outcome")?;
-        self.remainder = match (outcome_name, outcome.try_get("more")?) {
+        let remainder = match (outcome_name, outcome.try_get("more")?) {
             ("Empty", _) | ("Rows" | "Held", Some(false)) => Remainder::Nothing,
             ("Rows" | "Held", None) => Remainder::Held,
             _ => Remainder::Claimable,
         };
         let next_due = number("next_due_us")?.map(Duration::from_micros);
         // A drain waits for the rows that other relays have in flight, and the idle poller does not see those.
-        self.waiter
-            .record_remainder(self.remainder == Remainder::Nothing && outcome_name != "Held", next_due);
-        self.limit_wait = number("limit_wait_us")?.map(Duration::from_micros);
-        match outcome_name {
+        self.waiter.record_remainder(remainder == Remainder::Nothing && outcome_name != "Held", next_due);
+        let limit_wait = number("limit_wait_us")?.map(Duration::from_micros);
+        let nothing = match outcome_name {
             "Rows" => {
                 self.turn = (self.turn + 1) % TURNS.len();
-                Ok(None)
+                None
             }
             "Empty" => {
                 self.waiter.record_nothing();
-                Ok(Some(Claimed::Empty { next_due }))
+                Some(Claimed::Empty { next_due })
             }
-            "Busy" | "Declined" | "Unknown" => Ok(Some(Claimed::Busy)),
+            "Busy" | "Declined" | "Unknown" => Some(Claimed::Busy),
             "Held" | "Limited" => {
                 self.waiter.record_nothing();
-                Ok(Some(Claimed::Held))
+                Some(Claimed::Held)
             }
-            "Paused" => Ok(Some(Claimed::Paused)),
+            "Paused" => Some(Claimed::Paused),
             other => {
-                Err(decode_error(format!("the claim function returned an unexpected outcome: {other:?}")))
+                return Err(decode_error(format!(
+                    "the claim function returned an unexpected outcome: {other:?}"
+                )));
             }
-        }
+        };
+        Ok(ClaimResponse { nothing, remainder, limit_wait, token: self.last_token, outcome, events, sent_at })
     }
 
     /// Returns whether the next claim should ignore the cursor and scan from the first row.
@@ -292,9 +287,9 @@ impl PostgresClaimer {
         response: ClaimResponse,
         limits: ClaimLimits,
     ) -> Result<Claimed, StoreError> {
-        let ClaimResponse { token, outcome, events: mut rows, sent_at, .. } = response;
+        let ClaimResponse { remainder, token, outcome, events: mut rows, sent_at, .. } = response;
         let count = outcome.try_get::<i32, _>("row_count").map_err(store_error)? as usize;
-        let more = self.remainder == Remainder::Claimable;
+        let more = remainder == Remainder::Claimable;
         self.waiter.record_events(count, more, sent_at.into());
         if limits.is_saturated {
             // Another relay may be able to send new events at once.
@@ -321,7 +316,7 @@ impl PostgresClaimer {
 #[async_trait]
 impl Claimer for PostgresClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        let claimed = self.claim_within(ClaimLimits::of(&self.policy)).await?;
+        let claimed = self.claim_within(ClaimLimits::of(&self.policy)).await?.claimed;
         if matches!(claimed, Claimed::Rows(_)) {
             // Unlike the relay, this caller may rely on `wait` to find what its settle requeues.
             self.waiter.keep_polling();
@@ -329,12 +324,12 @@ impl Claimer for PostgresClaimer {
         Ok(claimed)
     }
 
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
         if self.waiter.take_known_empty()
             && self.disconnects == self.shared.disconnects()
             && !self.safety_scan.is_due()
         {
-            return Ok(Claimed::Empty { next_due: None });
+            return Ok(ClaimOutcome::new(Claimed::Empty { next_due: None }));
         }
         let (statements, batch) = (&self.shared.statements, self.policy.batch);
         let response = match self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim()) {
@@ -348,16 +343,20 @@ impl Claimer for PostgresClaimer {
         };
         let Some(response) = response else {
             self.waiter.restart_interval();
-            self.is_contended = self.waiter.try_yield();
-            return Ok(Claimed::Busy);
+            return Ok(ClaimOutcome {
+                is_contended: self.waiter.try_yield(),
+                ..ClaimOutcome::new(Claimed::Busy)
+            });
         };
         self.transaction_id = response.outcome.try_get("transaction_id").map_err(store_error)?;
         let is_contended: bool = response.outcome.try_get("is_contended").map_err(store_error)?;
-        self.is_contended = is_contended && self.waiter.try_yield();
-        match response.nothing {
-            Some(reason) => Ok(reason),
-            None => self.read_claim(response, limits).await,
-        }
+        let is_contended = is_contended && self.waiter.try_yield();
+        let ClaimResponse { remainder, limit_wait, .. } = response;
+        let claimed = match response.nothing {
+            Some(reason) => reason,
+            None => self.read_claim(response, limits).await?,
+        };
+        Ok(ClaimOutcome { claimed, remainder, limit_wait, is_contended })
     }
 
     async fn wait(&mut self, at_most: Duration) {
@@ -366,18 +365,6 @@ impl Claimer for PostgresClaimer {
 
     async fn linger(&mut self, interval: Duration) {
         self.waiter.linger(interval, &self.cursor).await;
-    }
-
-    fn remainder(&self) -> Remainder {
-        self.remainder
-    }
-
-    fn is_contended(&self) -> bool {
-        self.is_contended
-    }
-
-    fn limit_wait(&self) -> Option<Duration> {
-        self.limit_wait
     }
 }
 

@@ -147,9 +147,9 @@ impl PostgresJobClaimer {
     }
 
     async fn read_taken(&self, response: ClaimResponse) -> Result<JobsClaimed, StoreError> {
-        let ClaimResponse { nothing, token, outcome, events, .. } = response;
+        let ClaimResponse { nothing, limit_wait, token, outcome, events, .. } = response;
         if let Some(reason) = nothing {
-            return Ok(self.nothing(reason));
+            return Ok(limit_wait.map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
         }
         let made_at = time_at(&outcome, "made_at").map_err(store_error)?;
         let waited = |_, event: &Event| (made_at - event.created_at).try_into().ok();
@@ -174,7 +174,7 @@ impl PostgresJobClaimer {
         });
         let Some(response) = response.await? else { return Ok(JobsClaimed::PolicyChanged) };
         if let Some(reason) = response.nothing {
-            return Ok(self.nothing(reason));
+            return Ok(response.limit_wait.map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
         }
         let tokens: Option<Vec<i64>> = response.outcome.try_get("job_tokens").map_err(store_error)?;
         // There are no tokens if every selected job was deferred.
@@ -202,16 +202,12 @@ impl PostgresJobClaimer {
             bind(query.bind(&self.policy_json).bind(keep).bind(workers).bind(leases))
         });
         let response = response.await?;
-        let has_jobs = response.as_ref().is_some_and(|response| response.nothing.is_none());
-        self.expects_jobs = has_jobs && self.claimer.remainder() != Remainder::Nothing;
-        if has_jobs {
+        let with_jobs = response.as_ref().filter(|response| response.nothing.is_none());
+        self.expects_jobs = with_jobs.is_some_and(|response| response.remainder != Remainder::Nothing);
+        if with_jobs.is_some() {
             self.claimer.waiter.record_jobs(self.expects_jobs);
         }
         Ok(response)
-    }
-
-    fn nothing(&self, reason: Claimed) -> JobsClaimed {
-        self.claimer.limit_wait().map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited)
     }
 
     /// Reads the jobs of committed claims, once those are durable.

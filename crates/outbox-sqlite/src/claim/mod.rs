@@ -19,7 +19,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Remainder, StoreError};
+use outbox_store::{
+    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, Event, QueuePolicy, Remainder, StoreError,
+};
 use rand::Rng;
 use rusqlite::{Connection, params};
 use serde_json::Value;
@@ -47,7 +49,8 @@ pub(crate) struct SqliteClaimer {
     seen_seq: Option<i64>,
     /// The start of the last claim that returned events.
     rows_at: Option<tokio::time::Instant>,
-    last_end: ClaimEnd,
+    /// Whether the last claim was full.
+    has_backlog: bool,
 }
 
 /// Why a claim took no more rows.
@@ -59,7 +62,7 @@ enum ClaimEnd {
     Exhausted,
     /// It took rows, and the next claim may find others, for example those of unblocked keys.
     Unfinished,
-    /// See [`Claimer::limit_wait`].
+    /// See [`ClaimOutcome::limit_wait`].
     Limited(Duration),
     /// It left the queue to another relay.
     Contended,
@@ -73,23 +76,29 @@ impl SqliteClaimer {
             standby: Standby::default(),
             seen_seq: None,
             rows_at: None,
-            last_end: ClaimEnd::Exhausted,
+            has_backlog: false,
         }
     }
 
     /// Returns the result of a claim if it needs no write lock.
-    async fn skip_claim(&mut self, outlook: Outlook, may_yield: bool) -> Option<Claimed> {
+    async fn skip_claim(&mut self, outlook: Outlook, may_yield: bool) -> Option<(Claimed, ClaimEnd)> {
         if let Some(claimed) = outlook.claim_result() {
             if self.seen_seq.is_some() && outlook.activity != Activity::Paused && may_yield {
                 self.standby.begin();
             }
-            return Some(claimed);
+            return Some((claimed, ClaimEnd::Exhausted));
         }
-        if !self.yields(outlook).await {
-            return None;
-        }
-        self.last_end = ClaimEnd::Contended;
-        Some(Claimed::Busy)
+        self.yields(outlook).await.then_some((Claimed::Busy, ClaimEnd::Contended))
+    }
+
+    fn outcome(&self, claimed: Claimed, end: ClaimEnd) -> ClaimOutcome {
+        let remainder = match (self.runner.activity(), end) {
+            (Activity::Paused | Activity::Empty | Activity::InFlight, _) => Remainder::Nothing,
+            (_, ClaimEnd::Exhausted | ClaimEnd::Limited(_)) => Remainder::Held,
+            (_, ClaimEnd::Full | ClaimEnd::Unfinished | ClaimEnd::Contended) => Remainder::Claimable,
+        };
+        let limit_wait = if let ClaimEnd::Limited(wait) = end { Some(wait) } else { None };
+        ClaimOutcome { claimed, remainder, limit_wait, is_contended: end == ClaimEnd::Contended }
     }
 
     /// Records any waiting row, and returns whether to leave it to another relay.
@@ -124,18 +133,18 @@ impl SqliteClaimer {
 #[async_trait]
 impl Claimer for SqliteClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        self.claim_within(ClaimLimits::of(&self.policy)).await
+        Ok(self.claim_within(ClaimLimits::of(&self.policy)).await?.claimed)
     }
 
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
-        let has_backlog = std::mem::replace(&mut self.last_end, ClaimEnd::Exhausted) == ClaimEnd::Full;
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
+        let has_backlog = std::mem::take(&mut self.has_backlog);
         self.standby.concurrency = limits.concurrency;
         let outlook = if has_backlog { Outlook::default() } else { self.runner.look().await };
         let is_light_load = outlook.events_in_flight <= u64::from(limits.light_load());
         let skipped = self.skip_claim(outlook, is_light_load && self.standby.may_begin()).await;
         let seen_seq = self.seen_seq.take();
-        if let Some(claimed) = skipped {
-            return Ok(claimed);
+        if let Some((claimed, end)) = skipped {
+            return Ok(self.outcome(claimed, end));
         }
         let (sent_at, began) = (Instant::now(), tokio::time::Instant::now());
         let limits = BatchLimits::for_events(&self.policy, limits, self.runner.turn);
@@ -152,20 +161,20 @@ impl Claimer for SqliteClaimer {
                 claim.events.iter_mut().for_each(rows::classify);
             }
         };
-        let claimed;
-        (claimed, self.last_end) =
+        let (claimed, mut end) =
             self.runner.run(work, |(claimed, _)| Awaited::after(claimed), finish).await?;
         if matches!(claimed, Claimed::Rows(_)) {
             (self.runner.turn, self.rows_at) = (self.runner.turn.next(), Some(began));
-            if self.last_end == ClaimEnd::Full {
+            self.has_backlog = end == ClaimEnd::Full;
+            if self.has_backlog {
                 self.standby.claim_time = began.elapsed();
             } else if self.runner.activity() == Activity::Unknown {
-                self.last_end = ClaimEnd::Unfinished;
+                end = ClaimEnd::Unfinished;
             }
-        } else if self.is_contended() {
+        } else if end == ClaimEnd::Contended {
             self.standby.begin();
         }
-        Ok(claimed)
+        Ok(self.outcome(claimed, end))
     }
 
     async fn wait(&mut self, at_most: Duration) {
@@ -184,28 +193,12 @@ impl Claimer for SqliteClaimer {
         true
     }
 
-    fn limit_wait(&self) -> Option<Duration> {
-        if let ClaimEnd::Limited(wait) = self.last_end { Some(wait) } else { None }
-    }
-
-    fn remainder(&self) -> Remainder {
-        match (self.runner.activity(), self.last_end) {
-            (Activity::Paused | Activity::Empty | Activity::InFlight, _) => Remainder::Nothing,
-            (_, ClaimEnd::Exhausted | ClaimEnd::Limited(_)) => Remainder::Held,
-            (_, ClaimEnd::Full | ClaimEnd::Unfinished | ClaimEnd::Contended) => Remainder::Claimable,
-        }
-    }
-
     async fn linger(&mut self, interval: Duration) {
         self.standby.claim_interval = self.standby.claim_interval.max(interval);
         let time_left = self.rows_at.map_or(Duration::ZERO, |at| interval.saturating_sub(at.elapsed()));
         if !time_left.is_zero() {
             let _ = timeout(time_left, self.wait_for_backlog()).await;
         }
-    }
-
-    fn is_contended(&self) -> bool {
-        self.last_end == ClaimEnd::Contended
     }
 }
 

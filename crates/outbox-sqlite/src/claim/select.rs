@@ -35,7 +35,7 @@ pub(crate) enum Selection {
     Rows(SelectedRows),
     /// No row can be claimed, for the given reason.
     Nothing(Claimed),
-    /// Only the queue's limits prevent a claim. See [`outbox_store::Claimer::limit_wait`] for the duration.
+    /// Only the queue's limits prevent a claim. See [`outbox_store::ClaimOutcome::limit_wait`] for the duration.
     Limited(Duration),
 }
 

@@ -22,6 +22,7 @@ pub struct Relay {
     /// not required to be `Sync`.
     claimer: Mutex<Box<dyn Claimer>>,
     limits: Option<ClaimLimits>,
+    remainder: Remainder,
 }
 
 /// Returns the verdict for an event that the sink acknowledged.
@@ -68,7 +69,7 @@ impl Relay {
     #[must_use]
     pub fn on(store: Arc<dyn Store>, policy: Arc<QueuePolicy>) -> Self {
         let claimer = Mutex::new(store.claimer(Arc::clone(&policy)));
-        Self { store, policy, claimer, limits: None }
+        Self { store, policy, claimer, limits: None, remainder: Remainder::Claimable }
     }
 
     /// Limits the following claims, as a relay does for a slow sink.
@@ -89,16 +90,16 @@ impl Relay {
     /// Returns any error from the store.
     pub async fn try_claim(&mut self) -> Result<Claimed, StoreError> {
         let claimer = self.claimer.get_mut().expect("the mutex is never locked, so it cannot be poisoned");
-        match self.limits {
-            Some(limits) => claimer.claim_within(limits).await,
-            None => claimer.claim().await,
-        }
+        let Some(limits) = self.limits else { return claimer.claim().await };
+        let outcome = claimer.claim_within(limits).await?;
+        self.remainder = outcome.remainder;
+        Ok(outcome.claimed)
     }
 
-    /// Returns what the last claim left in the queue.
+    /// Returns what the last claim after [`Relay::limit_claims`] left in the queue.
     #[doc(hidden)]
-    pub fn remainder(&mut self) -> Remainder {
-        self.claimer.get_mut().expect("the mutex is never locked, so it cannot be poisoned").remainder()
+    pub fn remainder(&self) -> Remainder {
+        self.remainder
     }
 
     /// Claims events, retrying while the store is busy or reports a conflict.

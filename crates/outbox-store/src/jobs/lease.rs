@@ -53,7 +53,7 @@ pub enum JobsClaimed {
     Jobs(Vec<LeasedJob>),
     /// No job was claimed, for the given reason. The reason is never [`Claimed::Rows`].
     Nothing(Claimed),
-    /// Jobs are due, but the queue's limits allow none. See [`Claimer::limit_wait`](crate::Claimer::limit_wait) for the
+    /// Jobs are due, but the queue's limits allow none. See [`ClaimOutcome::limit_wait`](crate::ClaimOutcome::limit_wait) for the
     /// duration.
     Limited(Duration),
     /// The stored policy has been changed or removed. Read it again and create a new claimer.

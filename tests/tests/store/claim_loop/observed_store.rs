@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outbox_store::contract::labels;
 use outbox_store::{
-    Claim, ClaimLimits, Claimed, Claimer, QueuePolicy, QueueStats, Remainder, SchemaState, Settled, Store,
+    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, QueuePolicy, QueueStats, SchemaState, Settled, Store,
     StoreError, Swept, Verdict, WalCheckpoint,
 };
 use tokio_util::sync::CancellationToken;
@@ -67,14 +67,14 @@ impl Claimer for ObservedClaimer {
         unreachable!("the relay always passes limits")
     }
 
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed> {
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome> {
         self.observer.activity().phase = Phase::Working;
         let _gate = self.observer.claim_gate.lock().await;
         let claimed = self.inner.claim_within(limits).await;
         let mut activity = self.observer.activity();
         activity.claims += 1;
         activity.unprompted_claims += usize::from(std::mem::take(&mut self.has_just_claimed));
-        if let Ok(Claimed::Rows(claim)) = &claimed {
+        if let Ok(ClaimOutcome { claimed: Claimed::Rows(claim), .. }) = &claimed {
             activity.batches.push(labels(&claim.events).join(" "));
             self.has_just_claimed = true;
         }
@@ -99,18 +99,6 @@ impl Claimer for ObservedClaimer {
 
     fn hears_settles(&self) -> bool {
         self.inner.hears_settles()
-    }
-
-    fn limit_wait(&self) -> Option<Duration> {
-        self.inner.limit_wait()
-    }
-
-    fn remainder(&self) -> Remainder {
-        self.inner.remainder()
-    }
-
-    fn is_contended(&self) -> bool {
-        self.inner.is_contended()
     }
 }
 

@@ -12,7 +12,7 @@ use outbox_runtime::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, PAU
 use outbox_runtime::process::database_errors::CLAIMING;
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::internal::LineWaker;
-use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Remainder, StoreError};
+use outbox_store::{Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, Remainder, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -174,17 +174,23 @@ impl QueueLoop {
             let Some(permit) = self.permit().await else { continue };
             self.settled.mark_unchanged();
             let abort = self.shared.abort.clone();
-            let Some((claimed, took)) = abort.run_until_cancelled(self.claim(limits, &permit)).await else {
+            let Some((outcome, took)) = abort.run_until_cancelled(self.claim(limits, &permit)).await else {
                 warn!(
                     queue = self.queue.name(),
                     "claim did not finish before shutdown; any claimed events will be requeued when the lease expires"
                 );
                 return Ok(QueueEnd::Stopped);
             };
-            if let Ok(claimed) = &claimed {
-                self.report_to_waker(claimed, limits).await;
-            }
-            if let Some(end) = self.handle_claim(claimed, took, permit).await? {
+            let outcome = match outcome {
+                Ok(outcome) => outcome,
+                Err(error) => {
+                    drop(permit);
+                    self.wait_for_store(error).await?;
+                    continue;
+                }
+            };
+            self.report_to_waker(&outcome, limits).await;
+            if let Some(end) = self.handle_claim(outcome, took, permit).await? {
                 return Ok(end);
             }
         }
@@ -195,7 +201,7 @@ impl QueueLoop {
         &mut self,
         mut limits: ClaimLimits,
         permit: &Permit,
-    ) -> (Result<Claimed, StoreError>, Duration) {
+    ) -> (Result<ClaimOutcome, StoreError>, Duration) {
         if permit.is_probe() {
             // The events that a failed probe does not send are postponed. A full batch gets past a backlog of
             // invalid events sooner.
@@ -207,10 +213,12 @@ impl QueueLoop {
         loop {
             let began = Instant::now();
             match self.claimer.claim_within(limits).await {
-                Ok(Claimed::Rows(claim)) if permit.is_probe() && self.probe_search.skips(&claim) => {
+                Ok(ClaimOutcome { claimed: Claimed::Rows(claim), .. })
+                    if permit.is_probe() && self.probe_search.skips(&claim) =>
+                {
                     skip(self.delivery(claim)).await;
                 }
-                claimed => return (claimed, began.elapsed()),
+                outcome => return (outcome, began.elapsed()),
             }
         }
     }
@@ -218,20 +226,18 @@ impl QueueLoop {
     /// Handles the result of a claim. Returns `Some` if the loop should exit.
     async fn handle_claim(
         &mut self,
-        claimed: Result<Claimed, StoreError>,
+        ClaimOutcome { claimed, remainder, limit_wait, is_contended }: ClaimOutcome,
         took: Duration,
         permit: Permit,
     ) -> anyhow::Result<Option<QueueEnd>> {
-        if claimed.is_ok() {
-            store_backoff::succeeded(&self.shared.health, CLAIMING, self.queue.name());
-        }
+        store_backoff::succeeded(&self.shared.health, CLAIMING, self.queue.name());
         // If no events were claimed, drop the circuit breaker permit before sleeping. Holding it would
         // prevent other queues from probing the sink.
-        let permit = matches!(claimed, Ok(Claimed::Rows(_))).then_some(permit);
+        let permit = matches!(claimed, Claimed::Rows(_)).then_some(permit);
         // Only an empty claim can end a drain.
-        let remainder = if self.mode == Mode::Once { Remainder::Claimable } else { self.claimer.remainder() };
+        let remainder = if self.mode == Mode::Once { Remainder::Claimable } else { remainder };
         match (claimed, permit) {
-            (Ok(Claimed::Rows(claim)), Some(permit)) => {
+            (Claimed::Rows(claim), Some(permit)) => {
                 self.start(claim, took, permit);
                 self.pacing.record_rows(remainder != Remainder::Nothing);
                 match remainder {
@@ -240,26 +246,26 @@ impl QueueLoop {
                     _ => {}
                 }
             }
-            (Ok(Claimed::Rows(_)), None) => {
+            (Claimed::Rows(_), None) => {
                 unreachable!("the permit is dropped only if no events were claimed")
             }
-            (Ok(Claimed::Empty { next_due }), _) => {
+            (Claimed::Empty { next_due }, _) => {
                 if self.mode == Mode::Once && next_due.is_none_or(|due| !due.is_zero()) {
                     return self.drained(next_due.is_some()).await;
                 }
                 let pause = self.pacing.after_empty(next_due);
                 self.wait_for_rows(pause).await;
             }
-            (Ok(Claimed::Busy), _) if self.claimer.is_contended() => self.yield_to_other_relay().await,
-            (Ok(Claimed::Busy), _) => {
+            (Claimed::Busy, _) if is_contended => self.yield_to_other_relay().await,
+            (Claimed::Busy, _) => {
                 trace!(queue = self.queue.name(), "another claimer has the queue's lock");
                 let pause = self.pacing.after_busy();
                 self.pause(pause).await;
             }
-            (Ok(Claimed::Held), _) if remainder == Remainder::Nothing && !self.in_flight.is_empty() => {
+            (Claimed::Held, _) if remainder == Remainder::Nothing && !self.in_flight.is_empty() => {
                 self.wait_for_rows(IDLE_POLL_INTERVAL).await;
             }
-            (Ok(Claimed::Held), _) => match self.claimer.limit_wait() {
+            (Claimed::Held, _) => match limit_wait {
                 Some(wait) if !wait.is_zero() => {
                     let (pause, queue) = (self.pacing.after_limit(wait), Arc::clone(&self.queue));
                     tokio::select! {
@@ -270,20 +276,19 @@ impl QueueLoop {
                 // A settle frees both keys and slots.
                 _ => self.wait_for_other_keys(took).await,
             },
-            (Ok(Claimed::Paused), _) if self.mode == Mode::Once => return self.drained(false).await,
-            (Ok(Claimed::Paused), _) => self.pause(PAUSED_POLL_INTERVAL).await,
-            (Err(error), _) => self.wait_for_store(error).await?,
+            (Claimed::Paused, _) if self.mode == Mode::Once => return self.drained(false).await,
+            (Claimed::Paused, _) => self.pause(PAUSED_POLL_INTERVAL).await,
         }
         Ok(None)
     }
 
     /// Lets the lines share the queue's rate limit among tenants.
-    async fn report_to_waker(&mut self, claimed: &Claimed, requested: ClaimLimits) {
+    async fn report_to_waker(&mut self, outcome: &ClaimOutcome, requested: ClaimLimits) {
         let Some(waker) = &mut self.line_waker else { return };
-        let is_limited = match claimed {
-            Claimed::Held => self.claimer.limit_wait().is_some(),
+        let is_limited = match &outcome.claimed {
+            Claimed::Held => outcome.limit_wait.is_some(),
             // With a distant database, a token is free before every claim, so the limit only shortens claims.
-            Claimed::Rows(claim) if self.claimer.remainder() == Remainder::Claimable => {
+            Claimed::Rows(claim) if outcome.remainder == Remainder::Claimable => {
                 if claim.events.len() >= requested.rows as usize {
                     return;
                 }
