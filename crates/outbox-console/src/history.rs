@@ -1,7 +1,7 @@
 //! Builds the history on an event's page, with the error and output of each failed attempt.
 
 use outbox_admin::format::timestamp;
-use outbox_store::jobs::INTERRUPTED;
+use outbox_store::stored_error::StoredError;
 use outbox_store::{EventHistory, EventState};
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -65,7 +65,7 @@ pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> 
     if event.state == EventState::Waiting && event.is_snoozed {
         let reason = history.snooze_reason.as_deref().unwrap_or_else(|| snooze_cause(event));
         let label = match event.due_at.filter(|_| !event.is_in_line()) {
-            _ if reason == INTERRUPTED => "Interrupted".to_owned(),
+            _ if StoredError::parse(reason) == StoredError::Interrupted => "Interrupted".to_owned(),
             Some(due) => format!("Snoozed until {}", timestamp(due)),
             None => "Snoozed".to_owned(),
         };

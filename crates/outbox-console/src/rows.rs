@@ -3,7 +3,7 @@
 use outbox_admin::format::{capitalized, counted, duration, since};
 use outbox_admin::input::filter::{own_key, state_label};
 use outbox_admin::status::view::View;
-use outbox_store::jobs::SNOOZED;
+use outbox_store::stored_error::StoredError;
 use outbox_store::{EventState, Phase, StoredEvent, StoredPayload};
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -73,7 +73,8 @@ pub(super) fn split_error(error: &str) -> (&str, &str) {
 
 /// Returns why a relay snoozed an event. The reason for a job's snooze is only in its history.
 pub(super) fn snooze_cause(event: &StoredEvent) -> &str {
-    event.last_error.as_deref().filter(|error| *error != SNOOZED).map_or("", |error| split_error(error).0)
+    let error = event.last_error.as_deref().unwrap_or_default();
+    if StoredError::parse(error) == StoredError::Snoozed { "" } else { split_error(error).0 }
 }
 
 /// Joins a label and its detail with a colon, unless the detail is empty.

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::SNOOZED;
-use outbox_store::{Claim, Ordering, QueueAlarm, QueuePolicy, SINK_IS_DOWN, StoreError};
+use outbox_store::stored_error::{SINK_IS_DOWN, SNOOZED};
+use outbox_store::{Claim, Ordering, QueueAlarm, QueuePolicy, StoreError};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;

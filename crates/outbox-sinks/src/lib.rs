@@ -30,7 +30,7 @@ pub use sinks::*;
 pub mod internal {
     pub use crate::interface::line_waker::LineWaker;
     pub use crate::interface::report::error_kind_name;
-    pub use crate::interface::{InternalSink, PROXY_IS_DOWN, SLOW_RESPONSE_TIME, SendMode};
+    pub use crate::interface::{InternalSink, SLOW_RESPONSE_TIME, SendMode};
     pub use crate::shared::check_summary::split_warnings;
     pub use crate::shared::event_json::push_event_fields;
     pub use crate::shared::secrets::command::SecretCommand;

@@ -2,17 +2,13 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::SNOOZED;
-use outbox_store::{Ordering, QueueAlarm, QueuePolicy, SINK_IS_DOWN};
+use outbox_store::stored_error::{SINK_IS_DOWN, SNOOZED, STARTED};
+use outbox_store::{Ordering, QueueAlarm, QueuePolicy};
 use rusqlite::{Connection, params};
 
 use crate::error::Error;
 use crate::rows;
 use crate::settle::block_key;
-
-/// The reason that [`split`] records for rows that are still waiting for the sink's response. The PostgreSQL
-/// store uses the same text.
-const AWAITING_RESPONSE: &str = "no answer yet";
 
 /// Moves rows that still await the sink's response to a new claim with the same lease. Returns false if the
 /// original claim no longer exists.
@@ -40,9 +36,9 @@ pub(crate) fn split(
     let mut reassign = conn.prepare_cached(include_str!("sql/compat/row_to_claim.sql"))?;
     for seq in seqs {
         if policy.ordering == Ordering::Key {
-            block_key(conn, *seq, token, AWAITING_RESPONSE)?;
+            block_key(conn, *seq, token, STARTED)?;
         }
-        reassign.execute(params![seq, token, new_token, now, AWAITING_RESPONSE])?;
+        reassign.execute(params![seq, token, new_token, now, STARTED])?;
     }
     Ok(true)
 }

@@ -42,6 +42,8 @@ pub mod schedules;
 pub mod sources;
 mod stats;
 mod store;
+#[doc(hidden)]
+pub mod stored_error;
 mod sweep;
 mod text;
 
@@ -90,22 +92,10 @@ pub use retention::{PurgeBatch, PurgeCursor};
 pub use retry::RetryPolicy;
 pub use stats::{QueueAlarm, QueueStats};
 pub use store::{Claimer, Store, recover_in_parts};
+#[doc(inline)]
+pub use stored_error::{MAX_RETRIES_EXCEEDED, SINK_IS_DOWN};
 pub use sweep::{HEADLESS_KEYS, OrphansFrom, Swept, SweptRow, WalCheckpoint};
 pub use text::{is_json, percent_decoded, storable};
-
-/// The `last_error` of an event that became a dead letter because its claims expired too often.
-pub const MAX_RETRIES_EXCEEDED: &str = "Max retries exceeded without ACK";
-
-/// The prefix of `last_error` for an event that was postponed because its sink is unavailable.
-///
-/// [`Store::alarms`] ignores these events, because the sink outage is reported separately. Do not change this
-/// text, because the SQL for `alarms` matches it.
-pub const SINK_IS_DOWN: &str = "the sink is down";
-
-/// The start of the `last_error` of an event that waits because of a mistake in its queue's settings. Other processes
-/// match this text.
-#[doc(hidden)]
-pub const INVALID_CONFIGURATION: &str = "invalid configuration: ";
 
 /// The header that a replay adds to an event. Its value differs for each replay.
 #[doc(hidden)]

@@ -9,10 +9,8 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use crate::stored_error::{StoredError, WAITING_FOR_ENDPOINT};
 use crate::{Event, Verdict};
-
-/// The `last_error` of a delivery that is in a line, or was woken from one. The view `outbox_deliveries` matches this text.
-pub const WAITING_FOR_ENDPOINT: &str = "waiting for its endpoint";
 
 /// The number of deliveries among which a probe is chosen.
 pub const PROBE_CANDIDATES: u32 = 100;
@@ -44,7 +42,7 @@ impl LineId {
     pub fn joined_by(event: &Event, verdict: &Verdict) -> Option<Self> {
         match (verdict, &event.destination) {
             (Verdict::Hold { after: Duration::MAX, error }, Some(endpoint))
-                if error == WAITING_FOR_ENDPOINT =>
+                if StoredError::parse(error) == StoredError::WaitingForEndpoint =>
             {
                 Some(Self::of(endpoint))
             }

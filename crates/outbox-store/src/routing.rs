@@ -21,9 +21,6 @@ pub const TENANT_HEADER: &str = "x-outbox-tenant";
 /// The start of the `aggregate_type` of an endpoint's copy. The endpoint's id follows.
 pub const ENDPOINT_KEY_PREFIX: &str = "endpoint:";
 
-/// The start of the `last_error` of a failed probe. Its backoff ends when the endpoint is repaired.
-pub const ENDPOINT_IS_FAILING: &str = "the endpoint is failing";
-
 /// An endpoint that has been failing for this long gets only probes: single requests with pauses between them.
 pub const PROBE_AFTER: Duration = Duration::from_secs(10);
 

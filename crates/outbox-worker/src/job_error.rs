@@ -4,7 +4,8 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-use outbox_store::jobs::{DETAILS_SEPARATOR, JobReport, SNOOZED};
+use outbox_store::jobs::{DETAILS_SEPARATOR, JobReport};
+use outbox_store::stored_error::SNOOZED;
 
 /// The line with which `anyhow` introduces a backtrace.
 const BACKTRACE_HEADING: &str = "\nStack backtrace:\n";

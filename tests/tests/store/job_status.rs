@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::contract::{NewRow, When, insert, row};
-use outbox_store::jobs::{INTERRUPTED, JobReport, JobStatus, JobsClaimed, LeaseRequest, LeasedJob};
+use outbox_store::jobs::{JobReport, JobStatus, JobsClaimed, LeaseRequest, LeasedJob};
+use outbox_store::stored_error::INTERRUPTED;
 use outbox_store::{
     AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, OutstandingRow, OutstandingWork,
     Phase, RelayHeartbeat, Store,

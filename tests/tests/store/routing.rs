@@ -7,7 +7,8 @@ use outbox_store::contract::{Harness, NewRow, Relay, Row, insert, published, ret
 use outbox_store::routing::{
     DisableRule, EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy,
 };
-use outbox_store::{Change, INVALID_CONFIGURATION, Payload, SINK_IS_DOWN, Store, Verdict};
+use outbox_store::stored_error::{INVALID_CONFIGURATION, SINK_IS_DOWN};
+use outbox_store::{Change, Payload, Store, Verdict};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use outbox_runtime::stalls::{MAX_COUNTED_DELIVERIES, Symptom};
 use outbox_runtime::status::{EndpointSummary, SinkReport};
-use outbox_store::lines::{Line, WAITING_FOR_ENDPOINT};
+use outbox_store::lines::Line;
 use outbox_store::routing::{ENDPOINT_KEY_PREFIX, EndpointCounts, EndpointHealth, EndpointState};
-use outbox_store::{
-    ChangeKind, EventState, INVALID_CONFIGURATION, QueueStats, SINK_IS_DOWN, StoredEvent, storable,
-};
+use outbox_store::stored_error::StoredError;
+use outbox_store::{ChangeKind, EventState, QueueStats, StoredEvent, storable};
 use serde_json::json;
 
 use super::causes::{at_least, names};
@@ -341,9 +340,12 @@ fn removed(view: &View, queue: &str) -> Option<Reason> {
 
 /// Returns whether an event was postponed by its endpoint's line, or the relay's sink or configuration. Other rules report those.
 fn is_relay_error(error: &str) -> bool {
-    error == WAITING_FOR_ENDPOINT
-        || error.starts_with(SINK_IS_DOWN)
-        || error.starts_with(INVALID_CONFIGURATION)
+    matches!(
+        StoredError::parse(error),
+        StoredError::WaitingForEndpoint
+            | StoredError::SinkIsDown { .. }
+            | StoredError::InvalidConfiguration { .. }
+    )
 }
 
 /// Reports dead letters that are all for endpoints. Unlike other dead letters, they do not make `outbox check` fail.

@@ -1,9 +1,9 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
 use outbox_runtime::status::SinkReport;
+use outbox_store::stored_error::StoredError;
 use outbox_store::{
-    AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError,
-    StoredEvent,
+    AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, StoreError, StoredEvent,
 };
 
 use super::endpoint::{mention_endpoint, why_in_line};
@@ -231,19 +231,19 @@ impl EventDetails {
             stops_queue && view.affects(reason, &event.queue)
         });
         // An event that was postponed by a sink outage has no cause of its own.
-        let is_outage = event.last_error.as_deref().is_some_and(|error| error.starts_with(SINK_IS_DOWN));
+        let (is_outage, error) = match event.last_error.as_deref().map(StoredError::parse) {
+            Some(StoredError::SinkIsDown { cause }) => (true, Some(cause)),
+            _ => (false, event.last_error.as_deref()),
+        };
         match (self.own_cause(view, name), queue_problem) {
             (Some(own), Some(reason)) if !is_outage => {
                 let text = format!("{} Its queue has a problem too. {}", own.text, reason.paragraph());
                 Explanation { text, command: own.command.or(reason.command), ..own }
             }
             (_, Some(reason)) => {
-                let error =
-                    event.last_error.as_deref().filter(|error| !reason.text.contains(bare_error(error)));
-                let error = error.filter(|error| *error != SINK_IS_DOWN);
+                let error = error.filter(|error| !reason.text.contains(error));
                 let noun = self.terms(view).noun;
-                let error =
-                    error.map(|error| format!(" This {noun}'s last error: {}", sentence(bare_error(error))));
+                let error = error.map(|error| format!(" This {noun}'s last error: {}", sentence(error)));
                 let text = reason.text + &error.unwrap_or_default();
                 Explanation {
                     title: format!("{name} is waiting. {}", reason.title),
@@ -361,9 +361,4 @@ impl EventDetails {
         let title = format!("{name} is waiting behind {other} ({id})");
         Explanation { title, text, command: Some(CommandLine::new("why").operand(id).to_string()) }
     }
-}
-
-/// Returns a stored error without the prefix that marks a sink outage.
-fn bare_error(error: &str) -> &str {
-    error.strip_prefix(SINK_IS_DOWN).map_or(error, |rest| rest.trim_start_matches([':', ' ']))
 }

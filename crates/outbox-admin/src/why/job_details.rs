@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outbox_schema::UNIQUE_JOB_TYPE;
-use outbox_store::jobs::{INTERRUPTED, SNOOZED};
+use outbox_store::stored_error::StoredError;
 use outbox_store::{EventHistory, EventState, StoredEvent};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -16,20 +16,18 @@ use crate::format::{counted, duration, number, sentence, since, timestamp};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
 
-/// The `last_error` that the stores give a job when it starts, unless it already has an error.
-const STARTED: &str = "no answer yet";
-
 /// A lease that expired this long ago has outlasted three sweeps at the default interval.
 const SWEEP_OVERDUE_THRESHOLD: Duration = Duration::from_secs(15);
 
 /// Returns whether a job's `last_error` is a real error, and not a marker of its state.
 pub(super) fn is_error(text: &str) -> bool {
-    text != STARTED && text != SNOOZED
+    !matches!(StoredError::parse(text), StoredError::Started | StoredError::Snoozed)
 }
 
 /// Returns whether the job is waiting because its worker snoozed it.
 pub fn is_snoozed(job: &StoredEvent) -> bool {
-    job.state == EventState::Waiting && job.last_error.as_deref() == Some(SNOOZED)
+    job.state == EventState::Waiting
+        && job.last_error.as_deref().map(StoredError::parse) == Some(StoredError::Snoozed)
 }
 
 /// Returns the id of the job that this unique job was merged into.
@@ -80,7 +78,7 @@ impl JobDetails<'_> {
 
     /// Returns whether a shutdown has ended the job's latest run. `snooze_count` counts such runs together with snoozes.
     fn was_interrupted(&self) -> bool {
-        self.history.snooze_reason.as_deref() == Some(INTERRUPTED)
+        self.history.snooze_reason.as_deref().map(StoredError::parse) == Some(StoredError::Interrupted)
     }
 
     fn lease_end(&self) -> Option<OffsetDateTime> {

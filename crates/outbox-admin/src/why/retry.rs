@@ -5,11 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outbox_runtime::stalls::{Stall, Symptom};
-use outbox_store::INVALID_CONFIGURATION;
-use outbox_store::lines::WAITING_FOR_ENDPOINT;
-use outbox_store::{
-    BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN, StoredEvent,
-};
+use outbox_store::stored_error::StoredError;
+use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, StoredEvent};
 
 use super::causes::{Cause, at_least, by_error};
 use super::code::ReasonCode;
@@ -72,7 +69,7 @@ impl<'a> Totals<'a> {
                     totals.attempts = totals.attempts.max(group.attempts);
                     totals.waited = totals.waited.max(group.waited);
                     // Deliveries in a line have no due time. They get here if their queue has lost its endpoints.
-                    if group.error != WAITING_FOR_ENDPOINT {
+                    if StoredError::parse(&group.error) != StoredError::WaitingForEndpoint {
                         totals.due_in = Some(totals.due_in.map_or(group.due_in, |due| due.min(group.due_in)));
                     }
                     for (name, count) in &group.types {
@@ -122,7 +119,8 @@ impl<'a> Totals<'a> {
 /// left out, because the outage is reported separately.
 pub(super) fn retry_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let name = queue.queue.as_str();
-    let is_own = |error: &str| is_error(error) && !error.starts_with(SINK_IS_DOWN);
+    let is_own =
+        |error: &str| is_error(error) && !matches!(StoredError::parse(error), StoredError::SinkIsDown { .. });
     let groups = view.postponed.iter().filter(|group| group.queue == name && is_own(&group.error));
     let (snoozed, retried): (Vec<_>, Vec<_>) = groups.partition(|group| group.is_snoozed);
     let snooze_errors: BTreeSet<String> = snoozed.iter().map(|group| without_numbers(&group.error)).collect();
@@ -146,7 +144,9 @@ pub(super) fn retry_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
         Evidence::Events(group) => group.events,
         Evidence::Key(key) => key.waiting,
     };
-    let is_misconfigured = |(error, _): &mut (&str, _)| error.starts_with(INVALID_CONFIGURATION);
+    let is_misconfigured = |(error, _): &mut (&str, _)| {
+        matches!(StoredError::parse(error), StoredError::InvalidConfiguration { .. })
+    };
     let waiting: Vec<_> =
         snoozed.extract_if(.., is_misconfigured).chain(retried.extract_if(.., is_misconfigured)).collect();
     let mut reasons = Vec::from_iter(misconfigured(view, name, &waiting));
@@ -297,7 +297,9 @@ fn poison_advice(view: &View, queue: &str, totals: &Totals<'_>) -> Option<String
 /// Reports the events that wait for a corrected configuration. They get one reason, although each error may name
 /// another destination.
 fn misconfigured(view: &View, queue: &str, waiting: &[(&str, Evidence<'_>)]) -> Option<Reason> {
-    let error = waiting.first()?.0.strip_prefix(INVALID_CONFIGURATION)?;
+    let StoredError::InvalidConfiguration { mistake: error } = StoredError::parse(waiting.first()?.0) else {
+        return None;
+    };
     let items: Vec<_> = waiting.iter().map(|(_, item)| *item).collect();
     let totals = Totals::of(view, &items);
     let title = format!("Queue {queue:?}: a mistake in the configuration holds up events");

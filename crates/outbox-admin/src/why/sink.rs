@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use outbox_runtime::status::SinkReport;
 use outbox_sinks::ErrorKind;
-use outbox_sinks::internal::{PROXY_IS_DOWN, error_kind_name};
-use outbox_store::{ChangeKind, QueueStats, SINK_IS_DOWN};
+use outbox_sinks::internal::error_kind_name;
+use outbox_store::stored_error::StoredError;
+use outbox_store::{ChangeKind, QueueStats};
 
 use super::causes::names;
 use super::code::ReasonCode;
@@ -50,7 +51,7 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
     // Other errors outlast their cause until the relay gets an event, and other relays may take them all.
     let is_current = view.serving(name).filter_map(|relay| relay.sink_of(name)).any(|(_, sink)| {
         sink.error_kind.as_deref() == Some(SinkReport::NETWORK_FAULT)
-            || sink.error.as_ref().is_some_and(|error| error.starts_with(PROXY_IS_DOWN))
+            || sink.error.as_deref().map(StoredError::parse) == Some(StoredError::ProxyIsDown)
     });
     (queue.pending + queue.processing > 0 || is_current && reason.code == ReasonCode::SinkPartlyDown)
         .then(|| with_pause(view, name, reason))
@@ -120,7 +121,10 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
         false if report.kind == SinkReport::FAN_OUT => {
             (format!("Queue {name:?}: fan-out has stopped"), DATABASE_ADVICE)
         }
-        false if report.kind == SinkReport::ENDPOINTS && !error.starts_with(PROXY_IS_DOWN) => {
+        false
+            if report.kind == SinkReport::ENDPOINTS
+                && StoredError::parse(error) != StoredError::ProxyIsDown =>
+        {
             (format!("Queue {name:?}: sink {sink:?} cannot use outbox_endpoints"), DATABASE_ADVICE)
         }
         false => (
@@ -148,10 +152,9 @@ fn queue_of_only_failure<'v>(view: &'v View, sink: &str, report: &SinkReport) ->
     let uses_sink = |queue: &str| {
         view.serving(queue).any(|relay| relay.sink_of(queue).is_some_and(|(name, _)| name == sink))
     };
-    let mut failed = view
-        .postponed
-        .iter()
-        .filter(|group| group.error.starts_with(SINK_IS_DOWN) && uses_sink(&group.queue));
+    let mut failed = view.postponed.iter().filter(|group| {
+        matches!(StoredError::parse(&group.error), StoredError::SinkIsDown { .. }) && uses_sink(&group.queue)
+    });
     let only = failed.next().filter(|group| group.events == 1 && failed.next().is_none())?;
     (report.error_kind.as_deref() == Some(error_kind_name(None))).then_some(&only.queue)
 }

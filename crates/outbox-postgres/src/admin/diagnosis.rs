@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::jobs::{INTERRUPTED, NO_HANDLER};
+use outbox_store::stored_error::{INTERRUPTED, NO_HANDLER};
 use outbox_store::{
     BlockedKey, EventState, HeldEvent, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock,
     Session, StoreError,

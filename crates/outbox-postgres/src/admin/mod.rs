@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use outbox_store::jobs::SNOOZED;
 use outbox_store::limits::{LimitChange, LimitedQueue};
+use outbox_store::stored_error::StoredError;
 use outbox_store::{
     Action, ActionStore, AdminStore, BacklogSample, BlockedKey, Change, Delivery, EventFilter, EventHistory,
     EventState, EventTry, FoundEvents, HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, Payload,
@@ -138,7 +138,7 @@ impl AdminStore for PostgresStore {
         history.set_tries(read(&shared.rows(&shared.slow, query).await?, |row| {
             Ok((EventTry { at: time_at(row, "at")?, error: row.try_get("error")? }, row.try_get("worker")?))
         })?);
-        if history.event.last_error.as_deref() == Some(SNOOZED) {
+        if history.event.last_error.as_deref().map(StoredError::parse) == Some(StoredError::Snoozed) {
             let query = shared.query(&shared.statements.event_snoozes).bind(history.event.seq);
             let rows = shared.rows(&shared.slow, query).await?;
             let mut snoozes = read(&rows, |row| Ok((big_count(row, "count")?, row.try_get("reason")?)))?;

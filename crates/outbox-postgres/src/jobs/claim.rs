@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::jobs::{
-    JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, SNOOZED, poison,
+    JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
 };
+use outbox_store::stored_error::SNOOZED;
 use outbox_store::{ClaimLimits, Claimed, Claimer, Event, Published, Remainder, StoreError};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};

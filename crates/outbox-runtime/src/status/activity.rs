@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
-use outbox_store::jobs::{FinishedJob, INTERRUPTED, JobOutcome};
+use outbox_store::jobs::{FinishedJob, JobOutcome};
+use outbox_store::stored_error::StoredError;
 use outbox_store::{OutstandingWork, QueueStats, storable};
 use parking_lot::Mutex;
 use time::OffsetDateTime;
@@ -159,7 +160,8 @@ impl QueueActivity {
                 self.failed += 1;
             }
             _ => {
-                runs.interruptions += u64::from(error == Some(INTERRUPTED));
+                runs.interruptions +=
+                    u64::from(error.map(StoredError::parse) == Some(StoredError::Interrupted));
                 runs.snoozes += 1;
                 return;
             }

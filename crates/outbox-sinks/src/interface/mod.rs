@@ -15,4 +15,4 @@ pub use message::Message;
 pub use progress::Progress;
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
 pub use sink::Sink;
-pub use sink::internal::{InternalSink, PROXY_IS_DOWN, SLOW_RESPONSE_TIME, SendMode};
+pub use sink::internal::{InternalSink, SLOW_RESPONSE_TIME, SendMode};

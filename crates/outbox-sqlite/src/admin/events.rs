@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use outbox_store::jobs::SNOOZED;
+use outbox_store::stored_error::StoredError;
 use outbox_store::{
     BacklogSample, EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, PhaseCount,
     SampledRows, StoredEvent, StoredPayload,
@@ -183,7 +183,7 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     history.headers = rows::optional_text(row, 19)?;
     history.destination = rows::optional_text(row, 20)?;
     history.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
-    if history.event.last_error.as_deref() == Some(SNOOZED) {
+    if history.event.last_error.as_deref().map(StoredError::parse) == Some(StoredError::Snoozed) {
         let sql = "SELECT count, reason FROM outbox_snoozes WHERE seq = ?1";
         let mut snoozes =
             query_all(conn, sql, [history.event.seq], |row| Ok((row.get(0)?, rows::optional_text(row, 1)?)))?;

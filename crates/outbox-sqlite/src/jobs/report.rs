@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outbox_store::jobs::{
-    DETAILS_SEPARATOR, FinishedJob, JobOutcome, JobQueue, JobReport, JobStatus, JobToken, Reply, SNOOZED,
+    DETAILS_SEPARATOR, FinishedJob, JobOutcome, JobQueue, JobReport, JobStatus, JobToken, Reply,
 };
+use outbox_store::stored_error::SNOOZED;
 use outbox_store::{QueuePolicy, Verdict};
 use rusqlite::{Connection, Row, params};
 use serde_json::{Map, Value};

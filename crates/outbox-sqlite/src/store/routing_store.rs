@@ -3,10 +3,10 @@
 use async_trait::async_trait;
 use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
-    DisableRule, ENDPOINT_IS_FAILING, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
-    EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults,
-    RoutingStore, SourceEvent, Subscription,
+    DisableRule, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult, EndpointState,
+    MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent, Subscription,
 };
+use outbox_store::stored_error::ENDPOINT_IS_FAILING;
 use outbox_store::{Payload, StoreError};
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 use serde_json::{Value, json};

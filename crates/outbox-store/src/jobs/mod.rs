@@ -15,6 +15,6 @@ mod token;
 pub use error_text::{DETAILS_SEPARATOR, MAX_DETAIL_BYTES, summary};
 pub use lease::{JobsClaimed, LeaseRequest, LeasedJob};
 pub use policy::{JobQueue, PolicyChange};
-pub use report::{FinishedJob, INTERRUPTED, JobOutcome, JobReport, JobStatus, NO_HANDLER, Reply, SNOOZED};
+pub use report::{FinishedJob, JobOutcome, JobReport, JobStatus, Reply};
 pub use store::{JobClaimer, JobStore};
 pub use token::{InvalidToken, JobToken};

@@ -4,18 +4,8 @@ use std::time::Duration;
 
 use super::error_text::{DETAILS_SEPARATOR, MAX_LINE_BYTES, bounded, summary};
 use super::policy::JobPolicy;
+use crate::stored_error::{INTERRUPTED, SNOOZED, StoredError};
 use crate::{RetryPolicy, Verdict, storable};
-
-/// The `last_error` of a job that its worker has snoozed.
-pub const SNOOZED: &str = "snoozed by the worker";
-
-/// The reason for the snooze of a job whose run a shutdown has interrupted. The clients send the same text.
-#[doc(hidden)]
-pub const INTERRUPTED: &str = "the worker shut down before the job finished";
-
-/// The start of the reason that the clients send when they snooze a job because they have no handler for its type.
-#[doc(hidden)]
-pub const NO_HANDLER: &str = "no handler for job type";
 
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +118,9 @@ impl JobReport {
                 let reason = self.text();
                 // A release leaves no record, which would hide a job that every deployment interrupts. A job that has
                 // failed keeps its error instead, and its age counts from that failure.
-                let needs_record = reason.as_deref() == Some(INTERRUPTED) && retry_count == 0;
+                let needs_record = reason.as_deref().map(StoredError::parse)
+                    == Some(StoredError::Interrupted)
+                    && retry_count == 0;
                 if delay == Some(Duration::ZERO) && !needs_record {
                     return Some((Verdict::Release, JobOutcome::Snooze));
                 }

@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use outbox_store::OutstandingRow;
-use outbox_store::jobs::SNOOZED;
+use outbox_store::stored_error::SNOOZED;
 
 use super::case::Case;
 use super::reference::{Ages, Entry, QUEUES, State};

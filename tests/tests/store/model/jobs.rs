@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use outbox_store::contract::{Available, Row, When, Writer};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
-use outbox_store::jobs::{JobReport, JobStatus, JobToken, JobsClaimed, LeasedJob, Reply, SNOOZED};
+use outbox_store::jobs::{JobReport, JobStatus, JobToken, JobsClaimed, LeasedJob, Reply};
 use outbox_store::limits::QueueLimits;
+use outbox_store::stored_error::SNOOZED;
 use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};

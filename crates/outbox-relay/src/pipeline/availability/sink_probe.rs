@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use outbox_sinks::internal::PROXY_IS_DOWN;
+use outbox_store::stored_error::StoredError;
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
@@ -33,8 +33,9 @@ impl BoundSink {
         }
         // The connectivity check uses the same timeout as publishing a batch.
         let deadline = Instant::now() + queue.publish_timeout;
-        let is_proxy_down =
-            health.sink_error(&self.name).is_some_and(|error| error.message.starts_with(PROXY_IS_DOWN));
+        let is_proxy_down = health
+            .sink_error(&self.name)
+            .is_some_and(|error| StoredError::parse(&error.message) == StoredError::ProxyIsDown);
         let (error, kind) = match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach(deadline)).await {
             // A customer's response would prove no more, and other relays may leave no event for a probe.
             Ok(Ok(())) if is_proxy_down => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use outbox_sinks::Message;
 use outbox_sinks::internal::InternalSink;
-use outbox_store::INVALID_CONFIGURATION;
+use outbox_store::stored_error::{INVALID_CONFIGURATION, StoredError};
 use outbox_store::{Event, Store};
 use tokio::time::Instant;
 use tracing::{debug, error};
@@ -136,10 +136,9 @@ impl Misconfiguration {
             debug!(queue, %error, "cannot read the snoozed events");
             Vec::new()
         });
-        match groups
-            .into_iter()
-            .find(|group| group.queue == queue && group.error.starts_with(INVALID_CONFIGURATION))
-        {
+        let is_mistake =
+            |error: &str| matches!(StoredError::parse(error), StoredError::InvalidConfiguration { .. });
+        match groups.into_iter().find(|group| group.queue == queue && is_mistake(&group.error)) {
             None => Leftovers::None,
             Some(_) if !self.is_certain && self.started.elapsed() < MAX_DRAIN_WAIT => Leftovers::DueSoon,
             Some(group) => Leftovers::Undelivered(group.error),

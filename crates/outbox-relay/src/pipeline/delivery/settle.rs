@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outbox_runtime::process::database_errors::{SETTLING, is_transient};
 use outbox_sinks::classify::FailureClass;
-use outbox_store::INVALID_CONFIGURATION;
+use outbox_store::stored_error::StoredError;
 use outbox_store::{Claim, Event, ExponentialBackoff, Settled, StoreError, Verdict};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
@@ -215,7 +215,7 @@ impl Delivery {
                 // to be corrected. Other events that were postponed without being sent are not reported here.
                 Verdict::Hold { error, .. }
                     if outcome.failure_class() == Some(FailureClass::Place)
-                        || error.starts_with(INVALID_CONFIGURATION) =>
+                        || matches!(StoredError::parse(error), StoredError::InvalidConfiguration { .. }) =>
                 {
                     held.push((event, error));
                 }

@@ -14,9 +14,6 @@ use crate::interface::{Answer, Message, Progress, Report, Scope, SendError};
 /// A destination is slow if it has accepted nothing within this time for at least as long.
 pub const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 
-/// The start of the error of a sink for endpoints whose proxy is unavailable. Heartbeats store it.
-pub const PROXY_IS_DOWN: &str = "cannot use the proxy";
-
 /// How a sink sends the messages of a batch. The relay sizes its claims accordingly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -8,11 +8,10 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use outbox_store::stored_error::PROXY_IS_DOWN;
 use reqwest::Url;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
-
-use crate::interface::PROXY_IS_DOWN;
 
 pub(super) struct Proxy {
     /// The host and port.

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::lines::WAITING_FOR_ENDPOINT;
-use outbox_store::routing::{ENDPOINT_IS_FAILING, Endpoint};
+use outbox_store::routing::Endpoint;
+use outbox_store::stored_error::{ENDPOINT_IS_FAILING, StoredError, WAITING_FOR_ENDPOINT};
 use outbox_store::{StoreError, storable};
 use reqwest::Response;
 use time::OffsetDateTime;
@@ -123,7 +123,11 @@ impl Endpoints {
         let mut woken = HashSet::new();
         if !with_line.is_empty() {
             let snoozes = self.store.snooze_errors(&with_line).await?.into_iter();
-            woken.extend(snoozes.filter(|(_, error)| error == WAITING_FOR_ENDPOINT).map(|(id, _)| id));
+            woken.extend(
+                snoozes
+                    .filter(|(_, error)| StoredError::parse(error) == StoredError::WaitingForEndpoint)
+                    .map(|(id, _)| id),
+            );
             let lines = &mut self.limiter.state().lines;
             deliveries()
                 .filter(|(id, _)| woken.contains(id))
