@@ -103,6 +103,23 @@ pub(super) struct EventTypes {
     full_read_at: Option<Instant>,
 }
 
+/// The situation of a line, which determines the next step.
+enum LineState {
+    /// The endpoint is healthy, and no failing type is waiting.
+    NoFailures,
+    /// The line may have types that this relay has not read.
+    Outdated,
+    /// A type that is not failing goes next, but its deliveries are in transit or behind a key.
+    AwaitingAcceptable,
+    /// Every second probe goes to the type that the endpoint most likely accepts. An outage fails the accepted types
+    /// too, which must not wait for a pause per rejected type.
+    RecoveryProbe,
+    /// A failing type goes next, if one is waiting.
+    FailingTurn,
+    /// A type that is not failing goes next, if one is waiting.
+    AcceptableTurn,
+}
+
 /// The next step towards a wake.
 pub(super) enum Step {
     /// The types make no difference, so wake the line as a whole.
@@ -209,42 +226,43 @@ impl EventTypes {
         }
     }
 
+    fn line_state(&self, health: &Health) -> LineState {
+        let (has_acceptable, is_held_back) = (self.has_acceptable_backlog(), self.holds_back_failing(health));
+        let is_failing_turn = !is_held_back && has_elapsed(self.failing_turn_at, FAILING_TURN_INTERVAL);
+        if !health.is_failing() && !self.has_waiting(true) {
+            LineState::NoFailures
+        } else if self.has_unread || has_elapsed(self.refreshed_at, REFRESH_INTERVAL) {
+            LineState::Outdated
+        } else if (has_acceptable || is_held_back) && !self.has_waiting(false) && !is_failing_turn {
+            LineState::AwaitingAcceptable
+        } else if health.needs_probe() && !has_acceptable && self.turns.is_multiple_of(2) {
+            LineState::RecoveryProbe
+        } else if is_failing_turn {
+            LineState::FailingTurn
+        } else {
+            LineState::AcceptableTurn
+        }
+    }
+
     /// Returns the next step towards waking up to `limit` deliveries.
     pub(super) fn next_step(&mut self, health: &Health, limit: u32) -> Step {
-        if !health.is_failing() && !self.has_waiting(true) {
-            return Step::WakeLine;
-        }
-        if self.has_unread || has_elapsed(self.refreshed_at, REFRESH_INTERVAL) {
-            if self.full_read_at.is_none()
-                || !self.has_unread && has_elapsed(self.full_read_at, FULL_READ_INTERVAL)
-            {
-                (self.unread_seq, self.full_read_at) = (0, Some(Instant::now()));
-            }
-            let page = LinePage {
-                first_seq: self.unread_seq,
-                last_seq: i64::MAX,
-                limit: MAX_PAGE_ROWS,
-                is_newest_first: false,
-            };
-            return Step::Read(Search { page, wanted: None });
-        }
-        let (has_others, is_held_back) = (self.has_acceptable_backlog(), self.holds_back_failing(health));
-        let is_failing_turn = !is_held_back && has_elapsed(self.failing_turn_at, FAILING_TURN_INTERVAL);
-        let others_are_elsewhere = (has_others || is_held_back) && !self.has_waiting(false);
-        if others_are_elsewhere && !is_failing_turn {
-            return Step::Wait;
-        }
         let waiting = self.types.iter().filter_map(|(key, state)| Some((*key, state, state.waiting.0?)));
-        let next = if health.needs_probe() && !has_others && self.turns.is_multiple_of(2) {
-            // An outage fails the accepted types too, which must not wait for a pause per rejected type.
-            waiting.clone().max_by_key(|&(key, _, (_, last_seq))| (Some(key) == self.last_accepted, last_seq))
-        } else {
-            waiting.clone().min_by_key(|(_, state, _)| (state.is_failing != is_failing_turn, state.turn))
+        let has_several = waiting.clone().count() > 1;
+        let next = match self.line_state(health) {
+            LineState::NoFailures => return Step::WakeLine,
+            LineState::Outdated => return Step::Read(self.refresh()),
+            LineState::AwaitingAcceptable => return Step::Wait,
+            LineState::RecoveryProbe => {
+                waiting.max_by_key(|&(key, _, (_, last_seq))| (Some(key) == self.last_accepted, last_seq))
+            }
+            LineState::FailingTurn => waiting.min_by_key(|(_, state, _)| (!state.is_failing, state.turn)),
+            LineState::AcceptableTurn => waiting.min_by_key(|(_, state, _)| (state.is_failing, state.turn)),
         };
-        let has_choice = others_are_elsewhere || waiting.count() > 1;
-        let Some((key, state, (first_seq, last_seq))) = next.filter(|_| has_choice) else {
+        let Some((key, state, (first_seq, last_seq))) = next else { return Step::WakeLine };
+        let yields_to_others = state.is_failing && self.has_acceptable_backlog();
+        if !has_several && !yields_to_others {
             return Step::WakeLine;
-        };
+        }
         let page = LinePage {
             first_seq,
             last_seq,
@@ -252,8 +270,23 @@ impl EventTypes {
             // The endpoint may be rejecting only the type's old deliveries.
             is_newest_first: state.is_failing && health.needs_probe(),
         };
-        let count = if state.is_failing && has_others { 1 } else { limit };
-        Step::Read(Search { page, wanted: Some((key, count)) })
+        Step::Read(Search { page, wanted: Some((key, if yields_to_others { 1 } else { limit })) })
+    }
+
+    /// Returns the search that reads the unknown part of the line, or all of it from time to time.
+    fn refresh(&mut self) -> Search {
+        if self.full_read_at.is_none()
+            || !self.has_unread && has_elapsed(self.full_read_at, FULL_READ_INTERVAL)
+        {
+            (self.unread_seq, self.full_read_at) = (0, Some(Instant::now()));
+        }
+        let page = LinePage {
+            first_seq: self.unread_seq,
+            last_seq: i64::MAX,
+            limit: MAX_PAGE_ROWS,
+            is_newest_first: false,
+        };
+        Search { page, wanted: None }
     }
 
     /// Applies a page of the line, and returns the `seq` of each delivery to wake.
