@@ -77,14 +77,7 @@ mod tests {
     fn only_a_cloudevent_has_attributes() {
         let event = Event::bare(1, "1");
         let parts = |headers: &[(&'static str, &'static str)]| {
-            let message = Message {
-                event: &event,
-                queue: "default",
-                destination: None,
-                headers: headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
-                body: None,
-                claimed_at: event.created_at,
-            };
+            let message = Message::to(&event, "orders", headers);
             message.parts().map(|(header, value)| format!("{header:?}={value}")).collect::<Vec<_>>()
         };
         let given = [("ce-specversion", "1.0"), ("content-type", "a/b"), ("tenant", "ce-x")];

@@ -46,3 +46,17 @@ impl Message<'_> {
         }
     }
 }
+
+#[cfg(test)]
+impl<'a> Message<'a> {
+    /// Creates a message without a destination, headers or a body.
+    pub(crate) fn bare(event: &'a Event) -> Self {
+        let claimed_at = event.created_at;
+        Self { event, queue: "default", destination: None, headers: Vec::new(), body: None, claimed_at }
+    }
+
+    pub(crate) fn to(event: &'a Event, destination: &'a str, headers: &[(&'a str, &'a str)]) -> Self {
+        let headers = headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        Self { destination: Some(destination.into()), headers, ..Self::bare(event) }
+    }
+}

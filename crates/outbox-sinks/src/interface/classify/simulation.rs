@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use outbox_store::Event;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use time::OffsetDateTime;
 
 use super::*;
 
@@ -119,7 +118,7 @@ impl Simulation {
             return;
         }
         let events: Vec<Event> = batch.iter().map(|row| self.rows[*row].event.clone()).collect();
-        let messages: Vec<Message<'_>> = events.iter().map(message).collect();
+        let messages: Vec<Message<'_>> = events.iter().map(Message::bare).collect();
         let reports = batch.iter().enumerate().map(|(position, row)| self.report(*row, position)).collect();
         let findings = self.classifier.judge(&messages, reports);
         let sink_is_down = findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink));
@@ -176,17 +175,6 @@ impl Simulation {
             self.now += 0.1;
         }
         self
-    }
-}
-
-fn message(event: &Event) -> Message<'_> {
-    Message {
-        event,
-        queue: "default",
-        destination: None,
-        headers: Vec::new(),
-        body: None,
-        claimed_at: OffsetDateTime::UNIX_EPOCH,
     }
 }
 

@@ -1,7 +1,6 @@
 //! Unit tests for the classification rules.
 
 use outbox_store::Event;
-use time::OffsetDateTime;
 
 use super::*;
 use crate::interface::report::SharedCheck;
@@ -82,14 +81,7 @@ impl Scenario {
 }
 
 fn message<'m>(destination: &'m str, event: &'m Event) -> Message<'m> {
-    Message {
-        event,
-        queue: "default",
-        destination: Some(destination).filter(|destination| !destination.is_empty()).map(Into::into),
-        headers: Vec::new(),
-        body: None,
-        claimed_at: OffsetDateTime::UNIX_EPOCH,
-    }
+    if destination.is_empty() { Message::bare(event) } else { Message::to(event, destination, &[]) }
 }
 
 fn send_result(kind: &str) -> SendResult {

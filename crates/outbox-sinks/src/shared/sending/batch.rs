@@ -385,15 +385,7 @@ mod tests {
     /// Returns one character per message: `+` accepted, `.` timed out, `-` unsent.
     async fn send_three(answered_after: [Option<u64>; 3]) -> Vec<char> {
         let events: Vec<Event> = (0..3).map(|seq| Event::bare(seq, format!("k{seq}"))).collect();
-        let message = |event| Message {
-            event,
-            queue: "default",
-            destination: None,
-            headers: Vec::new(),
-            body: None,
-            claimed_at: event.created_at,
-        };
-        let batch: Vec<Message<'_>> = events.iter().map(message).collect();
+        let batch: Vec<Message<'_>> = events.iter().map(Message::bare).collect();
         let progress = Progress::new(Instant::now() + Duration::from_secs(1));
         let send = async |message: &Message<'_>| match answered_after[message.event.seq as usize] {
             Some(millis) => {

@@ -9,14 +9,7 @@ use super::*;
 
 fn entry(aggregate_id: &str, destination: &str, payload: &[u8]) -> Result<Entry, Unsendable> {
     let event = Event { aggregate_type: "Order".to_owned(), ..Event::bare(1, aggregate_id) };
-    let message = Message {
-        event: &event,
-        queue: "default",
-        destination: Some(destination.into()),
-        headers: Vec::new(),
-        body: Some(payload.to_vec().into()),
-        claimed_at: event.created_at,
-    };
+    let message = Message { body: Some(payload.to_vec().into()), ..Message::to(&event, destination, &[]) };
     Entry::new(&message, 1024)
 }
 
@@ -34,14 +27,7 @@ fn only_fifo_destinations_get_a_group_and_unusable_keys_are_hashed() {
 #[test]
 fn the_deduplication_id_starts_with_the_name_of_the_store() {
     let event = Event::bare(1, "1");
-    let message = Message {
-        event: &event,
-        queue: "default",
-        destination: Some("orders.fifo".into()),
-        headers: vec![("outbox-store".into(), "eu-1".into())],
-        body: None,
-        claimed_at: event.created_at,
-    };
+    let message = Message::to(&event, "orders.fifo", &[("outbox-store", "eu-1")]);
     assert_eq!(Entry::new(&message, 1024).unwrap().deduplication_id, Some(format!("eu-1:{}", event.id)));
 }
 

@@ -27,14 +27,7 @@ fn request(
     body: Option<&'static [u8]>,
 ) -> Result<Request, Unsendable> {
     let event = event();
-    let message = Message {
-        event: &event,
-        queue: "default",
-        destination: Some("orders".into()),
-        headers: headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
-        body: body.map(Bytes::from_static),
-        claimed_at: event.created_at,
-    };
+    let message = Message { body: body.map(Bytes::from_static), ..Message::to(&event, "orders", headers) };
     template.request(&message, OffsetDateTime::UNIX_EPOCH + time::Duration::seconds(99))
 }
 

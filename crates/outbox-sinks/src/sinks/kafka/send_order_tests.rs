@@ -27,14 +27,10 @@ fn events(keys: &[&str], bytes: usize) -> Vec<Event> {
     keys.iter().enumerate().map(event).collect()
 }
 
-fn messages(events: &[Event]) -> Vec<Message<'_>> {
-    let message = |event| Message {
-        event,
-        queue: "default",
-        destination: Some(Cow::Borrowed("orders")),
-        headers: Vec::new(),
+fn messages<'a>(events: &'a [Event]) -> Vec<Message<'a>> {
+    let message = |event: &'a Event| Message {
         body: event.payload.bytes().cloned(),
-        claimed_at: event.created_at,
+        ..Message::to(event, "orders", &[])
     };
     events.iter().map(message).collect()
 }

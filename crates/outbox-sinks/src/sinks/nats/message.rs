@@ -134,17 +134,6 @@ mod tests {
         Event { id: Uuid::nil(), ..Event::bare(1, "1") }
     }
 
-    fn message<'a>(event: &'a Event, subject: &'a str, headers: &[(&'a str, &'a str)]) -> Message<'a> {
-        Message {
-            event,
-            queue: "default",
-            destination: Some(subject.into()),
-            headers: headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
-            body: None,
-            claimed_at: event.created_at,
-        }
-    }
-
     #[test]
     fn errors_name_the_invalid_header() {
         let event = event();
@@ -156,10 +145,10 @@ mod tests {
             ("", "a", "no name"),
             ("nats-Rollup", "all", "header `nats-Rollup`"),
         ] {
-            let error = headers(&message(&event, "a", &[(name, value)])).unwrap_err();
+            let error = headers(&Message::to(&event, "a", &[(name, value)])).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
-        let headers = headers(&message(&event, "a", &[("tenant", "ä & sons")])).unwrap();
+        let headers = headers(&Message::to(&event, "a", &[("tenant", "ä & sons")])).unwrap();
         assert_eq!(headers.get("tenant").unwrap().as_str(), "ä & sons");
         assert_eq!(headers.get(MESSAGE_ID).unwrap().as_str(), Uuid::nil().to_string());
     }
@@ -167,7 +156,7 @@ mod tests {
     #[test]
     fn messages_over_the_storage_limit_are_rejected() {
         let event = event();
-        let headers = headers(&message(&event, "a", &[("tenant", &"x".repeat(2000))])).unwrap();
+        let headers = headers(&Message::to(&event, "a", &[("tenant", &"x".repeat(2000))])).unwrap();
         let body = vec![0; MAX_STORED_BYTES];
         assert_eq!(too_large("a", &headers, &body[3000..]), None);
         let error = too_large("a", &headers, &body[1000..]).expect("headers count toward the limit");
@@ -183,7 +172,7 @@ mod tests {
             ("content-type", "text/plain; charset=utf-8"),
             ("tenant", "a b"),
         ];
-        let headers = headers(&message(&event, "a", &given)).unwrap();
+        let headers = headers(&Message::to(&event, "a", &given)).unwrap();
         let get = |name: &str| headers.get(name).unwrap().as_str().to_owned();
         assert_eq!(get("ce-subject"), "%C3%A4%20%221%22%205%25");
         assert_eq!(get("content-type"), "text/plain; charset=utf-8");
@@ -198,11 +187,11 @@ mod tests {
         for bad in
             ["", "a b", "a..b", ".a", "a.", "a.*", "a.>", "a\r\nPUB b", "$JS.API.STREAM.DELETE.A", &long]
         {
-            let error = subject(&message(&event, bad, &[])).expect_err(bad);
+            let error = subject(&Message::to(&event, bad, &[])).expect_err(bad);
             assert!(error.starts_with("subject \"") && error.len() < 300, "{error}");
         }
         for good in ["a", "orders.created", "$KV.bucket.key", "a-b.c_d.ä"] {
-            assert_eq!(subject(&message(&event, good, &[])), Ok(good));
+            assert_eq!(subject(&Message::to(&event, good, &[])), Ok(good));
         }
     }
 }

@@ -21,14 +21,7 @@ fn events(count: usize) -> Vec<Event> {
 }
 
 fn messages<'a>(events: &'a [Event], body: &Bytes) -> Vec<Message<'a>> {
-    let message = |event| Message {
-        event,
-        queue: "default",
-        destination: Some("orders".into()),
-        headers: Vec::new(),
-        body: Some(body.clone()),
-        claimed_at: event.created_at,
-    };
+    let message = |event| Message { body: Some(body.clone()), ..Message::to(event, "orders", &[]) };
     events.iter().map(message).collect()
 }
 

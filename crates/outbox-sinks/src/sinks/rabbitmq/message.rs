@@ -129,14 +129,7 @@ mod tests {
     #[test]
     fn the_message_id_starts_with_the_name_of_the_store() {
         let event = Event::bare(1, "1");
-        let message = Message {
-            event: &event,
-            queue: "default",
-            destination: Some("orders".into()),
-            headers: vec![(STORE_HEADER.into(), "eu-1".into())],
-            body: None,
-            claimed_at: event.created_at,
-        };
+        let message = Message::to(&event, "orders", &[(STORE_HEADER, "eu-1")]);
         let id = Outgoing::new(&message, "events", &PropertyHeaders::default(), 4096)
             .unwrap()
             .properties

@@ -16,15 +16,7 @@ fn event(key: &str) -> Event {
 }
 
 fn message<'a>(event: &'a Event, stream: &'a str, body: &Bytes) -> Message<'a> {
-    let headers = vec![("outbox-id".into(), "1".into())];
-    Message {
-        event,
-        queue: "default",
-        destination: Some(stream.into()),
-        headers,
-        body: Some(body.clone()),
-        claimed_at: event.created_at,
-    }
+    Message { body: Some(body.clone()), ..Message::to(event, stream, &[("outbox-id", "1")]) }
 }
 
 /// The server side of a connection, scripted by the test.
