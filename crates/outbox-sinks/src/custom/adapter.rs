@@ -12,6 +12,7 @@ use crate::interface::report::TIMEOUT_ERROR;
 use crate::interface::{
     ErrorKind, InternalSink, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink,
 };
+use crate::shared::options::{check_concurrency, check_timeout};
 use crate::shared::secrets::reload::Reloading;
 use crate::shared::secrets::secret::{HIDDEN, MIN_SECRET_BYTES, Secret};
 use crate::shared::sending::requests::{self, ConcurrencyLimiter, Requests};
@@ -41,9 +42,8 @@ pub(super) struct Instance<S> {
 
 impl<S: CustomSink> Instance<S> {
     pub(super) fn new(sink: S, secrets: Vec<Secret>) -> Result<Self, String> {
-        requests::check_concurrency(sink.concurrency())?;
-        sink.request_timeout()
-            .map_or(Ok(()), |timeout| requests::check_timeout("request_timeout", timeout))?;
+        check_concurrency(sink.concurrency())?;
+        sink.request_timeout().map_or(Ok(()), |timeout| check_timeout("request_timeout", timeout))?;
         Ok(Self { sink, secrets })
     }
 

@@ -53,13 +53,6 @@ pub struct Refusal {
     pub silent: bool,
 }
 
-impl Refusal {
-    /// Creates the failure details for a send that timed out.
-    pub(crate) fn silence(cause: Cause) -> Self {
-        Self { cause, error: TIMEOUT_ERROR.to_owned(), retry_after: None, silent: true }
-    }
-}
-
 /// The result of [`Sink::publish`](crate::Sink::publish) for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
@@ -85,7 +78,7 @@ impl Answer {
     /// Creates the result for a send that timed out. Pass [`Cause::Sink`]; the relay then determines the cause.
     #[must_use]
     pub fn silence(cause: Cause) -> Self {
-        Self::Refused(Refusal::silence(cause))
+        Self::Refused(Refusal { cause, error: TIMEOUT_ERROR.to_owned(), retry_after: None, silent: true })
     }
 
     /// Returns whether the sink durably accepted the message.

@@ -4,7 +4,6 @@ pub(crate) mod check_summary;
 pub(crate) mod error;
 pub(crate) mod event_json;
 pub(crate) mod json_lines;
-#[cfg(feature = "_network")]
 pub(crate) mod options;
 pub(crate) mod secrets;
 pub(crate) mod sending;

@@ -9,7 +9,9 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::shared::error::OptionError;
-use crate::shared::sending::requests::{check_concurrency, check_timeout};
+
+/// The upper limit for `concurrency`. Each concurrent request needs its own connection.
+const MAX_CONCURRENCY: u32 = 1024;
 
 /// Deserializes a number or boolean that may be given as a string, as in an environment variable.
 ///
@@ -79,6 +81,22 @@ pub(crate) fn check_request_limits(
     check_concurrency(concurrency).map_err(|problem| format!("{problem} (the default is {default})"))?;
     check_timeout("connect_timeout", connect_timeout)?;
     Ok(check_timeout("request_timeout", request_timeout)?)
+}
+
+/// Checks the range of the `concurrency` option.
+pub(crate) fn check_concurrency(concurrency: u32) -> Result<(), String> {
+    if (1..=MAX_CONCURRENCY).contains(&concurrency) {
+        return Ok(());
+    }
+    Err(format!("`concurrency` = {concurrency} is out of range; use 1 to {MAX_CONCURRENCY}"))
+}
+
+/// Rejects a timeout of zero, which would fail every request.
+pub(crate) fn check_timeout(option: &str, timeout: Duration) -> Result<(), String> {
+    if timeout.is_zero() {
+        return Err(format!("`{option}` must not be zero; use a duration such as \"5s\""));
+    }
+    Ok(())
 }
 
 /// Percent-decodes a URL component.

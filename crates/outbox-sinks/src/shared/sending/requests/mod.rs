@@ -17,9 +17,6 @@ use crate::shared::sending::batch::deliver_all_keys;
 /// How many times an event may be sent within one batch if the receiver keeps reporting overload.
 const MAX_OVERLOAD_SENDS: u32 = 4;
 
-/// The upper limit for `concurrency`. Each concurrent request needs its own connection.
-const MAX_CONCURRENCY: u32 = 1024;
-
 /// The requests of one batch.
 pub(crate) struct Requests<'b> {
     limiter: &'b ConcurrencyLimiter,
@@ -128,20 +125,4 @@ impl<'b> Requests<'b> {
 /// destinations, which can fail independently.
 pub(crate) fn scope(message: &Message<'_>) -> Scope {
     if message.destination.is_some() { Scope::Destination } else { Scope::Sink }
-}
-
-/// Checks the range of the `concurrency` option.
-pub(crate) fn check_concurrency(concurrency: u32) -> Result<(), String> {
-    if (1..=MAX_CONCURRENCY).contains(&concurrency) {
-        return Ok(());
-    }
-    Err(format!("`concurrency` = {concurrency} is out of range; use 1 to {MAX_CONCURRENCY}"))
-}
-
-/// Rejects a timeout of zero, which would fail every request.
-pub(crate) fn check_timeout(option: &str, timeout: Duration) -> Result<(), String> {
-    if timeout.is_zero() {
-        return Err(format!("`{option}` must not be zero; use a duration such as \"5s\""));
-    }
-    Ok(())
 }
