@@ -258,19 +258,6 @@ impl QueueLimits {
         Self { rate_burst: self.rate_limit.and(rate_burst), ..self }
     }
 
-    /// Returns the limits in force under an override. `outbox_apply_override_v1` and SQLite's trigger
-    /// `outbox_apply_override` compute the same values.
-    #[must_use]
-    pub fn overridden_by(self, other: Self) -> Self {
-        // A larger burst would let the backlog through that the operator wants to slow down.
-        let max_burst = other.rate_limit.map_or(u32::MAX, |limit| limit.count.div_ceil(limit.seconds));
-        Self {
-            max_in_flight: other.max_in_flight.or(self.max_in_flight),
-            rate_limit: other.rate_limit.or(self.rate_limit),
-            rate_burst: self.rate_burst.map(|burst| burst.min(max_burst)),
-        }
-    }
-
     /// Returns the rate limit if the tenants of a queue with endpoints can share it. Setting a burst aside would take the
     /// slots of `max_in_flight`, or the tokens of a small bucket, away from requests.
     #[must_use]
