@@ -228,6 +228,19 @@ fn the_pubsub_sink_imports_only_the_interface_for_custom_sinks() {
     }
 }
 
+#[test]
+fn the_sinks_crate_imports_nothing_through_its_root_or_compat() {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/outbox-sinks/src");
+    let mut modules = Crate::default();
+    modules.load(&src, Vec::new(), Path::new("lib.rs"), parse(&src.join("lib.rs")));
+    for module in modules.0.values() {
+        for path in module.references.iter().filter(|path| path.len() > 1 && path[0] == "crate") {
+            let is_direct = ["custom", "interface", "registry", "shared", "sinks"].contains(&&*path[1]);
+            assert!(is_direct, "{} uses {}", module.file.display(), path.join("::"));
+        }
+    }
+}
+
 /// These targets set `test = false`, which saves compiling them twice. A unit test in one of them would never run.
 #[test]
 fn targets_that_are_not_tested_contain_no_tests() {
