@@ -331,7 +331,7 @@ pub trait Claimer: Send {
     /// resets the saved scan position.
     async fn claim(&mut self) -> Result<Claimed, StoreError>;
 
-    /// Claims like [`Claimer::claim`], but within lower limits, and tells what to do next. The default implementation
+    /// Claims like [`Claimer::claim`], but within lower limits, and also returns what it has found. The default implementation
     /// ignores the limits.
     #[doc(hidden)]
     async fn claim_within(&mut self, _limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {

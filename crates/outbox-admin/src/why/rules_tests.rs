@@ -6,7 +6,7 @@ use std::time::Duration;
 use outbox_runtime::stalls::{Stall, Symptom};
 use outbox_runtime::status::{DatabaseErrorReport, EndpointSummary, JobsReport, RelayReport, SinkReport};
 use outbox_store::routing::EndpointHealth;
-use outbox_store::stored_error::SINK_IS_DOWN;
+use outbox_store::stored_error::{PROXY_IS_DOWN, SINK_IS_DOWN, SNOOZED};
 use outbox_store::{
     Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, OutstandingRow,
     PostponedEvents, RelayHeartbeat, RowLock, Session,
@@ -358,7 +358,7 @@ fn only_a_failing_job_is_reported_for_holding_its_key() {
         (EventState::Failed, "exit status 1", &["blocked-key"]),
         (EventState::InFlight, "exit status 1", &[]),
         (EventState::Waiting, "no answer yet", &[]),
-        (EventState::Waiting, outbox_store::stored_error::SNOOZED, &[]),
+        (EventState::Waiting, SNOOZED, &[]),
     ] {
         let mut view = job_view(vec![worker(3)], |_| {});
         let mut key =
@@ -699,9 +699,7 @@ fn dead_endpoints_are_named_in_notices_that_do_not_fail_the_check() {
 fn a_broken_relay_is_named_although_another_leaves_nothing_waiting() {
     let may_have_recovered = vec![busy_relay(3), relay(3, Some("HTTP 503"))];
     assert!(codes(&view(vec![queue("orders", 0, 0)], may_have_recovered)).is_empty());
-    for (kind, error) in
-        [("sink", outbox_store::stored_error::PROXY_IS_DOWN), (SinkReport::NETWORK_FAULT, "timed out")]
-    {
+    for (kind, error) in [("sink", PROXY_IS_DOWN), (SinkReport::NETWORK_FAULT, "timed out")] {
         let mut broken = relay(3, Some(error));
         broken.heartbeat.relay = "zone-b".to_owned();
         broken.report.sinks.get_mut("kafka").unwrap().error_kind = Some(kind.to_owned());

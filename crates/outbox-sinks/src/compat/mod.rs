@@ -7,9 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::interface::Sink;
-pub use crate::interface::report::{
-    ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen,
-};
+pub use crate::interface::{ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen};
 use crate::registry::{Kind, SinkSpec};
 
 /// The former name of the [`classify`](crate::classify) module, kept for backward compatibility.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_schema::NewEvent;
+use outbox_store::stored_error::INTERRUPTED;
 use outbox_worker::{Job, JobArgs, Queue};
 use tokio::sync::Barrier;
 
@@ -52,10 +53,7 @@ async fn shutdown_requeues_jobs_after_the_grace_period(db: Db) {
     let worker = db.worker().await.state(Arc::clone(&started)).grace(Duration::ZERO).queue(queue);
     tokio::spawn(worker.run(async move { started.wait().await })).await.unwrap().unwrap();
     assert_eq!(db.jobs().await, ["PENDING 0 snoozed by the worker"; 2]);
-    assert_eq!(
-        db.texts("SELECT reason FROM outbox_snoozes").await,
-        [outbox_store::stored_error::INTERRUPTED; 2]
-    );
+    assert_eq!(db.texts("SELECT reason FROM outbox_snoozes").await, [INTERRUPTED; 2]);
 }
 
 #[tokio::test]

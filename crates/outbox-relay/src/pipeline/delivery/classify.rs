@@ -40,7 +40,7 @@ impl Delivery {
         messages.iter().zip(sends).zip(findings).map(outcome).collect()
     }
 
-    /// Converts a result as [`outbox_sinks::Sink::reports_causes`] describes.
+    /// Converts a result as [`outbox_sinks::internal::InternalSink::reports_causes`] describes.
     fn reported_outcome(&self, result: SendResult) -> Outcome {
         let SendError { about, error, retry_after, .. } = match result {
             SendResult::Accepted { receipt } => return Outcome::Accepted { receipt },

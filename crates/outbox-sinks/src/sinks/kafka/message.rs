@@ -3,8 +3,8 @@
 use rdkafka::message::{Header, OwnedHeaders};
 use time::OffsetDateTime;
 
-use crate::interface::Message;
 use crate::interface::headers::CONTENT_TYPE;
+use crate::interface::{Header as Role, Message};
 
 /// Converts `time` to milliseconds since the Unix epoch.
 pub(super) fn millis(time: OffsetDateTime) -> i64 {
@@ -17,11 +17,9 @@ pub(super) fn headers(message: &Message<'_>) -> OwnedHeaders {
     message.parts().fold(empty, |headers, (header, value)| {
         let value = Some(value.as_bytes());
         match header {
-            crate::interface::Header::Attribute(name) => {
-                headers.insert(Header { key: &format!("ce_{name}"), value })
-            }
-            crate::interface::Header::ContentType => headers.insert(Header { key: CONTENT_TYPE, value }),
-            crate::interface::Header::Other(name) => headers.insert(Header { key: name, value }),
+            Role::Attribute(name) => headers.insert(Header { key: &format!("ce_{name}"), value }),
+            Role::ContentType => headers.insert(Header { key: CONTENT_TYPE, value }),
+            Role::Other(name) => headers.insert(Header { key: name, value }),
         }
     })
 }

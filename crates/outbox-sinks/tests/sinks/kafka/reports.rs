@@ -215,11 +215,9 @@ async fn rejected_credentials_are_an_authentication_error() {
     };
     let reports = sink().deliver(&to(TOPIC, &run_of("a", 1..2)), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Authentication)], "{reports:?}");
-    assert_eq!(
-        sink().into_internal().check_health(soon()).await.unwrap_err().about,
-        ErrorKind::Authentication
-    );
-    assert_eq!(sink().into_internal().reach(soon()).await.unwrap_err().about, ErrorKind::Authentication);
+    let internal = || sink().into_internal();
+    assert_eq!(internal().check_health(soon()).await.unwrap_err().about, ErrorKind::Authentication);
+    assert_eq!(internal().reach(soon()).await.unwrap_err().about, ErrorKind::Authentication);
 }
 
 /// Returns the class of an event's second timeout, with a delivery of another event in between.
