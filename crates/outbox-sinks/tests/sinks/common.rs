@@ -38,6 +38,15 @@ pub(crate) async fn advance_clock_to(time: Instant) {
     tokio::time::resume();
 }
 
+#[cfg(any(feature = "http", feature = "kafka"))]
+#[track_caller]
+pub(crate) fn refusal(answer: &outbox_sinks::Answer) -> &outbox_sinks::Refusal {
+    match answer {
+        outbox_sinks::Answer::Refused(refusal) => refusal,
+        other => panic!("{other:?}"),
+    }
+}
+
 /// Returns a deadline that no test should reach.
 pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::common::{advance_clock_to, event, messages, soon};
-use outbox_sinks::{Answer, Cause, Progress, Refusal, SendResult, Sink};
+use crate::common::{advance_clock_to, event, messages, refusal, soon};
+use outbox_sinks::{Answer, Cause, Progress, SendResult, Sink};
 use outbox_store::Event;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -166,14 +166,6 @@ fn events(keys: &[&'static str]) -> Vec<Event> {
 
 fn acked() -> Answer {
     Answer::Acked { receipt: Some("200".to_owned()) }
-}
-
-#[track_caller]
-fn refusal(answer: &Answer) -> &Refusal {
-    match answer {
-        Answer::Refused(refusal) => refusal,
-        other => panic!("{other:?}"),
-    }
 }
 
 #[tokio::test]

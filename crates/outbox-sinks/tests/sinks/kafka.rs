@@ -12,7 +12,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_sinks::{Answer, Cause, Message, Refusal, Sink, build};
+use outbox_sinks::{Answer, Cause, Message, Sink, build};
 use outbox_store::Event;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
@@ -22,7 +22,7 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
 use tokio::time::Instant;
 
-use crate::common::{event, messages, soon};
+use crate::common::{event, messages, refusal, soon};
 
 const TOPIC: &str = "orders";
 
@@ -113,13 +113,6 @@ fn run_of(key: &str, numbers: std::ops::Range<i64>) -> Vec<Event> {
 
 fn after(millis: u64) -> Instant {
     Instant::now() + Duration::from_millis(millis)
-}
-
-fn refusal(answer: &Answer) -> &Refusal {
-    match answer {
-        Answer::Refused(refusal) => refusal,
-        other => panic!("{other:?}"),
-    }
 }
 
 fn causes(answers: &[Answer]) -> Vec<Option<Cause>> {

@@ -1,6 +1,6 @@
 //! Tests that the stdout sink never blocks past its deadline and never merges lines when writing to a pipe.
 
-use std::io::{PipeReader, Read, pipe};
+use std::io::{PipeReader, pipe, read_to_string};
 
 use crate::common::{event, messages, soon};
 use outbox_sinks::stdout::Stdout;
@@ -26,12 +26,8 @@ fn whole_lines(text: &str) -> usize {
 
 #[tokio::test]
 async fn every_line_arrives_through_a_pipe_that_is_read_slowly() {
-    let (sink, mut reader) = piped();
-    let read = std::thread::spawn(move || {
-        let mut text = String::new();
-        reader.read_to_string(&mut text).unwrap();
-        text
-    });
+    let (sink, reader) = piped();
+    let read = std::thread::spawn(move || read_to_string(reader).unwrap());
     let events = many();
     assert!(sink.publish(&messages(&events), soon()).await.iter().all(Answer::is_acked));
     drop(sink);
@@ -40,18 +36,14 @@ async fn every_line_arrives_through_a_pipe_that_is_read_slowly() {
 
 #[tokio::test]
 async fn a_stalled_reader_causes_a_timeout_without_corrupting_later_lines() {
-    let (sink, mut reader) = piped();
+    let (sink, reader) = piped();
     let events = many();
     let answers = sink.publish(&messages(&events), Instant::now() + Duration::from_millis(200)).await;
     let acked = answers.iter().take_while(|answer| answer.is_acked()).count();
     assert!(acked < events.len());
     assert!(answers[acked] == Answer::silence(Cause::Sink) || answers[acked] == Answer::Unsent);
     assert!(answers[acked + 1..].iter().all(|answer| *answer == Answer::Unsent));
-    let read = std::thread::spawn(move || {
-        let mut text = String::new();
-        reader.read_to_string(&mut text).unwrap();
-        text
-    });
+    let read = std::thread::spawn(move || read_to_string(reader).unwrap());
     assert!(sink.publish(&messages(&events[..3]), soon()).await.iter().all(Answer::is_acked));
     drop(sink);
     assert_eq!(whole_lines(&read.join().unwrap()), acked + 3);

@@ -26,13 +26,9 @@ fn messages<'a>(events: &'a [Event], body: &Bytes) -> Vec<Message<'a>> {
 }
 
 /// Returns a sink, and a local TCP listener that stands in for the sink's server.
-async fn sink(more: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
+async fn sink(mut options: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a local port");
-    let mut options =
-        json!({ "url": format!("nats://{}", listener.local_addr().expect("get the local address")) });
-    if let (Some(options), serde_json::Value::Object(more)) = (options.as_object_mut(), more) {
-        options.extend(more);
-    }
+    options["url"] = format!("nats://{}", listener.local_addr().expect("get the local address")).into();
     let config: crate::sinks::nats::Config = serde_json::from_value(options).expect("parse the options");
     (config.build("orders").expect("build the sink"), listener)
 }
@@ -131,10 +127,7 @@ async fn a_lost_connection_fails_immediately_with_a_sink_error() {
     let (sink, listener) = sink(json!({})).await;
     let events = events(3);
     let batch = messages(&events, &Bytes::from_static(b"x"));
-    let server = async {
-        let mut server = accept_client(&listener).await;
-        line(&mut server, "HPUB orders").await;
-    };
+    let server = async { drop(accept_sending_client(&listener).await) };
     let (answers, ()) = tokio::join!(sink.publish(&batch, Instant::now() + Duration::from_secs(30)), server);
     let lost = |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: false, error, .. }) if error.contains("lost"));
     assert!(answers.iter().all(lost), "{answers:?}");

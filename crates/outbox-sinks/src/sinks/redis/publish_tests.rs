@@ -278,12 +278,10 @@ async fn a_batch_falls_back_to_one_connection() {
     assert!(answers.iter().all(Answer::is_acked), "{answers:?}");
 }
 
-/// Waits for the publish to end (`given_up`), then reads until the connection closes and returns the byte
-/// count.
+/// Reads until the connection closes, and returns the byte count.
 ///
 /// Panics if the connection stays open, because the client could then still send buffered data.
-async fn bytes_after_cancel(mut fake: FakeServer, given_up: impl Future<Output = ()>) -> usize {
-    given_up.await;
+async fn bytes_after_cancel(mut fake: FakeServer) -> usize {
     let mut rest = Vec::new();
     // An aborted connection may end with an error. Ignore the error and count the bytes that arrived.
     let end = Instant::now() + Duration::from_secs(20);
@@ -308,24 +306,16 @@ async fn buffered_messages_are_discarded_at_the_deadline() {
     let body = Bytes::from(vec![b'x'; BODY_BYTES]);
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     let deadline = soon();
-    let (done, given_up) = tokio::sync::oneshot::channel();
-    let publish = async {
-        let answers = sink.publish(&batch, deadline).await;
-        done.send(()).expect("the receiver is alive");
-        answers
-    };
     let server = async {
         let fake = accept_sending_client(&listener).await;
         // The deadline is far enough away for a slow handshake. Skip all but its last second.
         tokio::time::pause();
         tokio::time::advance(deadline - Duration::from_secs(1) - Instant::now()).await;
         tokio::time::resume();
-        bytes_after_cancel(fake, async {
-            given_up.await.expect("the publish finishes");
-        })
-        .await
+        fake
     };
-    let (answers, bytes) = tokio::join!(publish, server);
+    let (answers, fake) = tokio::join!(sink.publish(&batch, deadline), server);
+    let bytes = bytes_after_cancel(fake).await;
     let silent =
         |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
     // On a busy machine, the deadline may pass before the last messages are sent.
@@ -348,6 +338,6 @@ async fn cancelling_a_publish_discards_buffered_messages() {
     // Let the publish run until the socket buffers are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;
     drop(publish);
-    let bytes = bytes_after_cancel(fake, std::future::ready(())).await;
+    let bytes = bytes_after_cancel(fake).await;
     assert!(bytes > 0 && bytes < BODIES * BODY_BYTES, "{bytes} bytes arrived");
 }

@@ -134,36 +134,24 @@ impl Scripted {
             let link = Arc::clone(&link);
             async move { link.send(delivery, deadline).await }
         };
-        if self.pipelined {
-            return send_all(batch, began, deadline, send).await;
+        if !self.pipelined {
+            return deliver_keyed(batch, progress, batch.len(), send).await;
         }
-        deliver_keyed(batch, progress, batch.len(), send).await
+        let result = async |message| {
+            timeout_at(deadline, send(message)).await.unwrap_or_else(|_| SendResult::timed_out())
+        };
+        let results = futures_util::future::join_all(batch.iter().map(result)).await;
+        let last_accepted = results.iter().rposition(SendResult::is_accepted);
+        let activity = |index| match last_accepted {
+            Some(last) if last > index => TargetActivity::AcceptedLater,
+            _ => TargetActivity::Idle,
+        };
+        BatchReports {
+            reports: Report::all(results, began),
+            activity: (0..batch.len()).map(activity).collect(),
+        }
     }
-}
 
-/// Sends every message at once, in the batch's order.
-async fn send_all<'m, F, Fut>(
-    batch: &'m [Message<'m>],
-    began: Instant,
-    deadline: Instant,
-    send: F,
-) -> BatchReports
-where
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = SendResult>,
-{
-    let result =
-        async |message| timeout_at(deadline, send(message)).await.unwrap_or_else(|_| SendResult::timed_out());
-    let results = futures_util::future::join_all(batch.iter().map(result)).await;
-    let last_accepted = results.iter().rposition(SendResult::is_accepted);
-    let activity = |index| match last_accepted {
-        Some(last) if last > index => TargetActivity::AcceptedLater,
-        _ => TargetActivity::Idle,
-    };
-    BatchReports { reports: Report::all(results, began), activity: (0..batch.len()).map(activity).collect() }
-}
-
-impl Scripted {
     async fn link(&self) -> Result<Arc<Link>, Unreachable> {
         let mut slot = self.link.lock().await;
         if let Some(link) = slot.as_ref().filter(|link| link.is_alive()) {
