@@ -28,9 +28,8 @@ pub use sinks::*;
 /// The items that the relay's other crates use. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::interface::line_waker::LineWaker;
     pub use crate::interface::report::error_kind_name;
-    pub use crate::interface::{InternalSink, SLOW_RESPONSE_TIME, SendMode};
+    pub use crate::interface::{InternalSink, LineWaker, SLOW_RESPONSE_TIME, SendMode};
     pub use crate::shared::check_summary::split_warnings;
     pub use crate::shared::event_json::push_event_fields;
     pub use crate::shared::secrets::command::SecretCommand;

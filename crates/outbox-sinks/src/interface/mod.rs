@@ -3,7 +3,7 @@
 pub(crate) mod answer;
 pub mod classify;
 pub(crate) mod headers;
-pub(crate) mod line_waker;
+mod line_waker;
 mod message;
 mod progress;
 pub(crate) mod report;
@@ -11,6 +11,7 @@ mod sink;
 
 pub use answer::{Answer, Cause, Refusal};
 pub use headers::Header;
+pub use line_waker::LineWaker;
 pub use message::Message;
 pub use progress::Progress;
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};

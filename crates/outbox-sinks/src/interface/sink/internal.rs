@@ -8,8 +8,7 @@ use outbox_store::routing::MissingTenants;
 use tokio::time::Instant;
 
 use crate::interface::answer::answers;
-use crate::interface::line_waker::LineWaker;
-use crate::interface::{Answer, Message, Progress, Report, Scope, SendError};
+use crate::interface::{Answer, LineWaker, Message, Progress, Report, Scope, SendError};
 
 /// A destination is slow if it has accepted nothing within this time for at least as long.
 pub const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! Sends the messages of a batch in order, as requests or over pooled connections.
 
 pub(crate) mod batch;
-#[cfg(feature = "_network")]
 pub(crate) mod pool;
 mod reconnect;
 pub(crate) mod requests;

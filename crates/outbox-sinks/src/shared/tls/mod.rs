@@ -2,7 +2,6 @@
 
 #[cfg(feature = "_network")]
 pub(crate) mod files;
-#[cfg(feature = "_network")]
 pub(crate) mod hints;
 #[cfg(feature = "_network")]
 mod pem;

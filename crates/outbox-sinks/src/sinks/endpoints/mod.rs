@@ -39,8 +39,7 @@ pub use self::options::EndpointOptions;
 use self::proxy::Proxy;
 use self::reachability::Reachability;
 use self::waker::Waker;
-use crate::interface::line_waker::LineWaker;
-use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendMode};
+use crate::interface::{InternalSink, LineWaker, Message, Progress, Report, SendError, SendMode};
 use crate::shared::secrets::reload::Reloading;
 
 struct Endpoints {

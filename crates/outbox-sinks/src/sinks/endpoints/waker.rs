@@ -18,7 +18,7 @@ use super::event_types::Step;
 use super::limiter::{Limiter, State};
 use super::lines::ServedQueue;
 use super::target::read_endpoints;
-use crate::interface::line_waker::LineWaker;
+use crate::interface::LineWaker;
 
 /// How often lines and repaired endpoints are looked up. That finds the changes of applications, operators and other relays.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::iter::successors;
 use std::time::Duration;
 
 use reqwest::StatusCode;
@@ -87,7 +88,7 @@ pub(crate) fn is_invalid_response(error: &reqwest::Error) -> bool {
 }
 
 pub(crate) fn is_connect_failure(error: &reqwest::Error) -> bool {
-    error.is_connect() || private_address(error).is_some() || is_refused_by_tls(error)
+    error.is_connect() || find_cause::<PrivateAddress>(error).is_some() || is_refused_by_tls(error)
 }
 
 /// Returns whether the server sent a TLS alert.
@@ -100,7 +101,7 @@ fn is_refused_by_tls(error: &reqwest::Error) -> bool {
 
 /// Describes a transport error in one line. Omits the URL's path and query, which may be secret.
 pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
-    if let Some(private) = private_address(error) {
+    if let Some(private) = find_cause::<PrivateAddress>(error) {
         return private.to_string();
     }
     let what = if is_connect_failure(error) {
@@ -136,13 +137,10 @@ fn connection_hint(origin: &str, causes: &str) -> &'static str {
 /// Formats the error's chain of sources as `: cause: cause`, without duplicates.
 pub(crate) fn causes(error: &reqwest::Error) -> String {
     let mut text = String::new();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let line = error.to_string();
+    for line in successors(error.source(), |&cause| cause.source()).map(ToString::to_string) {
         if !text.contains(&line) {
             text = format!("{text}: {line}");
         }
-        cause = error.source();
     }
     text
 }
@@ -162,15 +160,11 @@ pub(crate) fn customer_cause(error: &reqwest::Error) -> String {
 
 /// Returns whether a host name is private or unknown. A customer who could tell the two apart could discover internal names.
 pub(crate) fn lacks_public_address(error: &reqwest::Error) -> bool {
-    private_address(error).is_some() || find_cause::<Unresolved>(error).is_some()
-}
-
-fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
-    find_cause(error)
+    find_cause::<PrivateAddress>(error).is_some() || find_cause::<Unresolved>(error).is_some()
 }
 
 fn find_cause<T: Error + 'static>(error: &reqwest::Error) -> Option<&T> {
-    std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
+    successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
 }
 
 /// Formats a status with its standard reason phrase. The phrase that the receiver sent is ignored, because it
