@@ -34,5 +34,5 @@ pub mod internal {
     pub use crate::shared::event_json::push_event_fields;
     pub use crate::shared::secrets::command::SecretCommand;
     #[cfg(feature = "http")]
-    pub use crate::sinks::endpoints::EndpointOptions;
+    pub use crate::sinks::customer_endpoints::EndpointOptions;
 }

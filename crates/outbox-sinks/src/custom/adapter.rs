@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
-use super::interface::CustomSink;
+use super::custom_sink::CustomSink;
 use crate::interface::report::TIMEOUT_ERROR;
 use crate::interface::{
     ErrorKind, InternalSink, Message, Progress, Report, Scope, SendError, SendMode, SendResult, Sink,

@@ -1,11 +1,11 @@
 //! Everything that you need to write a sink: implement [`CustomSink`], and define its options with Serde.
 
 mod adapter;
-mod interface;
+mod custom_sink;
 pub(crate) mod spec;
 
 pub use adapter::into_sink;
-pub use interface::{CheckSummary, CustomSink};
+pub use custom_sink::{CheckSummary, CustomSink};
 pub use outbox_store::Event;
 
 pub use crate::interface::{ErrorKind, Header, Message, SendError};

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::adapter::{Instance, PANIC_ERROR, adapt, printable};
-use super::interface::CustomSink;
+use super::custom_sink::CustomSink;
 use crate::interface::Sink;
 use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::Secret;

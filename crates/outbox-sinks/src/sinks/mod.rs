@@ -3,7 +3,7 @@
 #[cfg(feature = "_aws")]
 pub(crate) mod aws;
 #[cfg(feature = "http")]
-pub(crate) mod endpoints;
+pub(crate) mod customer_endpoints;
 #[cfg(feature = "file")]
 pub mod file;
 #[cfg(feature = "http")]

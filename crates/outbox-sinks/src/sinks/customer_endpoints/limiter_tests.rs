@@ -8,7 +8,7 @@ use tokio::time::advance;
 use super::Consequence::{Counts, JoinsLine};
 use super::*;
 use crate::interface::{ErrorKind, SendError};
-use crate::sinks::endpoints::lines::ServedQueue;
+use crate::sinks::customer_endpoints::lines::ServedQueue;
 
 const DAY: Duration = Duration::from_hours(24);
 const SECOND: Duration = Duration::from_secs(1);
