@@ -23,6 +23,7 @@ pub use interface::{
 pub use registry::{NotInThisBuild, SinkSpec};
 pub use shared::secrets::secret;
 pub use shared::tls::install_crypto_provider;
+#[allow(unreachable_pub, reason = "some builds have no public sink")]
 pub use sinks::*;
 
 /// The items that the relay's other crates use. They can change in any release.
