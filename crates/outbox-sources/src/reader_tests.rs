@@ -101,6 +101,8 @@ async fn beside_many_tenants(test: impl AsyncFnOnce(&Mutex<World>)) {
         Reader::new(protocol, Duration::from_millis(100), Arc::clone(&scheduler), status).run().await
     });
     tokio::select! {
+        // The test and a reader can wake at the same instant. A fixed order decides whether the test has seen that look.
+        biased;
         () = test(&store.world) => {}
         _ = join_all(readers) => unreachable!(),
     }
