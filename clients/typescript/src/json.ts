@@ -10,6 +10,9 @@ const JSON_TYPES = new Set(["Object", "Array", "String", "Number", "Boolean", "N
 /** Matches escapes and quotes, which tell where strings are, and integers that may be outside the safe range. */
 const LONG_INTEGER_OR_QUOTE = /\\.|"|(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g;
 
+/** Matches all JSON that has such an integer. It must not match a job's token, because every response has one. */
+const LONG_NUMBER_AT_START_OF_VALUE = /(?:^|[:,[])\s*-?\d{16}/;
+
 /**
  * Like `JSON.stringify`, but writes a bigint as an integer, and throws for values such as NaN or a `Map`. `onLoss`
  * receives a description of each other value that is dropped or loses its content.
@@ -43,7 +46,7 @@ export function stringify(payload: unknown, onLoss?: (description: string) => vo
 
 /** Like `JSON.parse`, but returns a bigint for an integer that a number cannot hold exactly. */
 export function parse(text: string): unknown {
-  if (!/\d{16}/.test(text)) return JSON.parse(text);
+  if (!LONG_NUMBER_AT_START_OF_VALUE.test(text)) return JSON.parse(text);
   const prefix = randomUUID();
   let [inString, remaining] = [false, 0];
   const marked = text.replace(LONG_INTEGER_OR_QUOTE, (token) => {

@@ -131,6 +131,16 @@ test("only integers outside the safe range become a bigint", async () => {
   assert.deepEqual((await getJob(conn, await enqueue(conn, "Order", 7, payload, { schema }), { schema })).payload, payload);
 });
 
+test("a long integer becomes a bigint wherever a value can start", async () => {
+  const big = 2n ** 53n + 1n;
+  const cases = { [`${big}`]: big, [` -${big}`]: -big, [`[\n${big}]`]: [big], [`[0,\t-${big}]`]: [0, -big] };
+  for (const [text, payload] of [...Object.entries(cases), [`{"a" : ${big}}`, { a: big }]]) {
+    const id = await enqueue(conn, "Order", 7, {}, { schema });
+    await query(`UPDATE ${table("outbox_tasks")} SET payload = '${text}'`);
+    assert.deepEqual((await getJob(conn, id, { schema })).payload, payload, text);
+  }
+});
+
 test("invalid arguments are rejected, and the transaction stays usable", async () => {
   const invalid = [{ delay: -Infinity }, { delay: NaN }, { delay: "1" }, { priority: 32768 }, { priority: 0.5 }];
   invalid.push({ maxRetries: -1 }, { headers: new Map() }, { schema: "" }, { idempotencyKey: "\ud800" });
