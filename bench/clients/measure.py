@@ -13,7 +13,6 @@ from products import Product
 from server import Server
 from worker_process import RUN_TIMEOUT, WorkerProcess, start_times
 
-WARM_UP_JOBS_PER_SLOT = 10
 LATENCY_JOBS = 20
 LATENCY_INTERVAL = 0.075
 # A new worker polls at first. Within this time, it has connected its listener and waits for notifications.
@@ -21,10 +20,15 @@ SETTLE_TIME = 0.6
 
 
 def throughput(
-    server: Server, program: Sequence[str], product: Product, jobs: int, processes: int, concurrency: int
+    server: Server,
+    program: Sequence[str],
+    product: Product,
+    jobs: int,
+    processes: int,
+    concurrency: int,
+    warm_up_jobs: int,
 ) -> dict[str, float]:
     """Times a backlog from the end of the warm-up until the database shows that every job succeeded."""
-    warm_up_jobs = WARM_UP_JOBS_PER_SLOT * concurrency
     all_jobs = jobs + processes * warm_up_jobs
     with (
         server.database(product.install) as url,

@@ -18,6 +18,8 @@ from server import Server, postgres_server
 class Throughput:
     processes: int
     concurrency: int
+    warm_up_jobs: int
+    """The jobs that each process runs before the measurement."""
     backlogs: dict[str, tuple[int, int]]
     """For each client that has this benchmark, the jobs that outbox and the peer run in 2 to 3 seconds."""
 
@@ -29,9 +31,10 @@ class Latency:
 
 CLIENTS = {"python": (PYTHON_WORKER, PROCRASTINATE), "typescript": (NODE_WORKER, GRAPHILE_WORKER)}
 BENCHMARKS: dict[str, Throughput | Latency] = {
-    "one-slot": Throughput(1, 1, {"python": (1000, 600), "typescript": (1000, 1800)}),
-    "ten-slots": Throughput(1, 10, {"python": (5000, 800), "typescript": (5000, 4000)}),
-    "processes": Throughput(20, 1, {"typescript": (1000, 1800)}),
+    "one-slot": Throughput(1, 1, 10, {"python": (1000, 600), "typescript": (1000, 1800)}),
+    "one-slot-warm": Throughput(1, 1, 4000, {"python": (1000, 600), "typescript": (1000, 1800)}),
+    "ten-slots": Throughput(1, 10, 100, {"python": (5000, 800), "typescript": (5000, 4000)}),
+    "processes": Throughput(20, 1, 10, {"typescript": (1000, 1800)}),
     "idle": Latency(beside_busy=False),
     "beside-busy": Latency(beside_busy=True),
 }
@@ -59,14 +62,16 @@ def run_benchmark(server: Server, client: str, name: str, options: argparse.Name
     theirs = outbox(options.keys, options.other_engine) if options.other_engine else peer
     title = f"{client}: {name}" + (f", {options.keys} keys" if options.keys else "")
     match BENCHMARKS[name]:
-        case Throughput(processes, concurrency, backlogs):
+        case Throughput(processes, concurrency, warm_up, backlogs):
             if client not in backlogs:
                 return
             our_jobs, peer_jobs = backlogs[client]
             jobs = {ours: our_jobs, theirs: our_jobs if options.other_engine else peer_jobs}
             title += f", {jobs[ours]} and {jobs[theirs]} jobs"
             measurements = {
-                product: partial(throughput, server, program, product, jobs[product], processes, concurrency)
+                product: partial(
+                    throughput, server, program, product, jobs[product], processes, concurrency, warm_up
+                )
                 for product in jobs
             }
         case Latency(beside_busy):
