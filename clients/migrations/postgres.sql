@@ -70,6 +70,7 @@ declare
     , (60, '0060_functions', false, '', null)
     , (61, '0061_limit_overrides', false, 'outbox_queues', $outbox_sql${include migrations/postgres/0061_limit_overrides.sql}$outbox_sql$)
     , (62, '0062_functions', false, '', null)
+    , (63, '0063_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

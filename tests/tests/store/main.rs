@@ -51,6 +51,7 @@ mod scan_cursor;
 mod schedules;
 mod search;
 mod settle_plans;
+mod shortcuts;
 mod sources;
 mod sqlite_watcher;
 mod stalled_clients;

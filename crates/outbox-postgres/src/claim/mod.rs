@@ -1,15 +1,17 @@
 //! Claims batches of events, and schedules safety scans.
 //!
-//! The database function `outbox_claim_v4` selects the rows. `migrations/postgres/functions/claim/README.md`
-//! explains its stages.
+//! A claim usually tries the database function `outbox_claim_few_events_v1` first. If that declines, `outbox_claim_v4`
+//! selects the rows. `migrations/postgres/functions/claim/README.md` explains both.
 
 pub(crate) mod idle_poller;
 pub(crate) mod read_claim;
 mod safety_scan;
 mod scan_cursor;
+mod shortcut_backoff;
 mod waiter;
 pub(crate) mod wake_up;
 
+use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +28,7 @@ use tokio::time::timeout;
 use self::idle_poller::IdlePoller;
 use self::safety_scan::SafetyScanTimer;
 use self::scan_cursor::ScanCursor;
+use self::shortcut_backoff::ShortcutBackoff;
 use self::waiter::Waiter;
 use crate::connection::pool::PooledConnection;
 use crate::encoding::reject_escaped;
@@ -43,6 +46,7 @@ pub(crate) struct PostgresClaimer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) waiter: Waiter,
     pub(crate) policy: Arc<QueuePolicy>,
+    pub(crate) backoff: ShortcutBackoff,
     cursor: ScanCursor,
     /// The next claim's index in [`TURNS`].
     turn: usize,
@@ -70,9 +74,20 @@ pub(crate) struct ClaimResponse {
     pub(crate) limit_wait: Option<Duration>,
     pub(crate) token: i64,
     pub(crate) outcome: PgRow,
-    /// The other rows of the result, which have claimed events or jobs.
-    pub(crate) events: Vec<PgRow>,
+    other_rows: Vec<PgRow>,
     sent_at: Instant,
+}
+
+impl ClaimResponse {
+    pub(crate) fn is_declined(&self) -> bool {
+        matches!(self.outcome.try_get("outcome"), Ok("Declined"))
+    }
+
+    /// Returns the rows of the result that have a claimed event or job. The outcome's row may be one of them.
+    pub(crate) fn events(&self) -> Vec<&PgRow> {
+        let has_event = matches!(self.outcome.try_get::<Option<i64>, _>("event_seq"), Ok(Some(_)));
+        has_event.then_some(&self.outcome).into_iter().chain(&self.other_rows).collect()
+    }
 }
 
 impl PostgresClaimer {
@@ -82,6 +97,7 @@ impl PostgresClaimer {
             shared,
             waiter: Waiter::new(idle_poller, Arc::clone(&policy)),
             policy,
+            backoff: ShortcutBackoff::default(),
             cursor: ScanCursor::empty(),
             turn: 0,
             disconnects: 0,
@@ -95,6 +111,10 @@ impl PostgresClaimer {
     /// Returns whether the next claim can start at the cursor, instead of having to check the rows before it.
     pub(crate) fn can_resume(&self) -> bool {
         self.cursor.from > 0 && self.disconnects == self.shared.disconnects() && !self.safety_scan.is_due()
+    }
+
+    pub(crate) fn can_try_shortcut(&self) -> bool {
+        self.backoff.has_ended() && self.can_resume()
     }
 
     /// Runs a claim statement and advances the cursor. `batch` is the size of a full batch, and `bind` adds the
@@ -177,7 +197,7 @@ impl PostgresClaimer {
     fn read_response(
         &mut self,
         outcome: PgRow,
-        events: Vec<PgRow>,
+        other_rows: Vec<PgRow>,
         full: bool,
         sent_at: Instant,
     ) -> Result<ClaimResponse, sqlx::Error> {
@@ -230,7 +250,15 @@ impl PostgresClaimer {
                 )));
             }
         };
-        Ok(ClaimResponse { nothing, remainder, limit_wait, token: self.last_token, outcome, events, sent_at })
+        Ok(ClaimResponse {
+            nothing,
+            remainder,
+            limit_wait,
+            token: self.last_token,
+            outcome,
+            other_rows,
+            sent_at,
+        })
     }
 
     /// Returns whether the next claim should ignore the cursor and scan from the first row.
@@ -281,13 +309,37 @@ impl PostgresClaimer {
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
     }
 
+    /// Runs the statements that claim events. Returns `None` if a periodic claim has left the queue to another relay.
+    async fn claim_events(&mut self, limits: ClaimLimits) -> Result<Option<ClaimResponse>, StoreError> {
+        let (shared, batch) = (Arc::clone(&self.shared), self.policy.batch);
+        let statements = &shared.statements;
+        if let Some(id) = self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim()) {
+            let bind = |query: PgQuery| query.bind(id).bind(i64::from(limits.light_load()));
+            return self.run(statements.claim_periodic.clone(), batch, limits, bind).await;
+        }
+        if self.policy.ordering == Ordering::Key
+            && self.waiter.expects_only_new_rows()
+            && self.can_try_shortcut()
+        {
+            let response =
+                self.run(statements.claim_few_events.clone(), batch, limits, |query| query).await?;
+            let response = response.filter(|response| !response.is_declined());
+            self.backoff.record_shortcut(response.is_none());
+            if response.is_some() {
+                return Ok(response);
+            }
+        }
+        self.backoff.record_general_claim();
+        self.run(statements.claim.clone(), batch, limits, |query| query).await
+    }
+
     /// Completes a claim that has returned rows, and reads its events unless the response has them all.
     async fn read_claim(
         &mut self,
         response: ClaimResponse,
         limits: ClaimLimits,
     ) -> Result<Claimed, StoreError> {
-        let ClaimResponse { remainder, token, outcome, events: mut rows, sent_at, .. } = response;
+        let ClaimResponse { remainder, token, ref outcome, sent_at, .. } = response;
         let count = outcome.try_get::<i32, _>("row_count").map_err(store_error)? as usize;
         let more = remainder == Remainder::Claimable;
         self.waiter.record_events(count, more, sent_at.into());
@@ -295,17 +347,17 @@ impl PostgresClaimer {
             // Another relay may be able to send new events at once.
             self.waiter.disarm();
         }
-        let claimed_at = wire::time_at(&outcome, "made_at").map_err(store_error)?;
+        let claimed_at = wire::time_at(outcome, "made_at").map_err(store_error)?;
         let block_from = outcome.try_get("next_block_from").map_err(store_error)?;
-        let first_seq: Option<i64> = outcome.try_get("event_seq").map_err(store_error)?;
-        if first_seq.is_some() && rows.len() + 1 == count {
-            rows.push(outcome);
+        let (included, ordering) = (response.events(), self.policy.ordering);
+        let events = if included.len() == count {
+            decode_events(included, ordering)
         } else {
-            let read = read_claim::events(&self.shared, &self.policy, token, count, &outcome);
-            let Some(all_rows) = read.await? else { return Ok(Claimed::Busy) };
-            rows = all_rows;
-        }
-        let mut events = decode_events(rows, self.policy.ordering).map_err(store_error)?;
+            let read = read_claim::events(&self.shared, &self.policy, token, count, outcome);
+            let Some(rows) = read.await? else { return Ok(Claimed::Busy) };
+            decode_events(rows, ordering)
+        };
+        let mut events = events.map_err(store_error)?;
         if !self.shared.quick.is_utf8() {
             events.iter_mut().for_each(reject_escaped);
         }
@@ -331,17 +383,7 @@ impl Claimer for PostgresClaimer {
         {
             return Ok(ClaimOutcome::new(Claimed::Empty { next_due: None }));
         }
-        let (statements, batch) = (&self.shared.statements, self.policy.batch);
-        let response = match self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim()) {
-            Some(id) => {
-                self.run(statements.claim_periodic.clone(), batch, limits, |query| {
-                    query.bind(id).bind(i64::from(limits.light_load()))
-                })
-                .await?
-            }
-            None => self.run(statements.claim.clone(), batch, limits, |query| query).await?,
-        };
-        let Some(response) = response else {
+        let Some(response) = self.claim_events(limits).await? else {
             self.waiter.restart_interval();
             return Ok(ClaimOutcome {
                 is_contended: self.waiter.try_yield(),
@@ -395,9 +437,9 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-fn decode_events(rows: Vec<PgRow>, ordering: Ordering) -> Result<Vec<Event>, sqlx::Error> {
+fn decode_events(rows: Vec<impl Borrow<PgRow>>, ordering: Ordering) -> Result<Vec<Event>, sqlx::Error> {
     // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
-    let mut events = rows.into_iter().map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
+    let mut events = rows.into_iter().map(|row| read_event(row.borrow())).collect::<Result<Vec<_>, _>>()?;
     // Sort on the client, because sorting on the server would copy every payload again.
     let has_priorities = ordering == Ordering::None;
     events

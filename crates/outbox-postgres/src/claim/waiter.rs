@@ -62,6 +62,8 @@ struct Pause {
     due_at: Option<Instant>,
     /// Whether the last claim found the queue empty, or took all its waiting rows.
     was_emptied: bool,
+    /// The start of the last claim, if producers have sent notifications ever since.
+    watched_since: Option<Instant>,
     /// Whether an interval has ended, and the queue has not been quiet since.
     has_lingered: bool,
     /// The queue's registration with the idle poller.
@@ -87,6 +89,27 @@ impl Waiter {
     /// Returns whether the next claim can skip the database.
     pub(super) fn take_known_empty(&mut self) -> bool {
         std::mem::take(&mut self.pause.is_known_empty)
+    }
+
+    /// Returns whether the last claim left nothing, and no row that it knew of has become due since.
+    pub(super) fn expects_only_new_rows(&self) -> bool {
+        self.pause.was_emptied && self.pause.due_at.is_none_or(|at| at > Instant::now())
+    }
+
+    /// See [`outbox_store::jobs::JobClaimer::skip_claim`].
+    pub(crate) fn skip_claim(&mut self, poll_interval: Duration) -> Option<Duration> {
+        let poll_at = self.pause.watched_since? + poll_interval;
+        let time_left = poll_at.checked_duration_since(Instant::now())?;
+        if !self.expects_only_new_rows() || !self.sleeper.as_ref()?.is_undisturbed() {
+            return None;
+        }
+        self.record_nothing();
+        Some(time_left)
+    }
+
+    /// Makes the next claim query the database, because the queue may have rows that no notification will announce.
+    pub(crate) fn require_claim(&mut self) {
+        self.pause.watched_since = None;
     }
 
     /// Returns whether the next claim only polls an emptied queue at the end of the interval. One relay is
@@ -117,7 +140,7 @@ impl Waiter {
     }
 
     pub(super) fn start_claim(&mut self) {
-        self.pause = Pause::default();
+        self.pause = Pause { watched_since: self.is_armed().then(Instant::now), ..Pause::default() };
         if let Some(sleeper) = &self.sleeper {
             sleeper.start_claim();
         }
@@ -229,6 +252,7 @@ impl Waiter {
             Role::Standby if Instant::now() < self.retry_arm_at => return SleepDecision::Sleep,
             Role::Standby | Role::Polling => {}
         }
+        self.pause.watched_since = None;
         self.retry_arm_at = Instant::now() + rand::random_range(ARM_RETRY_INTERVAL);
         match timeout(at_most, sleeper.arm()).await {
             Ok(Role::Armed) => SleepDecision::ClaimFirst,

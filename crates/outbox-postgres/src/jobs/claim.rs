@@ -1,7 +1,7 @@
 //! Claims jobs. The scan cursor, safety scans and wake-ups are those of [`PostgresClaimer`].
 //!
-//! A claim first tries `outbox_take_jobs_v1`, which is fast and can include acks. If that declines, the general
-//! claim, `outbox_claim_v4`, selects the jobs.
+//! A claim first tries the shortcuts `outbox_take_one_job_v1` and `outbox_take_jobs_v1`, which are fast and can include
+//! acks. If they decline, the general claim, `outbox_claim_v4`, selects the jobs.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,28 +11,28 @@ use outbox_store::jobs::{
     JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
 };
 use outbox_store::stored_error::SNOOZED;
-use outbox_store::{ClaimLimits, Claimed, Claimer, Event, Published, Remainder, StoreError};
+use outbox_store::{ClaimLimits, Claimed, Claimer, Event, Ordering, Published, Remainder, StoreError};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 use tracing::debug;
 
 use super::report;
-use super::take_backoff::TakeBackoff;
 use crate::claim::read_claim;
 use crate::claim::{ClaimResponse, PostgresClaimer};
 use crate::encoding::reject_escaped;
 use crate::error::store_error;
 use crate::event::read_event;
 use crate::shared::PgQuery;
-use crate::wire::{millis, read, time_at};
+use crate::wire::{millis, time_at};
 
 pub(super) struct PostgresJobClaimer {
     claimer: PostgresClaimer,
     policy_json: String,
     has_limit_per_key: bool,
-    backoff: TakeBackoff,
     /// Whether the last claim may have left jobs. Otherwise a claim would only make an ack slower.
     expects_jobs: bool,
+    /// Whether `outbox_take_one_job_v1` is worth a try, because it could have leased the last jobs that a shortcut did.
+    expects_single_jobs: bool,
     /// The tokens of a claim that failed, but may have committed. None of its jobs was handed out.
     in_doubt: Vec<i64>,
 }
@@ -74,8 +74,13 @@ impl JobClaimer for PostgresJobClaimer {
         Ok(Some((replies, jobs)))
     }
 
+    fn skip_claim(&mut self, poll_interval: Duration) -> Option<Duration> {
+        self.claimer.can_resume().then(|| self.claimer.waiter.skip_claim(poll_interval))?
+    }
+
     async fn wait(&mut self, at_most: Duration) {
         self.claimer.wait(at_most).await;
+        self.claimer.waiter.require_claim();
     }
 }
 
@@ -85,8 +90,8 @@ impl PostgresJobClaimer {
             claimer,
             policy_json,
             has_limit_per_key,
-            backoff: TakeBackoff::default(),
             expects_jobs: false,
+            expects_single_jobs: false,
             in_doubt: Vec::new(),
         }
     }
@@ -98,7 +103,7 @@ impl PostgresJobClaimer {
     ) -> Result<JobsClaimed, StoreError> {
         if self.can_take() {
             match self.take(&[], requests).await {
-                Ok(response) if !is_declined(&response) => return self.read_taken(response).await,
+                Ok(response) if !response.is_declined() => return self.read_taken(response).await,
                 Ok(_) | Err(StoreError::Conflict(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -111,6 +116,7 @@ impl PostgresJobClaimer {
             self.in_doubt = (self.claimer.last_token + 1..).take(requests.len()).collect();
             self.expects_jobs = false;
         }
+        self.claimer.waiter.require_claim();
     }
 
     /// Requeues the jobs of a failed claim, and waits until commits succeed again. While a synchronous standby
@@ -129,7 +135,15 @@ impl PostgresJobClaimer {
     }
 
     fn can_take(&self) -> bool {
-        !self.has_limit_per_key && self.backoff.has_ended() && self.claimer.can_resume()
+        !self.has_limit_per_key && self.claimer.can_try_shortcut()
+    }
+
+    fn can_take_one(&self, acks: usize, requests: usize) -> bool {
+        let policy = &self.claimer.policy;
+        self.expects_single_jobs
+            && policy.ordering == Ordering::Key
+            && (acks == 0 || acks == 1 && policy.published == Published::Keep)
+            && (requests == 1 || !self.expects_jobs)
     }
 
     async fn take(
@@ -137,28 +151,48 @@ impl PostgresJobClaimer {
         acks: &[(JobToken, JobReport)],
         requests: &[LeaseRequest],
     ) -> Result<ClaimResponse, StoreError> {
-        let (ids, claims): (Vec<_>, Vec<_>) = acks.iter().map(|(token, _)| (token.id, token.claim)).unzip();
-        let results: Vec<_> = acks.iter().map(|(_, report)| report.text()).collect();
-        let sql = self.claimer.shared.statements.take_jobs.clone();
-        let response = self.run(sql, requests, |query| query.bind(ids).bind(claims).bind(results)).await;
+        if self.can_take_one(acks.len(), requests.len()) {
+            let sql = self.claimer.shared.statements.take_one_job.clone();
+            let response = self.run_shortcut(sql, acks, requests).await?;
+            self.expects_single_jobs = !response.is_declined();
+            if self.expects_single_jobs || report::has_taken_acks(&response.outcome) {
+                return Ok(response);
+            }
+        }
         let response =
-            response.and_then(|response| response.ok_or_else(|| store_error(sqlx::Error::RowNotFound)));
-        self.backoff.record_take(response.as_ref().map_or(true, is_declined));
-        response
+            self.run_shortcut(self.claimer.shared.statements.take_jobs.clone(), acks, requests).await;
+        self.claimer.backoff.record_shortcut(response.as_ref().map_or(true, ClaimResponse::is_declined));
+        let response = response?;
+        if response.nothing.is_none() {
+            // The result includes only small jobs that need no queue lock.
+            self.expects_single_jobs = response.events().len() == 1;
+        }
+        Ok(response)
     }
 
-    async fn read_taken(&self, response: ClaimResponse) -> Result<JobsClaimed, StoreError> {
-        let ClaimResponse { nothing, limit_wait, token, outcome, events, .. } = response;
-        if let Some(reason) = nothing {
-            return Ok(limit_wait.map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
+    async fn run_shortcut(
+        &mut self,
+        sql: SqlStr,
+        acks: &[(JobToken, JobReport)],
+        requests: &[LeaseRequest],
+    ) -> Result<ClaimResponse, StoreError> {
+        let (ids, claims): (Vec<_>, Vec<_>) = acks.iter().map(|(token, _)| (token.id, token.claim)).unzip();
+        let results: Vec<_> = acks.iter().map(|(_, report)| report.text()).collect();
+        let response = self.run(sql, requests, |query| query.bind(ids).bind(claims).bind(results)).await?;
+        response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))
+    }
+
+    async fn read_taken(&mut self, response: ClaimResponse) -> Result<JobsClaimed, StoreError> {
+        if let Some(reason) = response.nothing {
+            return Ok(response.limit_wait.map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
         }
-        let made_at = time_at(&outcome, "made_at").map_err(store_error)?;
+        let made_at = time_at(&response.outcome, "made_at").map_err(store_error)?;
         let waited = |_, event: &Event| (made_at - event.created_at).try_into().ok();
-        if !events.is_empty() {
-            return self.decode(&events, waited);
+        if let included @ [_, ..] = &response.events()[..] {
+            return self.decode(included, waited);
         }
-        let count: i32 = outcome.try_get("job_count").map_err(store_error)?;
-        self.read(&Vec::from_iter(token + 1..=token + i64::from(count)), waited).await
+        let count: i32 = response.outcome.try_get("job_count").map_err(store_error)?;
+        self.read(&Vec::from_iter(response.token + 1..=response.token + i64::from(count)), waited).await
     }
 
     async fn claim_general(
@@ -166,7 +200,7 @@ impl PostgresJobClaimer {
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
-        self.backoff.record_general_claim();
+        self.claimer.backoff.record_general_claim();
         let response = self.run(self.claimer.shared.statements.claim_jobs.clone(), requests, |query| {
             query
                 .bind(defer_suspects.then_some(i64::from(poison::SUSPECT_LOST_COUNT)))
@@ -174,6 +208,8 @@ impl PostgresJobClaimer {
                 .bind(SNOOZED)
         });
         let Some(response) = response.await? else { return Ok(JobsClaimed::PolicyChanged) };
+        // Unlike the shortcuts, the general claim can overlook jobs that it leaves.
+        self.claimer.waiter.require_claim();
         if let Some(reason) = response.nothing {
             return Ok(response.limit_wait.map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
         }
@@ -185,7 +221,7 @@ impl PostgresJobClaimer {
         self.read(&tokens, |token, _| Duration::try_from_secs_f64(*seconds.get(&token)?).ok()).await
     }
 
-    /// Runs one of the two statements. `bind` adds the parameters that they do not share.
+    /// Runs one of the statements. `bind` adds the parameters that they do not share.
     async fn run(
         &mut self,
         sql: SqlStr,
@@ -213,21 +249,24 @@ impl PostgresJobClaimer {
 
     /// Reads the jobs of committed claims, once those are durable.
     async fn read(
-        &self,
+        &mut self,
         tokens: &[i64],
         waited: impl Fn(i64, &Event) -> Option<Duration>,
     ) -> Result<JobsClaimed, StoreError> {
         let rows = read_claim::jobs(&self.claimer.shared, &self.claimer.policy, tokens).await?;
-        self.decode(&rows.unwrap_or_default(), waited)
+        if rows.is_none() {
+            self.claimer.waiter.require_claim();
+        }
+        self.decode(&Vec::from_iter(rows.iter().flatten()), waited)
     }
 
     /// `waited` returns the [`LeasedJob::waited`] of a job with the given claim token.
     fn decode(
         &self,
-        rows: &[PgRow],
+        rows: &[&PgRow],
         waited: impl Fn(i64, &Event) -> Option<Duration>,
     ) -> Result<JobsClaimed, StoreError> {
-        let mut jobs = read(rows, |row| {
+        let jobs = rows.iter().map(|row| {
             let (_, mut event) = read_event(row)?;
             if !self.claimer.shared.quick.is_utf8() {
                 reject_escaped(&mut event);
@@ -235,13 +274,10 @@ impl PostgresJobClaimer {
             let token = row.try_get("job_token")?;
             let waited = waited(token, &event).unwrap_or_default();
             Ok(LeasedJob::new(event, token, waited))
-        })?;
+        });
+        let mut jobs = jobs.collect::<Result<Vec<_>, _>>().map_err(store_error)?;
         // The tokens ascend in the order of the requests.
         jobs.sort_unstable_by_key(|job| job.token.claim);
         Ok(jobs.into())
     }
-}
-
-fn is_declined(response: &ClaimResponse) -> bool {
-    matches!(response.outcome.try_get("outcome"), Ok("Declined"))
 }

@@ -2,7 +2,6 @@
 
 mod claim;
 mod report;
-mod take_backoff;
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use sqlx::{Row, SqlStr};
 use crate::encoding::to_ascii;
 use crate::error::{decode_error, store_error};
 use crate::shared::{PgQuery, Shared};
-use crate::wire::{millis, read};
+use crate::wire::{bytes_at, millis, read};
 
 pub(super) async fn record(
     shared: &Shared,
@@ -34,6 +34,11 @@ pub(super) async fn finish_acks(
         batch.replies[n as usize - 1] = Some(job.into());
     }
     batch.finish().await
+}
+
+/// Returns whether `take_jobs.sql` has acked any job, given its outcome row.
+pub(super) fn has_taken_acks(outcome: &PgRow) -> bool {
+    matches!(bytes_at(outcome, "acked_numbers"), Ok(Some(_)))
 }
 
 /// The reports of one call, and the replies that are known so far.

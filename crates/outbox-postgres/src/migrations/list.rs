@@ -171,6 +171,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(61, "0061_limit_overrides", breaking: false, marker: "column outbox_queues.override_at",
         locks: &["outbox_queues"]),
     Migration { version: 62, name: "0062_functions", breaking: false, change: Change::Functions },
+    Migration { version: 63, name: "0063_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

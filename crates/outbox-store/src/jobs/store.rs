@@ -78,6 +78,14 @@ pub trait JobClaimer: Send {
         Ok(None)
     }
 
+    /// Returns how long the caller can [wait](Self::wait) instead of claiming, because the last claim left no job and the store
+    /// would have signalled a new one. The time ends at most `poll_interval` after that claim.
+    ///
+    /// The store does not know what reports have changed, so claim after any report other than the ack of a job without a key.
+    fn skip_claim(&mut self, _poll_interval: Duration) -> Option<Duration> {
+        None
+    }
+
     /// Waits until new jobs may be available or `at_most` has elapsed. The future may be dropped at any time.
     ///
     /// Reports through this store may not end the wait, so claim again after a report has ended a run.

@@ -1,8 +1,8 @@
--- Internal. Records whether a queue is ordered, which tells outbox_on_update whether to park rows, and adapts the blocks of its
--- keys (the rows in outbox_blocked_keys) to that ordering. No event is changed.
+-- Internal. Turns a queue's ordering on or off, and changes no event. It stores the ordering in outbox_queues, from which
+-- outbox_on_update learns whether to park rows. It also adapts the queue's blocks, which are its rows in outbox_blocked_keys.
 --
 -- Each call does a bounded amount of work, and stores its position in outbox_queues. It returns whether the change is complete.
--- The caller is a claim, which holds the queue lock, and must claim nothing until then.
+-- The caller is a claim that holds the queue lock. It must claim nothing until the change is complete.
 create or replace function {schema}.outbox_change_ordering_v1(p_queue text, p_ordered boolean) returns boolean
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp
@@ -26,12 +26,13 @@ begin
   end if;
 
   if v_ordered then
-    -- Claims find a running job through the block of its key.
+    -- Give the key of each running job a block, because an ordered claim finds running jobs only through their blocks.
     insert into {schema}.outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, released, follow_from, since)
     select p_queue, key_type, key_id, seq_from - 1, true, seq_from, claimed_at from {schema}.outbox_claims
     where not v_queue.ordered and queue = p_queue and key_id is not null and not exists (
       select from {schema}.outbox_blocked_keys where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id);
-    -- Rows have no block if they were retried while the queue was unordered, or requeued by an older release.
+    -- Find the keys that have a retried row but no block for it, in the next page of rows. Such a row was retried while the queue
+    -- was unordered, or requeued by an older release. The position of the page's last row is NULL unless the page is full.
     with page as materialized (
       select available_at, seq, aggregate_type, aggregate_id, last_error is not null as is_retried from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'
@@ -47,7 +48,8 @@ begin
     into v_last_due_at, v_last_seq, v_changes
     from (select) one_row left join (select * from page offset c_max_rows - 1) last_row on true;
   else
-    -- The rows that plain SQL has parked need blocks, through which claims find them. Only then are the keys unblocked.
+    -- First build the blocks for the rows that plain SQL has parked, because claims find parked rows only through their blocks.
+    -- Once there are no more such changes, unblock the next page of keys.
     v_changes := {schema}.outbox_take_changed_keys_v1(p_queue, '-infinity', c_max_rows);
     if v_changes <> '{}' then
       v_last_no := coalesce(v_queue.unblock_after_no, 0);

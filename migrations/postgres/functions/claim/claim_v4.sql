@@ -1,6 +1,6 @@
--- The general claim: claims a batch of events, or selects jobs, from an ordered or unordered queue. README.md in this folder
--- defines the terms. The result is always one row. The caller reads events with outbox_read_claim_v1, and passes
--- jobs to outbox_lease_jobs_v2 in the same transaction.
+-- The general claim: claims a batch of events, or selects jobs, from an ordered or unordered queue. Read the much simpler
+-- outbox_claim_few_events_v1 first. README.md in this folder defines the terms. The result is always one row. The caller reads
+-- events with outbox_read_claim_v1, and passes jobs to outbox_lease_jobs_v2 in the same transaction.
 create or replace function {schema}.outbox_claim_v4(
     p_queue text,
     p_is_ordered boolean,     -- The ordering that the caller is configured with. If the queue had another, claims convert its blocks.

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use super::fixture::{Fixture, on_each_queue};
-
-const SERIES_LENGTH: usize = 5;
+use super::fixture::{Fixture, SERIES_LENGTH, on_each_queue};
 
 /// Delivers isolated events until each event of a series has cost exactly one claim.
 ///

@@ -25,9 +25,12 @@ pub(super) const DELAY: Duration = Duration::from_millis(200);
 /// test needs a wake-up. The test also passes if the relay was about to claim.
 pub(super) const QUIET_TIME: Duration = Duration::from_millis(60);
 
-const ORDERINGS: [Ordering; 2] = [Ordering::Key, Ordering::None];
+/// The number of isolated events or jobs in a row that must cost one claim each.
+pub(super) const SERIES_LENGTH: usize = 5;
 
-const DISABLE_IDLE_POLL: &str = "DO $$ BEGIN EXECUTE format(
+pub(super) const ORDERINGS: [Ordering; 2] = [Ordering::Key, Ordering::None];
+
+pub(super) const DISABLE_IDLE_POLL: &str = "DO $$ BEGIN EXECUTE format(
     'CREATE OR REPLACE FUNCTION outbox_idle_queues_v1(%s) RETURNS SETOF bigint LANGUAGE sql AS %L',
     pg_get_function_arguments('outbox_idle_queues_v1'::regproc), 'SELECT 0::bigint WHERE false'); END $$";
 

@@ -1,7 +1,8 @@
-//! Tests the relay's claim loop without its fallback poll, which would hide a lost wake-up.
+//! Tests the claim loops of events and jobs without their fallback poll, which would hide a lost wake-up.
 
 mod claim_counts;
 mod fixture;
 mod interval;
+mod jobs;
 mod observed_store;
 mod wake_ups;

@@ -1,13 +1,17 @@
-//! Wraps a store to record what a relay's claim loop does, and to lengthen its waits.
+//! Wraps a store to record what a claim loop does, and to lengthen its waits.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::contract::labels;
+use outbox_store::jobs::{
+    FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, JobsClaimed, LeaseRequest,
+    PolicyChange, Reply,
+};
 use outbox_store::{
-    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, QueuePolicy, QueueStats, SchemaState, Settled, Store,
-    StoreError, Swept, Verdict, WalCheckpoint,
+    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, QueuePolicy, QueueStats, SchemaState,
+    Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -52,6 +56,16 @@ impl Observer {
     pub(super) fn activity(&self) -> MutexGuard<'_, Activity> {
         self.activity.lock().expect("activity")
     }
+
+    async fn wait(&self, wait: impl Future<Output = ()>) {
+        self.activity().phase = Phase::Waiting;
+        wait.await;
+        self.activity().phase = Phase::Working;
+    }
+}
+
+fn without_poll(wait: Duration) -> Duration {
+    if wait >= POLL_INTERVAL { HOUR } else { wait }
 }
 
 struct ObservedClaimer {
@@ -82,9 +96,7 @@ impl Claimer for ObservedClaimer {
     }
 
     async fn wait(&mut self, at_most: Duration) {
-        self.observer.activity().phase = Phase::Waiting;
-        self.inner.wait(if at_most >= POLL_INTERVAL { HOUR } else { at_most }).await;
-        self.observer.activity().phase = Phase::Working;
+        self.observer.wait(self.inner.wait(without_poll(at_most))).await;
         self.has_just_claimed = false;
     }
 
@@ -102,10 +114,69 @@ impl Claimer for ObservedClaimer {
     }
 }
 
+/// Its acks claim nothing.
+struct ObservedJobClaimer {
+    inner: Box<dyn JobClaimer>,
+    observer: Arc<Observer>,
+}
+
+#[async_trait]
+impl JobClaimer for ObservedJobClaimer {
+    async fn claim_jobs(&mut self, requests: &[LeaseRequest], defer_suspects: bool) -> Result<JobsClaimed> {
+        self.observer.activity().phase = Phase::Working;
+        let claimed = self.inner.claim_jobs(requests, defer_suspects).await;
+        self.observer.activity().claims += 1;
+        claimed
+    }
+
+    fn skip_claim(&mut self, poll_interval: Duration) -> Option<Duration> {
+        self.inner.skip_claim(without_poll(poll_interval))
+    }
+
+    async fn wait(&mut self, at_most: Duration) {
+        self.observer.wait(self.inner.wait(without_poll(at_most))).await;
+    }
+}
+
 /// This store has no administrative interface, so no heartbeat is written that could wake a claimer.
 pub(super) struct ObservedStore {
     pub(super) inner: Arc<dyn Store>,
     pub(super) observer: Arc<Observer>,
+}
+
+impl ObservedStore {
+    fn inner_jobs(&self) -> &dyn JobStore {
+        self.inner.jobs().expect("the store supports jobs")
+    }
+}
+
+#[async_trait]
+impl JobStore for ObservedStore {
+    async fn job_queues(&self) -> Result<Vec<JobQueue>> {
+        self.inner_jobs().job_queues().await
+    }
+
+    async fn replace_policy(
+        &self,
+        queue: &str,
+        expected: Option<&str>,
+        policy: Option<&JobPolicy>,
+    ) -> Result<PolicyChange> {
+        self.inner_jobs().replace_policy(queue, expected, policy).await
+    }
+
+    fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>> {
+        let (inner, observer) = (self.inner_jobs().job_claimer(queue)?, Arc::clone(&self.observer));
+        Ok(Box::new(ObservedJobClaimer { inner, observer }))
+    }
+
+    async fn report(&self, reports: &[(JobToken, JobReport)]) -> Result<Vec<Reply>> {
+        self.inner_jobs().report(reports).await
+    }
+
+    async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>> {
+        self.inner_jobs().take_sql_acks(queue, limit).await
+    }
 }
 
 /// Implements [`Store`], and forwards the listed asynchronous methods.
@@ -116,6 +187,10 @@ macro_rules! impl_store {
             fn claimer(&self, policy: Arc<QueuePolicy>) -> Box<dyn Claimer> {
                 let (inner, observer) = (self.inner.claimer(policy), Arc::clone(&self.observer));
                 Box::new(ObservedClaimer { inner, observer, has_just_claimed: false })
+            }
+
+            fn jobs(&self) -> Option<&dyn JobStore> {
+                Some(self)
             }
 
             fn longest_call(&self) -> Duration {

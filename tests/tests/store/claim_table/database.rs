@@ -13,6 +13,7 @@ use outbox_store::contract::Harness;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Options, Postgres};
 use rusqlite::ffi;
+use sqlx::{PgPool, PgTransaction};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::jobs::worker::HOUR;
@@ -106,6 +107,21 @@ impl Database {
         if self.url().is_some() {
             self.h.sql("VACUUM (INDEX_CLEANUP ON) outbox_tasks, outbox_blocked_keys").await;
         }
+    }
+
+    /// Starts a PostgreSQL transaction that keeps all rows that are deleted from now on visible.
+    pub(super) async fn open_snapshot(&self) -> PgTransaction<'static> {
+        let pool = PgPool::connect(self.url().expect("url")).await.expect("connect");
+        pool.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.expect("begin")
+    }
+
+    /// Runs `operation`, and asserts that PostgreSQL needs only the claims of a few events and of one job for it.
+    pub(super) async fn without_other_claims<T>(&self, operation: impl Future<Output = T>) -> T {
+        let calls = r"SELECT sum(calls)::text FROM pg_stat_statements WHERE query ~ '\.outbox_(claim_v4|take_jobs_v1)\('";
+        let before = self.h.texts(calls).await;
+        let result = operation.await;
+        assert_eq!(self.h.texts(calls).await, before, "a shortcut has declined");
+        result
     }
 
     /// Runs `operation`, and returns its result and the work that it has caused.

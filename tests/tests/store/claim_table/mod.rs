@@ -8,8 +8,6 @@ mod kinds;
 mod queue;
 mod turns;
 
-use sqlx::{Connection, PgConnection};
-
 use self::Condition::{Backlog, ChangeTo, OldSnapshot};
 use self::database::Engine::{Postgres, Sqlite};
 use self::database::{Database, Engine};
@@ -174,13 +172,9 @@ async fn an_old_snapshot_takes_no_more_page_reads_per_row() {
     const ROUNDS: usize = 30;
     const ROWS_PER_ROUND: usize = CLAIMS_PER_CYCLE;
     let (db, mut table) = (Database::new(Postgres).await, Table::new(Postgres));
-    let mut report = PgConnection::connect(db.url().expect("url")).await.expect("connect");
     for &kind in KINDS {
         db.clear().await;
-        sqlx::raw_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
-            .execute(&mut report)
-            .await
-            .expect("begin");
+        let snapshot = db.open_snapshot().await;
         let (mut queue, mut work) = (Queue::new(&db, kind).await, Vec::new());
         for _ in 0..ROUNDS {
             queue.insert(kind.rows, ROWS_PER_ROUND, State::New, "work").await;
@@ -188,7 +182,52 @@ async fn an_old_snapshot_takes_no_more_page_reads_per_row() {
             work.push(db.measure(drain).await.1 / ROWS_PER_ROUND as u64);
         }
         table.check_growth(OldSnapshot, kind, &[work[ROUNDS / 10 - 1], work[ROUNDS - 1]]);
-        sqlx::raw_sql("ROLLBACK").execute(&mut report).await.expect("rollback");
+        snapshot.rollback().await.expect("rollback");
+    }
+    table.finish();
+}
+
+/// The kinds whose isolated rows PostgreSQL claims with a shortcut of their own.
+const KINDS_WITH_SHORTCUT: [Kind; 2] =
+    [kind(Relay, Ordered, Rows::ManyKeys), kind(Worker, Ordered, Rows::Keyless)];
+
+/// The other tests have rows in front of each claim, and a relay then does not try its shortcut.
+#[tokio::test]
+async fn an_isolated_row_takes_no_more_page_reads_beside_rows_that_wait_or_have_finished() {
+    const ROUNDS: usize = 30;
+    let (db, mut table) = (Database::new(Postgres).await, Table::new(Postgres));
+    for kind in KINDS_WITH_SHORTCUT {
+        for state in [State::Future, State::Retried, State::Parked] {
+            let mut queues = Vec::new();
+            for backlog in [200, 2000] {
+                let mut queue = Queue::new(&db, kind).await;
+                match state {
+                    State::Parked => queue.park(backlog).await,
+                    _ => queue.insert(kind.rows, backlog, state, "backlog").await,
+                }
+                if state == State::Retried {
+                    queue.add_blocks().await;
+                }
+                queues.push(queue);
+            }
+            let mut work = Vec::new();
+            for queue in &mut queues {
+                work_per_claim(&db, queue).await;
+                work.push(db.without_other_claims(work_per_claim(&db, queue)).await);
+            }
+            table.check_growth(Backlog(state), kind, &work);
+            db.clear().await;
+        }
+
+        let snapshot = db.open_snapshot().await;
+        let (mut queue, mut work) = (Queue::new(&db, kind).await, Vec::new());
+        work_per_claim(&db, &mut queue).await;
+        for _ in 0..ROUNDS {
+            work.push(db.without_other_claims(work_per_claim(&db, &mut queue)).await);
+        }
+        table.check_growth(OldSnapshot, kind, &[work[ROUNDS / 10 - 1], work[ROUNDS - 1]]);
+        snapshot.rollback().await.expect("rollback");
+        db.clear().await;
     }
     table.finish();
 }

@@ -89,26 +89,33 @@ async fn claims_and_heartbeats_survive_a_crash() {
     assert_eq!(db.leases_after_crash().await, 2, "the claim of an older worker was undone");
 }
 
-/// These are the three ways in which `outbox_take_jobs_v1` becomes durable.
+/// These are the three ways in which `outbox_take_jobs_v1` becomes durable. After that function has leased a single small
+/// job, `outbox_take_one_job_v1` leases the next.
 #[tokio::test]
 async fn a_job_that_was_claimed_with_an_ack_survives_a_crash() {
     let mut db = Database::start().await;
-    for (queue, key_type, payload_bytes) in
-        [("small", "outbox-job", 1), ("large", "outbox-job", 9000), ("keyed", "Order", 1)]
-    {
+    for (queue, key_type, payload_bytes, jobs) in [
+        ("small", "outbox-job", 1, 2),
+        ("large", "outbox-job", 9000, 2),
+        ("keyed", "Order", 1, 2),
+        ("single", "outbox-job", 1, 3),
+    ] {
         db.run(&format!(
             "DELETE FROM outbox_claims; INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, payload)
-             SELECT '{queue}', '{key_type}', n, to_json(repeat('x', {payload_bytes})) FROM generate_series(1, 2) n"
+             SELECT '{queue}', '{key_type}', n, to_json(repeat('x', {payload_bytes})) FROM generate_series(1, {jobs}) n"
         ))
         .await;
         let mut worker = Worker::declare(db.store().await, queue, &JobPolicy::default()).await;
-        let token = worker.claim(1).await[0].token;
+        let mut token = worker.claim(1).await[0].token;
+        for _ in 2..jobs {
+            token = worker.ack_and_claim(&[token]).await.1[0].token;
+        }
         db.stop_background_flushes().await;
         assert_eq!(worker.ack_and_claim(&[token]).await.1.len(), 1, "{queue}");
         assert_eq!(db.leases_after_crash().await, 1, "{queue}");
         assert_eq!(
             db.number("SELECT aggregate_id::int FROM outbox_claims JOIN outbox_tasks ON id = job_id").await,
-            2,
+            jobs,
             "{queue}"
         );
     }

@@ -9,7 +9,7 @@ mod durability;
 mod locks;
 mod per_key;
 mod policy;
-mod postgres;
+pub(crate) mod postgres;
 mod priorities;
 mod reports;
 mod take;

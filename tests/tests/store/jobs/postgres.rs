@@ -15,7 +15,7 @@ use super::worker::{ACK, HOUR, REQUEUE, SNOOZE, Worker, keyless, labels, nack};
 use crate::engines::on_each_postgres;
 use crate::enqueue::database;
 
-pub(super) async fn run(db: &mut PgConnection, sql: &str) {
+pub(crate) async fn run(db: &mut PgConnection, sql: &str) {
     raw_sql(AssertSqlSafe(sql)).execute(db).await.expect(sql);
 }
 
@@ -25,8 +25,22 @@ async fn error_code(db: &mut PgConnection, sql: &str) -> String {
     error.as_database_error().unwrap().code().unwrap().into_owned()
 }
 
-pub(super) async fn texts(db: &mut PgConnection, select: &str) -> Vec<String> {
+pub(crate) async fn texts(db: &mut PgConnection, select: &str) -> Vec<String> {
     sqlx::query_scalar(AssertSqlSafe(select)).fetch_all(db).await.expect(select)
+}
+
+/// Creates a role with the privileges that the manual lists for a relay, and returns its name.
+pub(crate) async fn create_relay_role(db: &mut PgConnection, quoted_schema: &str) -> String {
+    let guide = include_str!("../../../../docs/databases/postgres.md");
+    let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("sql\n"));
+    let grants = blocks.find(|block| block.starts_with("GRANT USAGE ON SCHEMA")).unwrap();
+    let role = format!("relay_{}", Uuid::now_v7().simple());
+    let grants = grants
+        .replace(" TO relay", &format!(" TO {role}"))
+        .replace("'public'", &format!("'{}'", quoted_schema.replace('\'', "''")))
+        .replace(" public", &format!(" {quoted_schema}"));
+    run(db, &format!("CREATE ROLE {role} LOGIN; {grants}")).await;
+    role
 }
 
 async fn connect_worker(url: &str, schema: &str) -> Worker {
@@ -121,13 +135,9 @@ async fn outbox_ack_fails_if_the_lease_changed_since_the_snapshot() {
 #[tokio::test]
 async fn the_documented_relay_role_can_run_jobs() {
     on_each_postgres(async |h| {
-        let guide = include_str!("../../../../docs/databases/postgres.md");
-        let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("sql\n"));
-        let grants = blocks.find(|block| block.starts_with("GRANT USAGE ON SCHEMA")).unwrap();
-        let role = format!("relay_{}", Uuid::now_v7().simple());
-        let grants = grants.replace(" TO relay", &format!(" TO {role}"));
         let db = &mut PgConnection::connect(h.url()).await.unwrap();
-        run(db, &format!("CREATE ROLE {role} LOGIN; {grants} SET ROLE {role}")).await;
+        let role = create_relay_role(db, "public").await;
+        run(db, &format!("SET ROLE {role}")).await;
         let mut worker = connect_worker(&h.url().replace("postgres@", &format!("{role}@")), "public").await;
         assert_eq!(worker.jobs().job_queues().await.unwrap().len(), 1);
 

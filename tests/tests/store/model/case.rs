@@ -40,7 +40,7 @@ pub(super) struct Case<'a> {
     pub(super) model: Reference,
     pub(super) limits: Limits,
     pub(super) has_jobs: bool,
-    /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with `outbox_take_jobs_v1`.
+    /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with its shortcuts.
     pub(super) has_plain_jobs: bool,
     open: Vec<OpenTransaction>,
     pub(super) paused: bool,

@@ -95,6 +95,11 @@ impl Sleeper {
         }
     }
 
+    /// Returns whether the claimer holds the wake-up lock, and has not been woken since its last claim started.
+    pub(crate) fn is_undisturbed(&self) -> bool {
+        self.role() == Role::Armed && !self.signal.may_have_unclaimed_rows()
+    }
+
     /// Postpones any handover until `end`, or until the next claim.
     pub(crate) fn keep_lock_until(&self, end: Instant) {
         self.signal.linger_until(end);

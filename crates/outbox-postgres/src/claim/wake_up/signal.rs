@@ -49,6 +49,10 @@ impl WakeSignal {
         std::mem::replace(&mut self.role.lock(), role)
     }
 
+    pub(super) fn may_have_unclaimed_rows(&self) -> bool {
+        self.unclaimed_since.lock().is_some()
+    }
+
     /// Returns since when the claimer should have started a claim.
     pub(super) fn overdue_since(&self) -> Option<Instant> {
         let unclaimed_since = (*self.unclaimed_since.lock())?;

@@ -127,6 +127,7 @@ impl QueueClaimer {
         let (job_type, worker) = (event.event_type.as_deref(), &*request.worker);
         debug!(queue = &*queue, id = %event.id, job_type, attempt, worker, "job claimed");
         self.state.activity.claimed(&queue, worker, waited);
+        self.queue.runs.record_start(token, &event);
         Some(ClaimedJob {
             token,
             queue,

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use outbox_store::jobs::{JobsClaimed, LeasedJob};
 use outbox_store::{Claimed, StoreError};
 use tokio::sync::{mpsc, oneshot};
@@ -15,7 +14,7 @@ use super::claimer::{QueueClaimer, SharedClaimer};
 use super::reporter::Handout;
 use super::request::ClaimRequest;
 use super::state::{DispatchError, Queue, State};
-use crate::process::claim_pacing::{ClaimPacing, MIN_DELAY, PAUSED_POLL_INTERVAL};
+use crate::process::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL};
 use crate::process::database_errors::CLAIMING;
 
 /// A request that has not been answered yet.
@@ -111,7 +110,10 @@ impl ClaimLoop {
             if self.waiters.is_empty() {
                 return;
             }
-            let pause = self.serve(claimer).await;
+            let pause = match self.skip_claim(claimer) {
+                Some(delay) => Pause::Idle(delay),
+                None => self.serve(claimer).await,
+            };
             let Some(time_left) = self.waiters.iter().map(|waiter| waiter.time_left(&pause)).min() else {
                 return;
             };
@@ -119,10 +121,20 @@ impl ClaimLoop {
                 biased;
                 () = stop.cancelled() => {}
                 Some(waiter) = self.arrivals.recv() => self.waiters.push_back(waiter),
-                () = self.queue.run_ended.notified() => {}
+                () = self.queue.runs.ended() => {}
                 () = pause.wait(claimer, &mut self.pacing, time_left) => {}
             }
         }
+    }
+
+    /// Returns how long to wait instead of claiming, if the queue is known to be empty. Only a claim can end a request, so
+    /// each request still has the queue checked at least once.
+    fn skip_claim(&self, claimer: &mut QueueClaimer) -> Option<Duration> {
+        let can_wait = self.waiters.iter().all(|waiter| waiter.since.elapsed() < waiter.request.wait);
+        if !can_wait || self.queue.runs.may_have_freed_job() {
+            return None;
+        }
+        claimer.store_claimer()?.skip_claim(IDLE_POLL_INTERVAL)
     }
 
     /// Claims once, and answers the waiters that got jobs or cannot wait any longer.
@@ -152,8 +164,7 @@ impl ClaimLoop {
     }
 
     async fn claim(&mut self, claimer: &mut QueueClaimer) -> Result<Pause, StoreError> {
-        // This claim sees the runs that have ended so far.
-        self.queue.run_ended.notified().now_or_never();
+        self.queue.runs.start_claim();
         let requests: Vec<_> = self.waiters.iter().map(|waiter| &waiter.request).collect();
         Ok(match claimer.claim(&requests).await? {
             JobsClaimed::Jobs(jobs) => {

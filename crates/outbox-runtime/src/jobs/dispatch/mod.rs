@@ -10,6 +10,7 @@ mod maintenance;
 mod reporter;
 mod reports;
 mod request;
+mod runs;
 mod state;
 
 use std::collections::BTreeMap;

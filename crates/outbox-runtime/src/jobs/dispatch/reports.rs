@@ -133,12 +133,14 @@ fn observe(state: &State, (token, report): &(JobToken, JobReport), reply: Reply)
         let error = text.as_deref().map(summary);
         log(*token, job, error);
         state.activity.finished(job, error);
-        if let Some(queue) = state.queues.get(&job.queue) {
-            queue.run_ended.notify_one();
+        match state.queues.get(&job.queue) {
+            Some(queue) if job.outcome == JobOutcome::Ack => queue.runs.record_ack(*token),
+            Some(queue) => queue.runs.record_end(),
+            None => {}
         }
     } else if reply.status != JobStatus::Busy && *report != JobReport::Heartbeat {
         // The job was cancelled or acked with SQL, so its key may be free. The reply does not name the queue.
-        state.queues.values().for_each(|queue| queue.run_ended.notify_one());
+        state.queues.values().for_each(|queue| queue.runs.record_end());
     }
     reply.status
 }

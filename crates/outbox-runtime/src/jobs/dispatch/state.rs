@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info, warn};
 
+use super::runs::Runs;
 use crate::jobs::policy::{Policies, job_store};
 use crate::process::database_errors::DatabaseErrors;
 use crate::status::Activity;
@@ -51,8 +52,7 @@ pub(super) struct Queue {
     pub(super) name: Arc<str>,
     /// The policy as it was last read, in stored and in parsed form.
     pub(super) policy: Mutex<(JobQueue, JobPolicy)>,
-    /// Signals that a run has ended, so that another job may have become claimable.
-    pub(super) run_ended: Notify,
+    pub(super) runs: Runs,
 }
 
 impl State {
@@ -67,7 +67,7 @@ impl State {
             let queue = Queue {
                 name: name.as_str().into(),
                 policy: Mutex::new((stored, policy)),
-                run_ended: Notify::new(),
+                runs: Runs::default(),
             };
             queues.insert(name, Arc::new(queue));
         }

@@ -1,6 +1,6 @@
 -- Internal. Stage 2 of outbox_take_jobs_v1: reads the state of the queue and its first ready jobs, and changes nothing. It returns
 -- NULL if the general claim is needed, and otherwise:
---   first_seq, first_due_at  The positions of the first ready job and the first due job.
+--   first_seq, first_due_at  The positions of the first ready job, and of the first job that is due or about to be.
 --   ready_count              The number of ready jobs, up to p_max_jobs + 1.
 --   has_other_jobs           Whether due jobs or followers are waiting for their turns.
 --   needs_queue_lock         Whether the ready jobs have keys or limits to obey, or plain SQL has changed a key.
@@ -17,7 +17,7 @@ begin
   select first_seq, ready_count, limited as is_limited,
     (select available_at from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'
-        and available_at >= p_due_from and available_at <= now()
+        and available_at >= p_due_from and available_at <= {schema}.outbox_job_horizon_v1(ready_count > p_max_jobs)
       order by available_at, seq limit 1) as first_due_at,
     (select no from {schema}.outbox_blocked_keys
       where queue = p_queue and no >= p_block_from and released order by no limit 1) is not null as has_other_jobs,
@@ -40,7 +40,7 @@ begin
   -- Followers and due jobs get their turns from the general claim, and every turn if no job is ready. A due job also goes
   -- before the later jobs of its key, and the followers of an unordered queue share the turns of due jobs.
   if v_state.has_other_jobs and (p_turn = 'follower' or v_state.ready_count = 0 or not p_ordered) then return null; end if;
-  if v_state.first_due_at is not null then
+  if v_state.first_due_at <= now() then
     if p_turn <> 'ready' or v_state.ready_count = 0 or v_state.needs_queue_lock then return null; end if;
     v_state.has_other_jobs := true;
   end if;

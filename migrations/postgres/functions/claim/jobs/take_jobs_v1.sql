@@ -11,9 +11,10 @@
 -- The first row of the result has the acked_ columns, which outbox_complete_jobs_v2 describes, and the outcome:
 --   Rows      job_count jobs were leased, with the tokens from p_token + 1. If the jobs follow, the commit is durable. Otherwise
 --             the caller must read them with outbox_read_jobs_v1, which waits for the flush.
---   Empty     There is nothing to claim. The next job is due after next_due_us.
+--   Empty     There is nothing to claim.
 --   Limited   The queue's limits admit nothing. The rate limit admits jobs again after limit_wait_us, which is 0 at max_in_flight.
 --   Declined  The general claim is needed. The caller keeps its cursor.
+-- If no claimable job is left, the next one is due after next_due_us. outbox_job_horizon_v1 limits that search.
 create or replace function {schema}.outbox_take_jobs_v1(
     p_queue text, p_token bigint, p_relay text, p_policy text, p_ordered boolean, p_keep boolean, p_workers text[],
     p_leases_ms bigint[], p_bytes bigint, p_turn text, p_epoch text, p_from bigint, p_due_from timestamptz,
@@ -39,7 +40,7 @@ declare
   c_max_returned_jobs constant int := 16;
   c_max_returned_bytes constant int := 8192;
   -- The sequence must be read before this transaction has an id, and so before the acks.
-  v_last_seq bigint := coalesce(pg_sequence_last_value((quote_ident({schema_literal}) || '.outbox_tasks_seq_seq')::regclass), 0);
+  v_last_seq bigint := {schema}.outbox_last_seq_v1();
   v_ignored text := set_config('synchronous_commit', 'off', true);
   v_max_jobs int := cardinality(p_workers);
   v_locks_queue boolean := false;
@@ -66,7 +67,7 @@ begin
   end if;
   outcome := 'Declined';
   if coalesce(cardinality(acked_numbers), 0) < cardinality(p_ack_ids)
-      or p_from not between 1 and v_last_seq + 1 or p_due_from > now() or p_epoch <> {schema}.outbox_cursor_epoch_v1()
+      or not {schema}.outbox_is_cursor_valid_v1(p_epoch, p_from, p_due_from, v_last_seq)
       -- outbox_lease_jobs_v2 explains this lock.
       or not pg_try_advisory_xact_lock_shared(hashtext({schema_literal}), hashtext(p_queue)) then
     return next; return;
@@ -106,10 +107,8 @@ begin
   -- Stage 4: advance the cursor, and stop if there is nothing to lease.
   next_from := v_from; next_due_from := least(v_state.first_due_at, now());
   next_watch := v_watch.watch; next_watch_from := v_watch.watch_from; next_watch_due_from := v_watch.watch_due_from;
-  if v_batch is null then
-    outcome := 'Empty'; next_due_us := {schema}.outbox_next_due_us_v1(p_queue, true);
-    return next; return;
-  end if;
+  next_due_us := {schema}.outbox_us_until_v1(v_state.first_due_at);
+  if v_batch is null then outcome := 'Empty'; return next; return; end if;
   if v_max_jobs = 0 then outcome := 'Limited'; limit_wait_us := v_wait_us; return next; return; end if;
 
   -- Stage 5: lease the jobs. The queue lock must not be held during a flush.

@@ -1,8 +1,9 @@
--- Internal. Scans an ordered queue in the common case for events: no row is due, no key has just been unblocked, and the window
--- has no locked rows, rows of blocked keys or suspected poison messages.
+-- Internal. Scans an ordered queue for a batch of ready events, in about half the time of outbox_claim_general_path_v1. It serves
+-- the claims that outbox_claim_few_events_v1 does not, such as those of a busy or limited queue, and changes nothing.
 --
--- It takes about half as long as outbox_claim_general_path_v1, and changes nothing. It returns NULL if the general path is
--- needed. Otherwise its result is that of outbox_claim_scan_v1, but without is_stale and the fields for jobs.
+-- It returns NULL if the general path is needed, because a row is due, a key is unblocked, a scanned row has a blocked key, or the
+-- batch would have a locked row or a suspected poison message. Otherwise its result is that of outbox_claim_scan_v1, but without
+-- is_stale and the fields for jobs.
 create or replace function {schema}.outbox_claim_fast_path_v1(p_queue text, p_plan record, p_cursor record, p_has_blocks boolean)
   returns record language plpgsql
 as $outbox$
@@ -12,8 +13,8 @@ declare
   v_blocks {schema}.outbox_blocked_keys[];
   v_scan record;
 begin
-  -- Start where any watched transaction may have rows, whether or not it has ended. That is correct for every snapshot,
-  -- but too slow if a transaction has been open for long.
+  -- Start at the earliest position of all watched transactions, so that it does not matter which of them have ended. If one has
+  -- been open for long, that would rescan too many rows. The general path rescans only for those that have ended.
   for v_index in 1 .. cardinality(p_cursor.watch_from) loop
     v_scan_from := least(v_scan_from, p_cursor.watch_from[v_index]);
     v_scan_due_from := least(v_scan_due_from, p_cursor.watch_due_from[v_index]);
@@ -25,7 +26,7 @@ begin
     if v_blocks is null or exists (select from unnest(v_blocks) where released) then return null; end if;
   end if;
 
-  -- EXISTS would drop the ORDER BY, and could then read all parked rows through the index outbox_parked.
+  -- The check for due rows avoids EXISTS, which would drop the ORDER BY and could then read all parked rows through outbox_parked.
   with due as materialized (
     select (select seq from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'
@@ -38,7 +39,7 @@ begin
     where queue = p_queue and seq >= v_scan_from and settled_at is null and available_at is null
       and (select has_only_ready_rows from due)
     order by seq limit p_plan.fast_window_rows),
-  -- The rows beyond their key's share of a batch that spreads over keys.
+  -- If the batch spreads over keys, these are the rows that exceed their key's limit.
   surplus as materialized (
     select seq from (
       select seq, row_number() over (partition by key_type collate "C", key_id collate "C" order by seq) as position_in_key
@@ -75,10 +76,11 @@ begin
     -- IS TRUE makes this a hash lookup instead of a join.
     and (not p_has_blocks or not exists (
       select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from unnest(v_blocks))) is true))
+    -- If a full window has few claimable rows, leave the claim to the general path. It reads further, and parks the rows of busy keys.
     and (ready_count < p_plan.fast_window_rows
-      -- The general path has a larger window for a batch that spreads, and parks the backlog of busy keys.
       or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
-  -- Leave the other rows unlocked. If they wait for a locked row, `outbox why` would name this claim instead.
+  -- Try to lock only the rows that another transaction may have locked. If this claim locked the whole batch, `outbox why` could name
+  -- it as the holder of a lock, instead of that transaction.
   if v_scan.may_be_locked then
     if not {schema}.outbox_try_lock_rows_v1(array(
       select ctid from {schema}.outbox_tasks where ctid = any(v_scan.batch) and xmax <> 0)) then return null; end if;

@@ -1,8 +1,8 @@
--- Internal. Looks up one key's block for outbox_claim_scan_v1, and returns no row if the key has none. The planner inlines
--- this function.
+-- Internal. Returns the block of one key, or no row if the key has none. is_running is true if a job with that key is running. The
+-- planner inlines this function.
 --
--- A key with a running job has a block, which is no newer than the job's claim.
--- Both lookups use that to skip the dead index entries of the key's earlier jobs.
+-- Each finished job of the key has left dead index entries in both tables. The lookup of the block skips them by starting at
+-- p_block_from. The lookup of the running job skips them by starting at the block's `since`, which is never later than that job's claim.
 create or replace function {schema}.outbox_claim_find_block_v1(
     p_queue text, p_key_type text, p_key_id text, p_block_from bigint, p_is_jobs boolean)
   returns table (hold_after bigint, follow_from bigint, released boolean, is_running boolean)
