@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore, migrations_sql};
-use outbox_store::contract::{Relay, insert, labels, retry, row};
-use outbox_store::jobs::LeaseRequest;
-use outbox_store::{JobPolicy, Payload, QueuePolicy, Store};
+use outbox_store::contract::{Harness, Relay, insert, labels, retry, row};
+use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
+use outbox_store::jobs::{JobsClaimed, LeaseRequest};
+use outbox_store::{Claimed, JobPolicy, Payload, QueuePolicy, Store};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::pgbouncer::Pgbouncer;
-use outbox_tests::postgres::shared;
+use outbox_tests::postgres::{Options, Postgres, shared};
 use sqlx::{Connection, PgConnection};
 
 use crate::engines::on_each_postgres;
@@ -21,15 +22,18 @@ const QUOTED_SCHEMA: &str = r#""Relay's ""box""""#;
 
 /// Runs as the documented role, in a schema that needs quoting. The other claim functions are dropped once the claimers have
 /// their cursors.
-async fn the_shortcuts_suffice(encoding: &str, pooler: Option<Pgbouncer>) {
-    let url = shared().create_database_with_encoding(encoding).await.unwrap();
+async fn the_shortcuts_suffice(encoding: &str, behind_pooler: bool) {
+    // The transactions of other tests could make the watch list too long for a shortcut.
+    let server = Postgres::start(Options { fsync: false, ..Options::installed().unwrap() }).unwrap();
+    let pooler = behind_pooler.then(|| Pgbouncer::start(&server, "pool_mode = session").unwrap());
+    let url = server.create_database_with_encoding(encoding).await.unwrap();
     let db = &mut PgConnection::connect(&url).await.unwrap();
     let migrations = migrations_sql(SCHEMA).unwrap();
     run(db, &format!("CREATE SCHEMA {QUOTED_SCHEMA}; {migrations}; SET search_path = {QUOTED_SCHEMA}")).await;
     let role = create_relay_role(db, QUOTED_SCHEMA).await;
     let url = pooler.as_ref().map_or(url.clone(), |pooler| pooler.url(&url));
     let mut options = PostgresOptions::from_url(&url.replace("postgres@", &format!("{role}@"))).unwrap();
-    (options.schema, options.behind_pooler) = (SCHEMA.to_owned(), pooler.is_some());
+    (options.schema, options.behind_pooler, options.safety_scan) = (SCHEMA.to_owned(), behind_pooler, HOUR);
     let store: Arc<dyn Store> = Arc::new(PostgresStore::connect(options).await.unwrap());
 
     store.register_queues(&["default"]).await.unwrap();
@@ -49,6 +53,12 @@ async fn the_shortcuts_suffice(encoding: &str, pooler: Option<Pgbouncer>) {
     assert_eq!(claim.events[0].aggregate_type, "Café");
     relay.expect_held().await;
     relay.publish(&claim).await;
+    run(db, "SELECT outbox_enqueue('Order', 'A', '1', 'failing')").await;
+    let claim = relay.expect(&["failing"]).await;
+    relay.settle_all(&claim, retry()).await;
+    run(db, "SELECT outbox_enqueue('Order', 'B', '1', 'beside a block')").await;
+    assert_eq!(relay.drain().await, ["beside a block"]);
+    assert!(relay.expect_empty().await.is_some(), "the time of the retry is missing");
 
     run(db, &enqueue_job.repeat(2)).await;
     let first = worker.claim(1).await;
@@ -61,22 +71,25 @@ async fn the_shortcuts_suffice(encoding: &str, pooler: Option<Pgbouncer>) {
     assert_eq!(worker::labels(&second), ["résumé"]);
     worker.report(second[0].token, ACK).await;
     worker.expect([]).await;
-    assert_eq!(texts(db, "SELECT status::text FROM outbox_tasks").await, ["PUBLISHED"; 6]);
+    assert_eq!(
+        texts(db, "SELECT event_type FROM outbox_tasks WHERE status <> 'PUBLISHED'").await,
+        ["failing"]
+    );
 }
 
 #[tokio::test]
 async fn the_shortcuts_work_with_the_documented_role_in_another_schema() {
-    the_shortcuts_suffice("UTF8", None).await;
+    the_shortcuts_suffice("UTF8", false).await;
 }
 
 #[tokio::test]
 async fn the_shortcuts_work_in_a_latin1_database() {
-    the_shortcuts_suffice("LATIN1", None).await;
+    the_shortcuts_suffice("LATIN1", false).await;
 }
 
 #[tokio::test]
-async fn the_shortcuts_work_behind_a_pooler() {
-    the_shortcuts_suffice("UTF8", Some(Pgbouncer::start(shared(), "pool_mode = session").unwrap())).await;
+async fn the_shortcuts_work_behind_a_session_pooler() {
+    the_shortcuts_suffice("UTF8", true).await;
 }
 
 /// Returns a relay whose next claim tries the shortcut.
@@ -84,21 +97,6 @@ async fn idle_relay(h: &PostgresHarness, change: impl FnOnce(&mut QueuePolicy)) 
     let mut relay = Relay::with(h, change).await;
     relay.expect_empty().await;
     relay
-}
-
-#[tokio::test]
-async fn a_few_events_are_claimed_beside_a_blocked_key_without_the_general_claim() {
-    on_each_postgres(async |h| {
-        let mut relay = idle_relay(h, |_| {}).await;
-        insert(h, &[row("A", "A1")]).await;
-        let claim = relay.expect(&["A1"]).await;
-        relay.settle_all(&claim, retry()).await;
-        h.sql("DROP FUNCTION outbox_claim_v4").await;
-        insert(h, &[row("B", "B1")]).await;
-        assert_eq!(relay.drain().await, ["B1"]);
-        assert!(relay.expect_empty().await.is_some(), "the time of the retry is missing");
-    })
-    .await;
 }
 
 #[tokio::test]
@@ -154,18 +152,64 @@ async fn a_large_row_that_follows_small_ones_is_read_after_its_claim() {
     let h = &PostgresHarness::new(shared()).await;
     let payload = Payload::Binary(vec![b'x'; 9000].into());
     h.sql("DROP FUNCTION outbox_read_jobs_v1").await;
-    let mut worker = Worker::new(h).await;
-    worker.expect([]).await;
-    insert(h, &[keyless("small"), keyless("large").payload(payload.clone())]).await;
-    assert_eq!(worker.claim(1).await.len(), 1);
+    let mut worker = worker_after_single_job(h).await;
+    insert(h, &[keyless("large").payload(payload.clone())]).await;
     let claimed = worker.claimer.claim_jobs(&[LeaseRequest::new("worker".into(), HOUR)], false).await;
     assert!(claimed.unwrap_err().to_string().contains("outbox_read_jobs_v1"));
 
     h.clear().await;
-    let mut relay = Relay::new(h, 500).await;
-    relay.expect_empty().await;
+    let mut relay = idle_relay(h, |_| {}).await;
     h.sql("DROP FUNCTION outbox_read_claim_v1").await;
     insert(h, &[row("A", "large").payload(payload)]).await;
     let claimed = relay.try_claim().await;
     assert!(claimed.unwrap_err().to_string().contains("outbox_read_claim_v1"));
+}
+
+/// Returns a worker whose next claim tries the shortcut for one job.
+async fn worker_after_single_job(h: &PostgresHarness) -> Worker {
+    let mut worker = Worker::new(h).await;
+    worker.expect([]).await;
+    insert(h, &[keyless("first")]).await;
+    assert_eq!(worker.claim(1).await.len(), 1);
+    worker
+}
+
+#[tokio::test]
+async fn a_single_suspect_is_deferred() {
+    on_each_postgres(async |h| {
+        let mut worker = worker_after_single_job(h).await;
+        let seqs = insert(h, &[keyless("suspect")]).await;
+        h.set_counts(seqs[0], 0, SUSPECT_LOST_COUNT.into()).await;
+        let claimed = worker.try_claim(1, true).await;
+        assert!(matches!(claimed, JobsClaimed::Nothing(_)), "{claimed:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_claim_of_one_job_does_not_wait_for_a_locked_table() {
+    on_each_postgres(async |h| {
+        let mut worker = worker_after_single_job(h).await;
+        insert(h, &[keyless("next")]).await;
+        let db = &mut PgConnection::connect(h.url()).await.unwrap();
+        run(db, "BEGIN; LOCK outbox_claims IN SHARE MODE").await;
+        let claimed = worker.try_claim(1, false).await;
+        assert!(matches!(claimed, JobsClaimed::Nothing(Claimed::Busy)), "{claimed:?}");
+        run(db, "ROLLBACK").await;
+        worker.expect(["next"]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn ready_jobs_start_beside_jobs_that_have_been_due_for_ever() {
+    on_each_postgres(async |h| {
+        insert(h, &Vec::from_iter((0..40).map(|n| keyless(&n.to_string())))).await;
+        h.sql("UPDATE outbox_tasks SET available_at = '-infinity' WHERE seq <= 20").await;
+        let mut worker = Worker::new(h).await;
+        for _ in 0..40 {
+            assert_eq!(worker.claim(1).await.len(), 1);
+        }
+    })
+    .await;
 }

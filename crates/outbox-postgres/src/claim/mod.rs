@@ -7,7 +7,7 @@ pub(crate) mod idle_poller;
 pub(crate) mod read_claim;
 mod safety_scan;
 mod scan_cursor;
-mod shortcut_backoff;
+pub(crate) mod shortcut_backoff;
 mod waiter;
 pub(crate) mod wake_up;
 
@@ -226,8 +226,7 @@ impl PostgresClaimer {
             _ => Remainder::Claimable,
         };
         let next_due = number("next_due_us")?.map(Duration::from_micros);
-        // A drain waits for the rows that other relays have in flight, and the idle poller does not see those.
-        self.waiter.record_remainder(remainder == Remainder::Nothing && outcome_name != "Held", next_due);
+        self.waiter.record_remainder(remainder == Remainder::Nothing, outcome_name == "Held", next_due);
         let limit_wait = number("limit_wait_us")?.map(Duration::from_micros);
         let nothing = match outcome_name {
             "Rows" => {
@@ -329,7 +328,7 @@ impl PostgresClaimer {
                 return Ok(response);
             }
         }
-        self.backoff.record_general_claim();
+        self.backoff.record_fallback();
         self.run(statements.claim.clone(), batch, limits, |query| query).await
     }
 

@@ -1,4 +1,4 @@
-//! Decides when a claimer tries a shortcut before the general claim. Each call that a shortcut declines is wasted, and it
+//! Decides when a claimer tries a shortcut before it falls back to a slower claim. Each call that a shortcut declines is wasted, and it
 //! declines most calls for some queues, such as those with only delayed rows or with frequent retries.
 
 const MAX_SKIPPED_CLAIMS: u32 = 16;
@@ -21,7 +21,7 @@ impl ShortcutBackoff {
         self.claims_left = self.pause;
     }
 
-    pub(crate) fn record_general_claim(&mut self) {
+    pub(crate) fn record_fallback(&mut self) {
         self.claims_left = self.claims_left.saturating_sub(1);
     }
 }
@@ -35,7 +35,7 @@ mod tests {
         let mut backoff = ShortcutBackoff::default();
         let pauses = [true, true, true, true, true, true, false, true].map(|is_declined| {
             backoff.record_shortcut(is_declined);
-            std::iter::from_fn(|| (!backoff.has_ended()).then(|| backoff.record_general_claim())).count()
+            std::iter::from_fn(|| (!backoff.has_ended()).then(|| backoff.record_fallback())).count()
         });
         assert_eq!(pauses, [1, 2, 4, 8, 16, 16, 0, 1]);
     }

@@ -60,9 +60,11 @@ struct Streak {
 struct Pause {
     /// When the next delayed row or retry is due.
     due_at: Option<Instant>,
-    /// Whether the last claim found the queue empty, or took all its waiting rows.
-    was_emptied: bool,
-    /// The start of the last claim, if producers have sent notifications ever since.
+    /// Whether the last claim left no waiting rows.
+    left_nothing: bool,
+    /// Whether it claimed nothing, but found rows in flight.
+    was_held: bool,
+    /// The start of the last claim, if the claimer has held the wake-up lock ever since.
     watched_since: Option<Instant>,
     /// Whether an interval has ended, and the queue has not been quiet since.
     has_lingered: bool,
@@ -70,6 +72,14 @@ struct Pause {
     idle: Option<Arc<IdleQueue>>,
     /// Whether the idle poller considered the queue empty when the last wait ended.
     is_known_empty: bool,
+}
+
+impl Pause {
+    /// Returns whether the last claim found the queue empty, or took all its waiting rows. A drain waits for the rows
+    /// that other relays have in flight, and the idle poller does not see those.
+    fn was_emptied(&self) -> bool {
+        self.left_nothing && !self.was_held
+    }
 }
 
 impl Waiter {
@@ -93,7 +103,7 @@ impl Waiter {
 
     /// Returns whether the last claim left nothing, and no row that it knew of has become due since.
     pub(super) fn expects_only_new_rows(&self) -> bool {
-        self.pause.was_emptied && self.pause.due_at.is_none_or(|at| at > Instant::now())
+        self.pause.left_nothing && self.pause.due_at.is_none_or(|at| at > Instant::now())
     }
 
     /// See [`outbox_store::jobs::JobClaimer::skip_claim`].
@@ -115,7 +125,7 @@ impl Waiter {
     /// Returns whether the next claim only polls an emptied queue at the end of the interval. One relay is
     /// enough for that.
     pub(super) fn is_periodic_claim(&self) -> bool {
-        self.pause.has_lingered && self.pause.was_emptied && self.pause.idle.is_none() && !self.is_armed()
+        self.pause.has_lingered && self.pause.was_emptied() && self.pause.idle.is_none() && !self.is_armed()
     }
 
     /// Leaves the queue to another relay. Returns `false` if this claimer is the one that producers notify.
@@ -147,8 +157,13 @@ impl Waiter {
     }
 
     /// Records what any claim has left in the queue.
-    pub(super) fn record_remainder(&mut self, was_emptied: bool, next_due: Option<Duration>) {
-        self.pause.was_emptied = was_emptied;
+    pub(super) fn record_remainder(
+        &mut self,
+        left_nothing: bool,
+        was_held: bool,
+        next_due: Option<Duration>,
+    ) {
+        (self.pause.left_nothing, self.pause.was_held) = (left_nothing, was_held);
         self.pause.due_at = next_due.and_then(|due| Instant::now().checked_add(due));
     }
 
@@ -279,7 +294,7 @@ impl Waiter {
             () = idle.may_have_rows() => {}
             () = sleep(at_most) => {
                 let is_due = pause.due_at.is_some_and(|at| at <= Instant::now());
-                pause.is_known_empty = pause.was_emptied && !is_due && idle.is_empty();
+                pause.is_known_empty = idle.is_empty() && !is_due && pause.was_emptied();
             }
         }
         if began.elapsed() >= QUIET_TIME {

@@ -18,6 +18,7 @@ use tracing::debug;
 
 use super::report;
 use crate::claim::read_claim;
+use crate::claim::shortcut_backoff::ShortcutBackoff;
 use crate::claim::{ClaimResponse, PostgresClaimer};
 use crate::encoding::reject_escaped;
 use crate::error::store_error;
@@ -31,8 +32,9 @@ pub(super) struct PostgresJobClaimer {
     has_limit_per_key: bool,
     /// Whether the last claim may have left jobs. Otherwise a claim would only make an ack slower.
     expects_jobs: bool,
-    /// Whether `outbox_take_one_job_v1` is worth a try, because it could have leased the last jobs that a shortcut did.
+    /// Whether `outbox_take_jobs_v1` last leased a single small job without a key, which suits `outbox_take_one_job_v1`.
     expects_single_jobs: bool,
+    one_job_backoff: ShortcutBackoff,
     /// The tokens of a claim that failed, but may have committed. None of its jobs was handed out.
     in_doubt: Vec<i64>,
 }
@@ -92,6 +94,7 @@ impl PostgresJobClaimer {
             has_limit_per_key,
             expects_jobs: false,
             expects_single_jobs: false,
+            one_job_backoff: ShortcutBackoff::default(),
             in_doubt: Vec::new(),
         }
     }
@@ -141,6 +144,7 @@ impl PostgresJobClaimer {
     fn can_take_one(&self, acks: usize, requests: usize) -> bool {
         let policy = &self.claimer.policy;
         self.expects_single_jobs
+            && self.one_job_backoff.has_ended()
             && policy.ordering == Ordering::Key
             && (acks == 0 || acks == 1 && policy.published == Published::Keep)
             && (requests == 1 || !self.expects_jobs)
@@ -154,11 +158,12 @@ impl PostgresJobClaimer {
         if self.can_take_one(acks.len(), requests.len()) {
             let sql = self.claimer.shared.statements.take_one_job.clone();
             let response = self.run_shortcut(sql, acks, requests).await?;
-            self.expects_single_jobs = !response.is_declined();
-            if self.expects_single_jobs || report::has_taken_acks(&response.outcome) {
+            self.one_job_backoff.record_shortcut(response.is_declined());
+            if !response.is_declined() || report::has_taken_acks(&response.outcome) {
                 return Ok(response);
             }
         }
+        self.one_job_backoff.record_fallback();
         let response =
             self.run_shortcut(self.claimer.shared.statements.take_jobs.clone(), acks, requests).await;
         self.claimer.backoff.record_shortcut(response.as_ref().map_or(true, ClaimResponse::is_declined));
@@ -200,7 +205,7 @@ impl PostgresJobClaimer {
         requests: &[LeaseRequest],
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
-        self.claimer.backoff.record_general_claim();
+        self.claimer.backoff.record_fallback();
         let response = self.run(self.claimer.shared.statements.claim_jobs.clone(), requests, |query| {
             query
                 .bind(defer_suspects.then_some(i64::from(poison::SUSPECT_LOST_COUNT)))

@@ -23,7 +23,7 @@ pub(super) async fn record(
     batch.finish().await
 }
 
-/// Returns the replies to the acks of `take_jobs.sql`, given its outcome row.
+/// Returns the replies to the acks of a shortcut, given its outcome row.
 pub(super) async fn finish_acks(
     shared: &Shared,
     acks: &[(JobToken, JobReport)],
@@ -36,7 +36,7 @@ pub(super) async fn finish_acks(
     batch.finish().await
 }
 
-/// Returns whether `take_jobs.sql` has acked any job, given its outcome row.
+/// Returns whether a shortcut has acked any job, given its outcome row.
 pub(super) fn has_taken_acks(outcome: &PgRow) -> bool {
     matches!(bytes_at(outcome, "acked_numbers"), Ok(Some(_)))
 }
@@ -205,7 +205,7 @@ fn read_acked(row: &PgRow) -> Result<Vec<(i64, FinishedJob)>, sqlx::Error> {
     Ok(jobs.map(|((place, retry_count), seconds)| (place, job(retry_count, seconds))).collect())
 }
 
-/// Decodes the acked jobs of `take_jobs.sql`, each with its position in the statement's arguments.
+/// Decodes the acked jobs of a shortcut, each with its position in the statement's arguments.
 fn read_taken_acks(row: &PgRow) -> Result<Vec<(i64, FinishedJob)>, sqlx::Error> {
     let Some(places) = row.try_get::<Option<Vec<i64>>, _>("acked_numbers")? else { return Ok(Vec::new()) };
     let (queues, job_types): (Vec<String>, Vec<Option<String>>) =

@@ -32,6 +32,7 @@ declare
   c_max_rescan_seqs constant int := 2000;
   -- The sequence must be read before this transaction has an id.
   v_last_seq bigint := {schema}.outbox_last_seq_v1();
+  v_ignored boolean;
   v_watch record;
   v_scan_from bigint := p_from;
   v_scan_due_from timestamptz := p_due_from;
@@ -40,8 +41,7 @@ declare
   v_row record;
   v_first_scanned_seq bigint;
   v_batch tid[] := '{}';
-  v_first_seq bigint;
-  v_final_seq bigint;
+  v_batch_seqs bigint[] := '{}';
   v_bytes bigint := 0;
   -- A key is compared by its id alone. If two types share an id, the claim only declines without need.
   v_batch_keys text[] := '{}';
@@ -57,7 +57,8 @@ begin
     from {schema}.outbox_queues
     where queue = p_queue and ordered and block_after_seq is null and not paused and not limited and (held_until > now()) is not true
     for update skip locked;
-    exit claim when not found or not pg_try_advisory_xact_lock_shared(hashtext(p_queue), hashtext({schema_literal} || ' claim'));
+    exit claim when not found;
+    v_ignored := pg_try_advisory_xact_lock_shared(hashtext(p_queue), hashtext({schema_literal} || ' claim'));
 
     -- 2. Find where to scan. A transaction that was open during the previous claim may have committed rows before the cursor, or may
     -- do so at any moment. List the transactions that are open now, so that the next claim can do the same.
@@ -66,7 +67,7 @@ begin
       v_scan_from := least(v_scan_from, p_watch_from[v_index]);
       v_scan_due_from := least(v_scan_due_from, p_watch_due_from[v_index]);
     end loop;
-    exit claim when p_from - v_scan_from > c_max_rescan_seqs;
+    exit claim when p_from - v_scan_from > c_max_rescan_seqs; -- The general claim copes better with a long transaction.
 
     -- 3. Leave retries and delayed events to the general claim once they are due.
     select
@@ -90,8 +91,7 @@ begin
       if v_row.status = 'PENDING' then
         exit claim when v_row.is_suspect or v_row.may_be_locked or cardinality(v_batch) >= least(p_max_rows, c_max_events)
           or cardinality(array_positions(v_batch_keys, v_row.aggregate_id)) >= p_max_key_rows;
-        v_batch := v_batch || v_row.ctid; v_batch_keys := v_batch_keys || v_row.aggregate_id;
-        v_first_seq := least(v_first_seq, v_row.seq); v_final_seq := v_row.seq;
+        v_batch := v_batch || v_row.ctid; v_batch_seqs := v_batch_seqs || v_row.seq; v_batch_keys := v_batch_keys || v_row.aggregate_id;
         v_bytes := v_bytes + v_row.bytes + 36 * cardinality(v_watch.watch); -- Each row of the result has the watch list.
       else
         v_busy_keys := v_busy_keys || v_row.aggregate_id;
@@ -127,7 +127,8 @@ begin
 
     -- 7. Record the claim with one lease for the whole batch, and return its events.
     insert into {schema}.outbox_claims (token, queue, relay, lease_until, task_count, seq_from, seq_to)
-    values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(v_batch), v_first_seq, v_final_seq);
+    values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(v_batch),
+      v_batch_seqs[1], v_batch_seqs[cardinality(v_batch)]);
     return query
       update {schema}.outbox_tasks set status = 'PROCESSING', claim_token = p_token, updated_at = now()
       where ctid = any(v_batch) and status = 'PENDING' and queue = p_queue

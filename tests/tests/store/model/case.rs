@@ -23,6 +23,9 @@ pub(super) const HOUR: Duration = Duration::from_secs(3600);
 const KEYS: [&str; 3] = ["A", "B", "C"];
 /// Keeps a case with a large backlog short.
 const MAX_COPIES: usize = 4;
+/// A case is steady if its seed is a multiple of this number.
+const STEADY_SEED_DIVISOR: u64 = 5;
+pub(super) const STEADY_STEPS: usize = 80;
 
 /// An application transaction that has inserted rows but not yet committed.
 struct OpenTransaction {
@@ -42,6 +45,9 @@ pub(super) struct Case<'a> {
     pub(super) has_jobs: bool,
     /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with its shortcuts.
     pub(super) has_plain_jobs: bool,
+    /// Whether the first relay or worker keeps up with an ordered queue that starts without limits. PostgreSQL then claims
+    /// most rows with its shortcuts for a few events and for one job.
+    pub(super) is_steady: bool,
     open: Vec<OpenTransaction>,
     pub(super) paused: bool,
     /// The keys of the waiting rows that another transaction has locked.
@@ -67,6 +73,10 @@ impl<'a> Case<'a> {
         if rng.random_bool(if has_jobs { 0.4 } else { 0.25 }) {
             policy.ordering = Ordering::None;
         }
+        let is_steady = seed.is_multiple_of(STEADY_SEED_DIVISOR);
+        if is_steady {
+            (policy.ordering, policy.batch) = (Ordering::Key, policy.batch.max(3));
+        }
         let policy = Arc::new(policy);
         stores[0].register_queues(&QUEUES).await.expect("register");
         let mut relays: Vec<_> =
@@ -76,7 +86,7 @@ impl<'a> Case<'a> {
         relays.push(Relay::on(Arc::clone(&stores[0]), Arc::new(other)));
         let model = Reference::new(&policy);
         let limits = Limits::new(seed);
-        let has_plain_jobs = has_jobs && rng.random();
+        let has_plain_jobs = has_jobs && (is_steady || rng.random());
         let case = Self {
             h,
             rng,
@@ -86,6 +96,7 @@ impl<'a> Case<'a> {
             limits,
             has_jobs,
             has_plain_jobs,
+            is_steady,
             open: Vec::new(),
             paused: false,
             locked_keys: Vec::new(),
@@ -112,7 +123,12 @@ impl<'a> Case<'a> {
         let mut row = row(key, "x").when(when);
         if self.has_jobs {
             row.priority = if self.has_plain_jobs { 0 } else { self.rng.random_range(-1..3) };
-            if self.rng.random_bool(if self.has_plain_jobs { 0.6 } else { 0.15 }) {
+            let keyless_share = match (self.is_steady, self.has_plain_jobs) {
+                (true, _) => 0.85,
+                (false, true) => 0.6,
+                (false, false) => 0.15,
+            };
+            if self.rng.random_bool(keyless_share) {
                 "outbox-job".clone_into(&mut row.aggregate_type);
                 row.aggregate_id = format!("{KEYLESS_PREFIX}{}", self.rng.random::<u32>());
             } else if delayed && self.rng.random_bool(0.6) {
@@ -230,6 +246,15 @@ impl<'a> Case<'a> {
             }
         }
         self.compare().await;
+    }
+
+    /// Changes rows manually, except the `locked` ones, or ends a pause and the limits, which would stop the shortcuts for long.
+    pub(super) async fn disturb(&mut self, locked: &[i64]) {
+        if self.rng.random_bool(0.3) {
+            return self.change_manually(locked).await;
+        }
+        self.pause(false).await;
+        self.set_limits(QueueLimits::default()).await;
     }
 
     /// Copies some rows of the first queue to the second, as fan-out does. Many of them already have their copy.

@@ -12,7 +12,7 @@ use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
-use super::case::Case;
+use super::case::{Case, STEADY_STEPS};
 use super::leases::Leases;
 use super::locks::MAX_CLAIMS_BESIDE_LOCKS;
 use super::progress::{self, Progress};
@@ -55,6 +55,9 @@ pub(super) async fn run(case: Case<'_>) {
     let leases = Leases::new((*case.policy).clone());
     let mut jobs =
         JobCase { case, workers, leases, tokens: Vec::new(), open_acks: Vec::new(), committed_sql_acks: 0 };
+    if jobs.case.is_steady {
+        return jobs.run_steady().await;
+    }
     jobs.change_key_limit().await;
     if jobs.case.rng.random_bool(0.15) {
         jobs.case.insert_backlog(FIRST_WINDOW).await;
@@ -74,6 +77,27 @@ pub(super) async fn run(case: Case<'_>) {
 }
 
 impl JobCase<'_> {
+    /// Lets the first worker claim one job after each step, often with an ack.
+    async fn run_steady(mut self) {
+        for _ in 0..STEADY_STEPS {
+            match self.case.rng.random_range(0..10) {
+                0..3 => self.case.insert().await,
+                3..9 => self.step().await,
+                _ => {
+                    self.case.disturb(&Vec::from_iter(self.open_acks.iter().map(|open| open.seq))).await;
+                    self.leases.forget_undone_acks(&self.case.model);
+                }
+            }
+            if let Some(token) = self.pick_token().filter(|_| self.case.rng.random_bool(0.7)) {
+                self.ack_and_claim(0, &[token]).await;
+            } else {
+                self.claim(0, 1, false).await;
+            }
+            self.claim(0, 1, false).await;
+        }
+        self.finish().await;
+    }
+
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
             0..2 if self.open_acks.is_empty() => self.case.fan_out().await,

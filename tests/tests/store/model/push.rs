@@ -7,7 +7,7 @@ use outbox_store::lines::{LineId, Wake, Woken, join_line};
 use outbox_store::{Claim, Claimed, Ordering, Remainder, Settled, Verdict};
 use rand::Rng;
 
-use super::case::{Case, HOUR};
+use super::case::{Case, HOUR, STEADY_STEPS};
 use super::locks::MAX_CLAIMS_BESIDE_LOCKS;
 use super::progress::{self, Progress};
 use super::reference::State;
@@ -38,6 +38,9 @@ pub(super) async fn run(mut case: Case<'_>) {
             case.relays[relay].expect_empty().await;
         }
     }
+    if case.is_steady {
+        return run_steady(case).await;
+    }
     case.change_limits().await;
     let limits_claims = case.rng.random_bool(0.6);
     let has_lines = case.rng.random_bool(0.3);
@@ -61,6 +64,23 @@ pub(super) async fn run(mut case: Case<'_>) {
             push.wake_line().await;
             push.case.compare_ages().await;
         }
+    }
+    push.finish().await;
+}
+
+/// Lets the first relay claim after each step.
+async fn run_steady(mut case: Case<'_>) {
+    let limits_claims = case.rng.random_bool(0.3);
+    let mut push = PushCase { case, batches: Vec::new(), limits_claims, has_lines: false };
+    for _ in 0..STEADY_STEPS {
+        match push.case.rng.random_range(0..10) {
+            0..3 => push.settle_any().await,
+            3..9 => push.step().await,
+            _ => push.case.disturb(&[]).await,
+        }
+        let transaction = push.case.lock_rows().await;
+        push.claim(0).await;
+        push.case.unlock_rows(transaction).await;
     }
     push.finish().await;
 }

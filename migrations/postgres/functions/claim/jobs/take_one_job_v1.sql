@@ -82,6 +82,7 @@ begin
   if v_ready_seqs = '{}' then
     outcome := 'Empty';
   else
+    v_ignored := set_config('lock_timeout', '200ms', true);
     update {schema}.outbox_tasks set status = 'PROCESSING', claim_token = p_token + 1, updated_at = v_now,
       available_at = v_now + p_leases_ms[1] * interval '1 ms', last_error = coalesce(last_error, 'no answer yet'), held_since = null
     where ctid = (
