@@ -7,6 +7,7 @@ use outbox_postgres::{PostgresOptions, PostgresStore, migrations_sql};
 use outbox_store::contract::{Harness, Relay, insert, labels, retry, row};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
 use outbox_store::jobs::{JobsClaimed, LeaseRequest};
+use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy, Payload, QueuePolicy, Store};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::pgbouncer::Pgbouncer;
@@ -117,6 +118,19 @@ async fn a_few_events_keep_to_the_limits_of_their_claim() {
 }
 
 #[tokio::test]
+async fn a_suspected_poison_message_among_a_few_events_is_claimed_alone() {
+    on_each_postgres(async |h| {
+        let mut relay = idle_relay(h, |_| {}).await;
+        let seqs = insert(h, &[row("A", "suspect"), row("B", "B1")]).await;
+        h.set_counts(seqs[0], 0, 3).await;
+        // An update can leave a sign of a lock, for which the shortcut would decline too.
+        h.sql("VACUUM FREEZE outbox_tasks").await;
+        relay.expect(&["suspect"]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn an_event_behind_a_full_window_of_events_in_flight_is_claimed() {
     on_each_postgres(async |h| {
         let mut relay = idle_relay(h, |_| {}).await;
@@ -182,6 +196,37 @@ async fn a_single_suspect_is_deferred() {
         h.set_counts(seqs[0], 0, SUSPECT_LOST_COUNT.into()).await;
         let claimed = worker.try_claim(1, true).await;
         assert!(matches!(claimed, JobsClaimed::Nothing(_)), "{claimed:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_single_job_waits_for_a_pause_and_for_a_limit() {
+    on_each_postgres(async |h| {
+        let mut worker = worker_after_single_job(h).await;
+        worker.store.set_paused("default", true).await.unwrap();
+        insert(h, &[keyless("next")]).await;
+        worker.expect([]).await;
+    })
+    .await;
+    on_each_postgres(async |h| {
+        let mut worker = worker_after_single_job(h).await;
+        worker.store.set_limits("default", QueueLimits::new(Some(1), None)).await.unwrap();
+        insert(h, &[keyless("next")]).await;
+        worker.expect([]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_single_job_that_plain_sql_has_requeued_is_claimed() {
+    on_each_postgres(async |h| {
+        let mut worker = worker_after_single_job(h).await;
+        insert(h, &[keyless("again")]).await;
+        let [token] = worker.expect(["again"]).await;
+        worker.report(token, ACK).await;
+        h.sql("UPDATE outbox_tasks SET status = 'PENDING' WHERE status = 'PUBLISHED'").await;
+        worker.expect(["again"]).await;
     })
     .await;
 }
