@@ -248,6 +248,9 @@ impl PostgresJobClaimer {
         self.expects_jobs = with_jobs.is_some_and(|response| response.remainder != Remainder::Nothing);
         if with_jobs.is_some() {
             self.claimer.waiter.record_jobs(self.expects_jobs);
+        } else {
+            // Only the claim after a job is skipped. A later request may follow an ack through another process.
+            self.claimer.waiter.require_claim();
         }
         Ok(response)
     }

@@ -78,7 +78,7 @@ pub trait JobClaimer: Send {
         Ok(None)
     }
 
-    /// Returns how long the caller can [wait](Self::wait) instead of claiming, because the last claim left no job and the store
+    /// Returns how long the caller can [wait](Self::wait) instead of claiming, because the last claim took all jobs and the store
     /// would have signalled a new one. The time ends at most `poll_interval` after that claim.
     ///
     /// The store does not know what reports have changed, so claim after any report other than the ack of a job without a key.

@@ -80,6 +80,11 @@ impl Fixture<'_> {
         assert_eq!(self.dispatcher.report(vec![(token, report)]).await.unwrap(), [JobStatus::Ok]);
     }
 
+    /// Requeues a job through another process, which sends no notification.
+    async fn requeue_elsewhere(&self, token: JobToken) {
+        self.h.store().await.jobs().unwrap().report(&[(token, REQUEUE)]).await.unwrap();
+    }
+
     /// Runs isolated jobs until each job of a series has cost exactly one claim. A busy machine can add claims for
     /// any one job, and the first claims back off from the shortcuts.
     async fn until_each_job_costs_one_claim(&self, acks_while_waiting: bool) {
@@ -197,15 +202,25 @@ async fn the_ack_of_a_job_with_a_key_starts_its_parked_follower() {
     .await;
 }
 
-/// No notification announces a job that another process has requeued.
 #[tokio::test]
 async fn a_request_ends_only_after_a_claim() {
     for wait in [Duration::ZERO, DELAY] {
         on_each_queue(async |f| {
             let token = f.start_isolated_job().await;
-            f.h.store().await.jobs().unwrap().report(&[(token, REQUEUE)]).await.unwrap();
+            f.requeue_elsewhere(token).await;
             f.expect("isolated", wait).await;
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn the_claim_after_an_empty_one_is_not_skipped() {
+    on_each_queue(async |f| {
+        let token = f.start_isolated_job().await;
+        assert!(f.claim(Duration::ZERO).await.is_none());
+        f.requeue_elsewhere(token).await;
+        f.expect("isolated", HOUR).await;
+    })
+    .await;
 }
