@@ -39,6 +39,8 @@ impl Schema {
 
     fn statement(&self, sql: &str) -> SqlStr {
         let sql = sql.replace("{claim}", include_str!("sql/claim/claim.sql"));
+        let sql = sql.replace("{claim_few_events}", include_str!("sql/claim/claim_few_events.sql"));
+        let sql = sql.replace("{periodic_condition}", include_str!("sql/claim/periodic_condition.sql"));
         let sql = sql.replace("{job_blocks_key}", include_str!("sql/jobs/job_blocks_key.sql"));
         let sql = sql.replace("{event_columns}", include_str!("sql/claim/event_columns.sql"));
         // Safe: only the quoted schema name was inserted.
@@ -74,9 +76,9 @@ statements! {
         seq_advance_counters, seq_counter, seq_highest, seq_lock, seq_missing_privileges, seq_set,
         set_paused],
     adoption: [adoption_blockers, adoption_tables, adoptions, adoptions_exist],
-    claim: [claim, claim_few_events, claim_jobs, claim_periodic, claim_read, claim_read_jobs, claim_release,
-        has_backlog, idle_queues, look_back, register_queues, take_jobs, take_one_job, wake_up_lock,
-        wake_up_unlock],
+    claim: [claim, claim_few_events, claim_few_events_periodic, claim_jobs, claim_periodic, claim_read,
+        claim_read_jobs, claim_release, has_backlog, idle_queues, look_back, register_queues, take_jobs,
+        take_one_job, wake_up_lock, wake_up_unlock],
     compat: [alarms, purge, split],
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],
     limits: [limits, limits_override, limits_return_tokens, limits_set],

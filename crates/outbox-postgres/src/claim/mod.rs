@@ -35,6 +35,7 @@ use crate::encoding::reject_escaped;
 use crate::error::{decode_error, store_error};
 use crate::event::read_event;
 use crate::shared::{PgQuery, Shared};
+use crate::sql::Statements;
 use crate::wire::{self, Timestamp, millis};
 
 /// The kinds of row that take turns to go first.
@@ -310,26 +311,33 @@ impl PostgresClaimer {
 
     /// Runs the statements that claim events. Returns `None` if a periodic claim has left the queue to another relay.
     async fn claim_events(&mut self, limits: ClaimLimits) -> Result<Option<ClaimResponse>, StoreError> {
-        let (shared, batch) = (Arc::clone(&self.shared), self.policy.batch);
-        let statements = &shared.statements;
-        if let Some(id) = self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim()) {
-            let bind = |query: PgQuery| query.bind(id).bind(i64::from(limits.light_load()));
-            return self.run(statements.claim_periodic.clone(), batch, limits, bind).await;
-        }
-        if self.policy.ordering == Ordering::Key
+        let shared = Arc::clone(&self.shared);
+        let Statements { claim, claim_periodic, claim_few_events, claim_few_events_periodic, .. } =
+            &shared.statements;
+        let mut previous_id = self.transaction_id.take().filter(|_| self.waiter.is_periodic_claim());
+        let tries_shortcut = self.policy.ordering == Ordering::Key
             && self.waiter.expects_only_new_rows()
-            && self.can_try_shortcut()
-        {
-            let response =
-                self.run(statements.claim_few_events.clone(), batch, limits, |query| query).await?;
-            let response = response.filter(|response| !response.is_declined());
-            self.backoff.record_shortcut(response.is_none());
-            if response.is_some() {
-                return Ok(response);
+            && self.can_try_shortcut();
+        // Only the first statement can be periodic, because a second would mistake its lock for another relay's claim.
+        let mut run = async |claimer: &mut Self, regular: &SqlStr, periodic: &SqlStr| {
+            let batch = claimer.policy.batch;
+            let Some(id) = previous_id.take() else {
+                return claimer.run(regular.clone(), batch, limits, |query| query).await;
+            };
+            let light_load = i64::from(limits.light_load());
+            claimer.run(periodic.clone(), batch, limits, |query| query.bind(id).bind(light_load)).await
+        };
+        if tries_shortcut {
+            let Some(response) = run(self, claim_few_events, claim_few_events_periodic).await? else {
+                return Ok(None);
+            };
+            self.backoff.record_shortcut(response.is_declined());
+            if !response.is_declined() {
+                return Ok(Some(response));
             }
         }
         self.backoff.record_fallback();
-        self.run(statements.claim.clone(), batch, limits, |query| query).await
+        run(self, claim, claim_periodic).await
     }
 
     /// Completes a claim that has returned rows, and reads its events unless the response has them all.

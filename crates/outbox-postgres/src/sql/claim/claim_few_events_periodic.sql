@@ -1,0 +1,2 @@
+{claim_few_events}
+{periodic_condition}
