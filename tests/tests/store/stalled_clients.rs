@@ -105,7 +105,7 @@ async fn a_client_that_stops_reading_large_jobs_without_keys_holds_no_lock() {
     assert_stall_holds_no_lock(h, pin!(worker.try_claim(LARGE_ROWS, false)), "jobs without keys").await;
 }
 
-/// Inserts more events of one key than a claim returns with its outcome, and returns their labels.
+/// Inserts more events of one key than a shortcut claims, and returns their labels.
 async fn insert_events(h: &PostgresHarness) -> Vec<String> {
     let labels: Vec<_> = (1..=20).map(|n| format!("A{n}")).collect();
     insert(h, &labels.iter().map(|label| row("A", label)).collect::<Vec<_>>()).await;

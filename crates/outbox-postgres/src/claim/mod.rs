@@ -84,7 +84,7 @@ impl ClaimResponse {
         matches!(self.outcome.try_get("outcome"), Ok("Declined"))
     }
 
-    /// Returns the rows of the result that have a claimed event or job. The outcome's row may be one of them.
+    /// Returns the rows with a claimed event or job, which only the shortcuts return. The outcome's row may be one of them.
     pub(crate) fn events(&self) -> Vec<&PgRow> {
         let has_event = matches!(self.outcome.try_get::<Option<i64>, _>("event_seq"), Ok(Some(_)));
         has_event.then_some(&self.outcome).into_iter().chain(&self.other_rows).collect()
@@ -340,7 +340,7 @@ impl PostgresClaimer {
         run(self, claim, claim_periodic).await
     }
 
-    /// Completes a claim that has returned rows, and reads its events unless the response has them all.
+    /// Completes a claim that has returned rows, and reads its events unless the response has them.
     async fn read_claim(
         &mut self,
         response: ClaimResponse,
@@ -357,12 +357,12 @@ impl PostgresClaimer {
         let claimed_at = wire::time_at(outcome, "made_at").map_err(store_error)?;
         let block_from = outcome.try_get("next_block_from").map_err(store_error)?;
         let (included, ordering) = (response.events(), self.policy.ordering);
-        let events = if included.len() == count {
-            decode_events(included, ordering)
-        } else {
+        let events = if included.is_empty() {
             let read = read_claim::events(&self.shared, &self.policy, token, count, outcome);
             let Some(rows) = read.await? else { return Ok(Claimed::Busy) };
             decode_events(rows, ordering)
+        } else {
+            decode_events(included, ordering)
         };
         let mut events = events.map_err(store_error)?;
         if !self.shared.quick.is_utf8() {

@@ -1,13 +1,11 @@
--- Claims a batch of events. Every row of the result has the outcome, and may have an event too.
+-- Claims a batch of events, and returns one row with the outcome.
 --
 -- The server sends the result before it commits. If the result exceeded the socket buffers, a client that stops reading would
--- hold the claim's locks indefinitely. An event is therefore included only if the batch has at most 16, and if it fits its share of
--- 8 kB together with its copy of the watch list. If any event is missing, the client reads them all with claim_read.sql. Their
--- locations are returned for that purpose, if they take at most 50 kB. Reading every batch separately would add a seventh to the
--- latency of a single event.
+-- hold the claim's locks indefinitely. The client therefore reads the events afterwards, with claim_read.sql. Their locations are
+-- returned for that purpose, if they take at most 50 kB.
 --
 -- tid and xid8 values are returned as bytes, so that sqlx does not have to look up these types on each new connection.
-select {event_columns}, outcome, cardinality(locations) as row_count,
+select outcome, cardinality(locations) as row_count,
   case when cardinality(locations) <= 5000 then pg_catalog.array_send(locations) end as locations,
   blocks_keys, made_at, more, missed, next_due_us, limit_wait_us, next_epoch, next_from, next_due_from, next_block_from,
   next_search_from::text, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from, next_unclaimable_rows,
@@ -17,8 +15,3 @@ select {event_columns}, outcome, cardinality(locations) as row_count,
     else false end as is_contended
 from {schema}.outbox_claim_v4($1, $2, false, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16,
     $17::jsonb, $18, $19, $20, $21)
-left join {schema}.outbox_read_claim_v1(
-    $4, case when cardinality(locations) <= 16 then locations else '{}' end, case when blocks_keys then next_block_from end)
-  on {schema}.outbox_payload_size_v1(event_payload, event_payload_bytes) + 36 * cardinality(next_watch)
-    + octet_length(concat(event_aggregate_type, event_aggregate_id, event_event_type, event_content_type, event_headers,
-      event_destination)) <= 8192 / cardinality(locations)

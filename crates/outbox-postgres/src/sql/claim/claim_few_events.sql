@@ -1,4 +1,4 @@
--- Claims a few events, or declines. The parameters and the columns are those of claim.sql.
+-- Claims a few events and returns them, or declines. The parameters and the other columns are those of claim.sql.
 select {event_columns}, outcome, event_count as row_count, pg_catalog.clock_timestamp() as made_at, false as more,
   null::bigint as missed, next_due_us, null::bigint as limit_wait_us, $13 as next_epoch, next_from, pg_catalog.now() as next_due_from,
   next_block_from, $17 as next_search_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from, next_watch_due_from,
