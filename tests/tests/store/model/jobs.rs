@@ -94,6 +94,7 @@ impl JobCase<'_> {
                 self.claim(0, 1, false).await;
             }
             self.claim(0, 1, false).await;
+            self.case.compare_ages().await;
         }
         self.finish().await;
     }

@@ -81,6 +81,7 @@ async fn run_steady(mut case: Case<'_>) {
         let transaction = push.case.lock_rows().await;
         push.claim(0).await;
         push.case.unlock_rows(transaction).await;
+        push.case.compare_ages().await;
     }
     push.finish().await;
 }
