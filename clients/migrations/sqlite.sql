@@ -19,3 +19,4 @@
 {include migrations/sqlite/0018_ages.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (18, 'ages', 0);
 {include migrations/sqlite/0019_sources.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (19, 'sources', 0);
 {include migrations/sqlite/0020_limit_overrides.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (20, 'limit_overrides', 0);
+{include migrations/sqlite/0021_source_rows.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (21, 'source_rows', 0);

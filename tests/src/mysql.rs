@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::Pid;
-use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
+use sqlx::{AssertSqlSafe, Connection, MySqlConnection, Row};
 
 use crate::brokers::{Directory, free_port};
 use crate::process::{STARTUP_TIMEOUT, child_command, cpu_time, spawn, wait_until};
@@ -261,6 +261,19 @@ impl MySql {
     /// Returns an error if the connection fails.
     pub async fn connect(&self, database: &str) -> Result<MySqlConnection> {
         Ok(MySqlConnection::connect(&format!("{}?ssl-mode=disabled", self.url(database))).await?)
+    }
+
+    /// Returns one of the server's global status counters.
+    ///
+    /// # Errors
+    /// Returns an error if the connection fails or the counter does not exist.
+    pub async fn status(&self, name: &str) -> Result<u64> {
+        let mut admin = self.connect("mysql").await?;
+        let row = sqlx::raw_sql(AssertSqlSafe(format!("SHOW GLOBAL STATUS LIKE '{name}'")))
+            .fetch_one(&mut admin)
+            .await?;
+        admin.close().await?;
+        Ok(row.try_get_unchecked::<&str, _>("Value")?.parse()?)
     }
 
     /// Creates an empty database, which lasts as long as the server, and returns its **name**.

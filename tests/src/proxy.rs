@@ -53,6 +53,7 @@ pub const REFUSAL_CODES: [&str; 12] = [
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
+    target: watch::Sender<u16>,
     condition: watch::Sender<Condition>,
     listener: JoinHandle<()>,
 }
@@ -66,8 +67,14 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let (condition, conditions) = watch::channel(Condition::Healthy);
-        let listener = tokio::spawn(accept(listener, port, conditions));
-        Ok(Self { address, condition, listener })
+        let (target, targets) = watch::channel(port);
+        let listener = tokio::spawn(accept(listener, targets, conditions));
+        Ok(Self { address, target, condition, listener })
+    }
+
+    /// Forwards new connections to another port. Existing ones stay open, as they do when a DNS name moves.
+    pub fn move_to(&self, port: u16) {
+        self.target.send_replace(port);
     }
 
     /// Returns the port that the proxy listens on.
@@ -95,12 +102,12 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, port: u16, conditions: watch::Receiver<Condition>) {
+async fn accept(listener: TcpListener, target: watch::Receiver<u16>, conditions: watch::Receiver<Condition>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             Ok((client, _)) = listener.accept() => {
-                connections.spawn(serve(client, port, conditions.clone()));
+                connections.spawn(serve(client, *target.borrow(), conditions.clone()));
             }
             Some(_) = connections.join_next() => {}
         }

@@ -4,8 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use outbox_runtime::routing::copy_id;
+use outbox_runtime::routing::Original;
 use outbox_store::routing::{EndpointFilter, ORIGIN_HEADER};
+use outbox_store::sources::ROW_SEQ_HEADER;
 use outbox_store::{EventFilter, EventHistory, EventState, Store, StoreError, StoredEvent};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -62,7 +63,8 @@ impl Copies {
         let (endpoints, has_all_endpoints) = with_timeout(possible_endpoints(store, &headers)).await?;
         let targets = queues.iter().map(|queue| (*queue, None));
         let targets = targets.chain(endpoints.iter().map(|(queue, id)| (&**queue, Some(&**id))));
-        let ids = targets.map(|(queue, endpoint)| copy_id(queue, source.id, source.seq, endpoint));
+        let original = Original::new(source.id, source.seq, headers.get(ROW_SEQ_HEADER).map(text).as_deref());
+        let ids = targets.flat_map(|(queue, endpoint)| original.copy_ids(queue, endpoint).iter());
         // An empty list would match every event, so include the source.
         let ids = EventFilter::ids(ids.chain([source.id]).collect());
         let mut copies = with_timeout(admin(store)?.find(&ids, u32::MAX, u32::MAX)).await?.events;
@@ -122,6 +124,11 @@ impl Copies {
     }
 }
 
+/// Returns a header's value as a message has it.
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
 /// Returns the queue and id of the endpoints that may have a copy of an event with these headers, and whether that is all of them.
 async fn possible_endpoints(
     store: &dyn Store,
@@ -132,7 +139,6 @@ async fn possible_endpoints(
         return Ok((Vec::new(), true));
     };
     // Only the sink's configuration says which header names the tenant, and this process may not have it.
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let tenants: BTreeSet<String> =
         headers.values().map(text).filter(|tenant| !tenant.contains('\0')).collect();
     let (mut found, has_all_tenants) = (Vec::new(), tenants.len() <= MAX_TENANTS);

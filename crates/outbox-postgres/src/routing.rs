@@ -4,8 +4,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
-    DisableRule, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult, EndpointState,
-    MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent, Subscription,
+    DisableRule, ENDPOINTS_AWAITED, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult,
+    EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent,
+    Subscription,
 };
 use outbox_store::stored_error::ENDPOINT_IS_FAILING;
 use outbox_store::{Event, Payload, StoreError};
@@ -28,13 +29,14 @@ impl RoutingStore for Shared {
     async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError> {
         let query = self
             .query(&self.statements.copies_insert)
-            .bind(column(&copies, |copy| copy.id))
+            .bind(column(&copies, |copy| copy.ids.by_event))
             .bind(column(&copies, |copy| copy.source_id))
             .bind(column(&copies, |copy| copy.source_seq))
             .bind(column(&copies, |copy| &*copy.queue))
             .bind(column(&copies, |copy| self.storable(&copy.headers)))
             .bind(column(&copies, |copy| copy.keeps_destination))
-            .bind(column(&copies, |copy| copy.endpoint.as_deref()));
+            .bind(column(&copies, |copy| copy.endpoint.as_deref()))
+            .bind(column(&copies, |copy| copy.ids.by_row));
         self.rows(&self.quick, query).await.map(drop).map_err(server_fault_as_outage)
     }
 
@@ -55,13 +57,16 @@ impl RoutingStore for Shared {
         tenants: Vec<String>,
     ) -> Result<Vec<Subscription>, StoreError> {
         let query = self.query(&self.statements.endpoint_subscriptions).bind(queue).bind(tenants);
-        read(&self.endpoint_rows(query).await?, |row| {
-            Ok(Subscription {
-                endpoint: row.try_get("id")?,
-                tenant: row.try_get("tenant")?,
-                event_types: row.try_get("event_types")?,
-            })
-        })
+        let rows = self.endpoint_rows(query).await?;
+        if read(&rows, |row| row.try_get("awaits_endpoints"))?.contains(&true) {
+            return Err(StoreError::Unfit(ENDPOINTS_AWAITED.to_owned()));
+        }
+        let subscriptions = read(&rows, |row| {
+            let Some(endpoint) = row.try_get("id")? else { return Ok(None) };
+            let (tenant, event_types) = (row.try_get("tenant")?, row.try_get("event_types")?);
+            Ok(Some(Subscription { endpoint, tenant, event_types }))
+        });
+        Ok(subscriptions?.into_iter().flatten().collect())
     }
 
     async fn endpoints(&self, ids: Vec<String>) -> Result<Vec<Endpoint>, StoreError> {

@@ -1,12 +1,9 @@
 //! Implements [`SourceStore`] for PostgreSQL.
 
-use std::collections::HashSet;
-
 use async_trait::async_trait;
-use outbox_store::sources::{ImportedEvent, SourceState, SourceStore};
+use outbox_store::sources::{Batch, RowKey, RowProgress, SourceState, SourceStore};
 use outbox_store::{Payload, StoreError};
 use sqlx::Row;
-use uuid::Uuid;
 
 use crate::error::server_fault_as_outage;
 use crate::shared::Shared;
@@ -19,45 +16,52 @@ const MAX_QUICK_BYTES: usize = 1 << 20;
 impl SourceStore for Shared {
     async fn state(&self, name: &str) -> Result<Option<SourceState>, StoreError> {
         let rows = self.rows(&self.quick, self.query(&self.statements.source_state).bind(name)).await?;
-        let states = read(&rows, |row| {
-            Ok(SourceState {
-                token: row.try_get("token")?,
-                seen: row.try_get("seen")?,
-                batch: row.try_get("batch")?,
-            })
-        });
+        let states =
+            read(&rows, |row| Ok(SourceState { token: row.try_get("token")?, seen: row.try_get("seen")? }));
         Ok(states?.pop())
     }
 
-    async fn unfinished(
-        &self,
-        name: &str,
-        token: i64,
-        ids: Vec<Uuid>,
-    ) -> Result<Option<HashSet<Uuid>>, StoreError> {
-        let query = self.query(&self.statements.source_unfinished).bind(name).bind(token).bind(ids);
-        let rows = self.rows(&self.quick, query).await?;
-        let ids: Option<Vec<Uuid>> = read(&rows, |row| row.try_get("ids"))?.pop().flatten();
-        Ok(ids.map(HashSet::from_iter))
+    async fn records(&self, name: &str, after: i64, limit: usize) -> Result<Vec<RowKey>, StoreError> {
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        let query = self.query(&self.statements.source_records).bind(name).bind(after).bind(limit);
+        read(&self.rows(&self.quick, query).await?, |row| {
+            Ok(RowKey { seq: row.try_get("seq")?, inserted_us: row.try_get("inserted_us")? })
+        })
+    }
+
+    async fn progress(&self, name: &str, rows: &[RowKey]) -> Result<Vec<RowProgress>, StoreError> {
+        let query = self
+            .query(&self.statements.source_progress)
+            .bind(name)
+            .bind(column(rows, |row| row.seq))
+            .bind(column(rows, |row| row.inserted_us));
+        let mut rows =
+            read(&self.rows(&self.quick, query).await?, |row| row.try_get::<Vec<_>, _>("are_finished"))?;
+        Ok(rows.pop().into_iter().flatten().map(RowProgress::of).collect())
     }
 
     async fn commit(
         &self,
         name: &str,
         token: Option<i64>,
-        next: &SourceState,
-        min_seq: i64,
-        events: Vec<ImportedEvent>,
+        next: SourceState,
+        batch: Batch,
     ) -> Result<bool, StoreError> {
+        let min_seq = batch.min_seq();
+        let Batch { events, deleted, follows_other_store } = batch;
         let query = self
             .query(&self.statements.source_commit)
             .bind(name)
             .bind(token)
             .bind(next.token)
             .bind(next.seen)
-            .bind(&next.batch)
+            .bind(follows_other_store)
             .bind(min_seq)
+            .bind(column(&events, |event| event.row.seq))
+            .bind(column(&events, |event| event.row.inserted_us))
             .bind(column(&events, |event| event.id))
+            .bind(column(&deleted, |row| row.seq))
+            .bind(column(&deleted, |row| row.inserted_us))
             .bind(column(&events, |event| &event.queue))
             .bind(column(&events, |event| &event.aggregate_type))
             .bind(column(&events, |event| &event.aggregate_id))

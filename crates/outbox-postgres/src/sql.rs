@@ -88,7 +88,7 @@ statements! {
     schedules: [schedule_definition, schedule_register, schedule_retry_early, schedule_runs, schedule_save,
         schedule_waiting_retry, schedules, schedules_confirm],
     settle: [relocate, settle, settle_part, snooze_errors],
-    sources: [source_commit, source_state, source_unfinished],
+    sources: [source_commit, source_progress, source_records, source_state],
     status: [backlog_sample, backlog_size, blocked_keys, event_actions, event_attempts, event_deliveries,
         event_history, event_snoozes, events_by_id, find_events, find_ids, find_in_phase, held_events,
         held_queues, job_limited_keys, job_runs, job_stats, missing_standby, open_claims, outstanding,

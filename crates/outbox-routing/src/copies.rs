@@ -3,10 +3,11 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use outbox_runtime::routing::copy_id;
+use outbox_runtime::routing::Original;
 use outbox_runtime::trace_context::{TRACEPARENT, TRACESTATE};
 use outbox_sinks::Message;
 use outbox_store::routing::{EndpointHealth, NewCopy, ORIGIN_HEADER, TENANT_HEADER};
+use outbox_store::sources::ROW_SEQ_HEADER;
 use outbox_store::{Event, REPLAY_HEADER};
 use serde::Serializer;
 
@@ -48,9 +49,11 @@ impl<'m> Routed<'m> {
 
     /// No database can store a NUL character in a tenant's name.
     pub(crate) fn tenant(&self, target: &FanOutTarget) -> Option<&str> {
-        let name = target.tenant_header.as_deref()?;
-        let (_, tenant) = self.headers.iter().rfind(|(header, _)| *header == name)?;
-        (!tenant.contains('\0')).then_some(tenant)
+        self.header(target.tenant_header.as_deref()?).filter(|tenant| !tenant.contains('\0'))
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().rfind(|(header, _)| *header == name).map(|(_, value)| *value)
     }
 
     pub(crate) fn copies(
@@ -59,9 +62,10 @@ impl<'m> Routed<'m> {
         subscribers: &HashMap<String, Subscribers>,
     ) -> Vec<NewCopy> {
         let (event, origin) = (self.event, self.event.id.to_string());
+        let original = Original::new(event.id, event.seq, self.header(ROW_SEQ_HEADER));
         let own_headers = self.headers.iter().copied();
         let copy = |headers: &Arc<str>, endpoint: Option<&String>| NewCopy {
-            id: copy_id(&target.queue, event.id, event.seq, endpoint.map(String::as_str)),
+            ids: original.copy_ids(&target.queue, endpoint.map(String::as_str)),
             source_id: event.id,
             source_seq: event.seq,
             queue: Arc::clone(&target.queue),

@@ -1,13 +1,34 @@
 //! The identity of the copies that fan-out makes.
 
 use outbox_schema::idempotent_id;
+use outbox_store::routing::CopyIds;
 use uuid::Uuid;
 
-/// Returns the id of an event's copy in `queue`, or of its copy for one endpoint of that queue.
-///
+/// An event that fan-out copies.
+#[derive(Clone, Copy, Debug)]
+pub struct Original {
+    id: Uuid,
+    seq: i64,
+    row_seq: Option<i64>,
+}
+
+impl Original {
+    /// `row_seq` is the value of the header [`ROW_SEQ_HEADER`](outbox_store::sources::ROW_SEQ_HEADER).
+    #[must_use]
+    pub fn new(id: Uuid, seq: i64, row_seq: Option<&str>) -> Self {
+        Self { id, seq, row_seq: row_seq.and_then(|text| text.parse().ok()) }
+    }
+
+    /// Returns the ids of the event's copy in `queue`, or of its copy for one endpoint of that queue.
+    #[must_use]
+    pub fn copy_ids(&self, queue: &str, endpoint: Option<&str>) -> CopyIds {
+        let id = |seq| copy_id(queue, self.id, seq, endpoint);
+        CopyIds { by_event: id(self.seq), by_row: self.row_seq.map(id) }
+    }
+}
+
 /// Stored copies depend on this derivation: if it changed, repeating a batch would make second copies.
-#[must_use]
-pub fn copy_id(queue: &str, source_id: Uuid, source_seq: i64, endpoint: Option<&str>) -> Uuid {
+fn copy_id(queue: &str, source_id: Uuid, source_seq: i64, endpoint: Option<&str>) -> Uuid {
     let name = format!("outbox-fan-out/{source_id}/{source_seq}/{}", endpoint.unwrap_or_default());
     let mut id = idempotent_id(queue, &name).into_bytes();
     // The copies of a batch get neighbouring ids, so that they change few pages of the index. Customers must not learn the seq.

@@ -1,6 +1,7 @@
 //! Converts a source's rows into events. An invalid row becomes a *placeholder*, which every claim makes a dead letter.
 //!
 //! Tenants repeat each other's ids and keys, so the source's `name` becomes a part of both. It is empty for a single source.
+//! The derivations of ids are permanent, because consumers deduplicate by them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,17 +11,14 @@ use outbox_schema::{
     MAX_QUEUE_BYTES, NewEvent, UNIQUE_JOB_TYPE, idempotent_id,
 };
 use outbox_store::Payload;
-use outbox_store::sources::{ImportedEvent, placeholder_headers};
+use outbox_store::sources::{ImportedEvent, ROW_SEQ_HEADER, RowKey, placeholder_headers};
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 use uuid::{Builder, Uuid, Variant, Version};
 
-use crate::source::{Body, PayloadType, RowIdentity, RowKey, SourceRow};
+use crate::source::{Body, PayloadType, SourceRow};
 
 const DEFAULT_QUEUE: &str = "default";
-
-/// The header with the row's `seq`, which unlike the event's survives the loss of the store.
-const SEQ_HEADER: &str = "x-outbox-original-seq";
 
 /// The header with the tenant's name.
 const SOURCE_HEADER: &str = "x-outbox-source";
@@ -34,14 +32,7 @@ const MAX_INSERTED_US: i64 = 4_000_000_000_000_000;
 /// The `aggregate_type` of a placeholder for a row whose key the store rejects.
 const UNSTORABLE_KEY_TYPE: &str = "outbox-source-row";
 
-/// Returns the ids that the row's event can have: its own, if that is not the generated one, and the generated one, which a
-/// placeholder always has. These derivations are permanent, because consumers deduplicate by them.
-pub(crate) fn event_ids(name: &str, row: &RowIdentity) -> Vec<Uuid> {
-    let own = own_id(row).ok().flatten().map(|id| tenant_id(name, id));
-    own.into_iter().chain([generated_id(name, row.key)]).collect()
-}
-
-fn own_id(row: &RowIdentity) -> Result<Option<Uuid>, String> {
+fn own_id(row: &SourceRow) -> Result<Option<Uuid>, String> {
     match (text("id", &row.id)?, text("idempotency_key", &row.idempotency_key)?) {
         (Some(_), Some(_)) => Err("id: cannot be combined with idempotency_key".to_owned()),
         (Some(id), None) => Uuid::try_parse(id).map(Some).map_err(|_| "id: is not a UUID".to_owned()),
@@ -99,17 +90,18 @@ pub(crate) fn to_event(name: &str, row: &SourceRow) -> ImportedEvent {
 /// The error starts with the name of the invalid column.
 fn valid_event(name: &str, row: &SourceRow) -> Result<ImportedEvent, String> {
     check_size(row)?;
-    let RowKey { seq, inserted_us } = row.identity.key;
+    let RowKey { seq, inserted_us } = row.key;
     if !(1..MAX_INSERTED_US).contains(&inserted_us) {
         return Err(format!("inserted_us: {inserted_us} is not a time in microseconds, so omit the column"));
     }
     let owned = |column, value| Ok::<_, String>(text(column, value)?.map(str::to_owned));
     let body = row.body.as_ref();
     let mut headers = parse_headers(body.and_then(|body| body.headers.as_deref()))?;
-    let own_id = own_id(&row.identity)?;
+    let own_id = own_id(row)?;
     let mut event = ImportedEvent {
-        id: own_id.unwrap_or_else(|| generated_id(name, row.identity.key)),
-        queue: text("queue", &row.identity.queue)?.unwrap_or(DEFAULT_QUEUE).to_owned(),
+        row: row.key,
+        id: own_id.unwrap_or_else(|| generated_id(name, row.key)),
+        queue: text("queue", &row.queue)?.unwrap_or(DEFAULT_QUEUE).to_owned(),
         aggregate_type: owned("aggregate_type", &row.aggregate_type)?.unwrap_or_default(),
         aggregate_id: owned("aggregate_id", &row.aggregate_id)?.unwrap_or_default(),
         event_type: owned("event_type", &row.event_type)?,
@@ -122,12 +114,12 @@ fn valid_event(name: &str, row: &SourceRow) -> Result<ImportedEvent, String> {
         created_us: inserted_us,
         due_in: due_in(row)?,
     };
-    check_limits(&event, text("idempotency_key", &row.identity.idempotency_key)?, &headers)?;
+    check_limits(&event, text("idempotency_key", &row.idempotency_key)?, &headers)?;
     // The limits apply to what the application has written, so the relay's additions come afterwards.
     event.id = own_id.map_or(event.id, |id| tenant_id(name, id));
     event.aggregate_id = tenant_key(name, event.aggregate_id);
     let tenant = (!name.is_empty()).then(|| (SOURCE_HEADER, name.to_owned()));
-    for (header, value) in tenant.into_iter().chain([(SEQ_HEADER, seq.to_string())]) {
+    for (header, value) in tenant.into_iter().chain([(ROW_SEQ_HEADER, seq.to_string())]) {
         headers.retain(|existing, _| !existing.eq_ignore_ascii_case(header));
         headers.insert(header.to_owned(), value);
     }
@@ -181,7 +173,7 @@ fn due_in(row: &SourceRow) -> Result<Option<Duration>, String> {
     let at_least_zero = |number: i64| u64::try_from(number).unwrap_or(0);
     let (column, delay) = match row.available_at_ms {
         Some(time) => {
-            let delay_ms = time.saturating_sub(row.identity.key.inserted_us / 1000);
+            let delay_ms = time.saturating_sub(row.key.inserted_us / 1000);
             ("available_at", Duration::from_millis(at_least_zero(delay_ms)))
         }
         None => ("delay_seconds", Duration::from_secs(at_least_zero(row.delay_seconds.unwrap_or(0)))),
@@ -225,7 +217,7 @@ fn check_limits(
 
 /// Returns an event that has the row's queue and key, as far as they are valid. Without a type, it is never merged with a unique job.
 fn placeholder(name: &str, row: &SourceRow, problem: &str) -> ImportedEvent {
-    let key = row.identity.key;
+    let key = row.key;
     let repaired = |value: &Option<Vec<u8>>, max_bytes, default: &str| {
         let text =
             String::from_utf8_lossy(value.as_deref().unwrap_or_default()).replace(['\0', '\r', '\n'], "?");
@@ -236,8 +228,9 @@ fn placeholder(name: &str, row: &SourceRow, problem: &str) -> ImportedEvent {
         }
     };
     ImportedEvent {
+        row: key,
         id: generated_id(name, key),
-        queue: repaired(&row.identity.queue, MAX_QUEUE_BYTES, DEFAULT_QUEUE),
+        queue: repaired(&row.queue, MAX_QUEUE_BYTES, DEFAULT_QUEUE),
         aggregate_type: repaired(&row.aggregate_type, MAX_AGGREGATE_TYPE_BYTES, "?"),
         aggregate_id: tenant_key(name, repaired(&row.aggregate_id, MAX_AGGREGATE_ID_BYTES, "?")),
         event_type: None,
@@ -258,7 +251,7 @@ pub(crate) fn placeholders(name: &str, row: &SourceRow, problem: &str) -> [Impor
     let complete = placeholder(name, row, problem);
     let keyless = ImportedEvent {
         aggregate_type: UNSTORABLE_KEY_TYPE.to_owned(),
-        aggregate_id: tenant_key(name, row.identity.key.seq.to_string()),
+        aggregate_id: tenant_key(name, row.key.seq.to_string()),
         ..complete.clone()
     };
     let in_default_queue = ImportedEvent { queue: DEFAULT_QUEUE.to_owned(), ..keyless.clone() };

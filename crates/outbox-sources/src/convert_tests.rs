@@ -18,24 +18,22 @@ fn body(headers: &str, payload: &[u8]) -> Option<Body> {
 fn row(change: impl FnOnce(&mut SourceRow)) -> SourceRow {
     let mut row =
         SourceRow { aggregate_type: bytes("Order"), aggregate_id: bytes("1"), ..SourceRow::default() };
-    (row.identity.key, row.body) = (RowKey { seq: 7, inserted_us: 1_700_000_000_123_456 }, body("", b"{}"));
+    (row.key, row.body) = (RowKey { seq: 7, inserted_us: 1_700_000_000_123_456 }, body("", b"{}"));
     change(&mut row);
     row
 }
 
 #[test]
 fn the_derivations_of_ids_do_not_change() {
-    let keyed = row(|row| row.identity.idempotency_key = bytes("invoice:123:send-email"));
+    let keyed = row(|row| row.idempotency_key = bytes("invoice:123:send-email"));
     for (row, id) in [
         (row(|_| {}), GENERATED_ID),
-        (row(|row| (row.identity.id, row.identity.idempotency_key) = (bytes(""), bytes(""))), GENERATED_ID),
-        (row(|row| row.identity.id = bytes(OWN_ID.to_uppercase())), OWN_ID),
-        (row(|row| row.identity.id = bytes(OWN_ID.replace('-', ""))), OWN_ID),
+        (row(|row| (row.id, row.idempotency_key) = (bytes(""), bytes(""))), GENERATED_ID),
+        (row(|row| row.id = bytes(OWN_ID.to_uppercase())), OWN_ID),
+        (row(|row| row.id = bytes(OWN_ID.replace('-', ""))), OWN_ID),
         (keyed, "16eaf48c-094e-86b1-943e-b7ee0b31fd8c"),
     ] {
         assert_eq!(to_event("", &row).id.to_string(), id);
-        let ids: Vec<_> = event_ids("", &row.identity).iter().map(Uuid::to_string).collect();
-        assert_eq!((&*ids[0], &**ids.last().unwrap()), (id, GENERATED_ID));
     }
 }
 
@@ -43,14 +41,13 @@ fn the_derivations_of_ids_do_not_change() {
 fn the_derivations_of_a_tenants_ids_do_not_change() {
     for (row, id) in [
         (row(|_| {}), "018bcfe5-687b-7003-94bc-06620a7e10ab"),
-        (row(|row| row.identity.id = bytes(OWN_ID.to_uppercase())), "0198f0c2-7e1a-8a7b-9d7a-6c86eb7e1dfc"),
+        (row(|row| row.id = bytes(OWN_ID.to_uppercase())), "0198f0c2-7e1a-8a7b-9d7a-6c86eb7e1dfc"),
         (
-            row(|row| row.identity.idempotency_key = bytes("invoice:123:send-email")),
+            row(|row| row.idempotency_key = bytes("invoice:123:send-email")),
             "16eaf48c-094e-8206-b6fc-cda759140e4a",
         ),
     ] {
         assert_eq!(to_event("acme", &row).id.to_string(), id);
-        assert_eq!(event_ids("acme", &row.identity)[0].to_string(), id);
     }
 }
 
@@ -128,11 +125,11 @@ fn an_invalid_row_becomes_a_storable_placeholder_that_names_the_column() {
         ("headers", row(|row| row.body = body(r#"{"outbox-id": "1"}"#, b""))),
         ("headers", row(|row| row.body = body(r#"{"a": "\u0000"}"#, b""))),
         ("headers", row(|row| row.body = body(&serde_json::json!(many_headers).to_string(), b""))),
-        ("id", row(|row| row.identity.id = bytes("17"))),
-        ("id", row(|row| row.identity.id = bytes(Uuid::nil().to_string()))),
-        ("id", row(|row| (row.identity.id, row.identity.idempotency_key) = (bytes(OWN_ID), bytes("k")))),
-        ("idempotency_key", row(|row| row.identity.idempotency_key = bytes("k".repeat(1025)))),
-        ("queue", row(|row| row.identity.queue = bytes("ü".repeat(129)))),
+        ("id", row(|row| row.id = bytes("17"))),
+        ("id", row(|row| row.id = bytes(Uuid::nil().to_string()))),
+        ("id", row(|row| (row.id, row.idempotency_key) = (bytes(OWN_ID), bytes("k")))),
+        ("idempotency_key", row(|row| row.idempotency_key = bytes("k".repeat(1025)))),
+        ("queue", row(|row| row.queue = bytes("ü".repeat(129)))),
         ("aggregate_type", row(|row| row.aggregate_type = bytes(""))),
         ("aggregate_id", row(|row| row.aggregate_id = bytes("a\0b"))),
         ("aggregate_id", row(|row| row.aggregate_id = bytes(b"\xed\xa0\x80"))),
@@ -143,7 +140,7 @@ fn an_invalid_row_becomes_a_storable_placeholder_that_names_the_column() {
         ("max_retries", row(|row| row.max_retries = Some(-1))),
         ("delay_seconds", row(|row| row.delay_seconds = Some(i64::MAX))),
         ("available_at", row(|row| row.available_at_ms = Some(i64::MAX))),
-        ("inserted_us", row(|row| row.identity.key.inserted_us = i64::MIN)),
+        ("inserted_us", row(|row| row.key.inserted_us = i64::MIN)),
     ] {
         let event = to_event("", &row);
         let error = placeholder_error(&Event { headers: Some(event.headers.clone()), ..Event::bare(1, "") });
@@ -151,7 +148,7 @@ fn an_invalid_row_becomes_a_storable_placeholder_that_names_the_column() {
             error.as_ref().is_some_and(|error| error.starts_with(&format!("source row 7: {column}: "))),
             "{column}: {error:?}"
         );
-        assert!(event_ids("", &row.identity).contains(&event.id), "{column}");
+        assert_eq!((event.row, event.id), (row.key, generated_id("", row.key)), "{column}");
         assert_eq!((&event.payload, &event.event_type), (&Payload::Tombstone, &None), "{column}");
         assert_eq!(check_limits(&event, None, &BTreeMap::new()), Ok(()), "{column}");
     }

@@ -6,6 +6,9 @@ use async_trait::async_trait;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use outbox_store::SchemaState;
 
+use crate::names;
+use crate::protocol::lease::require_same_name;
+use crate::schema::not_migrated;
 use crate::source::{Source, SourceError};
 
 /// Reads a source's URL from its file again.
@@ -39,8 +42,14 @@ pub trait Catalog: Send + Sync {
     /// Returns the sorted names of the sources, which may be invalid or lack the tables. A single source has the empty name.
     async fn names(&self) -> Result<Vec<String>, SourceError>;
 
+    /// Fails if `names` may omit a match of the pattern, for lack of a privilege.
+    async fn require_all_visible(&self) -> Result<(), SourceError>;
+
     /// Returns one of those sources, without connecting to it.
     fn source(&self, name: &str) -> Box<dyn SourceDatabase>;
+
+    /// Closes the connections, which a server would otherwise log as aborted.
+    async fn close(&self);
 }
 
 /// Runs an operation on each named source, within the limit of connections. It returns the results as they finish, so that a locked
@@ -63,6 +72,17 @@ pub struct Inspection {
     pub warnings: Vec<String>,
 }
 
+/// Fails if a relay could not read the source `name`, or would refuse its rows. It changes nothing.
+pub async fn inspect(name: &str, source: &mut dyn SourceDatabase) -> Result<Inspection, SourceError> {
+    let inspection = source.try_privileges().await?;
+    names::check_source(name)?;
+    let extent = source.extent().await?;
+    if extent.highest.is_some() {
+        require_same_name(name, &extent.reader.ok_or_else(not_migrated)?)?;
+    }
+    Ok(inspection)
+}
+
 /// A source with its schema.
 #[async_trait]
 pub trait SourceDatabase: Source {
@@ -72,5 +92,5 @@ pub trait SourceDatabase: Source {
     async fn migrate(&mut self) -> Result<Vec<i64>, SourceError>;
 
     /// Connects and tries every privilege that the relay needs, without changing a row.
-    async fn inspect(&mut self) -> Result<Inspection, SourceError>;
+    async fn try_privileges(&mut self) -> Result<Inspection, SourceError>;
 }

@@ -27,12 +27,12 @@ pub mod source;
 mod sqlite;
 
 pub use database::{
-    Catalog, Inspection, SourceDatabase, UrlReader, for_each_source, is_mysql_url, is_sqlite_url,
+    Catalog, Inspection, SourceDatabase, UrlReader, for_each_source, inspect, is_mysql_url, is_sqlite_url,
 };
 pub use readers::Readers;
 pub use source::{Source, SourceError};
 
-/// Validates a source's URL without connecting, and returns its databases. After a failure, a MySQL source gets its URL from
+/// Validates a source's URL without connecting, and returns its databases. For each new connection, a MySQL source gets its URL from
 /// `read_again`. The database in `store_url` is never a source.
 pub fn open(
     url: &str,

@@ -1,30 +1,41 @@
 //! Sources and stores in memory. Each operation yields once, so that a schedule can interrupt the process after it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::StoreError;
-use outbox_store::sources::{ImportedEvent, SourceState, SourceStore};
+use outbox_store::sources::{Batch, ImportedEvent, RowKey, RowProgress, SourceState, SourceStore};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
 use crate::source::{
-    Body, Contents, Extent, HeldRows, Lease, RowIdentity, RowKey, Source, SourceError, SourceRow,
-    UnmarkedRows,
+    Body, Contents, Extent, HeldRows, ReaderRow, Source, SourceError, SourceRow, UnmarkedRows,
 };
+
+pub(crate) const COPY_QUEUE: &str = "copies";
 
 /// A rule that the source or the store undermines, as if the protocol lacked it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     /// A copy requires the store's token to be unchanged.
     FencedCopy,
-    /// The store records its latest batch.
-    BatchRecord,
+    /// A row that has a record is not copied again.
+    SkipRecordedRows,
+    /// A mark without a record does not count as finished.
+    DistrustMarks,
+    /// Nothing is copied unless the highest mark has a record.
+    HighestMark,
+    /// Only a commit, which changes the token, removes records.
+    ForgetInCommit,
+    /// A sweep also reads the records, to find those of rows that have vanished.
+    SweepRecords,
+    /// A row also waits for the copies of its event.
+    RecordCopies,
     /// Each read starts at the first unmarked row.
     NoCursor,
     /// A row stays until its event is finished.
@@ -33,8 +44,6 @@ pub(crate) enum Rule {
     Agreement,
     /// Marks change only if the tokens agree.
     FencedMarks,
-    /// The store reads its token together with the unfinished events.
-    TokenInSnapshot,
     /// Each page of a reset shows the temporary token.
     TokenOnResetPages,
     /// A reset ends with another token.
@@ -46,14 +55,25 @@ pub(crate) enum Rule {
 pub(crate) struct Table {
     pub(crate) rows: BTreeMap<i64, char>,
     pub(crate) held: BTreeSet<i64>,
-    token: i64,
-    holder: String,
+    pub(crate) token: i64,
+    pub(crate) holder: Option<String>,
+    /// The number of times that the lease has been granted.
+    leases: i64,
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct StoreContents {
     states: BTreeMap<String, SourceState>,
     pub(crate) unfinished: Vec<ImportedEvent>,
+    /// The events that each row waits for, by the source's name.
+    pub(crate) records: BTreeMap<(String, RowKey), Vec<Uuid>>,
+}
+
+impl StoreContents {
+    fn progress(&self, name: &str, row: RowKey) -> RowProgress {
+        let is_unfinished = |id: &Uuid| self.unfinished.iter().any(|event| event.id == *id);
+        RowProgress::of(self.records.get(&(name.to_owned(), row)).map(|ids| !ids.iter().any(is_unfinished)))
+    }
 }
 
 pub(crate) struct World {
@@ -63,11 +83,15 @@ pub(crate) struct World {
     /// An earlier state of the sources, which answers half of the queries.
     pub(crate) replica: Option<BTreeMap<&'static str, Table>>,
     pub(crate) stores: [StoreContents; 2],
-    pub(crate) removed: Option<Rule>,
+    pub(crate) removed: Vec<Rule>,
     /// Without [`Rule::LastToken`], the last token of each reset, by its temporary one.
     same_tokens: HashMap<i64, i64>,
     /// Whether the first statement of a turn or a drain fails, without waiting.
     pub(crate) is_unreachable: bool,
+    /// Whether the stores reject every commit.
+    pub(crate) is_store_read_only: bool,
+    /// The process that seems to have an unexpired lease.
+    pub(crate) leased_to: Option<String>,
     pub(crate) looks: usize,
     /// The size that every row reports.
     pub(crate) payload_bytes: usize,
@@ -76,15 +100,17 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(names: &[&'static str], seed: u64, removed: Option<Rule>) -> Arc<Mutex<Self>> {
+    pub(crate) fn new(names: &[&'static str], seed: u64, removed: &[Rule]) -> Arc<Mutex<Self>> {
         Arc::new(Mutex::new(Self {
             rng: StdRng::seed_from_u64(seed),
             primary: names.iter().map(|name| (*name, Table::default())).collect(),
             replica: None,
             stores: Default::default(),
-            removed,
+            removed: removed.to_vec(),
             same_tokens: HashMap::new(),
             is_unreachable: false,
+            is_store_read_only: false,
+            leased_to: None,
             looks: 0,
             payload_bytes: 0,
             lock_probability: 0.0,
@@ -92,11 +118,23 @@ impl World {
     }
 
     fn lacks(&self, rule: Rule) -> bool {
-        self.removed == Some(rule)
+        self.removed.contains(&rule)
     }
 
     pub(crate) fn table(&mut self, name: &str) -> &mut Table {
         self.primary.get_mut(name).expect("the source exists")
+    }
+
+    /// Replaces an unfinished event by a copy for the queue [`COPY_QUEUE`].
+    pub(crate) fn fan_out(&mut self, store: usize, original: ImportedEvent) {
+        let (is_recorded, store) = (!self.lacks(Rule::RecordCopies), &mut self.stores[store]);
+        let id = Uuid::from_u128(!original.id.as_u128());
+        for ids in store.records.values_mut().filter(|ids| is_recorded && ids.contains(&original.id)) {
+            ids.push(id);
+        }
+        if store.unfinished.iter().all(|event| event.id != id) {
+            store.unfinished.push(ImportedEvent { id, queue: COPY_QUEUE.to_owned(), ..original });
+        }
     }
 
     fn queried_table(&mut self, name: &str) -> Table {
@@ -122,26 +160,25 @@ async fn step<T>(world: &Mutex<World>, operation: impl FnOnce(&mut World) -> T) 
     result
 }
 
-/// Half of the rows have an id of their own. All tenants use the same ones. A row's time equals its `seq`, so that its event shows the `seq` too.
-fn identity(seq: i64) -> RowIdentity {
-    let id = (seq % 2 == 0).then(|| Uuid::from_u128(seq.unsigned_abs().into()).to_string().into_bytes());
-    RowIdentity { key: RowKey { seq, inserted_us: seq }, id, ..RowIdentity::default() }
+fn key(seq: i64) -> RowKey {
+    RowKey { seq, inserted_us: seq }
 }
 
-/// Some rows are large, and the store rejects those that have a type.
-fn row(seq: i64, key: char, payload_bytes: usize) -> SourceRow {
+/// Half of the rows have an id of their own, which all tenants share. Some are large, and the store rejects those that have a type.
+fn row(seq: i64, aggregate_id: char, payload_bytes: usize) -> SourceRow {
     SourceRow {
         payload_bytes,
-        identity: identity(seq),
+        key: key(seq),
+        id: (seq % 2 == 0).then(|| Uuid::from_u128(seq.unsigned_abs().into()).to_string().into_bytes()),
         aggregate_type: Some(b"Order".to_vec()),
-        aggregate_id: Some(key.to_string().into_bytes()),
+        aggregate_id: Some(aggregate_id.to_string().into_bytes()),
         event_type: (seq % 11 == 0).then(|| b"rejected".to_vec()),
         body: (seq % 7 != 0).then(Body::default),
         ..SourceRow::default()
     }
 }
 
-/// One process's connection to the source. It always grants the lease, because no guarantee may depend on that.
+/// One process's connection to the source. Leases expire at once, because no guarantee may depend on them.
 pub(crate) struct MemorySource {
     world: Arc<Mutex<World>>,
     name: &'static str,
@@ -163,7 +200,7 @@ impl MemorySource {
         if let Some(reset_token) = self.reset_token.filter(|_| world.lacks(Rule::TokenOnResetPages)) {
             return reset_token;
         }
-        match world.stores[self.store].states.get(self.name).cloned() {
+        match world.stores[self.store].states.get(self.name).copied() {
             Some(state) if world.lacks(Rule::Agreement) && token != state.token => {
                 world.table(self.name).token = state.seen;
                 state.seen
@@ -195,17 +232,37 @@ impl Source for MemorySource {
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
         self.connect()?;
-        let Table { rows, held, token, .. } = step(&self.world, |world| world.queried_table(self.name)).await;
+        let Table { rows, held, token, holder, leases } =
+            step(&self.world, |world| world.queried_table(self.name)).await;
         let first_unmarked = rows.keys().copied().find(|seq| !held.contains(seq));
-        Ok(Extent { token, first_unmarked, highest: rows.keys().copied().max() })
+        let is_leased = holder.is_some() && holder == self.world.lock().leased_to;
+        let reader = Some(ReaderRow { token, holder, lease_until: leases, is_leased });
+        Ok(Extent { reader, first_unmarked, highest: rows.keys().copied().max() })
     }
 
-    async fn lease(&mut self, holder: &str, _: Duration) -> Result<Lease, SourceError> {
-        step(&self.world, |world| holder.clone_into(&mut world.table(self.name).holder)).await;
-        Ok(Lease::Granted)
+    async fn insert_reader(&mut self) -> Result<(), SourceError> {
+        unreachable!("a table in memory always has the reader's row")
     }
 
-    async fn release(&mut self, _: &str) -> Result<(), SourceError> {
+    async fn lease(
+        &mut self,
+        holder: &str,
+        previous: Option<&str>,
+        _: Duration,
+    ) -> Result<bool, SourceError> {
+        let update = |world: &mut World| {
+            let table = world.table(self.name);
+            let is_granted = table.holder.as_deref() == previous;
+            if is_granted {
+                (table.holder, table.leases) = (Some(holder.to_owned()), table.leases + 1);
+            }
+            is_granted
+        };
+        Ok(step(&self.world, update).await)
+    }
+
+    async fn release(&mut self, holder: &str) -> Result<(), SourceError> {
+        self.world.lock().leased_to.take_if(|leased_to| leased_to == holder);
         Ok(())
     }
 
@@ -215,7 +272,13 @@ impl Source for MemorySource {
             let unmarked = table.rows.range(self.cursor + 1..).filter(|(seq, _)| !table.held.contains(seq));
             let rows: Vec<_> =
                 unmarked.take(limit).map(|(seq, key)| row(*seq, *key, world.payload_bytes)).collect();
-            (!rows.is_empty()).then(|| UnmarkedRows { token: self.reported_token(world, table.token), rows })
+            let highest_held =
+                table.held.last().copied().filter(|_| !world.lacks(Rule::HighestMark)).map(key);
+            (!rows.is_empty()).then(|| UnmarkedRows {
+                token: self.reported_token(world, table.token),
+                highest_held,
+                rows,
+            })
         };
         Ok(step(&self.world, read).await)
     }
@@ -232,8 +295,13 @@ impl Source for MemorySource {
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError> {
         let read = |world: &mut World| {
             let Table { held, token, .. } = world.queried_table(self.name);
-            let rows = held.range(after + 1..).take(limit).copied().map(identity).collect();
-            HeldRows { token: self.reported_token(world, token), highest: held.last().copied(), rows }
+            let rows = held.range(after + 1..).take(limit).copied().map(key).collect();
+            HeldRows {
+                token: self.reported_token(world, token),
+                highest: held.last().copied(),
+                rows,
+                invalid: Vec::new(),
+            }
         };
         Ok(step(&self.world, read).await)
     }
@@ -265,7 +333,8 @@ impl Source for MemorySource {
     async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError> {
         let ends_reset = self.reset_token == Some(seen);
         let update = |world: &mut World| {
-            let is_allowed = world.table(self.name).token == seen && world.table(self.name).holder == holder;
+            let table = world.table(self.name);
+            let is_allowed = table.token == seen && table.holder.as_deref() == Some(holder);
             if is_allowed {
                 world.table(self.name).token = token;
                 if ends_reset && world.lacks(Rule::LastToken) {
@@ -290,6 +359,9 @@ impl Source for MemorySource {
             for row in rows {
                 world.table(self.name).rows.remove(&row.seq);
                 world.table(self.name).held.remove(&row.seq);
+                if world.lacks(Rule::ForgetInCommit) {
+                    world.stores[self.store].records.remove(&(self.name.to_owned(), *row));
+                }
             }
         };
         step(&self.world, delete).await;
@@ -303,37 +375,31 @@ pub(crate) struct MemoryStore {
     pub(crate) index: usize,
 }
 
-impl MemoryStore {
-    fn token(&self, world: &World, name: &str) -> Option<i64> {
-        world.stores[self.index].states.get(name).map(|state| state.token)
-    }
-}
-
 #[async_trait]
 impl SourceStore for MemoryStore {
     async fn state(&self, name: &str) -> Result<Option<SourceState>, StoreError> {
+        Ok(step(&self.world, |world| world.stores[self.index].states.get(name).copied()).await)
+    }
+
+    async fn records(&self, name: &str, after: i64, limit: usize) -> Result<Vec<RowKey>, StoreError> {
         let read = |world: &mut World| {
-            let state = world.stores[self.index].states.get(name).cloned()?;
-            Some(if world.lacks(Rule::BatchRecord) {
-                SourceState { batch: "[]".to_owned(), ..state }
-            } else {
-                state
-            })
+            let records =
+                world.stores[self.index].records.iter().filter(|_| !world.lacks(Rule::SweepRecords));
+            let records = records.filter(|((source, row), _)| source == name && row.seq > after);
+            records.flat_map(|((_, row), ids)| ids.iter().map(|_| *row)).take(limit).collect()
         };
         Ok(step(&self.world, read).await)
     }
 
-    async fn unfinished(
-        &self,
-        name: &str,
-        token: i64,
-        ids: Vec<Uuid>,
-    ) -> Result<Option<HashSet<Uuid>>, StoreError> {
+    async fn progress(&self, name: &str, rows: &[RowKey]) -> Result<Vec<RowProgress>, StoreError> {
         let read = |world: &mut World| {
-            let events =
-                world.stores[self.index].unfinished.iter().filter(|_| !world.lacks(Rule::DeleteWhenFinished));
-            let is_current = self.token(world, name) == Some(token) || world.lacks(Rule::TokenInSnapshot);
-            is_current.then(|| events.map(|event| event.id).filter(|id| ids.contains(id)).collect())
+            let store = &world.stores[self.index];
+            let progress = |row: &RowKey| match store.progress(name, *row) {
+                RowProgress::Unrecorded if world.lacks(Rule::DistrustMarks) => RowProgress::Finished,
+                RowProgress::Waiting if world.lacks(Rule::DeleteWhenFinished) => RowProgress::Finished,
+                progress => progress,
+            };
+            rows.iter().map(progress).collect()
         };
         Ok(step(&self.world, read).await)
     }
@@ -342,21 +408,35 @@ impl SourceStore for MemoryStore {
         &self,
         name: &str,
         token: Option<i64>,
-        next: &SourceState,
-        _: i64,
-        mut events: Vec<ImportedEvent>,
+        next: SourceState,
+        batch: Batch,
     ) -> Result<bool, StoreError> {
         let write = |world: &mut World| {
-            if self.token(world, name) != token && !world.lacks(Rule::FencedCopy) {
+            if world.is_store_read_only {
+                return Err(StoreError::Unavailable("the store is read-only".into()));
+            }
+            let [is_fenced, skips] =
+                [Rule::FencedCopy, Rule::SkipRecordedRows].map(|rule| !world.lacks(rule));
+            let store = &mut world.stores[self.index];
+            if is_fenced && store.states.get(name).map(|state| state.token) != token {
                 return Ok(false);
             }
-            if events.iter().any(|event| event.event_type.is_some()) {
+            if batch.events.iter().any(|event| event.event_type.is_some()) {
                 return Err(StoreError::Failed("a trigger has rejected the row".into()));
             }
-            let store = &mut world.stores[self.index];
-            events.retain(|event| store.unfinished.iter().all(|existing| existing.id != event.id));
-            store.unfinished.extend(events);
-            store.states.insert(name.to_owned(), next.clone());
+            for event in batch.events {
+                if skips && store.progress(name, event.row) != RowProgress::Unrecorded {
+                    continue;
+                }
+                store.records.entry((name.to_owned(), event.row)).or_default().push(event.id);
+                if store.unfinished.iter().all(|existing| existing.id != event.id) {
+                    store.unfinished.push(event);
+                }
+            }
+            for row in batch.deleted {
+                store.records.remove(&(name.to_owned(), row));
+            }
+            store.states.insert(name.to_owned(), next);
             Ok(true)
         };
         step(&self.world, write).await

@@ -52,6 +52,12 @@ impl Pattern {
         name.strip_prefix(&self.prefix).is_some_and(|rest| rest.ends_with(&self.suffix))
     }
 
+    /// Returns the name that has `text` in place of the `*`.
+    #[cfg(any(feature = "mysql", test))]
+    pub(crate) fn with(&self, text: &str) -> String {
+        format!("{}{text}{}", self.prefix, self.suffix)
+    }
+
     /// Returns the file extension that all matches have, with its dot, or else an empty string.
     pub(crate) fn extension(&self) -> &str {
         self.suffix.rfind('.').map_or("", |dot| &self.suffix[dot..])
@@ -76,7 +82,7 @@ mod tests {
         for _ in 0..20_000 {
             let (prefix, suffix, name) = (text(2), text(2), text(4));
             let pattern = Pattern::parse(&format!("{prefix}*{suffix}")).unwrap().unwrap();
-            assert!(pattern.matches(&format!("{prefix}{name}{suffix}")));
+            assert!(pattern.matches(&pattern.with(&name)));
             let fits = name.len() >= prefix.len() + suffix.len();
             let expected = fits && name.starts_with(&prefix) && name.ends_with(&suffix);
             assert_eq!(pattern.matches(&name), expected, "{pattern:?} {name}");

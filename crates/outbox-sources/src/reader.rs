@@ -9,7 +9,7 @@ use outbox_store::{ExponentialBackoff, LogLimit};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-use crate::protocol::{MIN_SWEEP_INTERVAL, Protocol, Turn};
+use crate::protocol::{Backlog, MIN_SWEEP_INTERVAL, Protocol, Turn};
 use crate::scheduler::{Activity, Scheduler, Slot};
 use crate::source::SourceError;
 
@@ -106,18 +106,16 @@ impl<'s> Reader<'s> {
     /// Fails if no row has been copied for 20 seconds.
     pub(crate) async fn copy_backlog(&mut self) -> Result<(), SourceError> {
         let (mut deadline, mut cause) = (Instant::now() + ONCE_TIMEOUT, None);
-        let (mut last_seq, mut first_uncopied) = (None, i64::MIN);
+        let (mut last_seq, mut first_uncopied, mut unchecked) = (None, i64::MIN, Some(i64::MIN));
         let mut step = async |reader: &mut Self| {
-            let Some(uncopied) =
-                reader.protocol.uncopied().await.inspect_err(|error| reader.failed(error))?
-            else {
-                return Ok(None);
+            let backlog = reader.protocol.backlog(&mut unchecked).await;
+            let first = match backlog.inspect_err(|error| reader.failed(error))? {
+                Backlog::Checking => return Ok(Some((true, Turn::MorePages))),
+                Backlog::Uncopied { first, highest } if first <= *last_seq.get_or_insert(highest) => first,
+                Backlog::Uncopied { .. } | Backlog::Copied => return Ok(None),
             };
-            if uncopied.first > *last_seq.get_or_insert(uncopied.highest) {
-                return Ok(None);
-            }
-            let has_advanced = uncopied.first > first_uncopied;
-            first_uncopied = first_uncopied.max(uncopied.first);
+            let has_advanced = first > first_uncopied;
+            first_uncopied = first_uncopied.max(first);
             Ok::<_, SourceError>(Some((has_advanced, reader.turn().await?)))
         };
         loop {

@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns a store whose source has this many rows.
 fn store_with_backlog(rows: usize) -> (Arc<Mutex<World>>, MemoryStore) {
-    let world = World::new(&[""], 1, None);
+    let world = World::new(&[""], 1, &[]);
     // The store would reject every eleventh row.
     world.lock().table("").rows.extend((1..).filter(|seq| seq % 11 != 0).take(rows).map(|seq| (seq, 'a')));
     (Arc::clone(&world), MemoryStore { world, index: 0 })
@@ -18,7 +18,7 @@ fn store_with_backlog(rows: usize) -> (Arc<Mutex<World>>, MemoryStore) {
 
 fn reader(store: &MemoryStore) -> Reader<'_> {
     let source = Box::new(MemorySource::new(Arc::clone(&store.world), "", store.index));
-    let protocol = Protocol::new(source, String::new(), store, "relay".to_owned(), MAX_ROWS);
+    let protocol = Protocol::new(source, String::new(), store, "relay#1", MAX_ROWS);
     Reader::new(
         protocol,
         POLL_INTERVAL,
@@ -89,14 +89,110 @@ async fn a_replaced_source_is_read_without_waiting_for_the_leases_renewal() {
     assert!(started.elapsed() < Duration::from_secs(1));
 }
 
+/// Returns a process that reads the source into a store, and has had its first turn.
+async fn started<'s>(store: &'s MemoryStore, process: &str) -> Protocol<'s> {
+    let source = Box::new(MemorySource::new(Arc::clone(&store.world), "", store.index));
+    let mut protocol = Protocol::new(source, String::new(), store, process, MAX_ROWS);
+    protocol.turn(Instant::now()).await.unwrap();
+    protocol
+}
+
+/// Runs a turn after each second, and returns the last result.
+async fn turns(protocol: &mut Protocol<'_>, seconds: u32) -> Result<Turn, SourceError> {
+    for _ in 1..seconds {
+        sleep(Duration::from_secs(1)).await;
+        let _ = protocol.turn(Instant::now()).await;
+    }
+    sleep(Duration::from_secs(1)).await;
+    protocol.turn(Instant::now()).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_store_stands_by_until_the_first_has_left_rows_alone_for_a_lease() {
+    let (world, store) = store_with_backlog(1);
+    let other = MemoryStore { world: Arc::clone(&world), index: 1 };
+    let (mut first, mut second) = (started(&store, "first#1").await, started(&other, "second#2").await);
+    let standby = Turn::Standby("first#1".to_owned());
+    for seq in 2..6 {
+        // The second store sees each row before the first one does, and the table is empty in between.
+        world.lock().table("").rows.insert(seq, 'a');
+        assert_eq!(turns(&mut second, 10).await.unwrap(), standby);
+        turns(&mut first, 2).await.unwrap();
+        world.lock().stores[0].unfinished.clear();
+        assert_eq!(turns(&mut first, 2).await.unwrap(), Turn::Empty);
+        assert_eq!(turns(&mut second, 30).await.unwrap(), standby);
+    }
+    world.lock().table("").rows.insert(6, 'a');
+    assert_eq!(turns(&mut second, 16).await.unwrap(), standby);
+    turns(&mut second, 2).await.unwrap();
+    assert_eq!(world.lock().stores[1].unfinished.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_that_cannot_write_to_the_store_releases_the_lease() {
+    let (world, store) = store_with_backlog(1);
+    let mut protocol = started(&store, "relay#1").await;
+    world.lock().leased_to = Some("relay#1/".to_owned());
+    world.lock().is_store_read_only = true;
+    assert!(matches!(turns(&mut protocol, 1).await, Err(SourceError::Store(_))));
+    assert_eq!(world.lock().leased_to, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_replacement_within_a_minute_is_an_error_for_that_minute() {
+    let (world, store) = store_with_backlog(1);
+    let mut protocol = started(&store, "relay#1").await;
+    world.lock().table("").token = 1;
+    turns(&mut protocol, 1).await.unwrap();
+    world.lock().table("").token = 2;
+    assert!(turns(&mut protocol, 59).await.unwrap_err().to_string().contains("the same source.url"));
+    assert_eq!(turns(&mut protocol, 2).await.unwrap(), Turn::CaughtUp);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_that_was_read_under_another_name_is_left_unchanged() {
+    let (world, store) = store_with_backlog(1);
+    let holder = Some("relay#1/tenant_acme".to_owned());
+    world.lock().table("").holder.clone_from(&holder);
+    let error = reader(&store).copy_backlog().await.unwrap_err().to_string();
+    assert!(error.contains("last read as the tenant tenant_acme"), "{error}");
+    assert_eq!(world.lock().table("").holder, holder);
+    world.lock().table("").holder = None;
+    reader(&store).copy_backlog().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_finds_a_mark_without_a_record_behind_a_page_of_others() {
+    let (world, store) = store_with_backlog(2 * MAX_ROWS);
+    reader(&store).copy_backlog().await.unwrap();
+    let seq = 11 * 137;
+    world.lock().table("").rows.insert(seq, 'a');
+    world.lock().table("").held.insert(seq);
+    reader(&store).copy_backlog().await.unwrap();
+    assert_eq!(world.lock().stores[0].unfinished.last().unwrap().row.seq, seq);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_records_do_not_grow_under_steady_traffic() {
+    let (world, store) = store_with_backlog(1);
+    let mut protocol = started(&store, "relay#1").await;
+    for seq in 2..200 {
+        world.lock().table("").rows.insert(seq, 'a');
+        // Some events finish before their hand-over, and others after it.
+        turns(&mut protocol, 1 + u32::from(seq % 3 == 0)).await.unwrap();
+        world.lock().stores[0].unfinished.clear();
+        assert!(world.lock().stores[0].records.len() <= 2);
+    }
+}
+
 /// Runs a reader for each of 500 tenants beside `test`.
 async fn beside_many_tenants(test: impl AsyncFnOnce(&Mutex<World>)) {
     let names: Vec<&str> = (0..500).map(|number| &*format!("t{number}").leak()).collect();
-    let store = MemoryStore { world: World::new(&names, 1, None), index: 0 };
+    let store = MemoryStore { world: World::new(&names, 1, &[]), index: 0 };
     let scheduler = Arc::new(Scheduler::new(4));
     let readers = names.iter().map(async |name| {
         let source = Box::new(MemorySource::new(Arc::clone(&store.world), name, store.index));
-        let protocol = Protocol::new(source, (*name).to_owned(), &store, "relay".to_owned(), MAX_ROWS);
+        let protocol = Protocol::new(source, (*name).to_owned(), &store, "relay#1", MAX_ROWS);
         let status = Arc::new(SourceStatus::new(String::new()));
         Reader::new(protocol, Duration::from_millis(100), Arc::clone(&scheduler), status).run().await
     });
@@ -140,4 +236,21 @@ async fn failing_and_idle_tenants_leave_slots_for_the_others() {
     let take_all = |activity| Vec::from_iter((0..4).filter_map(|_| scheduler.slot(activity).now_or_never()));
     let slots = [Activity::Failing, Activity::Idle, Activity::Busy].map(take_all);
     assert_eq!(slots.each_ref().map(Vec::len), [2, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_tenant_waits_behind_few_busy_ones() {
+    const TURN_TIME: Duration = Duration::from_millis(2);
+    let scheduler = Scheduler::new(4);
+    let busy = (0..500).map(async |_| {
+        loop {
+            let _slot = scheduler.slot(Activity::Busy).await;
+            sleep(TURN_TIME).await;
+        }
+    });
+    tokio::select! {
+        biased;
+        _ = join_all(busy) => unreachable!(),
+        slot = timeout(3 * TURN_TIME, sleep(TURN_TIME).then(|()| scheduler.slot(Activity::Idle))) => assert!(slot.is_ok()),
+    }
 }

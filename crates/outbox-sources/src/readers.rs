@@ -18,13 +18,10 @@ use tracing::{info, warn};
 
 use crate::database::Catalog;
 use crate::names::NO_TENANT;
-use crate::protocol::{MAX_ROWS, Protocol};
+use crate::protocol::{MAX_ROWS, Protocol, lease};
 use crate::reader::{DISCOVERY_INTERVAL, ONCE_RETRY_INTERVAL, ONCE_TIMEOUT, Reader, before, gave_up};
 use crate::scheduler::{Activity, Scheduler};
 use crate::source::SourceError;
-
-/// Keeps a holder's name within its column.
-const MAX_PROCESS_NAME_BYTES: usize = 200;
 
 /// An error names at most this many tenants.
 const MAX_NAMED_TENANTS: usize = 20;
@@ -33,7 +30,7 @@ const MAX_NAMED_TENANTS: usize = 20;
 pub struct Readers<'s> {
     catalog: Box<dyn Catalog>,
     store: &'s dyn SourceStore,
-    holder: String,
+    process: String,
     poll_interval: Duration,
     scheduler: Arc<Scheduler>,
     /// With a pattern, each expansion counts as a turn, and the tenants have statuses of their own.
@@ -53,11 +50,10 @@ impl<'s> Readers<'s> {
         poll_interval: Duration,
         status: Arc<SourceStatus>,
     ) -> Self {
-        let process = &process[..process.floor_char_boundary(MAX_PROCESS_NAME_BYTES)];
-        let holder = format!("{process}#{:08x}", rand::random::<u32>());
+        let process = lease::unique_process(process);
         let scheduler = Arc::new(Scheduler::new(catalog.max_connections()));
         let (readers, copied, failure_log) = Default::default();
-        Self { catalog, store, holder, poll_interval, scheduler, status, readers, copied, failure_log }
+        Self { catalog, store, process, poll_interval, scheduler, status, readers, copied, failure_log }
     }
 
     /// Copies rows until the future is dropped. It retries after any error.
@@ -109,7 +105,7 @@ impl<'s> Readers<'s> {
         self.copied =
             results.iter().filter(|(_, result)| result.is_ok()).map(|(name, _)| (*name).clone()).collect();
         self.combine(results)?;
-        if self.lacks_tenants() { Err(NO_TENANT.into()) } else { Ok(()) }
+        self.require_tenants().await
     }
 
     /// Deletes all finished rows of the sources whose backlog was copied, unless another process is responsible for that.
@@ -126,6 +122,7 @@ impl<'s> Readers<'s> {
     /// Deletes the finished rows and releases the leases, as far as that is possible in a short time.
     pub async fn close(self) {
         join_all(self.readers.values().map(|reader| async { reader.lock().await.close().await })).await;
+        self.catalog.close().await;
     }
 
     /// Adds a reader for each new match, and removes those of the databases that are gone.
@@ -148,7 +145,7 @@ impl<'s> Readers<'s> {
                 }
                 let status = if is_pattern { self.status.add_tenant(name) } else { Arc::clone(&self.status) };
                 let source = self.catalog.source(name);
-                let protocol = Protocol::new(source, name.clone(), self.store, self.holder.clone(), MAX_ROWS);
+                let protocol = Protocol::new(source, name.clone(), self.store, &self.process, MAX_ROWS);
                 Arc::new(Mutex::new(Reader::new(
                     protocol,
                     self.poll_interval,
@@ -157,8 +154,8 @@ impl<'s> Readers<'s> {
                 )))
             });
         }
-        if self.lacks_tenants() {
-            self.failed(NO_TENANT);
+        if let Err(error) = self.require_tenants().await {
+            self.failed(&error.to_string());
         } else if is_pattern {
             self.status.record_turn(Duration::ZERO);
             if self.failure_log.reset() {
@@ -168,8 +165,13 @@ impl<'s> Readers<'s> {
         Ok(())
     }
 
-    fn lacks_tenants(&self) -> bool {
-        self.catalog.is_pattern() && self.status.tenant_count() == 0
+    /// Fails if the pattern has no tenant, or may have one that this process cannot see.
+    async fn require_tenants(&mut self) -> Result<(), SourceError> {
+        if self.catalog.is_pattern() && self.status.tenant_count() == 0 {
+            return Err(NO_TENANT.into());
+        }
+        let _slot = self.scheduler.slot(Activity::Busy).await;
+        self.catalog.require_all_visible().await
     }
 
     fn failed(&mut self, error: &str) {

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use outbox_store::sources::RowKey;
 
-use crate::source::{Body, Extent, PayloadType, RowIdentity, RowKey, SourceError, SourceRow};
+use crate::schema::{require_current, state_of};
+use crate::source::{Body, Extent, PayloadType, ReaderRow, SourceError, SourceRow};
 
 /// Larger headers or payloads are read by a second statement.
 pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
 
 /// A row of a result. Text is read as bytes, whatever its type and collation.
-pub(crate) trait Row {
+pub(crate) trait Row: Sized {
     fn bytes(&self, column: &str) -> Result<Option<&[u8]>, SourceError>;
 
     fn optional_integer(&self, column: &str) -> Result<Option<i64>, SourceError>;
@@ -34,15 +36,6 @@ pub(crate) trait Row {
         Ok(RowKey { seq: self.integer("seq")?, inserted_us: self.integer("inserted_us")? })
     }
 
-    fn identity(&self) -> Result<RowIdentity, SourceError> {
-        Ok(RowIdentity {
-            key: self.key()?,
-            id: self.owned("id")?,
-            idempotency_key: self.owned("idempotency_key")?,
-            queue: self.owned("queue")?,
-        })
-    }
-
     fn body(&self) -> Result<Body, SourceError> {
         Ok(Body {
             headers: self.owned("headers")?,
@@ -51,10 +44,19 @@ pub(crate) trait Row {
         })
     }
 
-    /// Decodes the row of `extent.sql`.
+    /// Decodes the row of `extent.sql`. Fails if a migration has locked this relay out.
     fn extent(&self) -> Result<Extent, SourceError> {
+        let reader = |token| {
+            require_current(&state_of(self)?)?;
+            Ok::<_, SourceError>(ReaderRow {
+                token,
+                holder: self.bytes("holder")?.map(|holder| String::from_utf8_lossy(holder).into_owned()),
+                lease_until: self.integer("lease_until")?,
+                is_leased: self.integer("is_leased")? == 1,
+            })
+        };
         Ok(Extent {
-            token: self.integer("token")?,
+            reader: self.optional_integer("token")?.map(reader).transpose()?,
             first_unmarked: self.optional_integer("first_unmarked")?,
             highest: self.optional_integer("highest")?,
         })
@@ -67,11 +69,13 @@ pub(crate) trait Row {
                 usize::try_from(self.optional_integer(column)?.unwrap_or(0)).unwrap_or(usize::MAX),
             )
         };
-        let (identity, header_bytes, payload_bytes) =
-            (self.identity()?, size("header_bytes")?, size("payload_bytes")?);
-        let age_us = self.integer("now_us")?.saturating_sub(identity.key.inserted_us);
+        let (key, header_bytes, payload_bytes) = (self.key()?, size("header_bytes")?, size("payload_bytes")?);
+        let age_us = self.integer("now_us")?.saturating_sub(key.inserted_us);
         Ok(SourceRow {
-            identity,
+            key,
+            id: self.owned("id")?,
+            idempotency_key: self.owned("idempotency_key")?,
+            queue: self.owned("queue")?,
             aggregate_type: self.owned("aggregate_type")?,
             aggregate_id: self.owned("aggregate_id")?,
             event_type: self.owned("event_type")?,

@@ -12,7 +12,7 @@ const IDLE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Determines how many of the slots a source competes for. A locked source keeps its slot until its statement times out, so the
 /// many idle or failing ones must not take them all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
     /// It may use any slot.
     Busy,
@@ -23,8 +23,11 @@ pub(crate) enum Activity {
 }
 
 pub(crate) struct Scheduler {
-    /// A source needs a permit for its own activity, and then for each busier one.
-    permits: [(Activity, Arc<Semaphore>); 3],
+    slots: Arc<Semaphore>,
+    /// A source needs a permit for its activity before it may wait for a slot. Any source therefore waits behind only a few others.
+    busy: Arc<Semaphore>,
+    idle: Arc<Semaphore>,
+    failing: Arc<Semaphore>,
     next_idle_look: Mutex<Instant>,
 }
 
@@ -35,18 +38,25 @@ pub(crate) struct Slot {
 
 impl Scheduler {
     pub(crate) fn new(slots: usize) -> Self {
-        let quarters = [(Activity::Failing, 2), (Activity::Idle, 3), (Activity::Busy, 4)];
+        let quarters = |count: usize| Arc::new(Semaphore::new((slots * count).div_ceil(4)));
         Self {
-            permits: quarters
-                .map(|(activity, share)| (activity, Arc::new(Semaphore::new((slots * share).div_ceil(4))))),
+            slots: quarters(4),
+            busy: quarters(4),
+            idle: quarters(3),
+            failing: quarters(2),
             next_idle_look: Mutex::new(Instant::now()),
         }
     }
 
-    /// Waits for a slot, in the order of the calls.
+    /// Waits for a slot. Sources with the same activity get theirs in the order of the calls.
     pub(crate) async fn slot(&self, activity: Activity) -> Slot {
+        let semaphores: &[_] = match activity {
+            Activity::Busy => &[&self.busy, &self.slots],
+            Activity::Idle => &[&self.idle, &self.slots],
+            Activity::Failing => &[&self.failing, &self.idle, &self.slots],
+        };
         let mut permits = Vec::new();
-        for (_, semaphore) in self.permits.iter().filter(|(limited, _)| *limited <= activity) {
+        for semaphore in semaphores {
             permits.push(Arc::clone(semaphore).acquire_owned().await.expect("the semaphore is never closed"));
         }
         Slot { _permits: permits }
@@ -54,8 +64,7 @@ impl Scheduler {
 
     /// Returns a slot for a busy source if no other needs it.
     pub(crate) fn spare_slot(&self) -> Option<Slot> {
-        let [.., (_, all)] = &self.permits;
-        Some(Slot { _permits: vec![Arc::clone(all).try_acquire_owned().ok()?] })
+        Some(Slot { _permits: vec![Arc::clone(&self.slots).try_acquire_owned().ok()?] })
     }
 
     /// Waits until an idle source may be looked at, and returns the length of that wait.

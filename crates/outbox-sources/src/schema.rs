@@ -45,7 +45,7 @@ pub(crate) fn absent() -> SourceError {
     SourceError::Absent(NOT_MIGRATED.to_owned())
 }
 
-/// The error for a database that may have events, but lacks the row of `outbox_reader`.
+/// The error for a database that may have events, but lacks `outbox_reader` or its row.
 pub(crate) fn not_migrated() -> SourceError {
     NOT_MIGRATED.into()
 }

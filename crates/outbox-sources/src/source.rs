@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::StoreError;
+use outbox_store::sources::RowKey;
 
 /// The token of a source that no store has used yet.
 pub const INITIAL_TOKEN: i64 = 0;
@@ -35,22 +36,6 @@ impl From<&str> for SourceError {
     }
 }
 
-/// Identifies a row. A restored or truncated table can reuse a `seq`, but not at the same time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct RowKey {
-    pub seq: i64,
-    pub inserted_us: i64,
-}
-
-/// The columns that determine an event's id. Text is not decoded, so that one bad row cannot fail a read.
-#[derive(Clone, Debug, Default)]
-pub struct RowIdentity {
-    pub key: RowKey,
-    pub id: Option<Vec<u8>>,
-    pub idempotency_key: Option<Vec<u8>>,
-    pub queue: Option<Vec<u8>>,
-}
-
 /// The columns that can be large.
 #[derive(Clone, Debug, Default)]
 pub struct Body {
@@ -69,10 +54,13 @@ pub enum PayloadType {
     Binary,
 }
 
-/// A row as the application wrote it. Any column can be invalid.
+/// A row as the application wrote it. Any column can be invalid. Text is not decoded, so that one bad row cannot fail a read.
 #[derive(Clone, Debug, Default)]
 pub struct SourceRow {
-    pub identity: RowIdentity,
+    pub key: RowKey,
+    pub id: Option<Vec<u8>>,
+    pub idempotency_key: Option<Vec<u8>>,
+    pub queue: Option<Vec<u8>>,
     pub aggregate_type: Option<Vec<u8>>,
     pub aggregate_id: Option<Vec<u8>>,
     pub event_type: Option<Vec<u8>>,
@@ -100,33 +88,42 @@ pub enum Contents {
     UnmarkedRows,
 }
 
-/// The result of a request for the lease.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lease {
-    Granted,
-    HeldBy(String),
-}
-
 /// The first unmarked rows and the source's token, from one snapshot.
 #[derive(Debug)]
 pub struct UnmarkedRows {
     pub token: i64,
+    /// The held row with the highest `seq`.
+    pub highest_held: Option<RowKey>,
     pub rows: Vec<SourceRow>,
 }
 
 /// Some held rows and the source's token, from one snapshot.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldRows {
     pub token: i64,
     /// The highest `seq` of all held rows.
     pub highest: Option<i64>,
-    pub rows: Vec<RowIdentity>,
+    pub rows: Vec<RowKey>,
+    /// Some rows of any `seq` whose `held` is neither 0 nor 1.
+    pub invalid: Vec<RowKey>,
 }
 
-/// The ends of the table and the source's token, from one snapshot.
-#[derive(Clone, Copy, Debug)]
-pub struct Extent {
+/// The row of `outbox_reader`.
+#[derive(Clone, Debug)]
+pub struct ReaderRow {
     pub token: i64,
+    pub holder: Option<String>,
+    /// The end of the lease, in a unit that depends on the engine.
+    pub lease_until: i64,
+    /// Whether the lease ends within the next minute. A later end was written by a server with a wrong clock.
+    pub is_leased: bool,
+}
+
+/// The ends of the table and the row of `outbox_reader`, from one snapshot.
+#[derive(Clone, Debug)]
+pub struct Extent {
+    /// A database that was created from a dump of the schema lacks this row.
+    pub reader: Option<ReaderRow>,
     pub first_unmarked: Option<i64>,
     pub highest: Option<i64>,
 }
@@ -139,8 +136,18 @@ pub trait Source: Send {
 
     async fn extent(&mut self) -> Result<Extent, SourceError>;
 
-    /// Takes or renews the lease, and flushes all earlier commits to disk.
-    async fn lease(&mut self, holder: &str, duration: Duration) -> Result<Lease, SourceError>;
+    /// Inserts the row of `outbox_reader`, if the first row of the table is unmarked and less than a minute old. Other rows may belong
+    /// to a restore that has not reached `outbox_reader` yet.
+    async fn insert_reader(&mut self) -> Result<(), SourceError>;
+
+    /// Takes or renews the lease, and flushes all earlier commits to disk. Returns `false` and changes nothing unless the last holder
+    /// is `previous`.
+    async fn lease(
+        &mut self,
+        holder: &str,
+        previous: Option<&str>,
+        duration: Duration,
+    ) -> Result<bool, SourceError>;
 
     async fn release(&mut self, holder: &str) -> Result<(), SourceError>;
 
@@ -154,7 +161,7 @@ pub trait Source: Send {
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError>;
 
     /// Sets the rows' marks, and the token to `token`. Returns `false` and changes nothing unless the token is `seen` or `token`, and
-    /// one of the rows exists. When it clears marks, it may stop after the first rows.
+    /// one of the rows exists. Clearing marks may take several transactions.
     async fn set_held(
         &mut self,
         rows: &[RowKey],

@@ -131,6 +131,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0020_limit_overrides.sql"),
     },
+    Migration {
+        version: 21,
+        name: "source_rows",
+        breaking: false,
+        sql: include_str!("../migrations/0021_source_rows.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

@@ -28,11 +28,34 @@ pub const PROBE_AFTER: Duration = Duration::from_secs(10);
 /// backlog of each.
 pub const MAX_RESUMED_ENDPOINTS: u32 = 10;
 
+/// The error of a fan-out to endpoints while those may have been lost with an earlier store.
+pub const ENDPOINTS_AWAITED: &str = "the source was read into another store before, and this store has no endpoints, so its events \
+    would reach no customer. Restore that store, or insert all endpoints in one transaction. If you have none, insert a disabled one";
+
+/// The ids that a copy can have.
+///
+/// A copy gets `by_row` if it has one, so that it keeps its id when the store is lost. Version 0.1.4 always uses `by_event`. So does
+/// every event from before the store's first record of a source's row, and every copy that already exists under that id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyIds {
+    /// The id that is derived from the original's `seq`.
+    pub by_event: Uuid,
+    /// The id that is derived from the `seq` of the original's row in a source.
+    pub by_row: Option<Uuid>,
+}
+
+impl CopyIds {
+    /// Returns the ids under which to look for the copy.
+    pub fn iter(self) -> impl Iterator<Item = Uuid> {
+        self.by_row.into_iter().chain([self.by_event])
+    }
+}
+
 /// A copy of an event for another queue.
 #[derive(Clone, Debug)]
 pub struct NewCopy {
-    /// The copy's id.
-    pub id: Uuid,
+    /// The ids from which the store chooses.
+    pub ids: CopyIds,
     /// The id of the event to copy.
     pub source_id: Uuid,
     /// The `seq` of that event, because a new event can reuse the id of a deleted one.
@@ -213,7 +236,8 @@ pub struct RecordedResults {
 /// Copies events, and reads and updates endpoints.
 #[async_trait]
 pub trait RoutingStore: Send + Sync {
-    /// Inserts the copies in order and in one durable transaction. Skips those that exist or have no source any more.
+    /// Inserts the copies in order and in one durable transaction. Skips those that exist or have no source any more. If an
+    /// original came from a source's row, that row then waits for its copies too.
     /// [`StoreError::Failed`] can cost a source event an attempt, so a failure of the server or its disk must be another error.
     async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError>;
 
@@ -223,7 +247,8 @@ pub trait RoutingStore: Send + Sync {
     /// Returns those of the events that exist, in the given order.
     async fn source_events(&self, ids: Vec<Uuid>) -> Result<Vec<SourceEvent>, StoreError>;
 
-    /// Returns the enabled endpoints of these tenants in a queue, sorted by id within each tenant.
+    /// Returns the enabled endpoints of these tenants in a queue, sorted by id within each tenant. Fails with
+    /// [`ENDPOINTS_AWAITED`] from the first use of a source that another store has read, until a call finds any endpoint.
     async fn subscriptions(&self, queue: &str, tenants: Vec<String>)
     -> Result<Vec<Subscription>, StoreError>;
 

@@ -1,13 +1,18 @@
 //! The store's interface for a source, which is an outbox table in another database. It is internal, and can change in any release.
-#![allow(clippy::exhaustive_structs, reason = "this module is internal")]
+#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this module is internal")]
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::{Event, Payload, StoreError};
+
+/// The header with the `seq` of an event's row in the source, which unlike the event's own survives the loss of the store.
+pub const ROW_SEQ_HEADER: &str = "x-outbox-original-seq";
+
+/// The store's counter is not raised above this, so that a mistaken `seq` cannot exhaust it.
+const MAX_SEQ: i64 = 1 << 52;
 
 const PLACEHOLDER_PREFIX: &str = "source row ";
 
@@ -30,21 +35,28 @@ pub fn placeholder_error(event: &Event) -> Option<String> {
     serde_json::from_str(headers).ok()
 }
 
-/// A row of `outbox_sources`: what the store has most recently copied from a source.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Identifies a row of a source. A restored or truncated table can reuse a `seq`, but not at the same time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the fields are the columns of the source's outbox_tasks")]
+pub struct RowKey {
+    pub seq: i64,
+    pub inserted_us: i64,
+}
+
+/// A row of `outbox_sources`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceState {
     /// A random number that changes with each batch.
     pub token: i64,
     /// The source's token when the latest batch was read.
     pub seen: i64,
-    /// The rows of the latest batch and the ids of their events, as JSON.
-    pub batch: String,
 }
 
 /// The event for one row of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "most fields are the columns of outbox_tasks")]
 pub struct ImportedEvent {
+    pub row: RowKey,
     pub id: Uuid,
     pub queue: String,
     pub aggregate_type: String,
@@ -62,23 +74,67 @@ pub struct ImportedEvent {
     pub due_in: Option<Duration>,
 }
 
-/// Copies events from sources, and reports which of them are finished. `name` identifies the source.
+/// The changes of one call of [`SourceStore::commit`].
+#[derive(Clone, Debug, Default)]
+pub struct Batch {
+    /// The events to insert, in the order of their rows.
+    pub events: Vec<ImportedEvent>,
+    /// The rows that have been deleted from the source.
+    pub deleted: Vec<RowKey>,
+    /// Whether this is the store's first use of a source that another store has read. The endpoints may have been lost with that store.
+    pub follows_other_store: bool,
+}
+
+impl Batch {
+    /// Returns the value to which the store raises its counter of `seq`.
+    #[must_use]
+    pub fn min_seq(&self) -> i64 {
+        self.events.last().map_or(0, |event| event.row.seq.clamp(0, MAX_SEQ))
+    }
+}
+
+/// What the store knows about a row of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowProgress {
+    /// The store has no record of having copied the row.
+    Unrecorded,
+    /// The row's event or a copy of it is waiting, in flight or a dead letter. The dead letters of customers' endpoints do not count,
+    /// because one dead endpoint would keep rows forever.
+    Waiting,
+    /// The row can be deleted.
+    Finished,
+}
+
+impl RowProgress {
+    /// Converts a query's result, which is NULL for a row without a record.
+    #[must_use]
+    pub fn of(is_finished: Option<bool>) -> Self {
+        match is_finished {
+            None => Self::Unrecorded,
+            Some(false) => Self::Waiting,
+            Some(true) => Self::Finished,
+        }
+    }
+}
+
+/// Copies events from sources, and keeps a *record* of each event that a row waits for. `name` identifies the source.
 #[async_trait]
 pub trait SourceStore: Send + Sync {
     /// Returns the source's row, or `None` before its first use.
     async fn state(&self, name: &str) -> Result<Option<SourceState>, StoreError>;
 
-    /// Returns those of `ids` that are waiting, in flight or dead letters, or `None` unless the store has `token`. It reads both in
-    /// one snapshot, because a restored store lacks events that it has not finished.
-    async fn unfinished(
-        &self,
-        name: &str,
-        token: i64,
-        ids: Vec<Uuid>,
-    ) -> Result<Option<HashSet<Uuid>>, StoreError>;
+    /// Returns the rows of the first `limit` records above the `seq` `after`, in order. A row with copies appears several times.
+    async fn records(&self, name: &str, after: i64, limit: usize) -> Result<Vec<RowKey>, StoreError>;
 
-    /// In one transaction, replaces the state with `next`, raises the counter of `seq` to `min_seq`, and inserts the events in order,
-    /// except those whose id exists. Returns `false` and changes nothing unless the store has `token`, or no row if that is `None`.
+    /// Returns the progress of each of these rows, from one snapshot.
+    async fn progress(&self, name: &str, rows: &[RowKey]) -> Result<Vec<RowProgress>, StoreError>;
+
+    /// Returns `false` and changes nothing unless the store has `token`, or no row if that is `None`. Otherwise, in one transaction:
+    ///
+    /// 1. Replaces the state with `next`, and raises the counter of `seq`.
+    /// 2. Records each row that has no record yet, and inserts its event unless that id exists.
+    /// 3. Removes the records of the deleted rows. Nothing else may do so, because the new token must stop every reader that has read
+    ///    such a row before its deletion.
     ///
     /// # Errors
     /// Returns [`StoreError::Failed`] only if an event's data may be the cause.
@@ -86,8 +142,7 @@ pub trait SourceStore: Send + Sync {
         &self,
         name: &str,
         token: Option<i64>,
-        next: &SourceState,
-        min_seq: i64,
-        events: Vec<ImportedEvent>,
+        next: SourceState,
+        batch: Batch,
     ) -> Result<bool, StoreError>;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use outbox_schema::idempotent_id;
 use outbox_store::contract::{Harness, NewRow, Relay, Row, insert, published, retry, row};
 use outbox_store::routing::{
-    DisableRule, EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy,
+    CopyIds, DisableRule, EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy,
 };
 use outbox_store::stored_error::{INVALID_CONFIGURATION, SINK_IS_DOWN};
 use outbox_store::{Change, Payload, Store, Verdict};
@@ -19,7 +19,10 @@ const DAY: Duration = Duration::from_hours(24);
 /// Returns the copy of `source` for a queue, or for one of the queue's endpoints.
 pub(crate) fn copy_of(source: &Row, queue: &str, endpoint: Option<&str>) -> NewCopy {
     NewCopy {
-        id: idempotent_id(queue, &format!("{} {} {endpoint:?}", source.id, source.seq)),
+        ids: CopyIds {
+            by_event: idempotent_id(queue, &format!("{} {} {endpoint:?}", source.id, source.seq)),
+            by_row: None,
+        },
         source_id: source.id,
         source_seq: source.seq,
         queue: queue.into(),
@@ -29,7 +32,7 @@ pub(crate) fn copy_of(source: &Row, queue: &str, endpoint: Option<&str>) -> NewC
     }
 }
 
-async fn insert_copies(store: &dyn Store, copies: impl IntoIterator<Item = NewCopy>) {
+pub(crate) async fn insert_copies(store: &dyn Store, copies: impl IntoIterator<Item = NewCopy>) {
     store.routing().unwrap().insert_copies(copies.into_iter().collect()).await.unwrap();
 }
 
@@ -94,7 +97,10 @@ async fn a_copy_has_its_sources_content_and_a_fresh_state() {
             let found = Relay::with(h, |policy| queue.clone_into(&mut policy.name)).await.rows().await.events;
             assert_eq!(found.len(), originals.len());
             for ((found, original), wanted) in found.iter().zip(&originals).zip(rows.iter().map(copy)) {
-                assert_eq!((found.id, found.headers.as_deref()), (wanted.id, Some(&*wanted.headers)));
+                assert_eq!(
+                    (found.id, found.headers.as_deref()),
+                    (wanted.ids.by_event, Some(&*wanted.headers))
+                );
                 assert_eq!((found.key(), found.destination.as_deref()), (key, destination));
                 assert_eq!(
                     (&found.payload, &found.content_type),
@@ -308,7 +314,7 @@ async fn the_delivery_log_shows_each_status() {
         insert_copies(&*relay.store, [copy("sending")]).await;
         relay.rows().await;
         insert_copies(&*relay.store, [copy("waiting"), copy("cancelled"), copy_of(&source, "mail", None)]).await;
-        relay.store.operate().unwrap().change(&Change::Cancel, &[copy("cancelled").id], None).await.unwrap();
+        relay.store.operate().unwrap().change(&Change::Cancel, &[copy("cancelled").ids.by_event], None).await.unwrap();
 
         let log = format!(
             "SELECT status || ' ' || attempts || CASE WHEN next_attempt_at IS NULL THEN '' ELSE ' next' END

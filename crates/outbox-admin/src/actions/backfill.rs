@@ -46,10 +46,10 @@ impl Backfill {
             }
             // An empty list would match every event.
             if !wanted.is_empty() {
-                let filter = EventFilter::ids(wanted.iter().map(|(copy, _)| copy.id).collect());
+                let filter = EventFilter::ids(wanted.iter().flat_map(|(copy, _)| copy.ids.iter()).collect());
                 let found: HashSet<Uuid> = admin(&*store)?.ids(&filter).await?.into_iter().collect();
-                existing += found.len() as u64;
-                missing.extend(wanted.into_iter().filter(|(copy, _)| !found.contains(&copy.id)));
+                existing += wanted.extract_if(.., |(copy, _)| is_among(copy, &found)).count() as u64;
+                missing.extend(wanted);
             }
         }
         Ok(Self { store, missing, existing })
@@ -86,11 +86,15 @@ impl Backfill {
     /// The insert skips a copy if retention has deleted its source. A copy whose source remains was therefore inserted, even if a relay
     /// has already delivered and deleted it.
     async fn count_created(&self, batch: &[NewCopy]) -> Result<u64, StoreError> {
-        let filter = EventFilter::ids(batch.iter().flat_map(|copy| [copy.id, copy.source_id]).collect());
+        let filter =
+            EventFilter::ids(batch.iter().flat_map(|copy| copy.ids.iter().chain([copy.source_id])).collect());
         let events = admin(&*self.store)?.find(&filter, u32::MAX, u32::MAX).await?.events;
         let ids: HashSet<Uuid> = events.iter().map(|event| event.id).collect();
         let seqs: HashSet<i64> = events.iter().map(|event| event.seq).collect();
-        Ok(batch.iter().filter(|copy| ids.contains(&copy.id) || seqs.contains(&copy.source_seq)).count()
-            as u64)
+        Ok(batch.iter().filter(|copy| is_among(copy, &ids) || seqs.contains(&copy.source_seq)).count() as u64)
     }
+}
+
+fn is_among(copy: &NewCopy, ids: &HashSet<Uuid>) -> bool {
+    copy.ids.iter().any(|id| ids.contains(&id))
 }

@@ -42,8 +42,8 @@ fn stall_reason(
         }
         SourceStall::LeaseHeldBy(holder) => {
             let cause = format!(
-                "The process {holder} has its lease, and copies nothing into this store. It probably uses another store. Stop that \
-                 process, or give all readers of the source the same store.url."
+                "The process {holder} has its lease, and copies nothing into this store. It uses another store, or cannot reach \
+                 this one. Stop that process, or give all readers of the source the same store.url."
             );
             (Severity::Stopped, unread, cause, "relays")
         }

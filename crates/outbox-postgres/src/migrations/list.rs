@@ -68,6 +68,8 @@ pub(crate) const TABLES: &[&str] = &[
     "outbox_schedule_definitions",
     "outbox_schedule_runs",
     "outbox_sources",
+    "outbox_source_rows",
+    "outbox_source_fan_out",
 ];
 
 /// The relations for customers' webhooks, which are locked after [`TABLES`]. Locking the view also locks `outbox_tasks`.
@@ -172,6 +174,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         locks: &["outbox_queues"]),
     Migration { version: 62, name: "0062_functions", breaking: false, change: Change::Functions },
     Migration { version: 63, name: "0063_functions", breaking: false, change: Change::Functions },
+    migration!(64, "0064_source_rows", breaking: false, marker: "table outbox_source_rows", locks: &[]),
+    Migration { version: 65, name: "0065_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

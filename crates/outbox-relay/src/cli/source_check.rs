@@ -3,38 +3,34 @@
 use futures_util::StreamExt;
 use outbox_admin::check::Finding;
 use outbox_admin::format::counted;
-use outbox_sources::{Inspection, SourceError, for_each_source, names};
+use outbox_sources::{Catalog, Inspection, SourceError, for_each_source, inspect, names};
 
-use crate::config::{ResolvedConfig, ResolvedSource};
+use crate::config::ResolvedConfig;
 
 pub(super) async fn findings(settings: &ResolvedConfig) -> Vec<Finding> {
     let Some(source) = &settings.source else { return Vec::new() };
     let (what, mut of_tenants) = (format!("source {}", source.url), Vec::new());
-    let (finding, mut warnings) = match inspect(source, &mut of_tenants).await {
+    let inspected =
+        source.with_databases(async |catalog, names| inspect_all(catalog, names, &mut of_tenants).await);
+    let (finding, warnings) = match inspected.await.flatten() {
         Ok(found) => (Finding::passed(what, format!("connected to {}", found.server)), found.warnings),
         Err(error) => (Finding::failed(what, error.to_string()), Vec::new()),
     };
-    let fan_outs = settings.queue_names().into_iter().filter(|queue| settings.fan_out(queue).is_some());
-    warnings.extend(fan_outs.map(|queue| {
-        format!(
-            "Queue {queue:?} has fan_out, whose copies exist only in the store. If the store is lost, the source cannot replace \
-             them. Back up or replicate the store."
-        )
-    }));
     let notes = warnings.into_iter().map(|warning| Finding::note("durability of the source", warning));
     std::iter::once(finding).chain(of_tenants).chain(notes).collect()
 }
 
 /// For a pattern, adds the findings about its matches, and fails only if none of them is usable.
-async fn inspect(source: &ResolvedSource, findings: &mut Vec<Finding>) -> Result<Inspection, SourceError> {
-    let (catalog, names) = source.list().await?;
+async fn inspect_all(
+    catalog: &dyn Catalog,
+    names: Vec<String>,
+    findings: &mut Vec<Finding>,
+) -> Result<Inspection, SourceError> {
     if !catalog.is_pattern() {
-        return catalog.source("").inspect().await;
+        return inspect("", &mut *catalog.source("")).await;
     }
-    let inspections = for_each_source(&*catalog, names, |name, mut tenant| async move {
-        let inspection = tenant.inspect().await?;
-        names::check_source(&name).map(|()| inspection)
-    });
+    let inspections =
+        for_each_source(catalog, names, |name, mut tenant| async move { inspect(&name, &mut *tenant).await });
     let mut inspections: Vec<_> = inspections.collect().await;
     inspections.sort_by(|(one, _), (other, _)| one.cmp(other));
     let (mut usable, mut skipped) = (Vec::new(), Vec::new());
@@ -46,6 +42,9 @@ async fn inspect(source: &ResolvedSource, findings: &mut Vec<Finding>) -> Result
         }
     }
     let (count, is_any_broken) = (usable.len() as u64, !findings.is_empty());
+    if let Err(error) = catalog.require_all_visible().await {
+        findings.push(Finding::failed("tenants without a grant", error.to_string()));
+    }
     if !skipped.is_empty() {
         let detail =
             format!("Relays skip these databases until you run `outbox migrate up`: {}", skipped.join(", "));

@@ -14,18 +14,21 @@ use super::{database, out, signals};
 use crate::config::ResolvedSource;
 
 pub(super) async fn up(source: &ResolvedSource) -> Result<(), Failure> {
-    let migrate = async {
-        let (catalog, names) = source.list().await.map_err(|error| source.error(&error))?;
+    let migrate = source.with_databases(async |catalog, names| {
         if catalog.is_pattern() {
-            return up_tenants(source, &*catalog, names).await;
+            return up_tenants(source, catalog, names).await;
         }
         let applied = catalog.source("").migrate().await.map_err(|error| source.error(&error))?;
         if applied.is_empty() {
             return out::line("source: nothing to do");
         }
         applied.iter().try_for_each(|version| out::line(format_args!("source: applied {version}")))
-    };
-    signals::shutdown()?.run_until_cancelled(migrate).await.ok_or_else(database::migration_interrupted)?
+    });
+    let result = signals::shutdown()?
+        .run_until_cancelled(migrate)
+        .await
+        .ok_or_else(database::migration_interrupted)?;
+    result.map_err(|error| source.error(&error))?
 }
 
 /// Migrates every tenant, even after a failure.
@@ -40,6 +43,9 @@ async fn up_tenants(
             "no database matches {}: check the pattern and the relay's access to the databases",
             source.url
         ));
+    }
+    if let Err(error) = catalog.require_all_visible().await {
+        out::warning(format_args!("{error}"));
     }
     let (total, is_terminal) = (names.len() as u64, io::stderr().is_terminal());
     let (mut done, mut migrated, mut failed) = (0, 0, 0);
@@ -88,15 +94,14 @@ pub(super) struct Status {
 
 impl Status {
     pub(super) async fn read(source: &ResolvedSource) -> anyhow::Result<Self> {
-        let read = async {
-            let (catalog, names) = source.list().await?;
+        let read = source.with_databases(async |catalog, names| {
             if !catalog.is_pattern() {
                 return Ok(Self {
                     summary: SchemaStatus::of(&catalog.source("").schema_state().await?),
                     tenants: None,
                 });
             }
-            let states = for_each_source(&*catalog, names, |name, mut tenant| async move {
+            let states = for_each_source(catalog, names, |name, mut tenant| async move {
                 match names::check_source(&name).and(tenant.schema_state().await) {
                     Ok(state) => SchemaStatus::of(&state),
                     Err(error) => SchemaStatus::unreadable(error.to_string()),
@@ -109,8 +114,8 @@ impl Status {
                 summary: worst.unwrap_or_else(|| SchemaStatus::of(&SchemaState::Missing)),
                 tenants: Some(tenants),
             })
-        };
-        read.await.map_err(|error| source.error(&error))
+        });
+        read.await.flatten().map_err(|error| source.error(&error))
     }
 
     pub(super) fn to_json(&self) -> serde_json::Value {

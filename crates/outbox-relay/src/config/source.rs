@@ -55,11 +55,15 @@ impl ResolvedSource {
         outbox_sources::open(self.url.expose(), read_again, self.store_url.expose())
     }
 
-    /// Returns the source's databases with their names.
-    pub(crate) async fn list(&self) -> Result<(Box<dyn Catalog>, Vec<String>), SourceError> {
+    /// Runs an operation on the source's databases and their names, and closes the connections afterwards.
+    pub(crate) async fn with_databases<T>(
+        &self,
+        operation: impl AsyncFnOnce(&dyn Catalog, Vec<String>) -> T,
+    ) -> Result<T, SourceError> {
         let catalog = self.open()?;
-        let names = catalog.names().await?;
-        Ok((catalog, names))
+        let result = async { Ok(operation(&*catalog, catalog.names().await?).await) }.await;
+        catalog.close().await;
+        result
     }
 
     /// Adds the URL to an error.

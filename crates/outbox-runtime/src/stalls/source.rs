@@ -73,7 +73,7 @@ impl SourceProgress {
             }
             OwnSource::None | OwnSource::Reading(_) => readers.first()?.report.url.clone(),
         };
-        let progress = ReadProgress::of(&readers);
+        let (url, progress) = failing_url(&readers).unwrap_or_else(|| (url, ReadProgress::of(&readers)));
         let tenant_count = readers
             .iter()
             .filter(|reader| reader.is_alive)
@@ -111,6 +111,17 @@ impl ReadProgress {
         let lag = Duration::from_secs(running.iter().map(|report| report.lag_seconds).max().unwrap_or(0));
         Self { idle_for, lag, error, stall }
     }
+}
+
+/// Returns a URL at which every reader fails, if there are several. Progress at another URL may concern another database.
+fn failing_url(readers: &[SourceReader<'_>]) -> Option<(String, ReadProgress)> {
+    let urls: BTreeSet<_> =
+        readers.iter().filter(|reader| reader.is_alive).map(|reader| &reader.report.url).collect();
+    urls.iter().filter(|_| urls.len() > 1).find_map(|url| {
+        let readers: Vec<_> = readers.iter().filter(|reader| reader.report.url == **url).copied().collect();
+        let progress = ReadProgress::of(&readers);
+        (progress.stall == Some(SourceStall::Failing)).then(|| ((*url).clone(), progress))
+    })
 }
 
 /// Applies the rules for a source to each tenant that a running process lists.

@@ -24,6 +24,7 @@ fn stall(processes: &[RelayView]) -> Option<SourceStall> {
 fn a_source_stalls_after_thirty_seconds_without_a_turn() {
     let failing = |seconds| SourceReport { error: Some("refused".to_owned()), ..idle(seconds) };
     let standby = SourceReport { lease_holder: Some("other".to_owned()), ..idle(None) };
+    let elsewhere = |report| SourceReport { url: "mysql://db/other".to_owned(), ..report };
     let new = |report| SourceReport { running_seconds: 5, ..report };
     for (reports, expected) in [
         (vec![], Some(SourceStall::NoReader)),
@@ -35,6 +36,9 @@ fn a_source_stalls_after_thirty_seconds_without_a_turn() {
         (vec![(0, new(standby.clone()))], None),
         (vec![(0, standby.clone())], Some(SourceStall::LeaseHeldBy("other".to_owned()))),
         (vec![(0, standby.clone()), (5, idle(Some(0)))], None),
+        (vec![(0, elsewhere(standby.clone())), (5, idle(Some(0)))], None),
+        (vec![(0, failing(Some(60))), (5, idle(Some(0)))], None),
+        (vec![(0, elsewhere(failing(Some(60)))), (5, idle(Some(0)))], Some(SourceStall::Failing)),
         (vec![(0, standby), (5, failing(Some(60)))], Some(SourceStall::Failing)),
     ] {
         let processes: Vec<_> =

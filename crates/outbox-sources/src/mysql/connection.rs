@@ -4,15 +4,25 @@ use std::fmt::{self, Display};
 use std::time::Duration;
 
 use sqlx::mysql::{MySqlConnection, MySqlDatabaseError, MySqlRow};
-use sqlx::{AssertSqlSafe, ConnectOptions};
-use tokio::time::timeout;
+use sqlx::{AssertSqlSafe, ConnectOptions, Connection as _};
+use tokio::time::{Instant, timeout};
 
+use super::schema::absent_if_missing;
 use super::url::SourceUrl;
 use crate::database::Inspection;
+use crate::row::Row;
 use crate::source::SourceError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// When an address moves to another server, open connections stay with the old one, where no statement has to fail.
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);
+
+/// The condition `{writable}`, which every change must have, because `read_only` does not apply to a privileged user. The casts cover
+/// MariaDB 12, where `read_only` is an enumeration. Aurora's readers have `innodb_read_only`.
+const WRITABLE: &str = "(CAST(@@global.read_only AS CHAR) IN ('0', 'OFF') AND CAST(@@global.innodb_read_only AS CHAR) IN ('0', 'OFF'))";
 
 /// READ COMMITTED takes no gap locks, which would block inserts. With autocommit, a frozen relay holds no lock at all.
 /// A server's defaults can differ from these values. Some proxies accept only one assignment per statement.
@@ -155,6 +165,7 @@ pub(super) struct Connection {
     /// The tenant whose database is known to be the session's default.
     tenant: Option<String>,
     is_reusable: bool,
+    opened_at: Instant,
 }
 
 impl Connection {
@@ -169,6 +180,7 @@ impl Connection {
             is_shared: url.pattern.is_some(),
             tenant: None,
             is_reusable: true,
+            opened_at: Instant::now(),
         })
     }
 
@@ -177,7 +189,27 @@ impl Connection {
     }
 
     pub(super) fn is_reusable(&self) -> bool {
-        self.is_reusable
+        self.is_reusable && self.opened_at.elapsed() < MAX_CONNECTION_AGE
+    }
+
+    pub(super) async fn close(self) {
+        // The socket is closed in any case.
+        let _ = timeout(CLOSE_TIMEOUT, self.driver.close()).await;
+    }
+
+    pub(super) async fn require_writable(&mut self) -> Result<(), SourceError> {
+        self.query_if_writable(fill("SELECT {writable} AS is_writable", &[])).await.map(drop)
+    }
+
+    /// Runs a query that returns one row, and fails unless its column `is_writable` is true.
+    pub(super) async fn query_if_writable(&mut self, sql: String) -> Result<MySqlRow, SourceError> {
+        let row = self.query(sql).await.map_err(absent_if_missing)?.pop();
+        let row = row.ok_or("the server does not report whether it is read-only")?;
+        if row.integer("is_writable")? == 1 {
+            return Ok(row);
+        }
+        let message = "the server is read-only".to_owned();
+        Ok(self.finish(Err(MySqlError { kind: ErrorKind::ReadOnly, message }))?)
     }
 
     pub(super) async fn configure(&mut self) -> Result<(), MySqlError> {
@@ -211,11 +243,15 @@ impl Connection {
 
     /// A new connection can cure an error, for example after a failover. The errors of one tenant do not cost the others theirs.
     fn finish<T>(&mut self, result: Result<T, MySqlError>) -> Result<T, MySqlError> {
-        use ErrorKind::{ChangedTable, Locked, MissingTable, UnknownDatabase};
+        use ErrorKind::{ChangedTable, DeniedDatabase, Locked, MissingTable, UnknownDatabase};
         self.is_reusable = match &result {
             Ok(_) => true,
             Err(error) => {
-                self.is_shared && matches!(error.kind, ChangedTable | Locked | MissingTable | UnknownDatabase)
+                self.is_shared
+                    && matches!(
+                        error.kind,
+                        ChangedTable | DeniedDatabase | Locked | MissingTable | UnknownDatabase
+                    )
             }
         };
         result
@@ -232,10 +268,13 @@ async fn within_timeout<T>(statement: impl Future<Output = sqlx::Result<T>>) -> 
         .map_err(|_| MySqlError::timed_out("a statement", STATEMENT_TIMEOUT))??)
 }
 
+/// The value of each `{name}` in a statement.
+pub(super) type Values<'v> = &'v [(&'v str, &'v (dyn Display + Sync))];
+
 /// Replaces each `{name}` in a statement. It also removes the comments, because proxies route a statement by its first word.
-pub(super) fn fill(sql: &str, values: &[(&str, &dyn Display)]) -> String {
+pub(super) fn fill(sql: &str, values: Values<'_>) -> String {
     let lines: Vec<_> = sql.lines().filter(|line| !line.trim_start().starts_with("--")).collect();
-    values
-        .iter()
-        .fold(lines.join("\n"), |sql, (name, value)| sql.replace(&format!("{{{name}}}"), &value.to_string()))
+    values.iter().fold(lines.join("\n").replace("{writable}", WRITABLE), |sql, (name, value)| {
+        sql.replace(&format!("{{{name}}}"), &value.to_string())
+    })
 }

@@ -3,6 +3,7 @@
 //! No statement is prepared, because proxies handle that badly. Every value in a statement is an integer or a hexadecimal literal,
 //! and a tenant's name is a quoted identifier.
 
+mod catalog;
 mod connection;
 mod pool;
 mod row;
@@ -16,58 +17,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::SchemaState;
+use outbox_store::sources::RowKey;
 use sqlx::mysql::MySqlRow;
 
-use self::connection::{fill, identifier};
+pub(crate) use self::catalog::MySqlCatalog;
+use self::connection::{Values, fill, identifier};
 use self::pool::{Pool, PooledConnection};
-use self::url::SourceUrl;
-use crate::database::{Catalog, Inspection, SourceDatabase, UrlReader};
+use crate::database::{Inspection, SourceDatabase};
 use crate::row::{MAX_INLINE_BYTES, Row};
-use crate::schema::{VERSION, not_migrated, require_current, state_of};
-use crate::source::{Body, Contents, Extent, HeldRows, Lease, RowKey, Source, SourceError, UnmarkedRows};
-
-const MAX_CONNECTIONS: usize = 4;
-
-pub(crate) struct MySqlCatalog(Arc<Pool>);
-
-impl MySqlCatalog {
-    pub(crate) fn new(url: &str, read_again: Option<UrlReader>) -> Result<Self, SourceError> {
-        Ok(Self(Arc::new(Pool::new(SourceUrl::parse(url)?, read_again))))
-    }
-}
-
-#[async_trait]
-impl Catalog for MySqlCatalog {
-    fn is_pattern(&self) -> bool {
-        self.0.url().pattern.is_some()
-    }
-
-    fn warnings(&self) -> Vec<String> {
-        self.0.url().warnings.clone()
-    }
-
-    fn max_connections(&self) -> usize {
-        MAX_CONNECTIONS
-    }
-
-    fn migrations_sql(&self) -> String {
-        ["-- SQL dialect: mysql", schema::SCRIPT, include_str!("sql/grants.sql")].join("\n")
-    }
-
-    async fn names(&self) -> Result<Vec<String>, SourceError> {
-        let Some(pattern) = self.0.url().pattern.clone() else { return Ok(vec![String::new()]) };
-        let rows = self.0.acquire(None).await?.query(fill(include_str!("sql/databases.sql"), &[])).await?;
-        let mut names = rows.iter().map(|row| row.text("name")).collect::<Result<Vec<_>, _>>()?;
-        names.retain(|name| pattern.matches(name));
-        names.sort_unstable();
-        Ok(names)
-    }
-
-    fn source(&self, name: &str) -> Box<dyn SourceDatabase> {
-        let tenant = self.is_pattern().then(|| name.to_owned());
-        Box::new(MySqlSource { pool: Arc::clone(&self.0), tenant, is_usable: false })
-    }
-}
+use crate::schema::{VERSION, not_migrated};
+use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
 
 struct MySqlSource {
     pool: Arc<Pool>,
@@ -100,17 +59,24 @@ impl MySqlSource {
         Ok(rows)
     }
 
-    /// Returns whether the statement has matched a row.
-    async fn execute(&mut self, sql: String) -> Result<bool, SourceError> {
+    /// Runs a statement that has the condition `{writable}`. Returns whether it has matched a row, and fails if that condition is false.
+    async fn execute(&mut self, sql: &str, values: Values<'_>) -> Result<bool, SourceError> {
+        let sql = fill(sql, values);
         self.check_tables().await?;
-        let matched = self.connect().await?.execute(sql).await?;
+        let mut connection = self.connect().await?;
+        let has_matched = connection.execute(sql).await? > 0;
+        if !has_matched {
+            connection.require_writable().await?;
+        }
+        drop(connection);
         self.is_usable = true;
-        Ok(matched > 0)
+        Ok(has_matched)
     }
 
-    /// Returns the first row of a query that reads `outbox_reader`.
-    async fn query_reader(&mut self, sql: &str) -> Result<MySqlRow, SourceError> {
-        self.query(sql).await?.pop().ok_or_else(not_migrated)
+    /// Inserts the row of `outbox_reader` if a new event is among the first `rows` rows.
+    async fn insert_reader_for(&self, rows: usize) -> Result<(), SourceError> {
+        let sql = fill(include_str!("sql/insert_reader.sql"), &[("limit", &rows)]);
+        self.connect().await?.execute(sql).await.map(drop).map_err(schema::insert_error)
     }
 }
 
@@ -121,49 +87,47 @@ impl Source for MySqlSource {
         // This is an idle tenant's only statement. Naming the database saves the round trip that would select it.
         let qualifier = self.tenant.as_deref().map(|name| identifier(name) + ".").unwrap_or_default();
         let sql = fill(include_str!("sql/look.sql"), &[("qualifier", &qualifier)]);
-        let rows = self
-            .pool
-            .acquire(self.tenant.as_deref())
-            .await?
-            .query(sql)
-            .await
-            .map_err(schema::absent_if_missing)?;
+        let row = self.pool.acquire(self.tenant.as_deref()).await?.query_if_writable(sql).await?;
         self.is_usable = true;
-        Ok(match rows.first() {
+        Ok(match row.optional_integer("held")? {
             None => Contents::Empty,
-            Some(row) if row.integer("held")? > 0 => Contents::OnlyHeldRows,
+            Some(1..) => Contents::OnlyHeldRows,
             Some(_) => Contents::UnmarkedRows,
         })
     }
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
-        self.query_reader(include_str!("sql/extent.sql")).await?.extent()
+        self.query(fill(include_str!("sql/extent.sql"), &[])).await?.pop().ok_or_else(not_migrated)?.extent()
     }
 
-    async fn lease(&mut self, holder: &str, duration: Duration) -> Result<Lease, SourceError> {
-        let sql = fill(
+    async fn insert_reader(&mut self) -> Result<(), SourceError> {
+        self.insert_reader_for(1).await
+    }
+
+    async fn lease(
+        &mut self,
+        holder: &str,
+        previous: Option<&str>,
+        duration: Duration,
+    ) -> Result<bool, SourceError> {
+        let (holder, previous) =
+            (text_literal(holder), previous.map_or_else(|| "NULL".to_owned(), text_literal));
+        let seconds = duration.as_secs();
+        self.execute(
             include_str!("sql/lease.sql"),
             &[
-                ("holder", &text_literal(holder)),
-                ("seconds", &duration.as_secs()),
+                ("holder", &holder),
+                ("previous", &previous),
+                ("seconds", &seconds),
                 ("known_version", &VERSION),
             ],
-        );
-        if self.execute(sql).await? {
-            return Ok(Lease::Granted);
-        }
-        let row =
-            self.query_reader("SELECT version, min_version, holder FROM outbox_reader WHERE one = 1").await?;
-        require_current(&state_of(&row)?)?;
-        Ok(Lease::HeldBy(row.text("holder")?))
+        )
+        .await
     }
 
     async fn release(&mut self, holder: &str) -> Result<(), SourceError> {
-        let holder = text_literal(holder);
-        let sql = format!(
-            "UPDATE outbox_reader SET lease_until = '2000-01-01' WHERE one = 1 AND holder = {holder}"
-        );
-        self.execute(sql).await.map(drop)
+        let sql = "UPDATE outbox_reader SET lease_until = '2000-01-01' WHERE one = 1 AND holder = {holder} AND {writable}";
+        self.execute(sql, &[("holder", &text_literal(holder))]).await.map(drop)
     }
 
     async fn unmarked(&mut self, limit: usize) -> Result<Option<UnmarkedRows>, SourceError> {
@@ -172,8 +136,11 @@ impl Source for MySqlSource {
         let rows = self.query(sql).await?;
         let Some(first) = rows.first() else { return Ok(None) };
         let token = first.optional_integer("token")?.ok_or_else(not_migrated)?;
+        let highest_held =
+            first.optional_integer("held_seq")?.zip(first.optional_integer("held_inserted_us")?);
+        let highest_held = highest_held.map(|(seq, inserted_us)| RowKey { seq, inserted_us });
         let rows = rows.iter().map(Row::source_row).collect::<Result<_, _>>()?;
-        Ok(Some(UnmarkedRows { token, rows }))
+        Ok(Some(UnmarkedRows { token, highest_held, rows }))
     }
 
     async fn bodies(&mut self, rows: &[RowKey]) -> Result<HashMap<RowKey, Body>, SourceError> {
@@ -188,12 +155,21 @@ impl Source for MySqlSource {
         let sql = fill(include_str!("sql/held.sql"), &[("after", &after), ("limit", &limit)]);
         let page = self.query(sql).await?;
         let first = page.first().ok_or_else(not_migrated)?;
-        let mut rows = match first.optional_integer("seq")? {
-            Some(_) => page.iter().map(Row::identity).collect::<Result<_, _>>()?,
-            None => Vec::new(),
-        };
-        rows.sort_unstable_by_key(|row| row.key);
-        Ok(HeldRows { token: first.integer("token")?, highest: first.optional_integer("highest")?, rows })
+        let (mut rows, mut invalid) = (Vec::new(), Vec::new());
+        for row in &page {
+            match row.optional_integer("held")? {
+                None => {}
+                Some(1) => rows.push(row.key()?),
+                Some(_) => invalid.push(row.key()?),
+            }
+        }
+        rows.sort_unstable();
+        Ok(HeldRows {
+            token: first.integer("token")?,
+            highest: first.optional_integer("highest")?,
+            rows,
+            invalid,
+        })
     }
 
     async fn set_held(
@@ -203,7 +179,7 @@ impl Source for MySqlSource {
         seen: i64,
         token: i64,
     ) -> Result<bool, SourceError> {
-        let sql = fill(
+        self.execute(
             include_str!("sql/set_held.sql"),
             &[
                 ("is_held", &is_held),
@@ -211,16 +187,13 @@ impl Source for MySqlSource {
                 ("token", &token),
                 ("selected_rows", &selected_rows(rows)),
             ],
-        );
-        self.execute(sql).await
+        )
+        .await
     }
 
     async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError> {
-        let holder = text_literal(holder);
-        self.execute(format!(
-            "UPDATE outbox_reader SET token = {token} WHERE one = 1 AND token = {seen} AND holder = {holder}"
-        ))
-        .await
+        let sql = "UPDATE outbox_reader SET token = {token} WHERE one = 1 AND token = {seen} AND holder = {holder} AND {writable}";
+        self.execute(sql, &[("token", &token), ("seen", &seen), ("holder", &text_literal(holder))]).await
     }
 
     async fn unlocked(&mut self, rows: &[RowKey]) -> Result<Vec<RowKey>, SourceError> {
@@ -229,7 +202,8 @@ impl Source for MySqlSource {
     }
 
     async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError> {
-        self.execute(format!("DELETE task FROM {}", selected_rows(rows))).await.map(drop)
+        let sql = "DELETE task FROM {selected_rows} WHERE {writable}";
+        self.execute(sql, &[("selected_rows", &selected_rows(rows))]).await.map(drop)
     }
 }
 
@@ -243,15 +217,19 @@ impl SourceDatabase for MySqlSource {
         schema::migrate(&mut *self.connect().await?).await
     }
 
-    async fn inspect(&mut self) -> Result<Inspection, SourceError> {
+    async fn try_privileges(&mut self) -> Result<Inspection, SourceError> {
         self.unmarked(0).await?;
         self.set_held(&[], true, 0, 0).await?;
         self.unlocked(&[]).await?;
         self.delete(&[]).await?;
         self.execute(
-            "UPDATE outbox_reader SET holder = holder, lease_until = lease_until WHERE one = 0".to_owned(),
+            "UPDATE outbox_reader SET holder = holder, lease_until = lease_until WHERE one = 0",
+            &[],
         )
         .await?;
+        if self.extent().await?.reader.is_none() {
+            self.insert_reader_for(0).await?;
+        }
         Ok(self.connect().await?.server.clone())
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct Pool {
     url: Mutex<Arc<SourceUrl>>,
     read_again: Option<UrlReader>,
     has_connected: AtomicBool,
-    /// They are used in turn, so that none reaches the server's idle timeout.
+    /// They are used in turn, so that none reaches the server's idle timeout. Some may be waiting to be closed.
     idle: Mutex<VecDeque<Connection>>,
 }
 
@@ -37,6 +37,7 @@ impl Pool {
 
     /// Returns a connection to a supported server. It prefers one whose default database is that of `tenant`.
     pub(super) async fn acquire(&self, tenant: Option<&str>) -> Result<PooledConnection<'_>, SourceError> {
+        self.close_if(|connection| !connection.is_reusable()).await;
         let reused = {
             let mut idle = self.idle.lock();
             let preferred =
@@ -48,6 +49,17 @@ impl Pool {
             None => Box::pin(self.connect()).await?,
         };
         Ok(PooledConnection { pool: self, connection: Some(connection) })
+    }
+
+    /// Closes idle connections until none is left that meets the condition.
+    pub(super) async fn close_if(&self, condition: impl Fn(&Connection) -> bool) {
+        let next = || {
+            let mut idle = self.idle.lock();
+            idle.iter().position(&condition).and_then(|index| idle.remove(index))
+        };
+        while let Some(connection) = next() {
+            Box::pin(connection.close()).await;
+        }
     }
 
     async fn connect(&self) -> Result<Connection, SourceError> {
@@ -62,12 +74,18 @@ impl Pool {
             *self.url.lock() = Arc::new(url);
         }
         let mut connection = Connection::open(&self.url()).await?;
-        connection.server = server::prepare(&mut connection).await?;
+        match server::prepare(&mut connection).await {
+            Ok(server) => connection.server = server,
+            Err(error) => {
+                connection.close().await;
+                return Err(error);
+            }
+        }
         Ok(connection)
     }
 }
 
-/// Returns its connection to the pool, unless a statement has broken it or was cancelled.
+/// Returns its connection to the pool.
 pub(super) struct PooledConnection<'p> {
     pool: &'p Pool,
     connection: Option<Connection>,
@@ -89,6 +107,6 @@ impl DerefMut for PooledConnection<'_> {
 
 impl Drop for PooledConnection<'_> {
     fn drop(&mut self) {
-        self.pool.idle.lock().extend(self.connection.take().filter(Connection::is_reusable));
+        self.pool.idle.lock().extend(self.connection.take());
     }
 }

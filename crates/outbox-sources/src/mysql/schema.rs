@@ -5,7 +5,7 @@ use outbox_store::SchemaState;
 use super::connection::{Connection, ErrorKind, MySqlError, fill};
 use crate::row::Row;
 use crate::schema::{
-    READ_VERSIONS, VERSION, absent, check_columns, needs_migration, require_current, state_of,
+    READ_VERSIONS, VERSION, absent, check_columns, needs_migration, not_migrated, require_current, state_of,
 };
 use crate::source::SourceError;
 
@@ -21,7 +21,11 @@ pub(super) async fn state(connection: &mut Connection) -> Result<SchemaState, So
 pub(super) async fn require_usable(connection: &mut Connection) -> Result<(), SourceError> {
     // The catalogue would also omit a table that this user may not read.
     connection.query("SELECT 1 FROM outbox_tasks LIMIT 0").await.map_err(absent_if_missing)?;
-    require_current(&state(connection).await?)?;
+    match connection.query(READ_VERSIONS).await {
+        Err(error) if error.kind == ErrorKind::MissingTable => return Err(not_migrated()),
+        // The reader inserts a missing row.
+        rows => rows?.iter().try_for_each(|row| require_current(&state_of(row)?))?,
+    }
     check_tables(connection).await.map(drop)
 }
 
@@ -58,6 +62,16 @@ pub(super) async fn migrate(connection: &mut Connection) -> Result<Vec<i64>, Sou
     // A server without InnoDB may have substituted another engine.
     check_tables(connection).await?;
     Ok(vec![VERSION])
+}
+
+/// Converts the error of `insert_reader.sql`.
+pub(super) fn insert_error(error: MySqlError) -> SourceError {
+    if error.kind != ErrorKind::MissingPrivilege {
+        return error.into();
+    }
+    "outbox_reader has lost its row, as it does in a dump of the schema: run `outbox migrate up`, or let the relay insert the row \
+     with GRANT INSERT ON outbox_reader"
+        .into()
 }
 
 fn migration_error(error: MySqlError) -> SourceError {

@@ -22,6 +22,7 @@ pub(super) async fn prepare(connection: &mut Connection) -> Result<Inspection, S
     let rows = connection.query(include_str!("sql/variables.sql")).await?;
     let variables = rows.iter().map(|row| Ok((row.text("Variable_name")?, row.text("Value")?)));
     let warnings = check_variables(&variables.collect::<Result<_, SourceError>>()?)?;
+    connection.require_writable().await?;
     Ok(Inspection { server, warnings })
 }
 
@@ -66,7 +67,7 @@ fn check_variables(variables: &Variables) -> Result<Vec<String>, String> {
              single primary"
         ));
     }
-    if value("binlog_format") == "STATEMENT" {
+    if value("log_bin") == "ON" && value("binlog_format") == "STATEMENT" {
         return Err("binlog_format = STATEMENT is not supported, because it cannot log changes at READ COMMITTED: set it to ROW or \
                     MIXED"
             .to_owned());
@@ -108,13 +109,19 @@ mod tests {
     }
 
     #[test]
-    fn clusters_with_several_primaries_are_refused() {
+    fn several_primaries_and_a_log_of_statements_are_refused() {
         let check = |pairs: &[(&str, &str)]| {
             check_variables(
                 &pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             )
         };
         let (group, mode) = (("group_replication_group_name", "a"), "group_replication_single_primary_mode");
+        assert!(
+            check(&[("binlog_format", "STATEMENT"), ("log_bin", "ON")])
+                .unwrap_err()
+                .starts_with("binlog_format")
+        );
+        assert_eq!(check(&[("binlog_format", "STATEMENT"), ("log_bin", "OFF")]), Ok(Vec::new()));
         assert!(check(&[("wsrep_on", "ON")]).unwrap_err().starts_with("Galera"));
         assert!(check(&[group, (mode, "OFF")]).unwrap_err().starts_with("multi-primary"));
         assert_eq!(check(&[group, (mode, "ON"), ("wsrep_on", "OFF")]), Ok(Vec::new()));

@@ -106,10 +106,16 @@ impl Catalog for Directory {
         .await
     }
 
+    async fn require_all_visible(&self) -> Result<(), SourceError> {
+        Ok(())
+    }
+
     fn source(&self, name: &str) -> Box<dyn SourceDatabase> {
         Box::new(SqliteSource::new(match &self.pattern {
             Some(pattern) => self.directory().join(format!("{name}{}", pattern.extension())),
             None => self.path.clone(),
         }))
     }
+
+    async fn close(&self) {}
 }

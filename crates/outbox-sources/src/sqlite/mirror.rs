@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_store::sources::RowKey;
 use parking_lot::Mutex;
 use rusqlite::Connection;
 use tempfile::TempDir;
@@ -13,7 +14,7 @@ use tokio::runtime::Runtime;
 
 use super::{SqliteSource, schema};
 use crate::memory::MemorySource;
-use crate::source::{Body, Contents, Extent, HeldRows, Lease, RowKey, Source, SourceError, UnmarkedRows};
+use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
 
 pub(crate) struct Mirror {
     directory: TempDir,
@@ -81,12 +82,27 @@ impl Source for MirroredSource {
     }
 
     async fn extent(&mut self) -> Result<Extent, SourceError> {
-        both!(self.extent(), |extent: &Extent| (extent.token, extent.first_unmarked, extent.highest))
+        both!(self.extent(), |extent: &Extent| {
+            (
+                extent.reader.clone().map(|reader| (reader.token, reader.holder)),
+                extent.first_unmarked,
+                extent.highest,
+            )
+        })
     }
 
-    /// The lease ends at once, so that it is always granted, as in memory.
-    async fn lease(&mut self, holder: &str, _: Duration) -> Result<Lease, SourceError> {
-        both!(self.lease(holder, Duration::ZERO))
+    async fn insert_reader(&mut self) -> Result<(), SourceError> {
+        both!(self.insert_reader())
+    }
+
+    /// The lease ends at once, as in memory.
+    async fn lease(
+        &mut self,
+        holder: &str,
+        previous: Option<&str>,
+        _: Duration,
+    ) -> Result<bool, SourceError> {
+        both!(self.lease(holder, previous, Duration::ZERO))
     }
 
     async fn release(&mut self, holder: &str) -> Result<(), SourceError> {
@@ -94,8 +110,9 @@ impl Source for MirroredSource {
     }
 
     async fn unmarked(&mut self, limit: usize) -> Result<Option<UnmarkedRows>, SourceError> {
-        let summary =
-            |page: &UnmarkedRows| (page.token, Vec::from_iter(page.rows.iter().map(|row| row.identity.key)));
+        let summary = |page: &UnmarkedRows| {
+            (page.token, page.highest_held, Vec::from_iter(page.rows.iter().map(|row| row.key)))
+        };
         both!(self.unmarked(limit), |page: &Option<_>| page.as_ref().map(summary))
     }
 
@@ -106,9 +123,7 @@ impl Source for MirroredSource {
     }
 
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError> {
-        let summary =
-            |page: &HeldRows| (page.token, page.highest, Vec::from_iter(page.rows.iter().map(|row| row.key)));
-        both!(self.held(after, limit), summary)
+        both!(self.held(after, limit))
     }
 
     async fn set_held(
@@ -118,8 +133,6 @@ impl Source for MirroredSource {
         seen: i64,
         token: i64,
     ) -> Result<bool, SourceError> {
-        // A slow machine would make the file clear fewer marks than the memory.
-        let rows = if is_held { rows } else { &rows[..1] };
         both!(self.set_held(rows, is_held, seen, token))
     }
 

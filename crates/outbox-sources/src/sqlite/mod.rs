@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use outbox_store::SchemaState;
+use outbox_store::sources::RowKey;
 use rusqlite::{Connection, named_params, params};
 
 pub(crate) use self::directory::Directory;
@@ -23,7 +24,7 @@ use self::row::query;
 use crate::database::{Inspection, SourceDatabase};
 use crate::row::{MAX_INLINE_BYTES, Row};
 use crate::schema::not_migrated;
-use crate::source::{Body, Contents, Extent, HeldRows, Lease, RowKey, Source, SourceError, UnmarkedRows};
+use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
 
 /// Changing many large rows takes several transactions of this length, with pauses of the same length for the application's writes.
 const MAX_WRITE_TIME: Duration = Duration::from_millis(50);
@@ -73,7 +74,31 @@ fn checked<T>(
 }
 
 fn token(connection: &Connection) -> Result<i64, SourceError> {
-    Ok(connection.query_row("SELECT token FROM outbox_reader", [], |row| row.get("token"))?)
+    query(connection, "SELECT token FROM outbox_reader", [], |row| row.integer("token"))?
+        .pop()
+        .ok_or_else(not_migrated)
+}
+
+fn highest_held(connection: &Connection) -> Result<Option<RowKey>, SourceError> {
+    let sql = "SELECT seq, inserted_us FROM outbox_tasks WHERE held = 1 ORDER BY seq DESC LIMIT 1";
+    Ok(query(connection, sql, [], |row| row.key())?.pop())
+}
+
+/// Runs a statement for each of the first rows until `max_time` has passed, and removes them. Returns how many it has changed.
+fn change_rows(
+    connection: &Connection,
+    sql: &str,
+    rows: &mut Vec<RowKey>,
+    max_time: Duration,
+) -> Result<usize, SourceError> {
+    let mut statement = connection.prepare(&format!("{sql} WHERE {SELECTED_ROW}"))?;
+    let (started, mut done, mut changed) = (Instant::now(), 0, 0);
+    while done < rows.len() && (done == 0 || started.elapsed() < max_time) {
+        changed += statement.execute([rows[done].seq, rows[done].inserted_us])?;
+        done += 1;
+    }
+    rows.drain(..done);
+    Ok(changed)
 }
 
 #[async_trait]
@@ -85,9 +110,9 @@ impl Source for SqliteSource {
             return Ok(*contents);
         }
         let fingerprint = Fingerprint::take(&self.path);
-        let sql = "SELECT held FROM outbox_tasks ORDER BY held LIMIT 1";
+        let sql = "SELECT held > 0 AS is_held FROM outbox_tasks ORDER BY held LIMIT 1";
         let contents = match self
-            .read(|connection| query(connection, sql, [], |row| row.integer("held")))
+            .read(|connection| query(connection, sql, [], |row| row.integer("is_held")))
             .await?
             .pop()
         {
@@ -107,32 +132,34 @@ impl Source for SqliteSource {
             .ok_or_else(not_migrated)
     }
 
-    async fn lease(&mut self, holder: &str, duration: Duration) -> Result<Lease, SourceError> {
-        let (holder, seconds) = (holder.to_owned(), duration.as_secs());
+    async fn insert_reader(&mut self) -> Result<(), SourceError> {
+        self.write(|connection| Ok(connection.execute_batch(include_str!("sql/insert_reader.sql"))?)).await
+    }
+
+    async fn lease(
+        &mut self,
+        holder: &str,
+        previous: Option<&str>,
+        duration: Duration,
+    ) -> Result<bool, SourceError> {
+        let (holder, previous, seconds) =
+            (holder.to_owned(), previous.map(str::to_owned), duration.as_secs());
         self.open(move |file| {
-            let parameters = named_params! { ":holder": holder, ":seconds": seconds };
-            let current = |connection: &Connection| {
-                let lease = |row: &rusqlite::Row<'_>| match row.text("holder")? {
-                    found if found == holder => Ok(Lease::Granted),
-                    other => Ok(Lease::HeldBy(other)),
-                };
-                Ok(query(connection, include_str!("sql/current_lease.sql"), parameters, lease)?.pop())
+            let is_recent = |connection: &Connection| {
+                let parameters = named_params! { ":holder": holder, ":seconds": seconds };
+                Ok(connection.prepare(include_str!("sql/recent_lease.sql"))?.exists(parameters)?)
             };
-            let take = |connection: &Connection| match current(connection)? {
-                Some(lease) => Ok(lease),
-                None => Ok(connection
-                    .execute(include_str!("sql/lease.sql"), parameters)
-                    .map(|_| Lease::Granted)?),
+            let take = |connection: &Connection| {
+                let parameters =
+                    named_params! { ":holder": holder, ":previous": previous, ":seconds": seconds };
+                Ok(connection.execute(include_str!("sql/lease.sql"), parameters)? > 0)
             };
             // Most calls need no write, which could make a transaction of the application fail or wait.
-            let lease = match file.read(checked(current))? {
-                Some(lease) => lease,
-                None => file.write(checked(take))?,
-            };
-            if lease == Lease::Granted {
+            let is_granted = file.read(checked(is_recent))? || file.write(checked(take))?;
+            if is_granted {
                 file.flush()?;
             }
-            Ok(lease)
+            Ok(is_granted)
         })
         .await
     }
@@ -147,7 +174,14 @@ impl Source for SqliteSource {
             let parameters = named_params! { ":limit": limit, ":max_bytes": MAX_INLINE_BYTES };
             let rows =
                 query(connection, include_str!("sql/unmarked.sql"), parameters, |row| row.source_row())?;
-            Ok((!rows.is_empty()).then_some(UnmarkedRows { token: token(connection)?, rows }))
+            if rows.is_empty() {
+                return Ok(None);
+            }
+            Ok(Some(UnmarkedRows {
+                token: token(connection)?,
+                highest_held: highest_held(connection)?,
+                rows,
+            }))
         })
         .await
     }
@@ -170,10 +204,12 @@ impl Source for SqliteSource {
     async fn held(&mut self, after: i64, limit: usize) -> Result<HeldRows, SourceError> {
         self.read(move |connection| {
             let parameters = named_params! { ":after": after, ":limit": limit };
-            let rows = query(connection, include_str!("sql/held.sql"), parameters, |row| row.identity())?;
-            let sql = "SELECT max(seq) AS highest FROM outbox_tasks WHERE held = 1";
-            let highest = connection.query_row(sql, [], |row| row.get("highest"))?;
-            Ok(HeldRows { token: token(connection)?, highest, rows })
+            Ok(HeldRows {
+                token: token(connection)?,
+                highest: highest_held(connection)?.map(|row| row.seq),
+                rows: query(connection, include_str!("sql/held.sql"), parameters, |row| row.key())?,
+                invalid: query(connection, include_str!("sql/invalid_marks.sql"), [limit], |row| row.key())?,
+            })
         })
         .await
     }
@@ -185,24 +221,23 @@ impl Source for SqliteSource {
         seen: i64,
         next: i64,
     ) -> Result<bool, SourceError> {
-        let keys = rows.to_vec();
-        self.write(move |connection| {
-            if ![seen, next].contains(&token(connection)?) {
-                return Ok(false);
+        // A batch must be marked as a whole, but its size is limited.
+        let max_time = if is_held { Duration::MAX } else { MAX_WRITE_TIME };
+        let mut remaining = rows.to_vec();
+        loop {
+            let update_some = move |connection: &Connection| {
+                let sql = format!("UPDATE outbox_tasks SET held = {is_held}");
+                let is_set = [seen, next].contains(&token(connection)?)
+                    && change_rows(connection, &sql, &mut remaining, max_time)? > 0
+                    && connection.execute("UPDATE outbox_reader SET token = ?1", [next])? > 0;
+                Ok((is_set, remaining))
+            };
+            match self.write(update_some).await? {
+                (true, rest) if !rest.is_empty() => remaining = rest,
+                (is_set, _) => return Ok(is_set),
             }
-            let mut update =
-                connection.prepare(&format!("UPDATE outbox_tasks SET held = ?3 WHERE {SELECTED_ROW}"))?;
-            let (started, mut changed) = (Instant::now(), 0);
-            for key in keys {
-                changed += update.execute(params![key.seq, key.inserted_us, is_held])?;
-                // A batch must be marked as a whole, but its size is limited.
-                if !is_held && started.elapsed() >= MAX_WRITE_TIME {
-                    break;
-                }
-            }
-            Ok(changed > 0 && connection.execute("UPDATE outbox_reader SET token = ?1", [next])? > 0)
-        })
-        .await
+            tokio::time::sleep(MAX_WRITE_TIME).await;
+        }
     }
 
     async fn set_token(&mut self, holder: &str, seen: i64, token: i64) -> Result<bool, SourceError> {
@@ -216,22 +251,14 @@ impl Source for SqliteSource {
     }
 
     async fn delete(&mut self, rows: &[RowKey]) -> Result<(), SourceError> {
-        let mut remaining = Vec::from(rows).into_iter();
+        let mut remaining = rows.to_vec();
         loop {
             let delete_some = move |connection: &Connection| {
-                let mut delete =
-                    connection.prepare(&format!("DELETE FROM outbox_tasks WHERE {SELECTED_ROW}"))?;
-                let started = Instant::now();
-                for key in remaining.by_ref() {
-                    delete.execute([key.seq, key.inserted_us])?;
-                    if started.elapsed() >= MAX_WRITE_TIME {
-                        break;
-                    }
-                }
-                Ok(remaining)
+                change_rows(connection, "DELETE FROM outbox_tasks", &mut remaining, MAX_WRITE_TIME)
+                    .map(|_| remaining)
             };
             remaining = self.write(delete_some).await?;
-            if remaining.as_slice().is_empty() {
+            if remaining.is_empty() {
                 return Ok(());
             }
             tokio::time::sleep(MAX_WRITE_TIME).await;
@@ -253,7 +280,7 @@ impl SourceDatabase for SqliteSource {
         .await
     }
 
-    async fn inspect(&mut self) -> Result<Inspection, SourceError> {
+    async fn try_privileges(&mut self) -> Result<Inspection, SourceError> {
         self.unmarked(0).await?;
         self.delete(&[]).await?;
         Ok(Inspection { server: format!("SQLite {}", rusqlite::version()), warnings: Vec::new() })
@@ -265,18 +292,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_slow_delete_removes_every_row() {
+    async fn slow_changes_reach_every_row() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("shop.db");
         let application = Connection::open(&path).unwrap();
         schema::migrate(&application).unwrap();
-        // The trigger makes each row take longer than a transaction may.
+        // The triggers make each row take longer than a transaction may.
         let sql = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('a', '1'), ('a', '2'), ('a', '3');
-            CREATE TRIGGER slow AFTER DELETE ON outbox_tasks BEGIN SELECT length(hex(randomblob(20000000))); END";
+            UPDATE outbox_tasks SET held = 1;
+            CREATE TRIGGER slow_update AFTER UPDATE ON outbox_tasks BEGIN SELECT length(hex(randomblob(20000000))); END;
+            CREATE TRIGGER slow_delete AFTER DELETE ON outbox_tasks BEGIN SELECT length(hex(randomblob(20000000))); END";
         application.execute_batch(sql).unwrap();
         let mut source = SqliteSource::new(path);
-        let rows = source.unmarked(3).await.unwrap().unwrap().rows;
-        source.delete(&Vec::from_iter(rows.iter().map(|row| row.identity.key))).await.unwrap();
+        let rows = source.held(0, 3).await.unwrap().rows;
+        assert!(source.set_held(&rows, false, 0, 0).await.unwrap());
+        assert_eq!(source.unmarked(3).await.unwrap().unwrap().rows.len(), 3);
+        source.delete(&rows).await.unwrap();
         assert_eq!(source.look().await.unwrap(), Contents::Empty);
     }
 }

@@ -31,7 +31,11 @@ pub(super) fn require_usable(connection: &Connection) -> Result<(), SourceError>
     if !has_table(connection, "outbox_tasks")? {
         return Err(absent());
     }
-    require_current(&state(connection)?)
+    match state(connection)? {
+        // The reader inserts a missing row.
+        SchemaState::Missing if has_table(connection, "outbox_reader")? => Ok(()),
+        state => require_current(&state),
+    }
 }
 
 /// Returns whether [`migrate`] would change the file. Fails if it could not.

@@ -3,8 +3,9 @@
 use async_trait::async_trait;
 use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
-    DisableRule, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult, EndpointState,
-    MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent, Subscription,
+    DisableRule, ENDPOINTS_AWAITED, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult,
+    EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent,
+    Subscription,
 };
 use outbox_store::stored_error::ENDPOINT_IS_FAILING;
 use outbox_store::{Payload, StoreError};
@@ -23,26 +24,11 @@ const COPIES_PER_STATEMENT: usize = 16;
 #[async_trait]
 impl RoutingStore for SqliteStore {
     async fn insert_copies(&self, copies: Vec<NewCopy>) -> Result<(), StoreError> {
-        let to_json = |copy: &NewCopy| {
-            let (id, source_id) = (copy.id.to_string(), copy.source_id.to_string());
-            json!([
-                id,
-                source_id,
-                copy.source_seq,
-                *copy.queue,
-                *copy.headers,
-                copy.keeps_destination,
-                copy.endpoint
-            ])
-        };
-        let chunks: Vec<String> = copies
-            .chunks(COPIES_PER_STATEMENT)
-            .map(|chunk| chunk.iter().map(to_json).collect::<Value>().to_string())
-            .collect();
         let insert = move |conn: &Transaction<'_>| {
             let mut statement = conn.prepare_cached(include_str!("../sql/routing/copy_insert.sql"))?;
-            for chunk in &chunks {
-                statement.execute([chunk])?;
+            for chunk in copies.chunks(COPIES_PER_STATEMENT) {
+                let rows = chunk.iter().map(|copy| Ok(copy_columns(record_copy(conn, copy)?, copy)));
+                statement.execute([rows.collect::<Result<Value, Error>>()?.to_string()])?;
             }
             Ok(())
         };
@@ -72,7 +58,13 @@ impl RoutingStore for SqliteStore {
         tenants: Vec<String>,
     ) -> Result<Vec<Subscription>, StoreError> {
         let (sql, queue) = (include_str!("../sql/routing/endpoint_subscriptions.sql"), queue.to_owned());
-        self.read(move |conn| {
+        let read = move |conn: &Connection| {
+            let awaited = include_str!("../sql/routing/endpoints_awaited.sql");
+            let ends_wait = match query_all(conn, awaited, [], |row| Ok(row.get("has_endpoints")?))?.pop() {
+                Some(false) => return Err(Error::unfit(ENDPOINTS_AWAITED)),
+                Some(true) => true,
+                None => false,
+            };
             let mut found = Vec::new();
             for tenant in &tenants {
                 found.extend(query_all(conn, sql, [&queue, tenant], |row| {
@@ -83,9 +75,14 @@ impl RoutingStore for SqliteStore {
                     })
                 })?);
             }
-            Ok(found)
-        })
-        .await
+            Ok((found, ends_wait))
+        };
+        let (found, ends_wait) = self.read(read).await?;
+        if ends_wait {
+            self.write(|conn| Ok(conn.execute("UPDATE outbox_source_fan_out SET awaits_endpoints = 0", [])?))
+                .await?;
+        }
+        Ok(found)
     }
 
     async fn endpoints(&self, ids: Vec<String>) -> Result<Vec<Endpoint>, StoreError> {
@@ -288,6 +285,28 @@ impl RoutingStore for SqliteStore {
         self.read(move |conn| query_all(conn, include_str!("../sql/routing/endpoint_counts.sql"), [], counts))
             .await
     }
+}
+
+/// Returns the copy's id. If its original came from a source's row, it makes that row wait for the copy.
+fn record_copy(conn: &Connection, copy: &NewCopy) -> Result<String, Error> {
+    let by_event = copy.ids.by_event.to_string();
+    let Some(by_row) = copy.ids.by_row else { return Ok(by_event) };
+    let uses_row_id = conn
+        .prepare_cached(include_str!("../sql/routing/copy_uses_row_id.sql"))?
+        .query_row(params![copy.source_seq, by_event], |row| row.get(0))?;
+    let id = if uses_row_id { by_row.to_string() } else { by_event };
+    conn.prepare_cached(include_str!("../sql/routing/copy_record.sql"))?.execute(params![
+        id,
+        copy.source_id.to_string(),
+        copy.endpoint.is_some()
+    ])?;
+    Ok(id)
+}
+
+/// Returns a copy in the form that `copy_insert.sql` takes.
+fn copy_columns(id: String, copy: &NewCopy) -> Value {
+    let NewCopy { source_id, source_seq, queue, headers, keeps_destination, endpoint, .. } = copy;
+    json!([id, source_id.to_string(), source_seq, **queue, **headers, keeps_destination, endpoint])
 }
 
 fn source_event(row: &Row<'_>) -> Result<SourceEvent, Error> {

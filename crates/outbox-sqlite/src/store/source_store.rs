@@ -1,15 +1,12 @@
 //! Implements [`SourceStore`] for SQLite.
 
-use std::collections::HashSet;
 use std::path::Path;
 
 use async_trait::async_trait;
-use outbox_store::sources::{ImportedEvent, SourceState, SourceStore};
+use outbox_store::sources::{Batch, ImportedEvent, RowKey, RowProgress, SourceState, SourceStore};
 use outbox_store::{Payload, StoreError};
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Connection, OptionalExtension, params, params_from_iter};
-use serde_json::json;
-use uuid::Uuid;
+use rusqlite::{Connection, params, params_from_iter};
 
 use super::SqliteStore;
 use crate::admin::seq_counter;
@@ -22,35 +19,35 @@ const EVENTS_PER_STATEMENT: usize = 20;
 /// A backlog must not fill the disk, because delivering it needs space too.
 const MIN_FREE_MIB: u64 = 64;
 
+const RECORDS_OF_ROW: &str = "source = ?1 AND seq = ?2 AND inserted_us = ?3";
+
 #[async_trait]
 impl SourceStore for SqliteStore {
     async fn state(&self, name: &str) -> Result<Option<SourceState>, StoreError> {
         let name = name.to_owned();
+        self.read(move |conn| state(conn, &name)).await
+    }
+
+    async fn records(&self, name: &str, after: i64, limit: usize) -> Result<Vec<RowKey>, StoreError> {
+        let (sql, name) = (include_str!("../sql/sources/source_records.sql"), name.to_owned());
         self.read(move |conn| {
-            let sql = "SELECT token, seen, batch FROM outbox_sources WHERE name = ?1";
-            let states = query_all(conn, sql, [name], |row| {
-                Ok(SourceState { token: row.get("token")?, seen: row.get("seen")?, batch: row.get("batch")? })
-            });
-            Ok(states?.pop())
+            query_all(conn, sql, params![name, after, limit], |row| {
+                Ok(RowKey { seq: row.get("seq")?, inserted_us: row.get("inserted_us")? })
+            })
         })
         .await
     }
 
-    async fn unfinished(
-        &self,
-        name: &str,
-        token: i64,
-        ids: Vec<Uuid>,
-    ) -> Result<Option<HashSet<Uuid>>, StoreError> {
-        let name = name.to_owned();
+    async fn progress(&self, name: &str, rows: &[RowKey]) -> Result<Vec<RowProgress>, StoreError> {
+        let (name, rows) = (name.to_owned(), rows.to_vec());
         self.read(move |conn| {
-            if current_token(conn, &name)? != Some(token) {
-                return Ok(None);
-            }
-            let sql = include_str!("../sql/sources/source_unfinished.sql");
-            let positions: Vec<usize> =
-                query_all(conn, sql, [json!(ids).to_string()], |row| Ok(row.get("key")?))?;
-            Ok(Some(positions.into_iter().map(|position| ids[position]).collect()))
+            let mut statement = conn.prepare_cached(include_str!("../sql/sources/source_progress.sql"))?;
+            let progress = |key: &RowKey| {
+                statement
+                    .query_row(params![name, key.seq, key.inserted_us], |row| row.get(0))
+                    .map(RowProgress::of)
+            };
+            Ok(rows.iter().map(progress).collect::<Result<_, _>>()?)
         })
         .await
     }
@@ -59,33 +56,60 @@ impl SourceStore for SqliteStore {
         &self,
         name: &str,
         token: Option<i64>,
-        next: &SourceState,
-        min_seq: i64,
-        events: Vec<ImportedEvent>,
+        next: SourceState,
+        batch: Batch,
     ) -> Result<bool, StoreError> {
-        let (name, next, path) = (name.to_owned(), next.clone(), self.shared.options.path.clone());
+        let (name, path) = (name.to_owned(), self.shared.options.path.clone());
         self.write(move |conn| {
-            if current_token(conn, &name)? != token {
+            if state(conn, &name)?.map(|state| state.token) != token {
                 return Ok(false);
             }
-            if !events.is_empty() {
+            if !batch.events.is_empty() {
                 require_space(conn, &path)?;
             }
             conn.prepare_cached(
-                "REPLACE INTO outbox_sources (name, token, seen, batch) VALUES (?1, ?2, ?3, ?4)",
+                "REPLACE INTO outbox_sources (name, token, seen, batch) VALUES (?1, ?2, ?3, '[]')",
             )?
-            .execute(params![name, next.token, next.seen, next.batch])?;
-            seq_counter::raise(conn, min_seq)?;
-            insert(conn, &events)?;
+            .execute(params![name, next.token, next.seen])?;
+            conn.prepare_cached(include_str!("../sql/sources/source_fan_out.sql"))?
+                .execute([batch.follows_other_store])?;
+            seq_counter::raise(conn, batch.min_seq())?;
+            insert(conn, &record(conn, &name, batch.events)?)?;
+            let mut forget =
+                conn.prepare_cached(&format!("DELETE FROM outbox_source_rows WHERE {RECORDS_OF_ROW}"))?;
+            for row in batch.deleted {
+                forget.execute(params![name, row.seq, row.inserted_us])?;
+            }
             Ok(true)
         })
         .await
     }
 }
 
-fn current_token(conn: &Connection, name: &str) -> Result<Option<i64>, Error> {
-    let mut statement = conn.prepare_cached("SELECT token FROM outbox_sources WHERE name = ?1")?;
-    Ok(statement.query_row([name], |row| row.get("token")).optional()?)
+fn state(conn: &Connection, name: &str) -> Result<Option<SourceState>, Error> {
+    let sql = "SELECT token, seen FROM outbox_sources WHERE name = ?1";
+    let states = query_all(conn, sql, [name], |row| {
+        Ok(SourceState { token: row.get("token")?, seen: row.get("seen")? })
+    });
+    Ok(states?.pop())
+}
+
+/// Records the rows that have no record yet, and returns their events.
+fn record(conn: &Connection, name: &str, events: Vec<ImportedEvent>) -> Result<Vec<ImportedEvent>, Error> {
+    let mut find =
+        conn.prepare_cached(&format!("SELECT 1 FROM outbox_source_rows WHERE {RECORDS_OF_ROW}"))?;
+    let mut insert = conn.prepare_cached(
+        "INSERT INTO outbox_source_rows (source, seq, inserted_us, event_id) VALUES (?1, ?2, ?3, ?4)",
+    )?;
+    let mut recorded = Vec::with_capacity(events.len());
+    for event in events {
+        let RowKey { seq, inserted_us } = event.row;
+        if !find.exists(params![name, seq, inserted_us])? {
+            insert.execute(params![name, seq, inserted_us, event.id.to_string()])?;
+            recorded.push(event);
+        }
+    }
+    Ok(recorded)
 }
 
 fn insert(conn: &Connection, events: &[ImportedEvent]) -> Result<(), Error> {

@@ -270,12 +270,14 @@ impl<'a> Case<'a> {
         let routing = self.relays[0].store.routing().expect("routing");
         routing.insert_copies(copies.clone()).await.expect("insert copies");
         let after = self.h.rows().await;
-        let missing =
-            sources.iter().zip(&copies).filter(|(_, copy)| before.iter().all(|row| row.id != copy.id));
+        let missing = sources
+            .iter()
+            .zip(&copies)
+            .filter(|(_, copy)| before.iter().all(|row| row.id != copy.ids.by_event));
         let added = &after[before.len()..];
         assert_eq!(
             Vec::from_iter(added.iter().map(|row| (&row.key, row.id))),
-            Vec::from_iter(missing.map(|(source, copy)| (&source.key, copy.id)))
+            Vec::from_iter(missing.map(|(source, copy)| (&source.key, copy.ids.by_event)))
         );
         for row in added {
             // The copy of a unique job is a delayed row that is already due, so that it can be merged.

@@ -1,1 +1,1 @@
-select token, seen, batch from {schema}.outbox_source_state_v1($1)
+select token, seen from {schema}.outbox_source_state_v1($1)

@@ -4,4 +4,6 @@
 -- The application's user needs this one:
 -- GRANT INSERT ON outbox_tasks TO 'app'@'%';
 -- With a pattern such as tenant_*, this grant also covers the databases that you create later:
--- GRANT SELECT, UPDATE, DELETE ON `tenant\_%`.* TO 'relay'@'%';
+-- GRANT SELECT, INSERT, UPDATE, DELETE ON `tenant\_%`.* TO 'relay'@'%';
+-- If you grant each tenant separately instead, add this one, so that the relay reports a tenant whose grants are missing:
+-- GRANT SHOW DATABASES ON *.* TO 'relay'@'%';

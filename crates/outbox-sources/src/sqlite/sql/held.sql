@@ -1,1 +1,1 @@
-SELECT seq, inserted_us, id, NULL AS idempotency_key, queue FROM outbox_tasks WHERE held = 1 AND seq > :after ORDER BY seq LIMIT :limit
+SELECT seq, inserted_us FROM outbox_tasks WHERE held = 1 AND seq > :after ORDER BY seq LIMIT :limit

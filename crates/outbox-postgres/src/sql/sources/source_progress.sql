@@ -1,0 +1,1 @@
+select {schema}.outbox_source_progress_v1($1, $2, $3) as are_finished
