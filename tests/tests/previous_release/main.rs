@@ -4,6 +4,7 @@
 mod deployment;
 #[path = "../e2e/limit_overrides/deployment.rs"]
 mod limit_overrides;
+mod source;
 
 use std::path::PathBuf;
 

@@ -12,6 +12,7 @@ use sqlx::AssertSqlSafe;
 use tempfile::TempDir;
 
 use super::setup::{PASSWORD, Setup, stop, until};
+use super::sources::Kind;
 
 /// Connects to the source, and changes nothing.
 const CONNECT: &[&str] = &["migrate", "status"];
@@ -147,6 +148,7 @@ async fn the_least_privileges_suffice_and_a_read_only_server_gives_no_rows() -> 
         stop(relay).await?;
         // The reset for a new store needs no other privilege.
         setup.store = setup.empty_store().await?;
+        setup.expire_lease().await?;
         let relay = setup.store.relay("second")?;
         setup.until_stored("queue = 'unknown'", 1, &relay).await?;
         setup.succeeds(&["cancel", "--queue", "unknown", "--yes"]).await?;
@@ -270,5 +272,23 @@ async fn the_servers_defaults_for_sessions_have_no_effect() -> Result<()> {
     setup.insert(&[("delay_seconds", "3600")]).await?;
     setup.succeeds(&["run", "--once"]).await?;
     assert_eq!((setup.payloads().len(), setup.rows("TRUE").await?), (100, 1));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_and_relays_close_their_connections() -> Result<()> {
+    let server = MySql::start(&[])?;
+    let mut setup = Setup::of_on(Kind::Databases, &server, Engine::Sqlite, "").await?;
+    setup.use_least_privileges().await?;
+    let aborted = server.status("Aborted_clients").await?;
+    setup.insert(&[]).await?;
+    for command in [&["migrate", "up"][..], CONNECT, &["run", "--once"], &["check"]] {
+        setup.succeeds(command).await?;
+    }
+    let sessions =
+        format!("SELECT count(*) FROM information_schema.processlist WHERE user = '{}'", setup.database);
+    until("the sessions to end", async || Ok(mysql::number(&mut setup.application, &sessions).await? == 0))
+        .await?;
+    assert_eq!(server.status("Aborted_clients").await?, aborted);
     Ok(())
 }

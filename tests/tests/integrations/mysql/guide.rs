@@ -104,6 +104,36 @@ async fn the_trigger_forwards_only_committed_rows() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_trigger_keeps_binary_payloads_and_converts_text() -> Result<()> {
+    let mut shop = Shop::new().await?;
+    let [trigger] = blocks("Forward an existing table")?;
+    for mode in ["DEFAULT", "''"] {
+        for (column, value, expected) in [
+            ("LONGBLOB", "x'00FF80'", Some(&[0, 255, 128][..])),
+            ("VARBINARY(9)", "x'00FF80'", Some(&[0, 255, 128])),
+            ("LONGBLOB", "NULL", None),
+            ("JSON", r#"'["é"]'"#, Some(r#"["é"]"#.as_bytes())),
+            ("TEXT CHARACTER SET latin1", "'é'", Some("é".as_bytes())),
+            ("TEXT CHARACTER SET utf8mb4", "'📦'", Some("📦".as_bytes())),
+        ] {
+            let table = format!(
+                "SET sql_mode = {mode}; DELETE FROM outbox_tasks; DROP TABLE IF EXISTS outboxevent;
+                CREATE TABLE outboxevent (id CHAR(36), aggregatetype TEXT, aggregateid TEXT, type TEXT, payload {column})"
+            );
+            let insert =
+                format!("INSERT INTO outboxevent VALUES (UUID(), 'Order', '7', 'OrderPaid', {value})");
+            for sql in [&table, trigger, &insert] {
+                execute(&mut shop.admin, sql).await?;
+            }
+            let payload: Option<Vec<u8>> =
+                sqlx::query_scalar("SELECT payload FROM outbox_tasks").fetch_one(&mut shop.admin).await?;
+            assert_eq!(payload.as_deref(), expected, "{column} with sql_mode = {mode}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_command_runs_the_jobs_and_unique_jobs_merge() -> Result<()> {
     let mut shop = Shop::new().await?;
     let [insert, work] = blocks("Run jobs")?;

@@ -2,14 +2,14 @@
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::try_join_all;
 use outbox_sinks::scripted::Reply;
 use outbox_tests::fixture::{Engine, on_both_engines};
 use outbox_tests::mysql::{self, MySql};
 use outbox_tests::{HANG_TIMEOUT, is_long_run, seed};
-use sqlx::{MySqlConnection, Row};
 
 use super::chaos;
 use super::setup::{Setup, insert, until, until_within};
@@ -17,6 +17,9 @@ use super::sources::{Kind, Session, all_kinds, on_each};
 use super::writers::{self, Writers};
 
 const BULK_QUEUE: &str = "[queues.bulk]\nsink = \"null\"";
+
+/// Counts how often any session has waited for a row lock.
+const LOCK_WAITS: &str = "Innodb_row_lock_waits";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn faults_cause_no_loss_or_reordering() -> Result<()> {
@@ -29,12 +32,6 @@ async fn faults_cause_no_loss_or_reordering() -> Result<()> {
 async fn faults_cause_no_loss_or_reordering_among_tenants_with_the_same_keys_and_ids() -> Result<()> {
     let cases = [(Kind::Databases, Engine::Sqlite), (Kind::Files, Engine::Postgres)];
     on_each(cases, async |kind, engine| chaos::run(kind, engine, Duration::ZERO).await).await
-}
-
-/// Returns how often any session has waited for a row lock since the server started.
-async fn lock_waits(connection: &mut MySqlConnection) -> Result<u64> {
-    let row = sqlx::raw_sql("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'").fetch_one(connection).await?;
-    Ok(row.try_get_unchecked::<&str, _>("Value")?.parse()?)
 }
 
 /// Makes the relay copy, mark, sweep and reset among the writers' transactions, and one that stays open.
@@ -91,15 +88,15 @@ async fn inserts_never_wait_for_the_relay() -> Result<()> {
     })
     .await?;
     let mut setup = Setup::on(&server, Engine::Sqlite, "").await?;
-    assert_eq!(lock_waits(&mut setup.application).await?, 0);
+    assert_eq!(server.status(LOCK_WAITS).await?, 0);
 
     // The control: the counter does show the gap lock of a textbook poller.
     let mut poller = server.connect(&setup.database).await?;
     mysql::execute(&mut poller, "BEGIN; SELECT seq FROM outbox_tasks FOR UPDATE SKIP LOCKED").await?;
     setup.execute("SET innodb_lock_wait_timeout = 1").await?;
-    let before = lock_waits(&mut setup.application).await?;
+    let before = server.status(LOCK_WAITS).await?;
     ensure!(setup.insert(&[]).await.is_err());
-    ensure!(lock_waits(&mut setup.application).await? > before);
+    ensure!(server.status(LOCK_WAITS).await? > before);
     Ok(())
 }
 
@@ -118,6 +115,57 @@ async fn a_backlog_does_not_wait_for_the_poll() -> Result<()> {
         setup.until_empty(&relay).await?;
     }
     Ok(())
+}
+
+/// Returns how many rows and index entries the server has read.
+async fn reads(server: &MySql) -> Result<u64> {
+    let counters = ["first", "key", "last", "next", "prev", "rnd", "rnd_next"];
+    let counts = counters.map(async |name| server.status(&format!("Handler_read_{name}")).await);
+    Ok(try_join_all(counts).await?.into_iter().sum())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_reads_of_a_poll_and_a_sweep_do_not_grow_with_the_waiting_rows() -> Result<()> {
+    const ROWS: i64 = 20_000;
+    let server = MySql::start(&[])?;
+    let mut setup = Setup::on(&server, Engine::Sqlite, BULK_QUEUE).await?;
+    setup.succeeds(&["pause", "bulk"]).await?;
+    setup.insert_many("bulk", ROWS, "n").await?;
+    let relay = setup.store.relay("relay")?;
+    setup.until_rows("held", ROWS, &relay).await?;
+    let (started, before) = (Instant::now(), reads(&server).await?);
+    for number in 0..20 {
+        setup.delivers(&number.to_string(), &relay).await?;
+    }
+    let reads = reads(&server).await? - before;
+    // A sweep reads one page each second, and the server passes it through temporary tables. A scan in each poll would read far more.
+    let limit = 5000 * (started.elapsed().as_secs() + 2);
+    ensure!(reads < limit, "{reads} reads in {:?}", started.elapsed());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_store_forgets_the_rows_that_have_been_deleted() -> Result<()> {
+    const RECORDS: &str = "SELECT count(*) FROM outbox_source_rows";
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, "[queues.all.fan_out]\ndefault = true").await?;
+        let sources = i64::try_from(setup.sources.len())?;
+        let mut relay = setup.store.relay("first")?;
+        for _ in 0..10 {
+            setup.insert(&[("queue", "'all'")]).await?;
+            setup.until_empty(&relay).await?;
+            ensure!(setup.store.number(RECORDS).await? <= 2 * sources);
+        }
+        // The next relay does not know which rows this one has deleted.
+        relay.kill();
+        setup.expire_lease().await?;
+        setup.insert(&[kind.in_an_hour()]).await?;
+        let relay = setup.store.relay("second")?;
+        setup.until_rows("held", 1, &relay).await?;
+        assert_eq!(setup.store.number(RECORDS).await?, sources);
+        Ok(())
+    })
+    .await
 }
 
 /// Copies a whole backlog into a paused queue, and then delivers it. Returns the relay's peak resident memory.

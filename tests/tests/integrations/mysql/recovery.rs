@@ -69,6 +69,7 @@ async fn the_position_of_events_keeps_rising_in_a_new_store() -> Result<()> {
         let mut setup = Setup::of(kind, engine, "").await?;
         for seqs in [&["1", "2", "3"][..], &["4"], &["5", "500000"]] {
             setup.store = setup.empty_store().await?;
+            setup.expire_lease().await?;
             for seq in seqs {
                 setup.insert(&[("seq", seq)]).await?;
             }

@@ -325,7 +325,7 @@ async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_is_deleted_after_its_fan_out_and_check_notes_that_risk() -> Result<()> {
+async fn a_row_is_deleted_when_its_last_copy_is_finished() -> Result<()> {
     on_each(all_kinds(), async |kind, engine| {
         let queues = format!("{MAIL_QUEUE}\n[queues.all.fan_out]\ndefault = true\nmail = true");
         let mut setup = Setup::of(kind, engine, &queues).await?;
@@ -333,20 +333,15 @@ async fn a_row_is_deleted_after_its_fan_out_and_check_notes_that_risk() -> Resul
         setup.insert(&[("queue", "'all'"), ("payload", "'copied'")]).await?;
         let relay = setup.store.relay("relay")?;
         setup.until_stored(DEAD, 1, &relay).await?;
-        setup.until_rows("headers IS NULL", 0, &relay).await?;
         setup.until_stored("queue = 'default' AND status = 'PUBLISHED'", 1, &relay).await?;
+        setup.until_rows("held", 2, &relay).await?;
         setup.succeeds(&["work", "mail", "--once", "--", "cat"]).await?;
+        setup.until_rows("headers IS NULL", 0, &relay).await?;
         assert_eq!(setup.payloads(), ["copied"]);
         assert_eq!(
             (setup.stored("queue = 'mail'").await?, setup.stored("receipt = 'copied'").await?),
             (1, 1)
         );
-
-        setup.succeeds(&["failed", "discard", "--queue", "all", "--yes"]).await?;
-        let mut check = setup.start(&["check"])?;
-        check.wait(outbox_tests::HANG_TIMEOUT)?;
-        let is_noted = check.log().lines().any(|line| line.contains("fan") && line.contains("lost"));
-        ensure!(is_noted, check.log());
         Ok(())
     })
     .await

@@ -149,10 +149,9 @@ impl Source {
         Ok(self.session.number(&count).await? == 1)
     }
 
-    /// Ends the lease, so that the next reader does not wait for a dead one.
+    /// Ends the lease, so that the next reader waits neither for a dead one nor for another store.
     pub(crate) async fn expire_lease(&mut self) -> Result<()> {
-        // This time is in the past both as a date on MySQL and as seconds on SQLite.
-        self.session.execute("UPDATE outbox_reader SET lease_until = 20000101").await
+        self.session.execute("UPDATE outbox_reader SET holder = NULL").await
     }
 
     /// Returns whether another process keeps the application from writing to a SQLite file.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 use outbox_tests::http::{free_address, get, scrape};
 use outbox_tests::process::Relay;
@@ -128,6 +129,7 @@ enum Cause {
     FailureFromTheStart,
     LaterFailure,
     OtherStore,
+    OtherSource,
     DeadReader,
     Lag,
 }
@@ -161,11 +163,37 @@ async fn stall_and_repair(engine: Engine, cause: Cause) -> Result<()> {
         Cause::OtherStore => {
             let other_store = setup.empty_store().await?;
             let other = other_store.relay("relay-of-another-store")?;
-            setup.insert(&[("aggregate_id", "'later'"), ("delay_seconds", "3600")]).await?;
-            setup.until_rows("held", 1, &other).await?;
+            setup.delivers("before", &other).await?;
+            setup.until_empty(&other).await?;
+            // The other store gets this row, although the new reader sees it first.
+            setup.pause(&other).await?;
             let monitored = Monitored::start(&mut setup, "reader", true).await?;
+            setup.execute("UPDATE outbox_reader SET lease_until = '2000-01-01'").await?;
+            setup.insert(&[]).await?;
+            monitored.relay.wait_for_log("another store", HANG_TIMEOUT).await?;
+            other.resume();
+            setup.until_empty(&other).await?;
             monitored.reports(&setup, "relay-of-another-store").await?;
+            assert_eq!(setup.stored("TRUE").await?, 0);
             stop(other).await?;
+            monitored
+        }
+        Cause::OtherSource => {
+            let mut other = Setup::new(engine, "").await?;
+            let url = other.sources[0].url.clone();
+            let monitored = Monitored::start(&mut setup, "reader", true).await?;
+            let own_environment = setup.store.environment.clone();
+            setup.set_url(url);
+            let relay = setup.store.relay("relay-of-another-source")?;
+            setup.store.environment = own_environment;
+            let has_cause = async || {
+                tokio::try_join!(setup.insert(&[]), other.insert(&[]))?;
+                Ok(reason(&setup)
+                    .await?
+                    .is_some_and(|reason| reason.to_string().contains("the same source.url")))
+            };
+            until("the cause", has_cause).await?;
+            stop(relay).await?;
             monitored
         }
         Cause::DeadReader => {
@@ -210,6 +238,7 @@ async fn each_cause_of_a_stall_is_reported_until_it_is_repaired() -> Result<()> 
             Cause::FailureFromTheStart,
             Cause::LaterFailure,
             Cause::OtherStore,
+            Cause::OtherSource,
             Cause::DeadReader,
             Cause::Lag,
         ];

@@ -10,7 +10,7 @@ use outbox_tests::mysql;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::setup::{Setup, insert, until};
+use super::setup::{Setup, insert, stop, until};
 use super::sources::{Kind, on_each, patterns};
 use super::stalls::{Monitored, reasons, until_healthy};
 use super::tenants::script;
@@ -31,6 +31,8 @@ enum Case {
     BrokenDuringOnce,
     SharedByTwoRelays,
     NoMatch,
+    Backup,
+    MissingGrant,
 }
 
 /// Waits until the metrics and the commands report the tenant `broken`, and no other.
@@ -145,6 +147,59 @@ async fn a_pattern_stalls_until_a_match_has_the_tables(mut setup: Setup<'_>) -> 
     setup.exits(&["check"], 1, &[&format!("tenant {}", misnamed.name())]).await.map(drop)
 }
 
+async fn a_backup_is_reported_and_left_unchanged(mut setup: Setup<'_>) -> Result<()> {
+    setup.succeeds(&["pause", "default"]).await?;
+    setup.insert(&[("payload", "'waiting'")]).await?;
+    setup.succeeds(RUN_ONCE).await?;
+    let mut backup = setup.create_tenant("backup").await?;
+    let original = setup.sources[1].name().to_owned();
+    let attach = format!("ATTACH '{}' AS {original}", setup.file_of(&original).display());
+    backup.session.execute(&script(&setup).await?).await?;
+    backup
+        .session
+        .execute(setup.kind.dialect("", &format!("{attach}; DROP TRIGGER main.outbox_insert_guard")))
+        .await?;
+    for table in ["outbox_reader", "outbox_tasks"] {
+        backup.session.execute(&format!("REPLACE INTO {table} SELECT * FROM {original}.{table}")).await?;
+    }
+
+    setup.succeeds(&["resume", "default"]).await?;
+    let monitored = Monitored::start(&mut setup, "reader", true).await?;
+    until_named(&setup, &monitored, backup.name()).await?;
+    setup.exits(&["check"], 1, &[&format!("last read as {original}, so it is probably a copy")]).await?;
+    setup.until_empty(&monitored.relay).await?;
+    assert_eq!((setup.payloads_of(&backup).len(), backup.rows("held").await?), (0, 1));
+
+    backup.session.execute("DELETE FROM outbox_tasks; UPDATE outbox_reader SET holder = NULL").await?;
+    setup.sources.push(backup);
+    setup.delivers("own", &monitored.relay).await?;
+    until_healthy(&setup).await
+}
+
+async fn a_tenant_without_a_grant_is_reported(mut setup: Setup<'_>) -> Result<()> {
+    const FIX: &str = "GRANT SHOW DATABASES";
+    setup.use_least_privileges().await?;
+    let user = setup.database.clone();
+    let [granted, forgotten] = [0, 1].map(|index| setup.sources[index].name().to_owned());
+    let grant = |tenant| format!("GRANT SELECT, UPDATE, DELETE ON {tenant}.* TO {user}");
+    let revoke = format!(r"REVOKE ALL ON `{user}\_%`.* FROM {user}; {}", grant(&granted));
+    mysql::execute(&mut setup.application, &revoke).await?;
+    setup.insert(&[]).await?;
+    setup.exits(&["migrate", "up"], 0, &["warning", FIX]).await?;
+    setup.exits(RUN_ONCE, 1, &[FIX]).await?;
+    assert_eq!(setup.sink.delivered().len(), 1);
+    let monitored = Monitored::start(&mut setup, "reader", true).await?;
+    monitored.reports(&setup, FIX).await?;
+    stop(monitored.relay).await?;
+
+    mysql::execute(&mut setup.application, &format!("{FIX} ON *.* TO {user}")).await?;
+    let monitored = Monitored::start(&mut setup, "successor", true).await?;
+    until_named(&setup, &monitored, &forgotten).await?;
+    mysql::execute(&mut setup.application, &grant(&forgotten)).await?;
+    setup.until_empty(&monitored.relay).await?;
+    until_healthy(&setup).await
+}
+
 async fn run(kind: Kind, engine: Engine, case: Case) -> Result<()> {
     let setup = match case {
         Case::NoMatch => Setup::empty(kind, mysql::shared(), engine, "").await?,
@@ -156,6 +211,9 @@ async fn run(kind: Kind, engine: Engine, case: Case) -> Result<()> {
         Case::BrokenDuringOnce => Box::pin(once_delivers_the_others_and_fails(setup)).await,
         Case::SharedByTwoRelays => Box::pin(two_relays_report_no_stall(setup)).await,
         Case::NoMatch => Box::pin(a_pattern_stalls_until_a_match_has_the_tables(setup)).await,
+        Case::Backup => Box::pin(a_backup_is_reported_and_left_unchanged(setup)).await,
+        Case::MissingGrant if kind == Kind::Files => Ok(()),
+        Case::MissingGrant => Box::pin(a_tenant_without_a_grant_is_reported(setup)).await,
     }
 }
 
@@ -169,6 +227,8 @@ async fn only_a_broken_tenant_or_an_empty_pattern_is_reported_until_it_is_repair
             Case::BrokenDuringOnce,
             Case::SharedByTwoRelays,
             Case::NoMatch,
+            Case::Backup,
+            Case::MissingGrant,
         ];
         let cases = cases.map(async |case| run(kind, engine, case).await.context(format!("{case:?}")));
         try_join_all(cases).await.map(drop)
