@@ -18,9 +18,8 @@ spec:
       initContainers:
         - name: migrate
           image: outbox
-          args: [migrate, up, --check-config] # with a pattern, one broken tenant makes this fail
-          env:
-            - { name: OUTBOX_SOURCE__URL_FILE, value: /run/secrets/outbox/source-url }
+          args: [migrate, up, --check-config]
+          env: # without the source, because one broken tenant would keep the pod from starting
             - { name: OUTBOX_STORE__URL, value: "sqlite:///var/lib/outbox/outbox.db" }
           volumeMounts:
             - { name: config, mountPath: /etc/outbox }
