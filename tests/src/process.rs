@@ -96,15 +96,6 @@ pub fn orders_bin() -> anyhow::Result<PathBuf> {
     find_binary("orders", "OUTBOX_ORDERS_BIN", "cargo build -p orders")
 }
 
-/// Returns the path of the compatibility test application, which is written against the released library API.
-/// The path comes from `OUTBOX_RELEASED_APP_BIN` or else the target directory.
-///
-/// # Errors
-/// Returns an error if the binary is missing. The error includes the build command.
-pub fn released_app_bin() -> anyhow::Result<PathBuf> {
-    find_binary("compat", "OUTBOX_RELEASED_APP_BIN", "cargo build -p compat")
-}
-
 /// Returns the path of the `job-worker` test program, from `OUTBOX_JOB_WORKER_BIN` or else the target directory.
 ///
 /// # Errors

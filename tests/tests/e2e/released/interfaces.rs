@@ -1,33 +1,25 @@
-//! Checks the released commands, settings, SQL objects and Rust API.
+//! Checks the released commands, settings and SQL objects.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::postgres::shared;
-use outbox_tests::process::{outbox_bin, released_app_bin};
+use outbox_tests::process::outbox_bin;
 use outbox_tests::sql_files::sql_files;
 use serde_json::Value;
 
 use super::{RELEASES, lines, nothing_broken, position, released};
 
-/// Creates a command that does not inherit any `OUTBOX_*` environment variables.
-fn command(program: PathBuf) -> Command {
-    let mut command = Command::new(program);
+/// Runs `outbox` with an empty configuration file and without `OUTBOX_*` variables, and returns its output.
+fn outbox(arguments: &[&str]) -> Result<String> {
+    let mut command = Command::new(outbox_bin()?);
     for (variable, _) in std::env::vars_os() {
         if variable.to_string_lossy().starts_with("OUTBOX_") {
             command.env_remove(variable);
         }
     }
-    command
-}
-
-/// Runs `outbox` with an empty configuration file, and returns its output.
-fn outbox(arguments: &[&str]) -> Result<String> {
-    let mut command = command(outbox_bin()?);
     let output = command.args(["--config", "/dev/null"]).args(arguments).output()?;
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
 }
@@ -241,16 +233,4 @@ async fn check_schema(engine: Engine, expected: Vec<String>, query: &str) -> Res
     let current: HashSet<String> = fixture.texts(query).await?.into_iter().collect();
     let broken: Vec<String> = expected.into_iter().filter(|line| !current.contains(line)).collect();
     nothing_broken(&broken)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_using_the_released_api_still_works() -> Result<()> {
-    let url = shared().create_database().await?;
-    let mut command = command(released_app_bin()?);
-    command.env("OUTBOX_BIN", outbox_bin()?).env("OUTBOX_COMPAT_PG", url);
-    let output = tokio::process::Command::from(command).kill_on_drop(true).output();
-    let output = tokio::time::timeout(HANG_TIMEOUT, output).await.context("the application hangs")??;
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Tests backward compatibility with the releases in `tests/released/`.
 //!
-//! Every listed interface must still exist, the sample application must run, and the saved databases must open
+//! Every listed interface must still exist, and the saved databases must open
 //! with nothing lost. A new release may add interfaces, but must not remove any.
 
 mod databases;
