@@ -14,8 +14,6 @@ def test_released_names_still_exist(language, node_app):
     else:
         command = ["node", node_app / "tests/names.js"]
     current = set(subprocess.check_output(command, text=True, timeout=TIMEOUT).splitlines())
-    # The releases with a worker API also have the clients.
-    lists = [path.with_name(f"{language}.txt") for path in (ROOT / "tests/released").glob("*/api.txt")]
-    released = {name for path in lists for name in path.read_text().splitlines()}
+    released = set((ROOT / f"tests/released/interfaces/{language}.txt").read_text().splitlines())
     assert released
     assert sorted(released - current) == []

@@ -29,6 +29,7 @@ pub mod postgres;
 pub mod process;
 pub mod protocol;
 pub mod proxy;
+pub mod released;
 pub mod run_log;
 pub mod schedules;
 pub mod scripted_job;

@@ -1,4 +1,4 @@
-// Prints the public names of the installed package, in the format of tests/released/*/typescript.txt.
+// Prints the public names of the installed package, in the format of tests/released/interfaces/typescript.txt.
 
 import { readFileSync } from "node:fs";
 import { stdout } from "node:process";

@@ -246,7 +246,7 @@ async fn every_metric_is_exported_on_sqlite() -> Result<()> {
     every_metric(Engine::Sqlite).await
 }
 
-/// Delivers an event, then checks that every metric from earlier releases is still exported with the same
+/// Delivers an event, then checks that every released metric is still exported with the same
 /// type and labels. Counters used by alerts must start at 0, because Prometheus does not count the first
 /// sample of a new series as an increase.
 async fn every_metric(engine: Engine) -> Result<()> {
@@ -256,7 +256,11 @@ async fn every_metric(engine: Engine) -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
     let jobs = "[workers]\nlisten = \"127.0.0.1:0\"\n[queues.jobs]\nworkers = true\n\
                 [schedules.s]\ncron = \"@yearly\"\nqueue = \"jobs\"\n";
-    let mut fixture = Fixture::new(engine, config(&sink, "") + jobs).await?;
+    let directory = tempfile::tempdir()?;
+    let source_file = directory.path().join("app.db");
+    std::fs::File::create(&source_file)?;
+    let source = format!("[source]\nurl = \"sqlite://{}\"\n", source_file.display());
+    let mut fixture = Fixture::new(engine, config(&sink, "") + jobs + &source).await?;
     fixture
         .execute(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('lost', 'Order', '1')",

@@ -5,9 +5,9 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::cli::{Cli, connect, delivers, runs_a_job, sql};
 use outbox_tests::fixture::Engine;
 use outbox_tests::grants::{documented_grants, unprivileged_role};
+use outbox_tests::released::{RELEASES, restore};
 use sqlx::PgConnection;
 
-use crate::released::{RELEASES, restore};
 use crate::role_access::{SECURE_ALL_TABLES, check_catalogue, findings, open_objects};
 
 const INSERT: &str =

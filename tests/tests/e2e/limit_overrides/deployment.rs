@@ -86,10 +86,8 @@ pub(crate) async fn check_override_survives(engine: Engine, consumer: Consumer, 
     enqueue(fixture, 10).await?;
     finish(fixture, process, 6).await.context("after lowering the rate")?;
 
-    // On SQLite, a relay of an earlier release does not record a configuration that equals the limits in force.
-    let rate = if matches!((engine, consumer), (Engine::Sqlite, Consumer::Sink)) { "1/h" } else { "2/h" };
     for (done, (deployed, expected)) in (7..).zip([
-        (Some(&*format!("rate_limit={rate}")), json!([["2/h", null], [rate, null]])),
+        (Some("rate_limit=2/h"), json!([["2/h", null], ["2/h", null]])),
         (None, json!([["2/h", null], [null, null]])),
         (Some("max_in_flight=3"), json!([["2/h", 3], [null, 3]])),
     ]) {

@@ -1,22 +1,11 @@
 //! Opens upgraded copies of the databases that the releases saved.
 
-use std::ffi::OsStr;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::fixture::{Database, Engine, Fixture};
-use outbox_tests::postgres::{Options, psql, shared};
-use rusqlite::config::DbConfig;
+use outbox_tests::released::{RELEASES, position, restore_with_age};
 use tempfile::TempDir;
-
-use super::{RELEASES, position, released};
-
-/// At this age of a database, the leases of its events and jobs have not expired yet.
-pub(super) const LEASES_HELD: Duration = Duration::from_mins(1);
-/// At this age, all leases have expired and all retries are due, but retention deletes nothing.
-pub(super) const LEASES_EXPIRED: Duration = Duration::from_hours(2);
 
 /// The file in the test's directory to which all queues deliver.
 pub(super) const SINK_FILE: &str = "events";
@@ -80,8 +69,12 @@ pub(super) const ROUTED_QUEUES: [&str; 4] = ["customers", "invoices", "orders", 
 pub(super) const LATER_JOB_QUEUES: [&str; 5] = ["bulk", "exports", "receipts", "reports", "search"];
 
 /// The job queues that later releases added. Each test configures those that it needs.
-pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 6] =
-    ["ages", "interrupted", "ordering-off", "ordering-on", "rounds", "unlimited"];
+pub(super) const UNCONFIGURED_JOB_QUEUES: [&str; 8] =
+    ["ages", "capped", "interrupted", "ordering-off", "ordering-on", "rounds", "slowed", "unlimited"];
+
+/// The queues of the events from the saved sources.
+pub(super) const SOURCE_QUEUES: [&str; 6] =
+    ["mysql-events", "mysql-fan-out", "mysql-paused", "sqlite-events", "sqlite-fan-out", "sqlite-paused"];
 
 /// A release whose databases have [`JOB_QUEUES`] and an adopted table, and the numbers of its recorded actions.
 #[derive(Clone, Copy)]
@@ -90,23 +83,26 @@ pub(super) struct JobRelease {
     pub(super) discard: &'static str,
     /// The actions that cancelled running jobs.
     pub(super) cancels: [&'static str; 2],
-    /// The interrupted replay, which is the last action.
+    /// The interrupted replay.
     pub(super) replay: &'static str,
 }
 
-pub(super) const JOB_RELEASES: [JobRelease; 4] = [
+pub(super) const JOB_RELEASES: [JobRelease; 5] = [
     JobRelease { name: "722e7b8", discard: "8", cancels: ["9", "10"], replay: "12" },
     JobRelease { name: "5e9f2d13", discard: "17", cancels: ["18", "19"], replay: "21" },
     JobRelease { name: "d180041f", discard: "27", cancels: ["28", "29"], replay: "31" },
     JobRelease { name: "c840a1a1", discard: "28", cancels: ["29", "30"], replay: "32" },
+    JobRelease { name: "477eae71", discard: "28", cancels: ["29", "30"], replay: "32" },
 ];
+
+pub(super) const LATEST: JobRelease = JOB_RELEASES[JOB_RELEASES.len() - 1];
 
 /// The job queues in the databases since 722e7b8, including those that only `outbox work` served.
 pub(super) const JOB_QUEUES: [&str; 7] =
     ["cron", "limited", "lost", "mail", "ranked", "scripts", "unstarted"];
 
 /// The data that an upgrade must preserve. Each entry is a query without its `SELECT` keyword.
-const PRESERVED: [&str; 30] = [
+const PRESERVED: [&str; 31] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
      priority, last_error, receipt, created_at, settled_at, failed_at FROM outbox_tasks",
@@ -139,89 +135,12 @@ const PRESERVED: [&str; 30] = [
     "token, slot_key_type, slot_key_id FROM outbox_claims",
     "seq, at, worker FROM outbox_tries",
     "seq, kind, queue, first_at, last_at, is_current FROM outbox_ages",
+    "queue, override_max_in_flight, override_rate_count, override_rate_seconds, override_by, override_at, configured_max_in_flight, \
+     configured_rate_count, configured_rate_seconds, configured_rate_burst FROM outbox_queues",
 ];
 
 /// How many of the first entries of `PRESERVED` apply to each release.
-const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29, 30];
-
-/// Copies the database saved from `release` and returns the copy's URL. The copy is not upgraded. A SQLite
-/// file is placed in `directory`.
-pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> Result<String> {
-    if engine == Engine::Sqlite {
-        let file = directory.join("released.db");
-        std::fs::copy(released(release, "sqlite.db"), &file)?;
-        return Ok(format!("sqlite://{}", file.display()));
-    }
-    let url = shared().create_database().await?;
-    let program = Options::installed()?.bin.join("psql");
-    let load = [OsStr::new("-q"), "-v".as_ref(), "ON_ERROR_STOP=1".as_ref(), "-f".as_ref()];
-    let loaded =
-        Command::new(program).args(load).arg(released(release, "postgres.sql")).arg(&url).output()?;
-    ensure!(loaded.status.success(), "{}", String::from_utf8_lossy(&loaded.stderr));
-    Ok(url)
-}
-
-/// Shifts all timestamps by the same amount, so that the last change to an event is `age` ago. The tests
-/// therefore do not depend on today's date. Triggers are off, because they would see a manual change.
-/// A time from the year 9000 onwards identifies an endpoint's line, so it stays as it is.
-fn set_age(engine: Engine, url: &str, age: Duration) -> Result<()> {
-    let seconds = age.as_secs();
-    if engine == Engine::Postgres {
-        let script = format!(
-            "SET session_replication_role = replica;
-             SELECT format('UPDATE %I SET %I = %2$I + make_interval(secs => %s) WHERE %2$I < ''9000-01-01 UTC''',
-                           table_name, column_name,
-                           (SELECT extract(epoch FROM now() - max(updated_at)) - {seconds} FROM outbox_tasks))
-             FROM information_schema.columns JOIN pg_tables ON (schemaname, tablename) = (table_schema, table_name)
-             WHERE table_schema = 'public' AND udt_name = 'timestamptz' \\gexec"
-        );
-        return psql(url, &script);
-    }
-    let mut connection = rusqlite::Connection::open(url.trim_start_matches("sqlite://"))?;
-    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
-    // SQLite has no timestamp type, but no other number is in the range of Unix times in milliseconds.
-    let updates = format!(
-        "SELECT group_concat(format('UPDATE %s SET %s = %s + %d WHERE %s BETWEEN 1e12 AND 1e13',
-                                    tables.name, columns.name, columns.name, shift, columns.name), ';')
-         FROM sqlite_schema AS tables, pragma_table_info(tables.name) AS columns,
-              (SELECT (unixepoch() - {seconds}) * 1000 - max(updated_at) AS shift FROM outbox_tasks)
-         WHERE tables.type = 'table' AND columns.type IN ('INTEGER', 'REAL')"
-    );
-    let transaction = connection.transaction()?;
-    transaction.execute_batch(&transaction.query_row(&updates, [], |row| row.get::<_, String>(0))?)?;
-    Ok(transaction.commit()?)
-}
-
-/// Returns the Unix time of the last change to an event.
-async fn last_change(database: &mut Database, engine: Engine) -> Result<i64> {
-    let seconds = match engine {
-        Engine::Postgres => "CAST(extract(epoch FROM max(updated_at)) AS BIGINT)",
-        Engine::Sqlite => "max(updated_at) / 1000",
-    };
-    database.number(&format!("SELECT {seconds} FROM outbox_tasks")).await
-}
-
-/// Shifts the times in the JSON column `outbox_schedules.state`, which [`set_age`] does not recognize.
-async fn shift_schedule_states(database: &mut Database, engine: Engine, seconds: i64) -> Result<()> {
-    for key in ["in_force_since", "last_enqueued", "last_skipped", "skipping_since"] {
-        let (time, shifted) = match engine {
-            Engine::Postgres => {
-                let time = format!("(state::jsonb ->> '{key}')::timestamptz");
-                let shifted = format!("to_jsonb({time} + make_interval(secs => {seconds}))");
-                (time, format!("jsonb_set(state::jsonb, '{{{key}}}', {shifted})::text"))
-            }
-            Engine::Sqlite => {
-                let time = format!("state ->> '{key}'");
-                let shifted = format!("strftime('%Y-%m-%dT%H:%M:%fZ', {time}, '{seconds} seconds')");
-                (time, format!("json_set(state, '$.{key}', {shifted})"))
-            }
-        };
-        database
-            .execute(&format!("UPDATE outbox_schedules SET state = {shifted} WHERE {time} IS NOT NULL"))
-            .await?;
-    }
-    Ok(())
-}
+const PRESERVED_COUNTS: [usize; RELEASES.len()] = [3, 7, 18, 24, 29, 30, 31];
 
 /// Upgrades a copy of a release's database that was last written `age` ago, and checks that no stored row is
 /// lost or changed.
@@ -244,24 +163,6 @@ pub(super) async fn upgraded_with(
 ) -> Result<Fixture> {
     let url = restore_with_age(release, engine, directory, age).await?;
     upgrade(release, engine, directory, url, tables).await
-}
-
-/// Works like [`restore`], but the copy was last written `age` ago.
-pub(super) async fn restore_with_age(
-    release: &str,
-    engine: Engine,
-    directory: &TempDir,
-    age: Duration,
-) -> Result<String> {
-    let url = restore(release, engine, directory.path()).await?;
-    let mut database = Database::connect(engine, &url).await?;
-    let saved_at = last_change(&mut database, engine).await?;
-    set_age(engine, &url, age)?;
-    if position(release) >= position("5e9f2d13") {
-        let shift = last_change(&mut database, engine).await? - saved_at;
-        shift_schedule_states(&mut database, engine, shift).await?;
-    }
-    Ok(url)
 }
 
 /// Works like [`upgraded_with`] on the existing copy at `url`.

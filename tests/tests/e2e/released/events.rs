@@ -3,20 +3,23 @@
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::Fixture;
+use outbox_tests::released::{LEASES_EXPIRED, RELEASES};
 use tempfile::TempDir;
 
+use super::ENGINES;
 use super::databases::{
-    JOB_QUEUES, JOB_RELEASES, LATER_JOB_QUEUES, LEASES_EXPIRED, ROUTED_QUEUES, SINK_FILE,
+    JOB_QUEUES, JOB_RELEASES, LATER_JOB_QUEUES, ROUTED_QUEUES, SINK_FILE, SOURCE_QUEUES,
     UNCONFIGURED_JOB_QUEUES, upgraded,
 };
-use super::{ENGINES, RELEASES};
 
 /// Retries the dead letters, and checks that the stored events reach the sink. `left` is the number of events
 /// that should stay undelivered.
 async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Result<()> {
     let undelivered = format!(
         "FROM outbox_tasks WHERE status <> 'PUBLISHED' AND queue NOT IN ('{}')",
-        [&JOB_QUEUES[..], &LATER_JOB_QUEUES, &UNCONFIGURED_JOB_QUEUES, &ROUTED_QUEUES].concat().join("', '")
+        [&JOB_QUEUES[..], &LATER_JOB_QUEUES, &UNCONFIGURED_JOB_QUEUES, &ROUTED_QUEUES, &SOURCE_QUEUES]
+            .concat()
+            .join("', '")
     );
     let mut ids = fixture.texts(&format!("SELECT CAST(id AS TEXT) {undelivered}")).await?;
     for queue in fixture.texts("SELECT queue FROM outbox_queues WHERE paused").await? {
@@ -35,7 +38,7 @@ async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Res
 /// After an upgrade, every stored event is delivered unless it was discarded, cancelled or delayed for years.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_stored_by_earlier_releases_are_delivered() -> Result<()> {
-    let left: [usize; RELEASES.len()] = [2, 6, 2, 2, 2, 2];
+    let left: [usize; RELEASES.len()] = [2, 6, 2, 2, 2, 2, 2];
     for (release, left) in RELEASES.into_iter().zip(left) {
         for engine in ENGINES {
             let directory = TempDir::new()?;

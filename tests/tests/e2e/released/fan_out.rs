@@ -6,11 +6,12 @@ use axum::http::HeaderMap;
 use axum::routing::post;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::released::{LEASES_EXPIRED, LEASES_HELD};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use super::databases::{LEASES_EXPIRED, LEASES_HELD, upgraded_with};
+use super::databases::upgraded_with;
 use super::{check_sequences, databases_since};
 
 /// Configures `source` to fan out to `targets`, of which `endpoint_queue` delivers to endpoints.

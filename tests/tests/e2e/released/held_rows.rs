@@ -5,11 +5,11 @@ use std::fs::read_to_string;
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Database, Engine, Fixture};
+use outbox_tests::released::{LEASES_HELD, RELEASES, position, restore_with_age};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use super::databases::{LEASES_HELD, SINK_FILE, restore_with_age, upgrade};
-use super::{RELEASES, position};
+use super::databases::{SINK_FILE, upgrade};
 
 /// An ordered and an unordered queue of each kind.
 const EVENT_QUEUES: [&str; 2] = ["default", "loose"];

@@ -10,7 +10,7 @@ use outbox_tests::process::outbox_bin;
 use outbox_tests::sql_files::sql_files;
 use serde_json::Value;
 
-use super::{RELEASES, lines, nothing_broken, position, released};
+use super::{lines, nothing_broken};
 
 /// Runs `outbox` with an empty configuration file and without `OUTBOX_*` variables, and returns its output.
 fn outbox(arguments: &[&str]) -> Result<String> {
@@ -94,6 +94,7 @@ fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
     // `config show` omits a section such as `[store.postgres]` unless one of its settings is set. Set a
     // different setting from the one under test, so that the section appears.
     let other_setting = match key.rsplit_once('.') {
+        Some(("source", "poll_interval")) => "source.url=sqlite://app.db",
         Some(("store.postgres", "schema")) => "store.postgres.pooler=none",
         Some(("store.postgres", _)) => "store.postgres.schema=public",
         Some(("store.sqlite", "synchronous")) => "store.sqlite.busy_timeout=5s",
@@ -133,36 +134,6 @@ fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
         })
 }
 
-/// The first release whose `postgres.txt` lists no helper functions.
-const FIRST_WITHOUT_HELPERS: &str = "5e9f2d13";
-
-/// The functions that the binaries before [`FIRST_WITHOUT_HELPERS`] call, and that its own file does not list.
-const EARLIER_ENTRY_POINTS: [&str; 10] = [
-    "outbox_actions_v1",
-    "outbox_discard_failed_v1",
-    "outbox_find_events_v1",
-    "outbox_fire_schedule_v1",
-    "outbox_lease_jobs_v1",
-    "outbox_recover_orphans_v1",
-    "outbox_retry_failed_v1",
-    "outbox_schedules_v1",
-    "outbox_set_limits_v1",
-    "outbox_settle_v1",
-];
-
-/// Returns the lines of all `postgres.txt` files, without the helper functions. Only other functions call a helper, so
-/// a migration can change or delete it.
-fn postgres_lines() -> Result<Vec<String>> {
-    let mut functions: HashSet<String> = EARLIER_ENTRY_POINTS.map(str::to_owned).into();
-    for release in &RELEASES[position(FIRST_WITHOUT_HELPERS)..] {
-        let text = std::fs::read_to_string(released(release, "postgres.txt"))?;
-        functions.extend(text.lines().filter_map(function_name).map(str::to_owned));
-    }
-    let mut lines = lines("postgres.txt")?;
-    lines.retain(|line| function_name(line).is_none_or(|name| functions.contains(name)));
-    Ok(lines)
-}
-
 /// "Internal" tells maintainers that they may change a function, so it must mark all helpers and nothing else.
 #[test]
 fn functions_are_marked_and_filed_by_their_callers() -> Result<()> {
@@ -177,7 +148,7 @@ fn functions_are_marked_and_filed_by_their_callers() -> Result<()> {
     // `functions_after.sql` runs only with the functions that it has just installed, so it may call helpers.
     statements.retain(|file| !is_in(file, "compat") && !file.ends_with("functions_after.sql"));
     let statements = without_comments(&statements)?;
-    let released = postgres_lines()?;
+    let released = lines("postgres.txt")?;
     for file in files.iter().filter(|file| !is_in(file, "api") && !is_in(file, "triggers")) {
         let name = format!("outbox_{}", file.file_stem().context("no name")?.display());
         let call = format!(".{name}(");
@@ -213,7 +184,7 @@ async fn postgres_keeps_its_columns_functions_and_statuses() -> Result<()> {
         UNION ALL SELECT format('column %s.%s %s', table_name, column_name, data_type)
         FROM information_schema.columns WHERE table_schema = 'public'
         UNION ALL SELECT 'status ' || unnest(enum_range(NULL::outbox_status))";
-    check_schema(Engine::Postgres, postgres_lines()?, current).await
+    check_schema(Engine::Postgres, lines("postgres.txt")?, current).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,13 +3,11 @@
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::released::{LEASES_EXPIRED, LEASES_HELD};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::databases::{
-    JOB_QUEUES, JOB_RELEASES, JobRelease, LEASES_EXPIRED, LEASES_HELD, id_of, token_of, upgraded,
-    upgraded_with,
-};
+use super::databases::{JOB_QUEUES, JOB_RELEASES, JobRelease, id_of, token_of, upgraded, upgraded_with};
 use super::routes::Listeners;
 use super::{ENGINES, check_sequences, databases_since, json_of};
 
@@ -88,6 +86,7 @@ async fn running_jobs_keep_their_tokens_keys_and_slots() -> Result<()> {
 async fn continue_running_jobs(release: JobRelease, engine: Engine) -> Result<()> {
     let directory = TempDir::new()?;
     let mut fixture = upgraded(release.name, engine, &directory, LEASES_HELD).await?;
+    let last_action = fixture.number("SELECT max(no) FROM outbox_actions").await?;
     fixture.environment.push(("OUTBOX_SWEEPER__INTERVAL", "500ms".to_owned()));
     let relay = Listeners::start(&mut fixture)?;
     ensure!(relay.wait_for_types("mail")? == ["job-waiting"]);
@@ -106,7 +105,7 @@ async fn continue_running_jobs(release: JobRelease, engine: Engine) -> Result<()
     // The relay counts the job that was acked in SQL.
     fixture.until("SELECT count(*) FROM outbox_acked", 0, HANG_TIMEOUT).await?;
     let changes =
-        fixture.texts(&format!("SELECT filter FROM outbox_actions WHERE no > {}", release.replay)).await?;
+        fixture.texts(&format!("SELECT filter FROM outbox_actions WHERE no > {last_action}")).await?;
     ensure!(
         changes.is_empty(),
         "the stored policies or limits differ from the same configuration: {changes:?}"

@@ -1,50 +1,60 @@
 //! Checks the released keys of `--format json` output.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fs::File;
 
 use anyhow::{Context, Result};
 use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::released::LEASES_HELD;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::databases::{LEASES_HELD, id_of, id_where, upgraded};
-use super::{ENGINES, RELEASES, has_path, json_of, nothing_broken, released};
+use super::databases::{LATEST, id_of, id_where, upgraded};
+use super::{ENGINES, has_path, json_of, lines, nothing_broken};
+
+/// The events that together show every key of a command that takes an id.
+const SHOWN_EVENTS: [&str; 7] = [
+    "{copied-retrying}",
+    "{delivery}",
+    "{job-retrying}",
+    "{job-snoozed}",
+    "{limited-running}",
+    "{merged}",
+    "{replay-1}",
+];
 
 /// Returns the arguments that make a command from `json.txt` print its keys. Some keys appear only in certain
 /// states, so a command may have to run more than once. `{NAME}` stands for the id of the event with that type.
 /// Most commands that modify events get a filter that matches nothing.
-fn invocations(release: &str, command: &str) -> Vec<String> {
-    let arguments = match (release, &command.split(' ').collect::<Vec<_>>()[..]) {
-        (_, ["error"]) => return vec!["why no-such-queue".to_owned()],
-        (_, ["why", "KEY"]) => return vec!["why Account/running".to_owned()],
-        ("43ef3df", [_, "ID", ..]) => return vec![command.replace("ID", "{failed-after-retries}")],
-        ("5e9f2d13", [_, "ID", ..]) => {
-            let ids = ["{job-snoozed}", "{copied-retrying}", "{delivery}", "{merged}"];
-            return ids.map(|id| command.replace("ID", id)).into();
-        }
-        ("d180041f", [_, "ID", ..]) => return vec![command.replace("ID", "{job-retrying}")],
-        (_, [_, "ID", ..]) => {
-            return ["{limited-running}", "{replay-1}"].map(|id| command.replace("ID", id)).into();
-        }
-        ("722e7b8", ["cancel"]) => "--type keyed-running",
-        (_, ["retry", ..]) => "--queue mail",
-        (_, ["move", ..]) => "--type none --to default",
-        (_, ["cancel" | "replay" | "retry-now", ..] | ["failed", "retry" | "discard" | "restore", ..]) => {
-            "--type none"
-        }
-        (_, ["actions", "abort" | "resume"]) => "12",
-        (_, ["actions", "undo"]) => "8",
-        (_, ["adopt", "--undo"]) => "app_outbox",
-        (_, ["adopt", ..]) => "app_outbox --preset textbook",
-        (_, ["advance-seq"]) => "--by 1",
-        (_, ["forget"]) => "unused",
-        (_, ["pause" | "resume"]) => "default",
-        ("5e9f2d13", ["schedules"]) => "--all",
-        (_, ["schedules", _]) => "paused",
-        (_, ["schedules"]) => "--set schedules.ticker.cron=@daily --set schedules.ticker.queue=cron",
+fn invocations(command: &str) -> Vec<String> {
+    let arguments = match command.split(' ').collect::<Vec<_>>()[..] {
+        ["error"] => return vec!["why no-such-queue".to_owned()],
+        ["why", "KEY"] => return vec!["why Account/running".to_owned()],
+        [_, "ID", ..] => return SHOWN_EVENTS.map(|id| command.replace("ID", id)).into(),
+        ["cancel"] => "--type keyed-running",
+        ["backlog" | "retry", ..] => "--queue mail",
+        ["move", ..] => "--type none --to default",
+        ["cancel" | "release" | "replay" | "retry-now", ..]
+        | ["failed", "retry" | "discard" | "restore", ..] => "--type none",
+        ["actions", "abort" | "resume"] => LATEST.replay,
+        ["actions", "undo"] => LATEST.discard,
+        ["adopt", "--undo"] => "app_outbox",
+        ["adopt", ..] => "app_outbox --preset textbook",
+        ["advance-seq"] => "--by 1",
+        ["forget"] => "unused",
+        ["limit"] => "capped",
+        ["migrate", "status"] => "{tenants}",
+        ["pause" | "resume"] => "default",
+        ["schedules"] => "--all",
+        ["schedules", _] => "paused",
         _ => "",
     };
     vec![format!("{command} {arguments}")]
+}
+
+/// Returns the option that adds a source with one tenant.
+fn tenants_option(fixture: &Fixture) -> String {
+    format!("--set=source.url=sqlite://{}", fixture.path("tenant-*.db").display())
 }
 
 /// The invocations that exit with code 1.
@@ -54,6 +64,7 @@ async fn json_output(fixture: &mut Fixture, invocation: &str) -> Result<Value> {
     let mut arguments = Vec::new();
     for word in invocation.split_whitespace().chain(["--format", "json"]) {
         arguments.push(match word.strip_prefix('{') {
+            Some("tenants}") => tenants_option(fixture),
             Some("delivery}") => id_where(fixture, "queue = 'customers'").await?,
             Some("merged}") => id_where(fixture, "receipt LIKE 'merged into %'").await?,
             Some(name) => id_of(fixture, name.trim_end_matches('}')).await?,
@@ -78,6 +89,10 @@ async fn prepare(fixture: &mut Fixture, engine: Engine, command: &str) -> Result
     let statement = match command {
         "actions resume" => "UPDATE outbox_actions SET interval_us = NULL",
         "forget" => "INSERT INTO outbox_queues (queue) VALUES ('unused')",
+        "migrate status" => {
+            File::create(fixture.path("tenant-acme.db"))?;
+            return fixture.outbox(&["migrate", "up", &tenants_option(fixture)]).map(drop);
+        }
         "relays" => {
             r#"UPDATE outbox_relays
                SET report = replace(report, '"error":null', '"error":"late","error_kind":"timeout","pause_seconds":60')"#
@@ -94,42 +109,29 @@ async fn prepare(fixture: &mut Fixture, engine: Engine, command: &str) -> Result
     fixture.execute(statement).await
 }
 
-/// Returns the key paths of each command that `release` lists and that are not in `seen` yet.
-fn new_paths(release: &str, seen: &mut BTreeSet<String>) -> Result<BTreeMap<String, Vec<String>>> {
-    let mut paths = BTreeMap::<_, Vec<_>>::new();
-    for line in std::fs::read_to_string(released(release, "json.txt"))?.lines() {
-        let (command, path) = line.rsplit_once(' ').context("expected a command and a key path")?;
-        if seen.insert(line.to_owned()) {
-            paths.entry(command.trim_start_matches("outbox ").to_owned()).or_default().push(path.to_owned());
-        }
-    }
-    Ok(paths)
-}
-
-/// Checks each key with the databases of the release that introduced it, which have the states that show it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn json_output_keeps_its_keys() -> Result<()> {
-    let (mut seen, mut broken) = (BTreeSet::new(), Vec::new());
-    // The first release recorded no keys.
-    for release in &RELEASES[1..] {
-        let commands = new_paths(release, &mut seen)?;
-        for engine in ENGINES {
-            let mut directory = TempDir::new()?;
-            let mut fixture = upgraded(release, engine, &directory, LEASES_HELD).await?;
-            for (command, paths) in &commands {
-                prepare(&mut fixture, engine, command).await?;
-                let mut outputs = Vec::new();
-                for invocation in invocations(release, command) {
-                    outputs.push(json_output(&mut fixture, &invocation).await?);
-                }
-                let missing =
-                    paths.iter().filter(|path| !outputs.iter().any(|output| has_path(output, path)));
-                broken.extend(missing.map(|path| format!("{engine:?}: {command} {path}")));
-                // `actions resume` needs the same unfinished action.
-                if command == "actions abort" {
-                    directory = TempDir::new()?;
-                    fixture = upgraded(release, engine, &directory, LEASES_HELD).await?;
-                }
+    let (lines, mut broken) = (lines("json.txt")?, Vec::new());
+    let mut commands = BTreeMap::<_, Vec<_>>::new();
+    for line in &lines {
+        let (command, path) = line.rsplit_once(' ').context("expected a command and a key path")?;
+        commands.entry(command.trim_start_matches("outbox ")).or_default().push(path);
+    }
+    for engine in ENGINES {
+        let mut directory = TempDir::new()?;
+        let mut fixture = upgraded(LATEST.name, engine, &directory, LEASES_HELD).await?;
+        for (&command, paths) in &commands {
+            prepare(&mut fixture, engine, command).await?;
+            let mut outputs = Vec::new();
+            for invocation in invocations(command) {
+                outputs.push(json_output(&mut fixture, &invocation).await?);
+            }
+            let missing = paths.iter().filter(|path| !outputs.iter().any(|output| has_path(output, path)));
+            broken.extend(missing.map(|path| format!("{engine:?}: {command} {path}")));
+            // `actions resume` needs the same unfinished action.
+            if command == "actions abort" {
+                directory = TempDir::new()?;
+                fixture = upgraded(LATEST.name, engine, &directory, LEASES_HELD).await?;
             }
         }
     }

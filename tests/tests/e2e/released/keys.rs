@@ -1,10 +1,11 @@
 //! Checks the unique jobs, the limit per key and the deferred blocks in the saved databases after an upgrade.
 
 use anyhow::Result;
+use outbox_tests::released::{LEASES_EXPIRED, LEASES_HELD};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::databases::{LATER_JOB_QUEUES, LEASES_EXPIRED, LEASES_HELD, token_of, upgraded, upgraded_with};
+use super::databases::{LATER_JOB_QUEUES, token_of, upgraded, upgraded_with};
 use super::databases_since;
 use super::routes::Listeners;
 

@@ -1,10 +1,12 @@
-//! Checks that a reset restores the limits that a release has stored.
+//! Checks the limits and overrides that a release has stored.
 
 use anyhow::Result;
+use outbox_tests::released::LEASES_HELD;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::databases::{LEASES_HELD, upgraded};
+use super::databases::{upgraded, upgraded_with};
+use super::routes::Listeners;
 use super::{databases_since, json_of};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,6 +23,31 @@ async fn stored_limits_can_be_overridden_and_reset() -> Result<()> {
             let limits = json_of(&fixture.outbox(&["limit", queue, option, "--format=json"])?)?;
             let found = json!([limits["max_in_flight"], limits["rate_limit"], limits["rate_burst"]]);
             assert_eq!(found, expected, "{release}, {engine:?}: {queue} {option}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_overrides_are_obeyed_until_they_are_reset() -> Result<()> {
+    let queues = "[queues.capped]\nworkers = true\nmax_in_flight = 3\n[queues.slowed]\nworkers = true\n";
+    for (release, engine) in databases_since("477eae71") {
+        let directory = TempDir::new()?;
+        let mut fixture = upgraded_with(release, engine, &directory, LEASES_HELD, queues).await?;
+        let relay = Listeners::start(&mut fixture)?;
+        for (queue, overridden, configured) in [
+            ("capped", json!([1, null]), json!([3, null])),
+            ("slowed", json!([null, "1/h"]), json!([null, null])),
+        ] {
+            let case = format!("{release}, {engine:?}: {queue}");
+            assert_eq!(relay.wait_for_types(queue)?, [format!("{queue}-1")], "{case}");
+            assert!(relay.claim(queue, 0)?.is_empty(), "{case}");
+            for (options, expected) in [(&[][..], overridden), (&["--reset"], configured)] {
+                let limits =
+                    json_of(&fixture.outbox(&[&["limit", queue, "--format=json"], options].concat())?)?;
+                assert_eq!(json!([limits["max_in_flight"], limits["rate_limit"]]), expected, "{case}");
+            }
+            assert_eq!(relay.wait_for_types(queue)?[0], format!("{queue}-2"), "{case}");
         }
     }
     Ok(())

@@ -1,7 +1,6 @@
-//! Tests backward compatibility with the releases in `tests/released/`.
+//! Tests the interfaces and the saved databases in `tests/released/`.
 //!
-//! Every listed interface must still exist, and the saved databases must open
-//! with nothing lost. A new release may add interfaces, but must not remove any.
+//! Every listed interface must still exist, and the databases of every release must open with nothing lost.
 
 mod databases;
 mod events;
@@ -17,46 +16,26 @@ mod replication;
 mod retention;
 mod routes;
 mod schedules;
-
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+mod sources;
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::fixture::Engine;
+use outbox_tests::released::{RELEASES, position, released};
 use serde_json::Value;
 
-pub(crate) use self::databases::restore;
-
 const ENGINES: [Engine; 2] = [Engine::Sqlite, Engine::Postgres];
-
-/// The folders of `tests/released/`, oldest first.
-pub(crate) const RELEASES: [&str; 6] = ["b04bd5a", "43ef3df", "722e7b8", "5e9f2d13", "d180041f", "c840a1a1"];
-
-/// Returns the index of `release` in [`RELEASES`].
-fn position(release: &str) -> usize {
-    RELEASES.iter().take_while(|other| **other != release).count()
-}
 
 /// Returns each engine with `first` and with every later release.
 fn databases_since(first: &str) -> impl Iterator<Item = (&'static str, Engine)> {
     RELEASES.into_iter().skip(position(first)).flat_map(|release| ENGINES.map(|engine| (release, engine)))
 }
 
-fn released(release: &str, file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(file)
-}
-
-/// Reads `file` from each release's folder and returns the distinct lines. If one release has the file, every
-/// later release must have it too.
+/// Returns the lines of a list in `tests/released/interfaces/`.
 pub(crate) fn lines(file: &str) -> Result<Vec<String>> {
-    let mut lines = BTreeSet::new();
-    for path in RELEASES.iter().map(|release| released(release, file)).skip_while(|path| !path.exists()) {
-        let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        ensure!(!text.is_empty(), "{} is empty", path.display());
-        lines.extend(text.lines().map(str::to_owned));
-    }
-    ensure!(!lines.is_empty(), "no release has {file}");
-    Ok(lines.into_iter().collect())
+    let path = released("interfaces", file);
+    let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    ensure!(!text.is_empty(), "{} is empty", path.display());
+    Ok(text.lines().map(str::to_owned).collect())
 }
 
 fn nothing_broken(broken: &[String]) -> Result<()> {

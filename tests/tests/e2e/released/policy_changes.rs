@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::released::LEASES_HELD;
 use tempfile::TempDir;
 
-use super::databases::{LEASES_HELD, upgraded_with};
+use super::databases::upgraded_with;
 use super::databases_since;
 use super::routes::Listeners;
 

@@ -6,9 +6,8 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::cli::{Cli, connect, delivers, sql};
 use outbox_tests::postgres::{Options, Postgres, psql, until_true};
 use outbox_tests::process::outbox_bin;
+use outbox_tests::released::{RELEASES, released};
 use sqlx::{AssertSqlSafe, PgConnection};
-
-use super::{RELEASES, released};
 
 const MANUAL: &str = include_str!("../../../../docs/upgrading.md");
 

@@ -6,9 +6,7 @@ use outbox_store::{QueuePolicy, Store};
 use outbox_tests::cli::{Cli, connect, sql};
 use outbox_tests::fixture::Engine;
 use outbox_tests::grants::documented_grants;
-
-use super::RELEASES;
-use super::databases::restore;
+use outbox_tests::released::{RELEASES, restore};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relays_role_purges_before_an_upgrade_and_forgets_a_queue_after_it() -> Result<()> {

@@ -10,13 +10,12 @@ use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::http::free_address;
 use outbox_tests::process::{Relay, wait_until};
+use outbox_tests::released::LEASES_HELD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::databases::{JOB_RELEASES, JobRelease, LEASES_HELD, id_of, token_of, upgraded};
+use super::databases::{LATEST, id_of, token_of, upgraded};
 use super::{has_path, lines, nothing_broken};
-
-const LATEST: JobRelease = JOB_RELEASES[JOB_RELEASES.len() - 1];
 
 const CLAIM_ROUTE: &str = "POST /v1/queues/{queue}/claim";
 
@@ -130,6 +129,7 @@ async fn routes_are_still_served() -> Result<()> {
             .replace("{id}", &id)
             .replace("{action}", LATEST.discard)
             .replace("/schedule", "/schedule?name=paused")
+            .replace("/backlog", "/backlog?queue=mail")
             .replace("GET /queue", "GET /queue?name=mail")
             .replace("{queue}", "mail")
             .replace("/ask", "/ask?what=retry&queue=hooks");

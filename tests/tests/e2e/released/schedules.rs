@@ -5,10 +5,11 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::Fixture;
+use outbox_tests::released::LEASES_EXPIRED;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::databases::{LEASES_EXPIRED, upgraded_with};
+use super::databases::upgraded_with;
 use super::{ENGINES, databases_since, json_of};
 
 /// Two of the schedules in the databases since 5e9f2d13, as their relays defined them.

@@ -10,6 +10,7 @@ mod guide;
 mod limit_overrides;
 mod load;
 mod recovery;
+mod released;
 mod restores;
 mod rows;
 mod setup;
