@@ -1,4 +1,4 @@
-"""Prints the public names of the installed Python client, in the format of tests/released/interfaces/python.txt."""
+"""Prints the installed Python client's public names, as in tests/released/interfaces/python.txt."""
 
 import dis
 import importlib
