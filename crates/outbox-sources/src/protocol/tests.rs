@@ -164,7 +164,7 @@ impl Run {
         match first.map(|index| events.remove(index)) {
             Some(event) if self.has_fan_out && !is_copy => world.fan_out(store, event),
             event => {
-                self.histories.entry(name).or_default().delivered.extend(event.map(|event| event.row.seq))
+                self.histories.entry(name).or_default().delivered.extend(event.map(|event| event.row.seq));
             }
         }
     }
