@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::database::Catalog;
 use crate::names::NO_TENANT;
-use crate::protocol::{MAX_ROWS, Protocol, lease};
+use crate::protocol::{MAX_ROWS, Protocol, first_use, lease};
 use crate::reader::{DISCOVERY_INTERVAL, ONCE_RETRY_INTERVAL, ONCE_TIMEOUT, Reader, before, gave_up};
 use crate::scheduler::{Activity, Scheduler};
 use crate::source::SourceError;
@@ -127,9 +127,7 @@ impl<'s> Readers<'s> {
 
     /// Adds a reader for each new match, and removes those of the databases that are gone.
     async fn discover(&mut self) -> Result<(), SourceError> {
-        let slot = self.scheduler.slot(Activity::Busy).await;
-        let names = self.catalog.names().await.inspect_err(|error| self.failed(&error.to_string()))?;
-        drop(slot);
+        let names = self.expand().await.inspect_err(|error| self.failed(&error.to_string()))?;
         for (name, _) in self.readers.extract_if(.., |name, _| names.binary_search(name).is_err()) {
             info!(tenant = name, "a database no longer matches the source's pattern");
             self.status.remove_tenant(&name);
@@ -163,6 +161,16 @@ impl<'s> Readers<'s> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the names of the sources, once it is safe to read them.
+    async fn expand(&self) -> Result<Vec<String>, SourceError> {
+        let _slot = self.scheduler.slot(Activity::Busy).await;
+        let names = self.catalog.names().await?;
+        if self.catalog.is_pattern() && self.readers.is_empty() {
+            first_use::register_used_tenant(self.store, &*self.catalog, names.clone()).await?;
+        }
+        Ok(names)
     }
 
     /// Fails if the pattern has no tenant, or may have one that this process cannot see.

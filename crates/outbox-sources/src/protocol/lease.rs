@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use outbox_store::sources::{Batch, SourceState};
+use outbox_store::sources::SourceState;
 use tokio::time::Instant;
 use tracing::info;
 
-use super::{Interruption, Protocol, Session, agrees, new_token};
+use super::{Interruption, Protocol, Session, agrees, first_use};
 use crate::schema::not_migrated;
 use crate::source::{Extent, INITIAL_TOKEN, ReaderRow, SourceError};
 
@@ -37,18 +37,20 @@ fn split(holder: &str) -> (&str, Option<&str>) {
 /// Fails if the source was last read under another name. The name is a part of each event's id, so consumers could not deduplicate.
 pub(crate) fn require_same_name(name: &str, reader: &ReaderRow) -> Result<(), SourceError> {
     const ACCEPT: &str = "run `UPDATE outbox_reader SET holder = NULL`";
+    const RENAME: &str = "let any rows from before that change finish under the old name";
     let last_name = reader.holder.as_deref().and_then(|holder| split(holder).1);
     let Some(last_name) = last_name.filter(|last_name| *last_name != name) else { return Ok(()) };
     let last_name = if last_name.is_empty() { "a single source" } else { last_name };
     Err(SourceError::Source(if name.is_empty() {
         format!(
             "the database was last read as the tenant {last_name}, so its events would get other ids. Put the * back into \
-             source.url. If you have removed it on purpose, {ACCEPT}."
+             source.url. If you have removed it on purpose, {RENAME}, and then {ACCEPT}."
         )
     } else {
         format!(
             "{name} was last read as {last_name}, so it is probably a copy. Move it out of the pattern. If it is a new tenant, \
-             delete the rows that came with it, and {ACCEPT}. If you have renamed it or added the *, run only that statement."
+             delete the rows that came with it, and {ACCEPT}. If you have renamed it or added the *, {RENAME}, \
+             and then run only that statement."
         )
     }))
 }
@@ -89,14 +91,11 @@ impl Protocol<'_> {
         }
         self.take_lease(reader.holder.as_deref(), now).await?;
         self.other_store = None;
-        if let Some(state) = state {
-            return Ok(Session::new(state));
-        }
-        // A new store agrees with no source, so its first use is a reset.
-        let state = SourceState { token: new_token(), seen: new_token() };
-        let batch = Batch { follows_other_store: reader.token != INITIAL_TOKEN, ..Batch::default() };
-        let is_first = self.store.commit(&self.name, None, state, batch).await?;
-        if is_first { Ok(Session::new(state)) } else { Err(Interruption::Stale) }
+        let state = match state {
+            Some(state) => state,
+            None => first_use::register(self.store, &self.name, reader).await?.ok_or(Interruption::Stale)?,
+        };
+        Ok(Session::new(state))
     }
 
     /// Returns the last process that had the lease, unless that is this one.

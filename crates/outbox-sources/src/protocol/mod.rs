@@ -9,6 +9,7 @@
 
 mod backlog;
 mod copy;
+pub(crate) mod first_use;
 pub(crate) mod lease;
 mod reset;
 mod sweep;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use outbox_tests::fixture::on_both_engines;
+use outbox_tests::HANG_TIMEOUT;
 
-use super::setup::{Setup, stop, until};
+use super::setup::{Setup, insert, stop, until};
 use super::sources::{all_kinds, on_each};
 
 const TWO_TARGETS: &str = "[queues.slow]\nsink = \"null\"\n[queues.all.fan_out]\ndefault = true\nslow = true";
@@ -67,26 +67,29 @@ async fn a_new_store_makes_the_unfinished_copies_again_with_the_same_ids() -> Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_for_customers_wait_until_a_new_store_has_endpoints() -> Result<()> {
     const ENDPOINT: &str = "INSERT INTO outbox_endpoints (id, queue, tenant, url, secret) VALUES ('ep', 'customers', 'acme', 'https://example.invalid', 'x')";
-    on_both_engines(async |engine| {
-        let mut setup = Setup::new(engine, CUSTOMERS).await?;
-        setup.insert(&[]).await?;
+    on_each(all_kinds(), async |kind, engine| {
+        let mut setup = Setup::of(kind, engine, CUSTOMERS).await?;
+        setup.sources.last_mut().context("no source")?.session.execute(&insert(&[])).await?;
         setup.succeeds(&["run", "--once"]).await?;
 
         setup.store = setup.empty_store().await?;
         setup.expire_lease().await?;
         setup.succeeds(&["pause", "customers"]).await?;
-        setup.insert(&[("queue", "'all'"), ("headers", r#"'{"tenant": "acme"}'"#)]).await?;
+        // With a pattern, this tenant has never been read, and the other one stays empty.
+        let event = insert(&[("queue", "'all'"), ("headers", r#"'{"tenant": "acme"}'"#)]);
+        setup.sources[0].session.execute(&event).await?;
         // A process without fan-out is the first to read the source.
         setup.succeeds(&["work", "mail", "--once", "--", "cat"]).await?;
         let relay = setup.store.relay("relay")?;
         let is_explained = async || Ok(setup.succeeds(&["why"]).await?.contains("insert all endpoints"));
         until("the cause", is_explained).await.with_context(|| relay.log())?;
-        assert_eq!((setup.stored("settled_at IS NULL").await?, setup.rows("TRUE").await?), (1, 1));
+        assert_eq!(setup.sources[0].rows("TRUE").await?, 1);
 
         setup.store.execute(ENDPOINT).await?;
-        setup.until_stored("queue = 'customers'", 1, &relay).await?;
+        let deliveries = "SELECT count(*) FROM outbox_tasks WHERE queue = 'customers'";
+        setup.store.until(deliveries, 1, HANG_TIMEOUT).await.with_context(|| relay.log())?;
         stop(relay).await?;
-        assert_eq!(setup.rows("TRUE").await?, 1);
+        assert_eq!(setup.sources[0].rows("TRUE").await?, 1);
         Ok(())
     })
     .await
