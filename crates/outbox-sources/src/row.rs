@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use outbox_store::SchemaState;
 use outbox_store::sources::RowKey;
 
-use crate::schema::{require_current, state_of};
+use crate::schema::{VERSION, require_current};
 use crate::source::{Body, Extent, PayloadType, ReaderRow, SourceError, SourceRow};
 
 /// Larger headers or payloads are read by a second statement.
@@ -44,10 +45,20 @@ pub(crate) trait Row: Sized {
         })
     }
 
+    /// Decodes the versions in `outbox_reader`.
+    fn schema_state(&self) -> Result<SchemaState, SourceError> {
+        let applied = self.integer("version")?;
+        Ok(match self.integer("min_version")? {
+            needed if needed > VERSION => SchemaState::Newer { applied, known: VERSION },
+            _ if applied < VERSION => SchemaState::Behind { applied, needed: VERSION },
+            _ => SchemaState::Current { applied },
+        })
+    }
+
     /// Decodes the row of `extent.sql`. Fails if a migration has locked this relay out.
     fn extent(&self) -> Result<Extent, SourceError> {
         let reader = |token| {
-            require_current(&state_of(self)?)?;
+            require_current(&self.schema_state()?)?;
             Ok::<_, SourceError>(ReaderRow {
                 token,
                 holder: self.bytes("holder")?.map(|holder| String::from_utf8_lossy(holder).into_owned()),

@@ -2,7 +2,6 @@
 
 use outbox_store::SchemaState;
 
-use crate::row::Row;
 use crate::source::SourceError;
 
 /// The newest migration that this relay knows, and also the one that it needs.
@@ -29,16 +28,6 @@ const COLUMNS: [&str; 14] = [
     "inserted_us",
     "held",
 ];
-
-/// Interprets the row of `outbox_reader`.
-pub(crate) fn state_of(reader: &impl Row) -> Result<SchemaState, SourceError> {
-    let applied = reader.integer("version")?;
-    Ok(match reader.integer("min_version")? {
-        needed if needed > VERSION => SchemaState::Newer { applied, known: VERSION },
-        _ if applied < VERSION => SchemaState::Behind { applied, needed: VERSION },
-        _ => SchemaState::Current { applied },
-    })
-}
 
 /// The error for a database without `outbox_tasks`.
 pub(crate) fn absent() -> SourceError {

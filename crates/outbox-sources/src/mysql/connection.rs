@@ -7,10 +7,10 @@ use sqlx::mysql::{MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection as _};
 use tokio::time::{Instant, timeout};
 
-use super::schema::absent_if_missing;
 use super::url::SourceUrl;
 use crate::database::Inspection;
 use crate::row::Row;
+use crate::schema::absent;
 use crate::source::SourceError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -266,6 +266,11 @@ async fn within_timeout<T>(statement: impl Future<Output = sqlx::Result<T>>) -> 
     Ok(timeout(STATEMENT_TIMEOUT, statement)
         .await
         .map_err(|_| MySqlError::timed_out("a statement", STATEMENT_TIMEOUT))??)
+}
+
+/// Converts the error of a query that reads only `outbox_tasks`.
+pub(super) fn absent_if_missing(error: MySqlError) -> SourceError {
+    if error.kind == ErrorKind::MissingTable { absent() } else { error.into() }
 }
 
 /// The value of each `{name}` in a statement.

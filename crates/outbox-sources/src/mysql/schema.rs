@@ -2,11 +2,9 @@
 
 use outbox_store::SchemaState;
 
-use super::connection::{Connection, ErrorKind, MySqlError, fill};
+use super::connection::{Connection, ErrorKind, MySqlError, absent_if_missing, fill};
 use crate::row::Row;
-use crate::schema::{
-    READ_VERSIONS, VERSION, absent, check_columns, needs_migration, not_migrated, require_current, state_of,
-};
+use crate::schema::{READ_VERSIONS, VERSION, check_columns, needs_migration, not_migrated, require_current};
 use crate::source::SourceError;
 
 pub(super) const SCRIPT: &str = include_str!("../../migrations/0001_source.sql");
@@ -14,7 +12,7 @@ pub(super) const SCRIPT: &str = include_str!("../../migrations/0001_source.sql")
 pub(super) async fn state(connection: &mut Connection) -> Result<SchemaState, SourceError> {
     match connection.query(READ_VERSIONS).await {
         Err(error) if error.kind == ErrorKind::MissingTable => Ok(SchemaState::Missing),
-        rows => rows?.first().map_or(Ok(SchemaState::Missing), state_of),
+        rows => rows?.first().map_or(Ok(SchemaState::Missing), Row::schema_state),
     }
 }
 
@@ -24,14 +22,9 @@ pub(super) async fn require_usable(connection: &mut Connection) -> Result<(), So
     match connection.query(READ_VERSIONS).await {
         Err(error) if error.kind == ErrorKind::MissingTable => return Err(not_migrated()),
         // The reader inserts a missing row.
-        rows => rows?.iter().try_for_each(|row| require_current(&state_of(row)?))?,
+        rows => rows?.iter().try_for_each(|row| require_current(&row.schema_state()?))?,
     }
     check_tables(connection).await.map(drop)
-}
-
-/// Converts the error of a query that reads only `outbox_tasks`.
-pub(super) fn absent_if_missing(error: MySqlError) -> SourceError {
-    if error.kind == ErrorKind::MissingTable { absent() } else { error.into() }
 }
 
 /// Fails if an existing table is unsuitable. Returns whether `outbox_tasks` exists.

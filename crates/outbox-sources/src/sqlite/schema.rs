@@ -5,9 +5,7 @@ use rusqlite::Connection;
 
 use super::row::query;
 use crate::row::Row;
-use crate::schema::{
-    READ_VERSIONS, VERSION, absent, check_columns, needs_migration, require_current, state_of,
-};
+use crate::schema::{READ_VERSIONS, VERSION, absent, check_columns, needs_migration, require_current};
 use crate::source::SourceError;
 
 pub(super) const SCRIPT: &str = include_str!("../../sqlite-migrations/0001_source.sql");
@@ -15,7 +13,7 @@ pub(super) const SCRIPT: &str = include_str!("../../sqlite-migrations/0001_sourc
 /// Fails if the file is a store.
 pub(super) fn state(connection: &Connection) -> Result<SchemaState, SourceError> {
     if has_table(connection, "outbox_reader")? {
-        return Ok(query(connection, READ_VERSIONS, [], |row| state_of(row))?
+        return Ok(query(connection, READ_VERSIONS, [], |row| row.schema_state())?
             .pop()
             .unwrap_or(SchemaState::Missing));
     }
