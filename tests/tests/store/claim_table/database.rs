@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::Store;
@@ -14,7 +14,6 @@ use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Options, Postgres};
 use rusqlite::ffi;
 use sqlx::{PgPool, PgTransaction};
-use tokio::sync::{Mutex, MutexGuard};
 
 use crate::jobs::worker::HOUR;
 
@@ -36,11 +35,7 @@ pub(crate) struct Database {
 }
 
 enum Counter {
-    /// Transactions of other tests would make claims rescan rows, so the server has one user at a time.
-    Postgres {
-        url: String,
-        _exclusive: MutexGuard<'static, ()>,
-    },
+    Postgres { url: String },
     Sqlite(&'static AtomicU64),
 }
 
@@ -53,20 +48,16 @@ impl Database {
     }
 
     async fn postgres() -> Self {
-        static SERVER: LazyLock<Postgres> = LazyLock::new(|| {
-            let settings =
-                ["autovacuum=off", "shared_preload_libraries=pg_stat_statements"].map(str::to_owned);
-            let installed = Options::installed().expect("cannot find PostgreSQL");
-            Postgres::start(Options { fsync: false, settings: settings.into(), ..installed }).expect("start")
-        });
-        static IN_USE: Mutex<()> = Mutex::const_new(());
-        let exclusive = IN_USE.lock().await;
-        let h = PostgresHarness::new(&SERVER).await;
+        // Another test's transaction, even the one that drops its database, would make claims rescan rows.
+        let settings = ["autovacuum=off", "shared_preload_libraries=pg_stat_statements"].map(str::to_owned);
+        let installed = Options::installed().expect("cannot find PostgreSQL");
+        let server = Postgres::start(Options { fsync: false, settings: settings.into(), ..installed });
+        let h = PostgresHarness::new(Box::leak(Box::new(server.expect("start")))).await;
         h.sql("CREATE EXTENSION pg_stat_statements").await;
         let mut options = PostgresOptions::from_url(h.url()).expect("url");
         options.safety_scan = HOUR;
         let store = Arc::new(PostgresStore::connect(options).await.expect("connect"));
-        let counter = Counter::Postgres { url: h.url().to_owned(), _exclusive: exclusive };
+        let counter = Counter::Postgres { url: h.url().to_owned() };
         Self { h: Box::new(h), store, queue_name_length: LONG_NAME, counter }
     }
 
@@ -79,7 +70,7 @@ impl Database {
     /// Returns the URL of a PostgreSQL database.
     pub(super) fn url(&self) -> Option<&str> {
         match &self.counter {
-            Counter::Postgres { url, .. } => Some(url),
+            Counter::Postgres { url } => Some(url),
             Counter::Sqlite(_) => None,
         }
     }
@@ -143,8 +134,7 @@ impl Database {
     }
 }
 
-static STEP_COUNTERS: LazyLock<std::sync::Mutex<HashMap<PathBuf, &'static AtomicU64>>> =
-    LazyLock::new(Default::default);
+static STEP_COUNTERS: LazyLock<Mutex<HashMap<PathBuf, &'static AtomicU64>>> = LazyLock::new(Default::default);
 
 /// Counts the steps of all connections to `file` that this process opens from now on.
 #[allow(unsafe_code, reason = "a store's connections can be reached only through SQLite's C interface")]
