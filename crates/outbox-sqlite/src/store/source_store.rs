@@ -19,7 +19,9 @@ const EVENTS_PER_STATEMENT: usize = 20;
 /// A backlog must not fill the disk, because delivering it needs space too.
 const MIN_FREE_MIB: u64 = 64;
 
-const RECORDS_OF_ROW: &str = "source = ?1 AND seq = ?2 AND inserted_us = ?3";
+/// Each statement about records copies the source's name with `|| ''`. rusqlite binds an empty name as a dangling pointer, with which
+/// glibc's `memcmp` is many times slower on processors with AVX-512.
+const RECORDS_OF_ROW: &str = "source = ?1 || '' AND seq = ?2 AND inserted_us = ?3";
 
 #[async_trait]
 impl SourceStore for SqliteStore {
@@ -99,7 +101,7 @@ fn record(conn: &Connection, name: &str, events: Vec<ImportedEvent>) -> Result<V
     let mut find =
         conn.prepare_cached(&format!("SELECT 1 FROM outbox_source_rows WHERE {RECORDS_OF_ROW}"))?;
     let mut insert = conn.prepare_cached(
-        "INSERT INTO outbox_source_rows (source, seq, inserted_us, event_id) VALUES (?1, ?2, ?3, ?4)",
+        "INSERT INTO outbox_source_rows (source, seq, inserted_us, event_id) VALUES (?1 || '', ?2, ?3, ?4)",
     )?;
     let mut recorded = Vec::with_capacity(events.len());
     for event in events {
