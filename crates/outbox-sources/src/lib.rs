@@ -25,6 +25,7 @@ mod scheduler;
 mod schema;
 pub mod source;
 mod sqlite;
+mod used_tenant;
 
 pub use database::{
     Catalog, Inspection, SourceDatabase, UrlReader, for_each_source, inspect, is_mysql_url, is_sqlite_url,

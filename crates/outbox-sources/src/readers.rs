@@ -18,10 +18,11 @@ use tracing::{info, warn};
 
 use crate::database::Catalog;
 use crate::names::NO_TENANT;
-use crate::protocol::{MAX_ROWS, Protocol, first_use, lease};
+use crate::protocol::{MAX_ROWS, Protocol, lease};
 use crate::reader::{DISCOVERY_INTERVAL, ONCE_RETRY_INTERVAL, ONCE_TIMEOUT, Reader, before, gave_up};
 use crate::scheduler::{Activity, Scheduler};
 use crate::source::SourceError;
+use crate::used_tenant::register_used_tenant;
 
 /// An error names at most this many tenants.
 const MAX_NAMED_TENANTS: usize = 20;
@@ -168,7 +169,7 @@ impl<'s> Readers<'s> {
         let _slot = self.scheduler.slot(Activity::Busy).await;
         let names = self.catalog.names().await?;
         if self.catalog.is_pattern() && self.readers.is_empty() {
-            first_use::register_used_tenant(self.store, &*self.catalog, names.clone()).await?;
+            register_used_tenant(self.store, &*self.catalog, names.clone()).await?;
         }
         Ok(names)
     }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use outbox_store::sources::SourceState;
+use outbox_store::StoreError;
+use outbox_store::sources::{Batch, SourceState, SourceStore};
 use tokio::time::Instant;
 use tracing::info;
 
-use super::{Interruption, Protocol, Session, agrees, first_use};
+use super::{Interruption, Protocol, Session, agrees, new_token};
 use crate::schema::not_migrated;
 use crate::source::{Extent, INITIAL_TOKEN, ReaderRow, SourceError};
 
@@ -55,6 +56,17 @@ pub(crate) fn require_same_name(name: &str, reader: &ReaderRow) -> Result<(), So
     }))
 }
 
+/// Gives a source its first state in the store, unless another process was faster. That state agrees with no source, so a reset follows.
+pub(crate) async fn register(
+    store: &dyn SourceStore,
+    name: &str,
+    reader: &ReaderRow,
+) -> Result<Option<SourceState>, StoreError> {
+    let state = SourceState { token: new_token(), seen: new_token() };
+    let batch = Batch { follows_other_store: reader.token != INITIAL_TOKEN, ..Batch::default() };
+    Ok(store.commit(name, None, state, batch).await?.then_some(state))
+}
+
 /// The signs of life of a store that has read the source, and that is not this process's.
 pub(super) struct OtherStore {
     reader: ReaderRow,
@@ -93,7 +105,7 @@ impl Protocol<'_> {
         self.other_store = None;
         let state = match state {
             Some(state) => state,
-            None => first_use::register(self.store, &self.name, reader).await?.ok_or(Interruption::Stale)?,
+            None => register(self.store, &self.name, reader).await?.ok_or(Interruption::Stale)?,
         };
         Ok(Session::new(state))
     }

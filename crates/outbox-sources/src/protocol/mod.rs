@@ -9,7 +9,6 @@
 
 mod backlog;
 mod copy;
-pub(crate) mod first_use;
 pub(crate) mod lease;
 mod reset;
 mod sweep;

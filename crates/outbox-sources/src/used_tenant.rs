@@ -1,29 +1,18 @@
-//! Gives a source its first state in the store, and tells the store if it takes the place of another, whose endpoints it lacks.
+//! Lets a new store find out whether it takes the place of another, whose endpoints it lacks.
 
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use outbox_store::StoreError;
-use outbox_store::sources::{Batch, SourceState, SourceStore};
+use outbox_store::sources::SourceStore;
 use tokio::time::Instant;
 
-use super::new_token;
 use crate::database::{Catalog, for_each_source};
-use crate::source::{INITIAL_TOKEN, ReaderRow};
+use crate::protocol::lease::register;
+use crate::source::INITIAL_TOKEN;
 
 /// A search takes this long only if very many tenants have never been read, as in a new installation.
 const MAX_SEARCH_DURATION: Duration = Duration::from_secs(5);
-
-/// Returns the new state, or `None` if another process was faster. That state agrees with no source, so a reset follows.
-pub(super) async fn register(
-    store: &dyn SourceStore,
-    name: &str,
-    reader: &ReaderRow,
-) -> Result<Option<SourceState>, StoreError> {
-    let state = SourceState { token: new_token(), seen: new_token() };
-    let batch = Batch { follows_other_store: reader.token != INITIAL_TOKEN, ..Batch::default() };
-    Ok(store.commit(name, None, state, batch).await?.then_some(state))
-}
 
 /// Searches for a tenant that has been read, and registers it if the store does not know it. This must precede the first turn,
 /// because a tenant that was never read shows no sign of a lost store.
