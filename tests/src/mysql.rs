@@ -90,6 +90,10 @@ impl Flavor {
         let mut command = child_command(program);
         command.args(self.storage_options(directory.path())).args(options);
         run(command.arg("--innodb-flush-log-at-trx-commit=0"))?;
+        if *self != Self::MariaDb {
+            // This file has the server's UUID, which a replica must not share with its primary.
+            std::fs::remove_file(directory.path().join("data/auto.cnf"))?;
+        }
         Ok(directory)
     }
 }
