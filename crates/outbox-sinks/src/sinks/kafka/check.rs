@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::NewTopicSettings;
 use super::connection::{Event, Pool, PooledProducer};
 use super::errors::{error_kind, topic_name_error};
+use super::send_order::max_followed_bytes;
 use super::token::Subscription;
 use crate::interface::{ErrorKind, SendError};
 use crate::shared::check_summary::{counted, with_warnings};
@@ -445,25 +446,23 @@ fn durability_warnings(described: &[ConfigResource]) -> Vec<String> {
     found
 }
 
-/// Warns about topics whose `max.message.bytes` is below the producer's batch size.
-///
-/// Such a topic rejects a full batch. The messages are then resent individually, but a later, smaller batch
-/// may already have been written ahead of them.
+/// Warns about topics that can reject a producer batch after a later event of one of its keys has been sent.
 fn ordering_warning(described: &[ConfigResource], batch_size: usize) -> Option<String> {
+    let safe_limit = max_followed_bytes(batch_size);
     let limit = |resource: &ConfigResource| -> Option<usize> {
         value_of(resource, "max.message.bytes")?.parse().ok()
     };
     let small: Vec<&str> = described
         .iter()
         .filter_map(|resource| match &resource.specifier {
-            OwnedResourceSpecifier::Topic(topic) if limit(resource)? < batch_size => Some(topic.as_str()),
+            OwnedResourceSpecifier::Topic(topic) if limit(resource)? < safe_limit => Some(topic.as_str()),
             _ => None,
         })
         .collect();
     (!small.is_empty()).then(|| {
         format!(
-            "events may be reordered in topics where max.message.bytes is below `batch_size` = \
-             {batch_size}: {}",
+            "events may be reordered in topics where max.message.bytes is below {safe_limit} (raise it, or \
+             lower `batch_size` to it): {}",
             abbreviate_list(&small)
         )
     })

@@ -259,6 +259,7 @@ impl Config {
             convert_key,
             partitioner: self.partitioner,
             batch_size: self.batch_size as usize,
+            has_acks: client.get().get("acks") != Some("0"),
             max_message_bytes: self.max_message_bytes,
         };
         Ok(Arc::new(Kafka::new(Pool::new(client, tokens), records, creation, self.properties.warnings())))

@@ -50,6 +50,8 @@ struct Topic {
     /// Whether the metadata must be fetched again before the next send, for example after a timeout or a
     /// topic error.
     is_stale: bool,
+    /// Whether the topic has rejected a producer batch. It then gets one event of each key at a time.
+    has_rejected_batch: bool,
 }
 
 /// A function that converts an aggregate id to a record key. Without one, the key is the id itself.
@@ -71,6 +73,8 @@ struct RecordSettings {
     partitioner: Partitioner,
     batch_size: usize,
     max_message_bytes: u32,
+    /// Whether brokers acknowledge records, which they do unless an unsafe property sets `acks = 0`.
+    has_acks: bool,
 }
 
 impl RecordSettings {

@@ -20,7 +20,7 @@ const UNKNOWN_TOPIC_GRACE_PERIOD: Duration = Duration::from_secs(2);
 impl Kafka {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let began = Instant::now();
-        let mut order = SendOrder::new(batch, self.records.clone(), began);
+        let mut order = SendOrder::new(batch, self.records.clone(), progress.is_ordered(), began);
         let left = progress.deadline().saturating_duration_since(began);
         let Some(first) = batch.first().filter(|_| !progress.is_over()) else {
             return order.reports(&ProducerErrors::default());
@@ -36,7 +36,7 @@ impl Kafka {
         let end = producer.end(progress.deadline());
         self.look_up_topics(&mut order, &mut producer, end).await;
         let fatal = send(&mut order, &mut producer, progress, end).await;
-        self.mark_stale_topics(&order);
+        self.update_topics(&order);
         let connect_failed = producer.connect_failed_since(began);
         order.reports(&ProducerErrors { fatal, last_error: producer.last_error(), connect_failed })
     }
@@ -51,6 +51,10 @@ impl Kafka {
     ) {
         for topic in order.topics() {
             let known = self.topics().get(topic).copied();
+            let has_rejected_batch = known.is_some_and(|known| known.has_rejected_batch);
+            if has_rejected_batch {
+                order.expect_rejections(topic);
+            }
             if known.is_some_and(|known| !known.is_stale) {
                 continue;
             }
@@ -61,7 +65,7 @@ impl Kafka {
             match check::look_up_topic(producer, &self.pool, self.creation, topic, retry_until, end).await {
                 Ok(partitions) => {
                     // A newly created topic may have no partitions yet.
-                    let found = Topic { partitions, is_stale: partitions == 0 };
+                    let found = Topic { partitions, is_stale: partitions == 0, has_rejected_batch };
                     self.topics().insert(topic.to_owned(), found);
                 }
                 Err(send_error) => {
@@ -74,11 +78,16 @@ impl Kafka {
         }
     }
 
-    fn mark_stale_topics(&self, order: &SendOrder<'_>) {
+    fn update_topics(&self, order: &SendOrder<'_>) {
         let mut topics = self.topics();
         for topic in order.stale_topics() {
             if let Some(topic) = topics.get_mut(topic) {
                 topic.is_stale = true;
+            }
+        }
+        for topic in order.rejecting_topics() {
+            if let Some(topic) = topics.get_mut(topic) {
+                topic.has_rejected_batch = true;
             }
         }
     }

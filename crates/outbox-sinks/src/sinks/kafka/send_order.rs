@@ -17,25 +17,34 @@ use crate::interface::{ErrorKind, Message, Report, Scope, SendError, SendResult}
 const MESSAGE_OVERHEAD: usize = 128;
 const HEADER_OVERHEAD: usize = 10;
 
+/// The size up to which a producer batch is assumed to fit any topic's `max.message.bytes`.
+const SAFE_BATCH_BYTES: usize = 64 << 10;
+
+/// Returns how many bytes a topic may have in flight when a message follows an unacknowledged one of its key.
+pub(super) fn max_followed_bytes(batch_size: usize) -> usize {
+    SAFE_BATCH_BYTES.min(batch_size)
+}
+
 /// The send state of one batch.
 ///
-/// Messages with the same ordering key are normally sent in order without waiting for acknowledgements. In
-/// three cases a message *holds* its key, which means that later messages with the same key are not sent
-/// until this message is acknowledged:
+/// A broker can reject one producer batch and accept the next. A message therefore follows an unacknowledged one
+/// of its key only if that one cannot be rejected alone:
 ///
-/// - The message is larger than a producer batch, so the broker may reject it for its size.
-/// - The next message with the same key goes to a different topic.
-/// - The message is a *suspect*: its producer batch was rejected for size or content. Brokers reject whole
-///   batches, so suspects are resent individually to find the one that caused the error.
+/// - The topic has just acknowledged a message of this key. A partition accepts any sequence number from a
+///   producer that it does not know yet, and rejects gaps only from then on.
+/// - The topic has at most [`max_followed_bytes`] in flight. The earlier message's producer batch then either
+///   takes this message too, or is too small to be rejected for its size.
+/// - The topic has never rejected a producer batch.
+///
+/// The messages of a rejected producer batch are *suspects*. They are resent individually, to find the one that
+/// caused the error.
 pub(super) struct SendOrder<'m> {
     batch: &'m [Message<'m>],
     pub(super) records: RecordSettings,
-    key_of: Vec<usize>,
-    /// For each message, whether the next one with the same key goes to a different topic. If so, the second
-    /// message waits until the first is acknowledged. Without this wait, the second would be duplicated every
-    /// time the first is rejected and both are resent.
-    next_changes_topic: Vec<bool>,
+    positions: Vec<Position>,
     keys: Vec<KeyState>,
+    topics: Vec<TopicState<'m>>,
+    /// The next unsent message of each key that is not waiting for an acknowledgement.
     ready: VecDeque<usize>,
     /// Messages from rejected producer batches, waiting to be resent individually.
     suspects: VecDeque<usize>,
@@ -43,19 +52,36 @@ pub(super) struct SendOrder<'m> {
     /// delivery report arrives.
     isolated: Option<usize>,
     states: Vec<MessageState>,
-    /// For each message, whether it must be acknowledged before later messages with the same key are sent.
-    holds: Vec<bool>,
     outstanding: usize,
+}
+
+/// A message's indices in `keys` and `topics`, and the next message with its key.
+#[derive(Clone, Copy)]
+struct Position {
+    key: usize,
+    topic: usize,
+    successor: Option<usize>,
 }
 
 #[derive(Default)]
 struct KeyState {
-    holds: usize,
-    stopped: bool,
+    /// The number of messages that were sent and not accepted, including suspects.
+    unacknowledged: usize,
+    /// The topic of the last message that was sent, once that topic has acknowledged a message of this key.
+    confirmed_topic: Option<usize>,
+    /// The next message, if it could not follow the unacknowledged ones. Each acknowledgement makes it ready again.
+    waiting: Option<usize>,
+    /// The lowest index of a message that has failed. Earlier messages are still sent, and later ones are not.
+    stopped_after: Option<usize>,
     /// Whether a message with this key was in a rejected producer batch. If so, later messages with this key
     /// may have been written first, and may need to be resent.
     may_be_reordered: bool,
-    waiting: VecDeque<usize>,
+}
+
+struct TopicState<'m> {
+    name: Option<&'m str>,
+    bytes_in_flight: usize,
+    has_rejected_batch: bool,
 }
 
 /// The delivery state of one message.
@@ -66,6 +92,8 @@ struct MessageState {
     sent: Instant,
     /// The partition from the message's delivery report. Negative until the partition is known.
     partition: i32,
+    /// The encoded size at most, once the message has been sent.
+    bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -89,52 +117,63 @@ pub(super) struct ProducerErrors {
     pub(super) connect_failed: bool,
 }
 
-fn next_changes_topic(batch: &[Message<'_>], key_of: &[usize]) -> Vec<bool> {
-    let mut next: HashMap<usize, usize> = HashMap::new();
-    let mut changes = vec![false; batch.len()];
-    for index in (0..batch.len()).rev() {
-        let next = next.insert(key_of[index], index);
-        changes[index] = next.is_some_and(|next| batch[next].destination != batch[index].destination);
-    }
-    changes
-}
-
 impl<'m> SendOrder<'m> {
-    pub(super) fn new(batch: &'m [Message<'m>], records: RecordSettings, began: Instant) -> Self {
-        let mut numbers: HashMap<(&str, &str), usize> = HashMap::new();
-        let mut key_of = Vec::with_capacity(batch.len());
-        for message in batch {
-            let next = numbers.len();
-            let key = message.event.key();
-            key_of.push(*numbers.entry(key).or_insert(next));
+    pub(super) fn new(
+        batch: &'m [Message<'m>],
+        records: RecordSettings,
+        is_ordered: bool,
+        began: Instant,
+    ) -> Self {
+        let mut last_of_key: HashMap<(&str, &str), usize> = HashMap::new();
+        let mut positions: Vec<Position> = Vec::with_capacity(batch.len());
+        let (mut topics, mut ready) = (Vec::<TopicState<'m>>::new(), VecDeque::new());
+        for (index, message) in batch.iter().enumerate() {
+            let name = message.destination.as_deref();
+            let topic = topics.iter().position(|topic| topic.name == name).unwrap_or_else(|| {
+                topics.push(TopicState { name, bytes_in_flight: 0, has_rejected_batch: false });
+                topics.len() - 1
+            });
+            // Without ordering, each message is a key of its own.
+            let previous = if is_ordered { last_of_key.insert(message.event.key(), index) } else { None };
+            let key = if let Some(previous) = previous {
+                positions[previous].successor = Some(index);
+                positions[previous].key
+            } else {
+                ready.push_back(index);
+                ready.len() - 1
+            };
+            positions.push(Position { key, topic, successor: None });
         }
+        let unsent = MessageState { status: Status::Unsent, sent: began, partition: -1, bytes: 0 };
         Self {
             batch,
             records,
-            next_changes_topic: next_changes_topic(batch, &key_of),
-            key_of,
-            keys: numbers.iter().map(|_| KeyState::default()).collect(),
-            ready: (0..batch.len()).collect(),
+            positions,
+            keys: ready.iter().map(|_| KeyState::default()).collect(),
+            topics,
+            ready,
             suspects: VecDeque::new(),
             isolated: None,
-            states: vec![MessageState { status: Status::Unsent, sent: began, partition: -1 }; batch.len()],
-            holds: vec![false; batch.len()],
+            states: vec![unsent; batch.len()],
             outstanding: 0,
         }
     }
 
     /// Returns the distinct topics of the batch in order of first use.
     pub(super) fn topics(&self) -> Vec<&'m str> {
-        let mut topics: Vec<&str> = Vec::new();
-        let mut last = None;
-        for message in self.batch {
-            let topic = message.destination.as_deref();
-            if topic != last && topic.is_some_and(|topic| !topics.contains(&topic)) {
-                topics.extend(topic);
-            }
-            last = topic;
+        self.topics.iter().filter_map(|topic| topic.name).collect()
+    }
+
+    /// Records that `name` has rejected a producer batch before this batch began.
+    pub(super) fn expect_rejections(&mut self, name: &str) {
+        for topic in self.topics.iter_mut().filter(|topic| topic.name == Some(name)) {
+            topic.has_rejected_batch = true;
         }
-        topics
+    }
+
+    /// Returns the topics that have rejected a producer batch.
+    pub(super) fn rejecting_topics(&self) -> impl Iterator<Item = &'m str> {
+        self.topics.iter().filter(|topic| topic.has_rejected_batch).filter_map(|topic| topic.name)
     }
 
     /// Marks all messages for `topic` as failed, so that they are not sent.
@@ -177,20 +216,19 @@ impl<'m> SendOrder<'m> {
             return None;
         }
         while let Some(index) = self.ready.pop_front() {
-            let key = &mut self.keys[self.key_of[index]];
-            if key.stopped || self.states[index].status != Status::Unsent {
+            if self.is_behind_failure(index) || self.states[index].status != Status::Unsent {
                 continue;
             }
-            if key.holds == 0 {
+            if self.keeps_order(index) {
                 return Some(index);
             }
-            key.waiting.push_back(index);
+            self.key_mut(index).waiting = Some(index);
         }
         if self.outstanding > 0 {
             return None;
         }
         while let Some(index) = self.suspects.pop_front() {
-            if !self.keys[self.key_of[index]].stopped {
+            if !self.is_behind_failure(index) {
                 self.isolated = Some(index);
                 return Some(index);
             }
@@ -198,13 +236,32 @@ impl<'m> SendOrder<'m> {
         None
     }
 
+    fn is_behind_failure(&self, index: usize) -> bool {
+        self.keys[self.positions[index].key].stopped_after.is_some_and(|failed| failed < index)
+    }
+
+    /// Returns whether the message, if it is sent now, cannot overtake an earlier one of its key.
+    fn keeps_order(&self, index: usize) -> bool {
+        let position = self.positions[index];
+        let (key, topic) = (&self.keys[position.key], &self.topics[position.topic]);
+        key.unacknowledged == 0
+            || (key.confirmed_topic == Some(position.topic)
+                && topic.bytes_in_flight <= max_followed_bytes(self.records.batch_size)
+                && !topic.has_rejected_batch)
+    }
+
     /// Records that the message was added to the producer's queue.
     pub(super) fn sent(&mut self, index: usize, at: Instant) {
-        self.states[index] = MessageState { status: Status::Sent, sent: at, partition: -1 };
+        let Position { key, topic, successor } = self.positions[index];
+        let bytes = self.size(index) + self.overhead(index);
+        self.states[index] = MessageState { status: Status::Sent, sent: at, partition: -1, bytes };
         self.outstanding += 1;
-        let is_large = self.size(index) + self.overhead(index) > self.records.batch_size;
-        if is_large || self.next_changes_topic[index] {
-            self.hold(index);
+        self.topics[topic].bytes_in_flight += bytes;
+        if self.isolated != Some(index) {
+            let key = &mut self.keys[key];
+            key.unacknowledged += 1;
+            key.confirmed_topic.take_if(|confirmed| *confirmed != topic);
+            self.ready.extend(successor);
         }
     }
 
@@ -252,6 +309,8 @@ impl<'m> SendOrder<'m> {
         let state = self.states.get_mut(index).filter(|state| state.status == Status::Sent)?;
         state.partition = partition;
         self.outstanding -= 1;
+        let position = self.positions[index];
+        self.topics[position.topic].bytes_in_flight -= state.bytes;
         let isolated = self.isolated == Some(index);
         if isolated {
             self.isolated = None;
@@ -260,8 +319,16 @@ impl<'m> SendOrder<'m> {
             Ok(offset) => {
                 state.status = Status::Accepted { offset };
                 let sent = state.sent;
-                self.release(index);
-                if offset >= 0 && !self.keys[self.key_of[index]].may_be_reordered {
+                if offset < 0 && self.records.has_acks {
+                    // The message may be lost, which is known only when the batch ends.
+                    self.stop(index);
+                    return None;
+                }
+                let key = &mut self.keys[position.key];
+                key.unacknowledged -= 1;
+                key.confirmed_topic = Some(position.topic);
+                self.ready.extend(key.waiting.take());
+                if !key.may_be_reordered {
                     let topic = self.batch[index].destination.as_deref().unwrap_or_default();
                     let result = SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) };
                     return Some((index, Report::new(result, sent).at(Scope::Partition(partition))));
@@ -273,8 +340,8 @@ impl<'m> SendOrder<'m> {
             }
             Err(code) if is_batch_error(code) && !isolated && self.size(index) <= self.records.batch_size => {
                 self.states[index].status = Status::Unsent;
-                self.keys[self.key_of[index]].may_be_reordered = true;
-                self.hold(index);
+                self.keys[position.key].may_be_reordered = true;
+                self.topics[position.topic].has_rejected_batch = true;
                 self.suspects.push_back(index);
             }
             Err(code) => {
@@ -334,8 +401,9 @@ impl<'m> SendOrder<'m> {
         let mut reports = Vec::with_capacity(self.batch.len());
         for (index, state) in self.states.into_iter().enumerate() {
             let topic = self.batch[index].destination.as_deref().unwrap_or_default();
-            let gap = &mut gaps[self.key_of[index]];
-            let MessageState { status, sent, partition } = state;
+            let key = self.positions[index].key;
+            let gap = &mut gaps[key];
+            let MessageState { status, sent, partition, .. } = state;
             let check = match &status {
                 // Schema validation does not apply to tombstones.
                 Status::Accepted { .. } if self.batch[index].body.is_some() => {
@@ -363,9 +431,9 @@ impl<'m> SendOrder<'m> {
             };
             // An earlier message with this key was resent after this one, so the two were written out of
             // order.
-            let is_overtaken = result.is_accepted() && latest[self.key_of[index]] > Some(sent);
+            let is_overtaken = result.is_accepted() && latest[key] > Some(sent);
             let result = if is_overtaken { SendResult::Unsent } else { result };
-            latest[self.key_of[index]] = latest[self.key_of[index]].max(Some(sent));
+            latest[key] = latest[key].max(Some(sent));
             *gap |= !result.is_accepted();
             let scope = match &result {
                 SendResult::Refused(send_error) if send_error.about == ErrorKind::Place => Scope::Destination,
@@ -377,33 +445,19 @@ impl<'m> SendOrder<'m> {
         reports
     }
 
-    /// Skips all unsent messages that have the same key as the message at `index`.
+    fn key_mut(&mut self, index: usize) -> &mut KeyState {
+        &mut self.keys[self.positions[index].key]
+    }
+
+    /// Skips the later unsent messages that have the same key as the message at `index`.
     fn stop(&mut self, index: usize) {
-        self.keys[self.key_of[index]].stopped = true;
+        let stopped_after = &mut self.key_mut(index).stopped_after;
+        *stopped_after = Some(stopped_after.map_or(index, |failed| failed.min(index)));
     }
 
     fn refuse(&mut self, index: usize, send_error: SendError) {
         self.states[index].status = Status::Refused(send_error);
         self.stop(index);
-    }
-
-    fn hold(&mut self, index: usize) {
-        if !std::mem::replace(&mut self.holds[index], true) {
-            self.keys[self.key_of[index]].holds += 1;
-        }
-    }
-
-    fn release(&mut self, index: usize) {
-        if !std::mem::take(&mut self.holds[index]) {
-            return;
-        }
-        let key = &mut self.keys[self.key_of[index]];
-        key.holds -= 1;
-        if key.holds == 0 {
-            while let Some(index) = key.waiting.pop_back() {
-                self.ready.push_front(index);
-            }
-        }
     }
 
     fn describe_error(&self, index: usize, code: Code) -> SendError {

@@ -16,6 +16,7 @@ const RECORDS: RecordSettings = RecordSettings {
     partitioner: Partitioner::Murmur2,
     batch_size: 1000,
     max_message_bytes: 2000,
+    has_acks: true,
 };
 
 fn events(keys: &[&str], bytes: usize) -> Vec<Event> {
@@ -36,7 +37,7 @@ fn messages<'a>(events: &'a [Event]) -> Vec<Message<'a>> {
 }
 
 fn start<'m>(batch: &'m [Message<'m>]) -> SendOrder<'m> {
-    SendOrder::new(batch, RECORDS, Instant::now())
+    SendOrder::new(batch, RECORDS, true, Instant::now())
 }
 
 /// Marks every ready message as sent, with increasing timestamps, and returns their indices.
@@ -52,6 +53,14 @@ fn send_all(order: &mut SendOrder<'_>) -> Vec<usize> {
 
 fn report(order: &mut SendOrder<'_>, index: usize, partition: i32, outcome: Result<i64, Code>) {
     order.report(Delivery { index, partition, outcome });
+}
+
+/// Starts a batch whose first message is acknowledged, so that the others of its key can follow each other.
+fn start_confirmed<'m>(batch: &'m [Message<'m>], records: RecordSettings) -> SendOrder<'m> {
+    let mut order = SendOrder::new(batch, records, true, Instant::now());
+    assert_eq!(send_all(&mut order)[0], 0);
+    report(&mut order, 0, 0, Ok(0));
+    order
 }
 
 fn error_kind(report: &Report) -> Option<ErrorKind> {
@@ -70,12 +79,15 @@ fn accepted(receipt: &str) -> SendResult {
 }
 
 #[test]
-fn messages_are_sent_together_and_reported_individually() {
-    let events = events(&["a", "b", "a", "b"], 10);
+fn a_key_is_pipelined_after_its_first_acknowledgement() {
+    let events = events(&["a", "b", "a", "b", "a", "b"], 10);
     let batch = messages(&events);
     let mut order = start(&batch);
-    assert_eq!(send_all(&mut order), [0, 1, 2, 3]);
-    for index in 0..4 {
+    assert_eq!(send_all(&mut order), [0, 1]);
+    report(&mut order, 0, 0, Ok(7));
+    report(&mut order, 1, 0, Ok(8));
+    assert_eq!(send_all(&mut order), [2, 3, 4, 5]);
+    for index in 2..6 {
         report(&mut order, index, 0, Ok(7 + index as i64));
     }
     assert!(order.next().is_none());
@@ -97,32 +109,29 @@ fn an_acknowledgement_without_an_offset_counts_as_accepted() {
 }
 
 #[test]
-fn a_message_that_overtook_a_timed_out_one_is_reported_as_unsent() {
-    let events = events(&["a", "a", "b"], 10);
+fn an_unordered_batch_is_sent_at_once_and_a_failure_stops_nothing() {
+    let events = events(&["a", "a", "a"], 900);
     let batch = messages(&events);
-    let mut order = start(&batch);
-    send_all(&mut order);
-    report(&mut order, 0, 0, Err(Code::PurgeInflight));
-    report(&mut order, 1, 0, Ok(1));
-    report(&mut order, 2, 0, Ok(2));
-    let reports = order.reports(&ProducerErrors::default());
-    assert_eq!(reports[1].seen, SendResult::Unsent, "an out-of-order message must be resent");
-    assert!(reports[2].seen.is_accepted(), "other keys must be unaffected");
-}
-
-/// The broker rejects a key's first message but accepts the second. The second must be reported as unsent,
-/// because `on_failed = "block"` requires it to wait for the first.
-#[test]
-fn a_message_that_overtook_a_rejected_one_is_reported_as_unsent() {
-    let events = events(&["a", "a"], 10);
-    let batch = messages(&events);
-    let mut order = start(&batch);
-    send_all(&mut order);
+    let mut order = SendOrder::new(&batch, RECORDS, false, Instant::now());
+    assert_eq!(send_all(&mut order), [0, 1, 2]);
     report(&mut order, 0, 0, Err(Code::InvalidMessageSize));
     report(&mut order, 1, 0, Ok(1));
-    let reports = order.reports(&ProducerErrors::default());
-    assert_eq!(error_kind(&reports[0]), Some(ErrorKind::Message));
-    assert_eq!(reports[1].seen, SendResult::Unsent);
+    report(&mut order, 2, 0, Ok(2));
+    assert_eq!(results(order)[1..], [accepted("orders/0@1"), accepted("orders/0@2")]);
+}
+
+#[test]
+fn a_message_that_overtook_a_failed_one_is_reported_as_unsent() {
+    for code in [Code::PurgeInflight, Code::InvalidMessageSize] {
+        let events = events(&["a", "a", "a", "b"], 10);
+        let batch = messages(&events);
+        let mut order = start_confirmed(&batch, RECORDS);
+        assert_eq!(send_all(&mut order), [1, 2]);
+        report(&mut order, 1, 0, Err(code));
+        report(&mut order, 2, 0, Ok(1));
+        report(&mut order, 3, 0, Ok(2));
+        assert_eq!(results(order)[2..], [SendResult::Unsent, accepted("orders/0@2")]);
+    }
 }
 
 #[test]
@@ -131,15 +140,55 @@ fn an_ack_without_an_offset_is_ignored_if_a_later_ack_has_an_offset() {
     let batch = messages(&events);
     let mut order = start(&batch);
     send_all(&mut order);
-    for (index, partition, offset) in [(0, 0, -1001), (1, 0, 5), (2, 0, 6), (3, 1, -1001)] {
+    for (index, partition, offset) in [(0, 0, -1001), (2, 0, 6), (3, 1, -1001)] {
         report(&mut order, index, partition, Ok(offset));
     }
-    // Message 0 has no offset and may be lost, so both messages with key "a" must be resent. Message 3 also
-    // has no offset, but counts as accepted because its partition has no later write.
+    assert_eq!(send_all(&mut order), [0; 0], "message 1 must not follow one that may be lost");
+    // Message 3 also has no offset, but counts as accepted because its partition has no later write.
     assert_eq!(
         results(order),
         [SendResult::Unsent, SendResult::Unsent, accepted("orders/0@6"), accepted("orders/1")]
     );
+}
+
+#[test]
+fn a_message_follows_another_only_while_its_topic_has_64_kib_in_flight() {
+    let events = events(&["a"; 12], 10_000);
+    let batch = messages(&events);
+    let mut order = start_confirmed(&batch, RecordSettings { batch_size: 512 << 10, ..RECORDS });
+    assert_eq!(send_all(&mut order), [1, 2, 3, 4, 5, 6, 7]);
+    report(&mut order, 1, 0, Ok(1));
+    assert_eq!(send_all(&mut order), [8]);
+}
+
+#[test]
+fn a_topic_that_has_rejected_a_batch_gets_one_message_of_a_key_at_a_time() {
+    let events = events(&["a"; 4], 10);
+    let batch = messages(&events);
+    let mut order = start_confirmed(&batch, RECORDS);
+    send_all(&mut order);
+    assert_eq!(order.rejecting_topics().count(), 0);
+    report(&mut order, 1, 0, Err(Code::InvalidRecord));
+    assert_eq!(order.rejecting_topics().collect::<Vec<_>>(), ["orders"]);
+
+    let mut order = start(&batch);
+    order.expect_rejections("orders");
+    for index in 0..4 {
+        assert_eq!(send_all(&mut order), [index]);
+        report(&mut order, index, 0, Ok(index as i64));
+    }
+}
+
+#[test]
+fn each_change_of_topic_needs_a_new_acknowledgement() {
+    let events = events(&["a"; 5], 10);
+    let mut batch = messages(&events);
+    batch[2].destination = Some("returns".into());
+    let mut order = start(&batch);
+    for index in 0..5 {
+        assert_eq!(send_all(&mut order), [index]);
+        report(&mut order, index, 0, Ok(index as i64));
+    }
 }
 
 #[test]
@@ -225,7 +274,7 @@ fn an_oversized_batch_is_resent_one_message_at_a_time() {
     let batch = messages(&events);
     let mut order = start(&batch);
     send_all(&mut order);
-    for index in 0..3 {
+    for index in 0..2 {
         report(&mut order, index, 0, Err(Code::MessageSizeTooLarge));
     }
     assert_eq!(send_all(&mut order), [0]);
@@ -281,15 +330,15 @@ fn an_invalid_timestamp_stops_resends_to_that_topic_only() {
 
 #[test]
 fn a_full_queue_keeps_the_order() {
-    let events = events(&["a", "a", "a"], 10);
+    let events = events(&["a"; 4], 10);
     let batch = messages(&events);
-    let mut order = start(&batch);
+    let mut order = start_confirmed(&batch, RECORDS);
     let (first, _, _) = order.next().unwrap();
     order.sent(first, Instant::now());
     let (second, _, _) = order.next().unwrap();
     order.requeue(second);
-    report(&mut order, 0, 0, Ok(0));
-    assert_eq!(send_all(&mut order), [1, 2]);
+    report(&mut order, 1, 0, Ok(1));
+    assert_eq!(send_all(&mut order), [2, 3]);
 }
 
 #[test]
@@ -302,4 +351,34 @@ fn a_topic_error_fails_only_messages_for_that_topic() {
     order.refuse_topic("nowhere", &SendError::new(ErrorKind::Place, "missing"));
     assert_eq!(send_all(&mut order), [0, 2]);
     assert_eq!(order.stale_topics().collect::<Vec<_>>(), ["nowhere"]);
+}
+
+#[test]
+fn a_bad_topic_stops_only_the_later_messages_of_its_key() {
+    // A missing or denied topic is an error of the destination, and an invalid name is one of the event.
+    for kind in [ErrorKind::Place, ErrorKind::Message] {
+        let events = events(&["a"; 3], 10);
+        let mut batch = messages(&events);
+        batch[1].destination = Some(Cow::Borrowed("nowhere"));
+        let mut order = start(&batch);
+        let error = SendError::new(kind, "bad topic");
+        order.refuse_topic("nowhere", &error);
+        assert_eq!(send_all(&mut order), [0]);
+        report(&mut order, 0, 0, Ok(0));
+        assert_eq!(send_all(&mut order), [0; 0]);
+        assert_eq!(results(order), [accepted("orders/0@0"), SendResult::Refused(error), SendResult::Unsent]);
+    }
+}
+
+#[test]
+fn a_suspect_is_resent_although_a_later_message_of_its_key_has_failed() {
+    let events = events(&["a"; 3], 10);
+    let batch = messages(&events);
+    let mut order = start_confirmed(&batch, RECORDS);
+    let (first, _, _) = order.next().unwrap();
+    order.sent(first, Instant::now());
+    let (second, _, _) = order.next().unwrap();
+    order.enqueue_failed(second, Code::MessageSizeTooLarge);
+    report(&mut order, 1, 0, Err(Code::MessageSizeTooLarge));
+    assert_eq!(send_all(&mut order), [1]);
 }
