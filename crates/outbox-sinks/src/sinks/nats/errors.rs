@@ -20,12 +20,16 @@ struct Reply {
 /// acknowledged with the position of the original message.
 pub(super) fn send_result(subject: &str, payload: &[u8]) -> (SendResult, bool) {
     let reply = serde_json::from_slice(payload);
-    let is_duplicate = matches!(reply, Ok(Reply { duplicate: true, .. }));
+    let is_duplicate = matches!(reply, Ok(Reply { duplicate: true, seq: Some(1..), .. }));
     let result = match reply {
+        Ok(Reply { error: Some(error), .. }) if error.error_code() == DUPLICATE_IN_PROCESS => {
+            unstored_id(subject)
+        }
         Ok(Reply { error: Some(error), .. }) => {
             let kind = error_kind(error.code(), error.error_code(), &error.to_string());
             SendResult::refused(kind, format!("subject `{subject}`: {error}"))
         }
+        Ok(Reply { stream: Some(_), seq: Some(0), .. }) => unstored_id(subject),
         Ok(Reply { stream: Some(stream), seq: Some(seq), .. }) => {
             SendResult::Accepted { receipt: Some(format!("{stream}@{seq}")) }
         }
@@ -35,6 +39,16 @@ pub(super) fn send_result(subject: &str, payload: &[u8]) -> (SendResult, bool) {
         ),
     };
     (result, is_duplicate)
+}
+
+/// A replicated stream remembers an id before it stores the message, and some versions keep the id if they then reject
+/// the message. A new id would get past that, but could store a duplicate of a message that is still being replicated.
+fn unstored_id(subject: &str) -> SendResult {
+    let error = format!(
+        "subject `{subject}`: the stream has the event's id without a stored message; delivery resumes when it \
+         has stored the message, or when its `duplicate_window` ends"
+    );
+    SendResult::refused(ErrorKind::Place, error)
 }
 
 /// Errors caused by one message.
@@ -56,10 +70,9 @@ const SINK_ERRORS: &[ErrorCode] = &[
     ErrorCode::MEMORY_RESOURCES_EXCEEDED,
     ErrorCode::NO_ACCOUNT,
     ErrorCode::STORAGE_RESOURCES_EXCEEDED,
-    DUPLICATE_IN_PROCESS,
 ];
 
-/// The server is still storing an earlier copy of the message. This error is transient.
+/// Since version 2.11, the server responds with this error instead of the sequence number 0.
 const DUPLICATE_IN_PROCESS: ErrorCode = ErrorCode(10158);
 
 fn error_kind(status: usize, code: ErrorCode, text: &str) -> ErrorKind {
@@ -96,6 +109,20 @@ mod tests {
     }
 
     #[test]
+    fn an_id_without_a_stored_message_is_neither_accepted_nor_a_duplicate() {
+        for json in [
+            r#"{"stream":"S","seq":0,"duplicate":true}"#,
+            r#"{"error":{"code":409,"err_code":10158,"description":"duplicate message id is in process"},"stream":"S","seq":0}"#,
+        ] {
+            let (SendResult::Refused(error), false) = send_result("a", json.as_bytes()) else {
+                panic!("{json}")
+            };
+            assert_eq!(error.about, ErrorKind::Place);
+            assert!(error.error.contains("`duplicate_window`"), "{error:?}");
+        }
+    }
+
+    #[test]
     fn server_errors_map_to_error_kinds() {
         let error = |code: u64, err_code: u64, text: &str| {
             format!(
@@ -114,7 +141,6 @@ mod tests {
             (error(503, 10023, "insufficient resources"), ErrorKind::Sink),
             (error(500, 10047, "insufficient storage resources available"), ErrorKind::Sink),
             (error(503, 10039, "jetstream not enabled for account"), ErrorKind::Sink),
-            (error(409, 10158, "duplicate message id is in process"), ErrorKind::Sink),
             (error(429, 10167, "too many requests"), ErrorKind::Sink),
             (error(400, 99999, "something new"), ErrorKind::Unclear),
             ("pong".to_owned(), ErrorKind::Unclear),
