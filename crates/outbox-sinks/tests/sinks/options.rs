@@ -119,7 +119,7 @@ fn redis_config_keeps_its_fields_and_defaults() {
         create: false,
         max_length: None,
         max_length_exact: false,
-        wait_replicas: 0,
+        wait_replicas: None,
         wait_aof: false,
         wait_timeout: 5 * SECOND,
     };

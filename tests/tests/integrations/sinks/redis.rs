@@ -332,7 +332,7 @@ async fn delivery_waits_for_replica_confirmation() -> Result<()> {
     let length: i64 = replica.command("XLEN orders")?.trim_start_matches(':').parse()?;
     ensure!(length >= 5, "the replica has only {length} entries");
 
-    let risks = ["wait_replicas", "max_length", "min-replicas-to-write", "no-appendfsync-on-rewrite"];
+    let risks = ["wait_replicas", "max_length", "no-appendfsync-on-rewrite"];
     master.redis.command("CONFIG SET no-appendfsync-on-rewrite yes")?;
     let output = fixture.outbox(&[
         "check",
@@ -342,10 +342,35 @@ async fn delivery_waits_for_replica_confirmation() -> Result<()> {
     ensure!(risks.iter().all(|risk| output.contains(risk)), "{output}");
     ensure!(output.matches("durability of sink broker").count() == risks.len(), "{output}");
     master.redis.command("CONFIG SET no-appendfsync-on-rewrite no")?;
-    master.redis.command("CONFIG SET min-replicas-to-write 1")?;
     let output = fixture.outbox(&["check"])?;
     ensure!(!output.contains("durability of"), "{output}");
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    Ok(())
+}
+
+/// A failover begins when a replica is promoted, and the old master then discards the entries that it accepts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn by_default_a_master_gets_no_events_after_its_replica_is_promoted() -> Result<()> {
+    let master = Server::start(&["--repl-diskless-sync-delay", "0"])?;
+    master.create("orders").await?;
+    let replica = Redis::start(&["--replicaof", "127.0.0.1", &master.redis.port().to_string()])?;
+    ensure!(master.redis.command("WAIT 1 0")? == ":1", "the replica is online");
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&master, "orders", "")).await?;
+
+    master.redis.command("ACL SETUSER relay on >hunter2 ~* +@all -wait")?;
+    let login = ["--set=sinks.broker.username=relay", "--set=sinks.broker.password=hunter2"];
+    let output = fixture.outbox_fails(&["check", login[0], login[1]])?;
+    ensure!(output.contains("+wait") && output.contains("wait_replicas"), "{output}");
+
+    let relay = fixture.relay("relay")?;
+    fixture.insert("a", 5).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
+    ensure!(replica.command("XLEN orders")? == ":5");
+    replica.command("REPLICAOF NO ONE")?;
+    master.redis.command("CLIENT KILL TYPE replica")?;
+    fixture.insert("a", 5).await?;
+    relay.wait_for_log("has lost a replica", TIMEOUT).await?;
+    ensure!(master.redis.command("XLEN orders")? == ":5" && fixture.count("PUBLISHED").await? == 5);
     Ok(())
 }
 

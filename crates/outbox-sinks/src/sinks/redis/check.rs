@@ -2,7 +2,7 @@
 
 use ::redis::{Value, pipe};
 
-use super::connection::{Pooled, describe, setting_of, text_of, version};
+use super::connection::{Pooled, describe, field, setting_of, text_of, version};
 use crate::shared::check_summary::{counted, with_warnings};
 use crate::shared::error::Unreachable;
 
@@ -12,14 +12,13 @@ pub(super) struct ServerReport {
     info: String,
     appendfsync: Option<String>,
     no_appendfsync_on_rewrite: Option<String>,
-    min_replicas_to_write: Option<String>,
 }
 
 /// Fetches the server's `INFO` output and durability settings.
 pub(super) async fn inspect(connection: &Pooled<'_>) -> Result<ServerReport, Unreachable> {
     let mut queries = pipe();
     queries.cmd("INFO");
-    for setting in ["appendfsync", "no-appendfsync-on-rewrite", "min-replicas-to-write"] {
+    for setting in ["appendfsync", "no-appendfsync-on-rewrite"] {
         queries.cmd("CONFIG").arg("GET").arg(setting);
     }
     let answers = connection.execute(&queries).await.map_err(|error| describe(&error))?;
@@ -27,7 +26,6 @@ pub(super) async fn inspect(connection: &Pooled<'_>) -> Result<ServerReport, Unr
         info: answers.first().and_then(text_of).unwrap_or_default(),
         appendfsync: answers.get(1).and_then(setting_of),
         no_appendfsync_on_rewrite: answers.get(2).and_then(setting_of),
-        min_replicas_to_write: answers.get(3).and_then(setting_of),
     })
 }
 
@@ -47,7 +45,7 @@ pub(super) async fn find(connection: &Pooled<'_>, stream: &str) -> Result<Option
 
 impl ServerReport {
     fn get(&self, name: &str) -> Option<&str> {
-        self.info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+        field(&self.info, name)
     }
 
     /// Returns a one-line summary of the server and its durability risks.
@@ -57,7 +55,7 @@ impl ServerReport {
     pub(super) fn describe(
         &self,
         address: &str,
-        wait_replicas: u32,
+        wait_replicas: Option<u32>,
         wait_aof: bool,
     ) -> Result<String, Unreachable> {
         let Some((major, minor)) = version(&self.info) else {
@@ -73,7 +71,7 @@ impl ServerReport {
         }
         let replicas: u32 = self.get("connected_slaves").and_then(|count| count.parse().ok()).unwrap_or(0);
         let connected = counted(replicas, "replica");
-        if replicas < wait_replicas {
+        if let Some(wait_replicas) = wait_replicas.filter(|wanted| replicas < *wanted) {
             return Err(format!(
                 "{address} has {connected} but `wait_replicas` = {wait_replicas}, so no delivery \
                  can be confirmed"
@@ -102,9 +100,6 @@ impl ServerReport {
         if self.get("cluster_enabled") == Some("1") {
             line.push_str("; cluster node: only streams in this node's hash slots are writable");
         }
-        let min_replicas = self.min_replicas_to_write.as_deref();
-        // A server that requires replicas uses replication, even if none is connected at the moment.
-        let is_replicated = replicas > 0 || min_replicas.is_some_and(|count| count != "0");
         let risks = [
             (
                 aof && !wait_aof && self.no_appendfsync_on_rewrite.as_deref() == Some("yes"),
@@ -116,14 +111,9 @@ impl ServerReport {
                 "Redis may evict whole streams when memory is full (set `maxmemory-policy` to `noeviction`)",
             ),
             (
-                is_replicated && wait_replicas == 0,
-                "a failover, even a planned one, can lose acknowledged events (set `wait_replicas = 1` on \
-                 the sink)",
-            ),
-            (
-                is_replicated && min_replicas == Some("0"),
-                "a master that has lost its replicas keeps accepting entries, which a failover discards \
-                 (set `min-replicas-to-write` to 1)",
+                wait_replicas.is_some_and(|wanted| wanted < replicas),
+                "`wait_replicas` leaves out some replicas, so a failover, even a planned one, can lose \
+                 acknowledged events (remove the option to wait for all)",
             ),
         ];
         let warnings = risks.into_iter().filter_map(|(applies, warning)| applies.then_some(warning));
@@ -197,11 +187,11 @@ mod tests {
             ),
             ("aof_enabled:1\r\ncluster_enabled:1\r\n", Some("always"), "cluster"),
         ] {
-            let line = found(info, appendfsync).describe("h:1", 0, false).unwrap();
+            let line = found(info, appendfsync).describe("h:1", None, false).unwrap();
             assert!(line.contains(expected), "{line}");
         }
         let line = found("aof_enabled:1\r\nmaxmemory_policy:noeviction\r\n", Some("always"));
-        let line = line.describe("h:1", 1, true).unwrap();
+        let line = line.describe("h:1", Some(1), true).unwrap();
         assert_eq!(line, "Redis 7.2 at h:1, master with 1 replica; appendonly yes, appendfsync always");
     }
 
@@ -213,7 +203,7 @@ mod tests {
             let info = format!("redis_version:{version}\r\nrole:master\r\naof_enabled:1\r\n");
             let found =
                 ServerReport { info, appendfsync: Some(appendfsync.to_owned()), ..ServerReport::default() };
-            let line = found.describe("h:1", 0, true).unwrap();
+            let line = found.describe("h:1", None, true).unwrap();
             assert_eq!(line.contains("before it is"), early, "{line}");
         }
     }
@@ -224,11 +214,13 @@ mod tests {
             info: "redis_version:7.0.1\r\nrole:slave\r\n".to_owned(),
             ..ServerReport::default()
         };
-        assert!(replica.describe("h:1", 0, false).unwrap_err().contains("replica"));
-        assert!(found("", None).describe("h:1", 2, false).unwrap_err().contains("`wait_replicas` = 2"));
-        assert!(found("aof_enabled:0\r\n", None).describe("h:1", 0, true).unwrap_err().contains("wait_aof"));
-        let error = found("aof_enabled:1\r\n", Some("no")).describe("h:1", 0, true).unwrap_err();
+        assert!(replica.describe("h:1", None, false).unwrap_err().contains("replica"));
+        assert!(found("", None).describe("h:1", Some(2), false).unwrap_err().contains("`wait_replicas` = 2"));
+        assert!(
+            found("aof_enabled:0\r\n", None).describe("h:1", None, true).unwrap_err().contains("wait_aof")
+        );
+        let error = found("aof_enabled:1\r\n", Some("no")).describe("h:1", None, true).unwrap_err();
         assert!(error.contains("appendfsync no") && error.contains("always"), "{error}");
-        assert!(ServerReport::default().describe("h:1", 0, false).unwrap().contains("unknown"));
+        assert!(ServerReport::default().describe("h:1", None, false).unwrap().contains("unknown"));
     }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::{Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, TlsCertificates};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::Streams;
+use super::confirmation::Durability;
 use super::connection::{Requirement, Server};
 use super::message::Trim;
-use super::publish::Confirmation;
 use crate::interface::Sink;
 use crate::shared::error::OptionError;
 use crate::shared::options;
@@ -52,9 +53,10 @@ pub struct Config {
     /// Whether to trim streams to exactly `max_length` entries. This is slower than approximate trimming.
     #[serde(default, deserialize_with = "options::lenient")]
     pub max_length_exact: bool,
-    /// The number of replicas that must acknowledge a batch before it counts as delivered.
-    #[serde(default, deserialize_with = "options::lenient")]
-    pub wait_replicas: u32,
+    /// The number of replicas that must acknowledge a batch before it counts as delivered. By default, all
+    /// online replicas must.
+    #[serde(default, deserialize_with = "options::lenient_option")]
+    pub wait_replicas: Option<u32>,
     /// Whether a batch must be flushed to the append-only file before it counts as delivered. The flush must
     /// happen on the master and on as many replicas as `wait_replicas` specifies. Requires Redis 7.2 or
     /// newer.
@@ -105,7 +107,12 @@ impl Config {
             pool: Pool::new(Server { client, requirements: self.requirements() }),
             trim: self.max_length.map(|length| Trim { length, exact: self.max_length_exact }),
             create: self.create,
-            confirmation: self.confirmation(),
+            durability: Durability {
+                wait_replicas: self.wait_replicas,
+                wait_aof: self.wait_aof,
+                timeout: self.wait_timeout,
+                known: Mutex::default(),
+            },
         }))
     }
 
@@ -175,11 +182,6 @@ impl Config {
             });
         }
         requirements
-    }
-
-    fn confirmation(&self) -> Option<Confirmation> {
-        let (replicas, timeout) = (self.wait_replicas, self.wait_timeout);
-        (self.wait_aof || replicas > 0).then_some(Confirmation { aof: self.wait_aof, replicas, timeout })
     }
 }
 

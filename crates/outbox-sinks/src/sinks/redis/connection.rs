@@ -1,5 +1,6 @@
 //! Connects to Redis and checks that the server version supports the configured options.
 
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ::redis::aio::MultiplexedConnection;
@@ -45,6 +46,10 @@ pub(super) struct Connection {
     commands: MultiplexedConnection,
     /// The longest string that the server accepts (`proto-max-bulk-len`).
     pub(super) max_value_bytes: u64,
+    /// Identifies the server process. It is empty if the server does not report it.
+    pub(super) run_id: String,
+    /// Whether a `WAIT` has succeeded on this connection.
+    pub(super) accepts_wait: AtomicBool,
 }
 
 /// A connection checked out of the pool for one batch.
@@ -107,7 +112,12 @@ impl Connector for Server {
             requirement.check(version)?;
         }
         let limit = answers.get(1).and_then(setting_of).and_then(|text| text.parse().ok());
-        Ok(Connection { commands, max_value_bytes: limit.unwrap_or(MAX_BULK_LENGTH) })
+        Ok(Connection {
+            commands,
+            max_value_bytes: limit.unwrap_or(MAX_BULK_LENGTH),
+            run_id: field(&info, "run_id").unwrap_or_default().to_owned(),
+            accepts_wait: AtomicBool::new(false),
+        })
     }
 
     async fn is_alive(&self, connection: &mut Connection, idle: Duration) -> bool {
@@ -162,10 +172,14 @@ pub(super) fn describe(error: &RedisError) -> String {
     }
 }
 
+/// Returns the value of a field in `INFO` output.
+pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+}
+
 /// Parses `redis_version` from `INFO` output.
 pub(super) fn version(info: &str) -> Option<Version> {
-    let text = info.lines().find_map(|line| line.strip_prefix("redis_version:"))?;
-    let mut numbers = text.trim().split('.').map(str::parse);
+    let mut numbers = field(info, "redis_version")?.split('.').map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 

@@ -3,6 +3,7 @@
 use ::redis::ServerError;
 
 use crate::interface::{ErrorKind, SendResult};
+use crate::shared::error::Unreachable;
 
 /// Errors that prevent all writes to the server.
 const SINK_ERRORS: &[&str] =
@@ -36,6 +37,20 @@ pub(super) fn refused(stream: &str, error: &ServerError) -> SendResult {
         _ => format!("stream `{stream}`: {text}"),
     };
     SendResult::refused(kind, error)
+}
+
+/// Converts the error from a command that counts or awaits replicas, and needs the ACL rule `permission`.
+pub(super) fn replicas_unknown(error: &ServerError, permission: &str) -> Unreachable {
+    let text = text(error);
+    match error.code() {
+        code if AUTHENTICATION_ERRORS.contains(&code) => Unreachable::authentication(text),
+        code if SINK_ERRORS.contains(&code) => text.into(),
+        _ => format!(
+            "cannot wait for the server's replicas, so a failover could lose events: {text}; grant `{permission}`, \
+             or set `wait_replicas = 0` to accept that risk"
+        )
+        .into(),
+    }
 }
 
 fn error_kind(code: &str, details: &str) -> ErrorKind {

@@ -7,10 +7,12 @@
 
 mod check;
 mod config;
+mod confirmation;
 mod connection;
 mod errors;
 mod message;
 mod publish;
+mod replicas;
 
 use async_trait::async_trait;
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +23,7 @@ use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendErro
 use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
+use confirmation::Durability;
 use connection::Server;
 use message::Trim;
 
@@ -29,7 +32,7 @@ struct Streams {
     pool: Pool<Server>,
     trim: Option<Trim>,
     create: bool,
-    confirmation: Option<publish::Confirmation>,
+    durability: Durability,
 }
 
 #[async_trait]
@@ -56,8 +59,9 @@ impl InternalSink for Streams {
         let found = timeout_at(deadline, check::inspect(&connection)).await;
         let found = found.map_err(|_| Unreachable::from(format!("{address}: the check timed out")))?;
         let found = found.map_err(|error| error.map_message(|error| format!("{address}: {error}")))?;
-        let (replicas, aof) = self.confirmation.as_ref().map_or((0, false), |wait| (wait.replicas, wait.aof));
-        let described = found.describe(&address, replicas, aof);
+        let counted = self.durability.count_replicas(&connection, deadline).await;
+        let described = found.describe(&address, self.durability.wait_replicas, self.durability.wait_aof);
+        let described = described.and_then(|line| counted.map(|_| line));
         match &described {
             Ok(_) => connection.release(),
             // Drop the connections, so that the next check resolves the host name again and can follow a
@@ -71,7 +75,10 @@ impl InternalSink for Streams {
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), SendError> {
-        Ok(self.pool.reach(deadline).await?)
+        let connection = self.pool.get(deadline).await?;
+        self.durability.count_replicas(&connection, deadline).await?;
+        connection.release();
+        Ok(())
     }
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {

@@ -5,7 +5,6 @@
 //! pipelines.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use ::redis::{RedisError, Value, cmd, pipe};
 use futures_util::StreamExt;
@@ -13,6 +12,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
+use super::confirmation::Confirmation;
 use super::connection::{Pooled, describe};
 use super::message::{self, Trim};
 use super::{Streams, errors};
@@ -48,11 +48,19 @@ impl Streams {
             Ok(connections) => connections,
             Err(error) => return vec![Report::new(error.into(), began); batch.len()],
         };
+        let confirmations = match self.durability.confirmations(&connections[0], deadline).await {
+            Ok(confirmations) => confirmations,
+            Err(error) => {
+                // After a failover, new connections lead to the new master.
+                drop(self.pool.take_idle());
+                return vec![Report::new(error.into(), began); batch.len()];
+            }
+        };
         let shares = distribute_keys(batch, connections[0].max_value_bytes, connections.len());
         let parts = connections
             .iter()
             .zip(shares)
-            .map(|(connection, keys)| self.add(connection, batch, keys, deadline));
+            .map(|(connection, keys)| self.add(connection, batch, keys, &confirmations, deadline));
         let sent = BatchResult::merge(batch.len(), join_all(parts).await);
         let reports = Report::all(sent.results, began);
         // Reuse the connections only if every reply has arrived. A late reply could be mistaken for a reply
@@ -74,21 +82,34 @@ impl Streams {
         Ok(connections)
     }
 
-    /// Sends the part of the batch that is assigned to `connection`. Then waits for replication or a disk
-    /// flush, if configured.
+    /// Sends the part of the batch that is assigned to `connection`. Then waits for the confirmations.
+    ///
+    /// A message without them is reported as undelivered, even though Redis may have stored it.
     async fn add(
         &self,
         connection: &Pooled<'_>,
         batch: &[Message<'_>],
         keys: SegmentsByKey,
+        confirmations: &[Confirmation],
         deadline: Instant,
     ) -> BatchResult {
         let appender = Appender { connection, trim: self.trim, create: self.create, deadline };
-        let sent = appender.send(batch, keys).await;
-        match &self.confirmation {
-            Some(confirmation) => confirmation.confirm(connection, sent, deadline).await,
-            None => sent,
+        let mut sent = appender.send(batch, keys).await;
+        for confirmation in confirmations {
+            if !sent.results.iter().any(SendResult::is_accepted) {
+                break;
+            }
+            let error;
+            (error, sent.all_answered) = match sent.all_answered {
+                true => confirmation.execute(connection, deadline).await,
+                false => (Some("the connection was lost before replicas confirmed".to_owned()), false),
+            };
+            let Some(error) = error else { continue };
+            for result in sent.results.iter_mut().filter(|result| result.is_accepted()) {
+                *result = SendResult::refused(ErrorKind::Sink, error.as_str());
+            }
         }
+        sent
     }
 }
 
@@ -381,76 +402,6 @@ fn first_refused(result: SendResult, count: usize) -> Vec<SendResult> {
     let mut results = vec![SendResult::Unsent; count];
     results[0] = result;
     results
-}
-
-/// The replication and disk flush that a batch must wait for (`WAIT` or `WAITAOF`).
-#[derive(Clone, Debug)]
-pub(super) struct Confirmation {
-    /// Whether to wait for the append-only file to be flushed.
-    pub(super) aof: bool,
-    pub(super) replicas: u32,
-    pub(super) timeout: Duration,
-}
-
-impl Confirmation {
-    /// Waits for Redis to confirm replication or the disk flush. Without that confirmation, the messages are
-    /// reported as undelivered, even though Redis may have stored them.
-    pub(super) async fn confirm(
-        &self,
-        connection: &Pooled<'_>,
-        sent: BatchResult,
-        deadline: Instant,
-    ) -> BatchResult {
-        if !sent.results.iter().any(SendResult::is_accepted) {
-            return sent;
-        }
-        let (refused, answered) = match sent.all_answered {
-            true => self.execute(connection, deadline).await,
-            false => (Some("the connection was lost before replicas confirmed".to_owned()), false),
-        };
-        let Some(error) = refused else { return BatchResult { all_answered: answered, ..sent } };
-        let unconfirmed = |result: SendResult| {
-            if result.is_accepted() { SendResult::refused(ErrorKind::Sink, error.as_str()) } else { result }
-        };
-        BatchResult { results: sent.results.into_iter().map(unconfirmed).collect(), all_answered: answered }
-    }
-
-    /// Sends `WAIT` or `WAITAOF`. Returns the failure reason, if any, and whether the server replied.
-    async fn execute(&self, connection: &Pooled<'_>, deadline: Instant) -> (Option<String>, bool) {
-        let left = deadline.saturating_duration_since(Instant::now());
-        // Redis treats a timeout of 0 as unlimited.
-        let timeout_ms = u64::try_from(self.timeout.min(left).as_millis()).unwrap_or(u64::MAX).max(1);
-        let mut wait = cmd(if self.aof { "WAITAOF" } else { "WAIT" });
-        if self.aof {
-            wait.arg(1);
-        }
-        wait.arg(self.replicas).arg(timeout_ms);
-        let mut commands = pipe();
-        commands.add_command(wait);
-        match timeout_at(deadline, connection.execute(&commands)).await {
-            Err(_) => (Some("Redis did not confirm the batch before the deadline".to_owned()), false),
-            Ok(Err(error)) => (Some(format!("the connection was lost: {}", describe(&error))), false),
-            Ok(Ok(values)) => (self.shortfall(values.first()), true),
-        }
-    }
-
-    fn shortfall(&self, value: Option<&Value>) -> Option<String> {
-        let wanted = i64::from(self.replicas);
-        let (flushed, replicas) = match value {
-            Some(Value::Int(replicas)) if !self.aof => (true, *replicas),
-            Some(Value::Array(counts)) if self.aof => match counts.as_slice() {
-                [Value::Int(local), Value::Int(replicas)] => (*local >= 1, *replicas),
-                _ => (false, 0),
-            },
-            Some(Value::ServerError(error)) => return Some(errors::text(error)),
-            _ => (false, 0),
-        };
-        let within = humantime::format_duration(self.timeout);
-        if !flushed {
-            return Some(format!("the server did not flush its append-only file within {within}"));
-        }
-        (replicas < wanted).then(|| format!("{replicas} of {wanted} replicas confirmed within {within}"))
-    }
 }
 
 #[cfg(test)]

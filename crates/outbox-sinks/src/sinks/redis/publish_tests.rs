@@ -1,6 +1,7 @@
 //! Tests Redis publishing against a fake server: transactions, confirmations, timeouts and cancellation.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use outbox_store::Event;
@@ -66,7 +67,7 @@ impl FakeServer {
 
 /// Returns a sink, and a local TCP listener that stands in for the sink's server.
 async fn sink() -> (Arc<dyn Sink>, TcpListener) {
-    sink_with(serde_json::json!({})).await
+    sink_with(serde_json::json!({ "wait_replicas": 0 })).await
 }
 
 async fn sink_with(mut options: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
@@ -207,6 +208,43 @@ async fn wait_aof_acknowledges_a_batch_only_after_the_flush() {
         assert_eq!(
             sink.publish(&batch, soon()).await,
             [Answer::Acked { receipt: Some("orders@7-0".into()) }]
+        );
+    };
+    tokio::join!(publish, server);
+}
+
+#[tokio::test]
+async fn by_default_a_batch_waits_for_all_replicas_and_a_lost_one_stops_it() {
+    let (sink, listener) = sink_with(serde_json::json!({})).await;
+    let (hot, body) = (event("hot"), Bytes::from_static(b"x"));
+    let batch = [message(&hot, "orders", &body)];
+    let server = async {
+        let mut fake = accept_client(&listener).await;
+        let (one, two) = ("slave0:state=online", "slave0:state=online\r\nslave1:state=online");
+        let (one_length, two_length) = (format!("${}", one.len()), format!("${}", two.len()));
+        for (expected, answer) in [
+            ("INFO replication", ["$0", ""].as_slice()),
+            ("XADD", &["$3", "7-0"]),
+            ("INFO replication", &[&two_length, two]),
+            ("WAIT 0", &[":2"]),
+            ("XADD", &["$3", "8-0"]),
+            ("WAIT 2 5000", &[":2"]),
+            ("INFO replication", &[&one_length, one]),
+        ] {
+            let command = fake.command().await.expect("read a command").join(" ");
+            assert!(command.starts_with(expected), "{command} instead of {expected}");
+            fake.answer(answer).await;
+        }
+        assert_eq!(fake.command().await, None, "the sink must disconnect without sending the batch");
+    };
+    let publish = async {
+        for _ in 0..2 {
+            assert!(sink.publish(&batch, soon()).await[0].is_acked());
+        }
+        let answers = sink.publish(&batch, soon()).await;
+        assert!(
+            matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) if error.contains("lost a replica")),
+            "{answers:?}"
         );
     };
     tokio::join!(publish, server);
