@@ -7,8 +7,11 @@
 //! it in a metric, and retries in the next round.
 
 mod report;
+mod requests;
 mod retention_scan;
 mod rounds;
 
 pub use report::SweepReport;
+#[doc(hidden)]
+pub use requests::SweepRequests;
 pub use rounds::{Sweeper, SweeperSettings};

@@ -16,11 +16,13 @@ pub(crate) struct RetentionScan {
     next: Option<PurgeCursor>,
     /// The batches that count against this round. Any excess counts against the following rounds.
     used_batches: u64,
+    /// Whether the last batch deleted rows.
+    is_deleting: bool,
 }
 
 impl RetentionScan {
     pub(crate) fn new(start: PurgeCursor) -> Self {
-        Self { start, next: None, used_batches: 0 }
+        Self { start, next: None, used_batches: 0, is_deleting: false }
     }
 
     pub(crate) fn is_complete(&self) -> bool {
@@ -40,10 +42,19 @@ impl RetentionScan {
         self.next.as_ref().filter(|_| self.used_batches < MAX_BATCHES_PER_ROUND)
     }
 
+    /// Returns the start of a batch to run between two rounds. Only a scan that is deleting rows has one, so a scan
+    /// that fails or finds only rows to keep waits for the next round.
+    pub(crate) fn extra_batch(&mut self) -> Option<PurgeCursor> {
+        let from = self.next.clone().filter(|_| std::mem::take(&mut self.is_deleting))?;
+        self.used_batches = 0;
+        Some(from)
+    }
+
     pub(crate) fn record(&mut self, batch: PurgeBatch) {
         // A store may have to read more rows than requested. Count them, unless that would slow down useful work.
         let size = u64::from(PURGE_BATCH_SIZE);
         self.used_batches += if batch.deleted >= size { 1 } else { (batch.rows_read / size).max(1) };
+        self.is_deleting = batch.deleted > 0;
         self.next = batch.next;
     }
 }
@@ -65,6 +76,16 @@ mod tests {
             }
             batches
         })
+    }
+
+    #[test]
+    fn only_a_batch_that_deleted_rows_is_followed_by_an_extra_one() {
+        let mut scan = RetentionScan::new(PurgeCursor::default());
+        for (deleted, has_more, expected) in [(1, true, true), (0, true, false), (1, false, false)] {
+            scan.record(PurgeBatch::new(deleted, 1000, has_more.then(PurgeCursor::default)));
+            assert_eq!(scan.extra_batch().is_some(), expected);
+            assert!(scan.extra_batch().is_none(), "a batch that failed is not repeated at once");
+        }
     }
 
     #[test]

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use metrics::{counter, gauge};
 use outbox_store::{
-    HEADLESS_KEYS, OrphansFrom, PurgeCursor, QueuePolicy, Store, StoreError, Swept, WalCheckpoint,
+    HEADLESS_KEYS, OrphansFrom, PurgeBatch, PurgeCursor, QueuePolicy, Store, StoreError, Swept, WalCheckpoint,
 };
-use tokio::time::Instant;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::report::SweepReport;
+use crate::requests::{Request, SweepRequests};
 use crate::retention_scan::{PURGE_BATCH_SIZE, RetentionScan};
 
 /// The interval between scans for orphans (PROCESSING rows without a claim). The first scan runs at startup.
@@ -66,6 +68,7 @@ pub struct Sweeper {
     /// Called before each store operation to signal that the sweeper is still alive.
     progress: Box<dyn Fn() + Send + Sync>,
     on_result: ResultHandler,
+    requests: mpsc::UnboundedReceiver<Request>,
 }
 
 type ResultHandler = Box<dyn Fn(&str, Option<&StoreError>) + Send + Sync>;
@@ -97,6 +100,7 @@ impl Sweeper {
             failing: false,
             progress: Box::new(|| {}),
             on_result: Box::new(|_, _| {}),
+            requests: mpsc::unbounded_channel().1,
         }
     }
 
@@ -107,30 +111,59 @@ impl Sweeper {
         Self { on_result: Box::new(handler), ..self }
     }
 
-    /// Runs one round immediately and then one per interval, until `shutdown` is cancelled.
+    /// Returns a handle whose requests [`Self::run`] serves between its rounds.
+    #[doc(hidden)]
+    pub fn accept_requests(&mut self) -> SweepRequests {
+        let sender;
+        (sender, self.requests) = mpsc::unbounded_channel();
+        SweepRequests(sender)
+    }
+
+    /// Runs one round immediately and then one per interval, until `shutdown` is cancelled. Between two rounds, it
+    /// keeps deleting expired rows as long as it finds any.
     ///
     /// `progress` is called before each round and each store operation. The time between two `progress` calls
     /// is therefore at most one interval plus [`Store::longest_call`].
     pub async fn run(mut self, shutdown: CancellationToken, progress: impl Fn() + Send + Sync + 'static) {
         self.progress = Box::new(progress);
-        while !shutdown.is_cancelled() {
+        // A shutdown abandons the round, because a call on an unresponsive connection could outlast the grace
+        // period. This is safe, because an interrupted transaction commits or rolls back as a whole.
+        shutdown.run_until_cancelled(self.run_rounds()).await;
+    }
+
+    async fn run_rounds(&mut self) {
+        loop {
             // Without queues, a round may have no store operation that would report progress.
             (self.progress)();
             let complete_scans = self.retention_scans.iter_mut().flatten().filter(|scan| scan.is_complete());
             complete_scans.for_each(RetentionScan::restart);
+            self.round().await;
+            let next_round = Instant::now() + self.settings.interval.mul_f64(rand::random_range(0.8..1.2));
+            while self.purge_between_rounds(next_round).await {}
             tokio::select! {
-                // Abandon the round, because a call on an unresponsive connection could outlast the shutdown
-                // grace period. This is safe, because an interrupted transaction commits or rolls back as a
-                // whole.
-                () = shutdown.cancelled() => return,
-                _ = self.round(&shutdown) => {}
-            }
-            let pause = self.settings.interval.mul_f64(rand::random_range(0.8..1.2));
-            tokio::select! {
-                () = shutdown.cancelled() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = sleep_until(next_round) => {}
+                Some(request) = self.requests.recv() => drop(request.send(self.sweep_once().await)),
             }
         }
+    }
+
+    /// Runs one batch of each retention scan that is deleting rows, unless `next_round` comes first. Returns whether
+    /// any batch succeeded. The next round repeats a failed batch, and reports its error.
+    async fn purge_between_rounds(&mut self, next_round: Instant) -> bool {
+        let (mut retention_scans, mut has_purged) = (std::mem::take(&mut self.retention_scans), false);
+        for (policy, scans) in self.queues.iter().zip(&mut retention_scans) {
+            for scan in scans {
+                if Instant::now() < next_round
+                    && let Some(from) = scan.extra_batch()
+                    && let Ok(batch) = self.purge_batch(policy, &from).await
+                {
+                    scan.record(batch);
+                    has_purged = true;
+                }
+            }
+        }
+        self.retention_scans = retention_scans;
+        has_purged
     }
 
     /// Runs rounds until all due work is done, including a full orphan scan, and returns their combined
@@ -140,7 +173,7 @@ impl Sweeper {
         self.next_orphan_scan = None;
         self.retention_scans.iter_mut().flatten().for_each(RetentionScan::restart);
         loop {
-            let mut report = self.round(&CancellationToken::new()).await;
+            let mut report = self.round().await;
             let done = self.retention_scans.iter().flatten().all(RetentionScan::is_complete)
                 && self.orphan_cursors.iter().all(Option::is_none);
             let is_stuck = !report.errors.is_empty() && report.purged + report.orphans == 0;
@@ -153,7 +186,7 @@ impl Sweeper {
     }
 
     /// Runs the maintenance that is due. An error in one queue does not affect the other queues.
-    async fn round(&mut self, stop: &CancellationToken) -> SweepReport {
+    async fn round(&mut self) -> SweepReport {
         let mut report = SweepReport::default();
         let mut orphan_cursors = std::mem::take(&mut self.orphan_cursors);
         let mut retention_scans = std::mem::take(&mut self.retention_scans);
@@ -168,14 +201,12 @@ impl Sweeper {
             orphan_cursors.iter_mut().for_each(|from| _ = from.get_or_insert_with(keys));
         }
         for ((policy, from), scans) in self.queues.iter().zip(&mut orphan_cursors).zip(&mut retention_scans) {
-            let result = self.sweep_queue(policy, from, scans, stop, &mut report).await;
+            let result = self.sweep_queue(policy, from, scans, &mut report).await;
             self.record_result(&policy.name, result, &mut report);
         }
         (self.orphan_cursors, self.retention_scans) = (orphan_cursors, retention_scans);
-        if !stop.is_cancelled() {
-            let result = self.checkpoint().await;
-            self.record_result("", result, &mut report);
-        }
+        let result = self.checkpoint().await;
+        self.record_result("", result, &mut report);
         if self.failing && report.errors.is_empty() {
             info!("sweep succeeded after earlier failures");
         }
@@ -207,25 +238,24 @@ impl Sweeper {
         policy: &QueuePolicy,
         orphan_cursor: &mut Option<OrphansFrom>,
         retention_scans: &mut [RetentionScan],
-        stop: &CancellationToken,
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
         let is_store_unusable = |result: &Result<(), StoreError>| {
             matches!(result, Err(StoreError::Unavailable(_) | StoreError::Unfit(_)))
         };
-        let swept = self.sweep_claims(policy, stop, report).await;
+        let swept = self.sweep_claims(policy, report).await;
         if is_store_unusable(&swept) {
             return swept;
         }
         // Continue even if recovering expired claims failed, because the database is still usable. One row
         // that is locked or cannot be updated must not stop the remaining maintenance.
-        let recovered = self.recover_orphans(policy, orphan_cursor, stop, report).await;
+        let recovered = self.recover_orphans(policy, orphan_cursor, report).await;
         if is_store_unusable(&recovered) {
             return recovered;
         }
         let mut result = swept.and(recovered);
         for scan in retention_scans {
-            let purged = self.purge(policy, scan, stop, report).await;
+            let purged = self.purge(policy, scan, report).await;
             if is_store_unusable(&purged) {
                 return purged;
             }
@@ -234,15 +264,8 @@ impl Sweeper {
         result
     }
 
-    async fn sweep_claims(
-        &self,
-        policy: &QueuePolicy,
-        stop: &CancellationToken,
-        report: &mut SweepReport,
-    ) -> Result<(), StoreError> {
-        while !stop.is_cancelled()
-            && let Some(swept) = self.retry_on_conflict(|| self.store.sweep(policy)).await?
-        {
+    async fn sweep_claims(&self, policy: &QueuePolicy, report: &mut SweepReport) -> Result<(), StoreError> {
+        while let Some(swept) = self.retry_on_conflict(|| self.store.sweep(policy)).await? {
             log_swept(policy, &swept);
             report.expired_claims += 1;
             report.recovered += swept.recovered;
@@ -257,11 +280,10 @@ impl Sweeper {
         &self,
         policy: &QueuePolicy,
         next: &mut Option<OrphansFrom>,
-        stop: &CancellationToken,
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
         for _ in 0..MAX_ORPHAN_BATCHES_PER_ROUND {
-            let Some(from) = next.as_ref().filter(|_| !stop.is_cancelled()) else { break };
+            let Some(from) = next.as_ref() else { break };
             let (recovered, next_cursor) =
                 self.retry_on_conflict(|| self.store.recover_some_orphans(policy, from)).await?;
             *next = next_cursor;
@@ -279,17 +301,19 @@ impl Sweeper {
         &self,
         policy: &QueuePolicy,
         scan: &mut RetentionScan,
-        stop: &CancellationToken,
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
         scan.begin_round();
-        while let Some(from) = scan.next_batch().filter(|_| !stop.is_cancelled()) {
-            let batch =
-                self.retry_on_conflict(|| self.store.purge_batch(policy, from, PURGE_BATCH_SIZE)).await?;
+        while let Some(from) = scan.next_batch() {
+            let batch = self.purge_batch(policy, from).await?;
             report.purged += batch.deleted;
             scan.record(batch);
         }
         Ok(())
+    }
+
+    async fn purge_batch(&self, policy: &QueuePolicy, from: &PurgeCursor) -> Result<PurgeBatch, StoreError> {
+        self.retry_on_conflict(|| self.store.purge_batch(policy, from, PURGE_BATCH_SIZE)).await
     }
 
     async fn checkpoint(&mut self) -> Result<(), StoreError> {

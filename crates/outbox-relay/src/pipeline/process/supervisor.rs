@@ -11,7 +11,7 @@ use outbox_runtime::process::database_errors::{SWEEPING, is_transient};
 use outbox_runtime::process::database_replaced;
 use outbox_runtime::schedule::{ScheduleError, Scheduler};
 use outbox_store::StoreError;
-use outbox_sweeper::Sweeper;
+use outbox_sweeper::{SweepRequests, Sweeper};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -43,13 +43,13 @@ enum TaskEnd {
     Service,
 }
 
-#[derive(Default)]
 struct Tasks {
     set: JoinSet<anyhow::Result<TaskEnd>>,
     names: HashMap<Id, String>,
     queues_left: usize,
     /// Stops the current queue loops.
     stop_queues: CancellationToken,
+    sweeper: SweepRequests,
     report: DrainReport,
 }
 
@@ -120,7 +120,7 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
             }
             (None, None) => tasks.watch(mode).await?,
         }
-        jobs::sweep_once(&relay).await
+        tasks.sweep(&relay).await
     };
     let sinks = relay.shared.sinks.values().map(Arc::as_ref).collect();
     let result = tokio::select! {
@@ -196,7 +196,15 @@ async fn register(relay: &Relay, mode: Mode) -> anyhow::Result<Option<DispatchTa
 
 impl Tasks {
     fn start(relay: &Relay, mode: Mode, dispatch: Option<DispatchTasks>) -> Self {
-        let mut tasks = Self::default();
+        let (sweeper, sweeping) = start_sweeper(relay);
+        let mut tasks = Self {
+            set: JoinSet::new(),
+            names: HashMap::new(),
+            queues_left: 0,
+            stop_queues: CancellationToken::new(),
+            sweeper,
+            report: DrainReport::default(),
+        };
         tasks.start_queues(relay, mode);
         let served = relay.queues.iter().map(|queue| queue.name().to_owned()).collect();
         let (shared, source) = (Arc::clone(&relay.shared), relay.source.clone());
@@ -205,7 +213,7 @@ impl Tasks {
             shared.abort.run_until_cancelled(monitor::run(Arc::clone(&shared), served, source)).await;
             Ok(TaskEnd::Service)
         });
-        tasks.spawn(SWEEPER.to_owned(), sweep(relay));
+        tasks.spawn(SWEEPER.to_owned(), sweeping);
         if let Some(dispatch) = dispatch {
             let dispatching = jobs::run(relay, dispatch);
             tasks.spawn(jobs::NAME.to_owned(), async move {
@@ -244,8 +252,10 @@ impl Tasks {
             }
             let Some(request) = *drains.requests.borrow_and_update() else { continue };
             self.drain(relay).await?;
+            let swept = self.sweep(relay).await;
             let report = std::mem::take(&mut self.report);
-            (drains.on_drained)(request, schedule_error.map_or(Ok(report), |error| Err(anyhow!("{error}"))));
+            let result = swept.and(schedule_error.map_or(Ok(report), |error| Err(anyhow!("{error}"))));
+            (drains.on_drained)(request, result);
             self.start_queues(relay, Mode::UntilDrain);
         }
     }
@@ -256,6 +266,16 @@ impl Tasks {
         self.watch(Mode::Once).await?;
         self.start_queues(relay, Mode::Once);
         self.watch(Mode::Once).await
+    }
+
+    /// Ends a drain with a whole sweep of every queue, because a short run exits before the regular rounds get far.
+    async fn sweep(&mut self, relay: &Relay) -> anyhow::Result<()> {
+        self.sweeper.sweep_once().await;
+        // The sweep may have requeued events or unblocked keys.
+        if self.report.drained.is_complete() {
+            self.drain(relay).await?;
+        }
+        jobs::sweep_once(relay).await
     }
 
     fn spawn(&mut self, name: String, task: impl Future<Output = anyhow::Result<TaskEnd>> + Send + 'static) {
@@ -325,17 +345,19 @@ impl Tasks {
     }
 }
 
-fn sweep(relay: &Relay) -> impl Future<Output = anyhow::Result<TaskEnd>> + Send + 'static {
+fn start_sweeper(
+    relay: &Relay,
+) -> (SweepRequests, impl Future<Output = anyhow::Result<TaskEnd>> + Send + use<>) {
     let shared = Arc::clone(&relay.shared);
     let policies = relay.queues.iter().map(|queue| Arc::clone(&queue.settings.policy)).collect();
     let allowance = relay.sweeper.interval * 2 + shared.store.longest_call();
     let health = Arc::clone(&shared.health);
-    let sweeper = Sweeper::new(Arc::clone(&shared.store), policies, relay.sweeper.clone())
+    let mut sweeper = Sweeper::new(Arc::clone(&shared.store), policies, relay.sweeper.clone())
         .on_result(move |queue, error| health.record_operation(SWEEPING, queue, error));
-    async move {
+    (sweeper.accept_requests(), async move {
         shared.health.record_progress(SWEEPER, allowance);
         let stop = shared.stop.clone();
         sweeper.run(stop, move || shared.health.record_progress(SWEEPER, allowance)).await;
         Ok(TaskEnd::Service)
-    }
+    })
 }
