@@ -248,7 +248,7 @@ def test_the_urls_of_applications_are_converted(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     path, asyncpg = tmp_path / "app.db", "postgresql+asyncpg://me:s3cret@db/shop?ssl=verify-full"
     for database in [asyncpg, sqlalchemy.make_url(asyncpg)]:
-        assert engine_url(database) == "postgres://me:s3cret@db/shop?sslmode=verify-full"
+        assert engine_url(database) == "postgres://me:s3cret@db/shop?ssl=verify-full"
     relative = ["app.db", "sqlite:app.db", "sqlite://app.db", "sqlite:///app.db", "sqlite:///./app.db"]
     absolute = [path, f"sqlite://{path}", f"sqlite:///{path}"]
     for database in [*relative, *absolute, "sqlite+aiosqlite:///app.db?timeout=5"]:

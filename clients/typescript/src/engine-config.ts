@@ -89,7 +89,7 @@ function parseDatabase(value: unknown): { url: string; schema?: string | null } 
     case "pg":
     case "postgres":
     case "postgresql":
-      return withoutSchema(`postgres:${rest.replace(/(?<=[?&]sslmode=)no-verify(?=&|$)/, "require")}`);
+      return withoutSchema(`postgres:${rest}`);
     case "socket": {
       // pg's form is socket://USER:PASSWORD@/DIRECTORY?db=DATABASE, with optional credentials.
       const [, login = "", directory, query] = /^(?:\/\/([^/]*@)?[^/]*)?(\/[^?]*)\??(.*)$/.exec(rest) ?? [];

@@ -139,7 +139,17 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
 }
 
 /// Fragments of certificate errors from rustls and PostgreSQL, each with the suggested fix.
-const TLS_HINTS: [(&[&str], &str); 4] = [
+const TLS_HINTS: [(&[&str], &str); 6] = [
+    (
+        &["server does not support TLS"],
+        "the URL or a PGSSL* variable demands TLS: enable it on the server, or remove that demand if the network is trusted",
+    ),
+    (
+        &["not valid for name", "NotValidForName"],
+        "the certificate must match the host name, also with verify-ca or sslrootcert: put the certificate's name in the \
+         URL and the address in hostaddr, or connect through a proxy that verifies the server, such as the Cloud SQL Auth \
+         Proxy. sslmode=require without sslrootcert verifies nothing",
+    ),
     (
         &["UnsupportedCertVersion"],
         "the server has an X.509 version 1 certificate, such as the one that Citus generates, and the relay \

@@ -18,9 +18,7 @@ def engine_url(database: object) -> str:
     match = re.fullmatch(r"([a-z][a-z0-9]+)(\+\w+)?:(.*)", database.strip(), re.DOTALL | re.IGNORECASE)
     scheme, driver, rest = (match[1].lower(), match[2], match[3]) if match else ("", None, "")
     if scheme in ("postgres", "postgresql") and rest.startswith("//"):
-        # asyncpg's name for sslmode. The relay would ignore it, and accept an unencrypted connection.
-        rest = re.sub(r"(?<=[?&])ssl=(?:true|1)(?=&|$)", "ssl=require", rest, flags=re.IGNORECASE)
-        return "postgres:" + re.sub(r"(?<=[?&])ssl=(?=disable|allow|prefer|require|verify)", "sslmode=", rest)
+        return "postgres:" + rest
     if scheme == "sqlite":
         return _sqlite_url(_sqlite_path(rest, is_sqlalchemy=bool(driver)))
     if match or re.search(r"://|:.*@|^\s*\w+\s*=", database):

@@ -9,4 +9,5 @@ pub(crate) mod pool;
 pub(crate) mod pool_size;
 pub(crate) mod server;
 pub(crate) mod sessions;
+mod tls_mode;
 pub(crate) mod url;

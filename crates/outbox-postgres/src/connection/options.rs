@@ -48,18 +48,13 @@ impl PostgresOptions {
         Self::from_url_with_remarks(url).map(|(options, _)| options)
     }
 
-    /// Parses a URL like [`Self::from_url`], and also returns warnings about parameters that are ignored or
-    /// less secure than they appear. The warnings never include secret values.
+    /// Parses a URL like [`Self::from_url`], and also returns warnings about parameters that are ignored.
+    /// The warnings never include secret values.
     ///
     /// # Errors
     /// Returns [`StoreError::Unfit`] if the URL is invalid.
     pub fn from_url_with_remarks(url: &str) -> Result<(Self, Vec<String>), StoreError> {
-        let (connect, remarks) = super::url::read(url).map_err(|error| {
-            StoreError::Unfit(format!(
-                "not a PostgreSQL URL ({error}); expected the form \
-                 postgres://user:password@host:5432/database"
-            ))
-        })?;
+        let (connect, remarks) = super::url::read(url).map_err(|error| StoreError::Unfit(error.0))?;
         let options = Self {
             connect,
             schema: "public".to_owned(),
@@ -90,7 +85,9 @@ impl PostgresOptions {
 
     /// Returns the options for a connection with the given statement timeout.
     pub(crate) fn session(&self, statement_timeout: Duration) -> PgConnectOptions {
-        let mut connect = self.connect.clone().disable_statement_logging();
+        // Clones share a cached TLS configuration. Setting the mode detaches this one, so that it reads renewed certificates.
+        let mut connect =
+            self.connect.clone().ssl_mode(self.connect.get_ssl_mode()).disable_statement_logging();
         if connect.get_application_name().is_none() {
             connect = connect.application_name("outbox");
         }

@@ -7,18 +7,11 @@ use std::str::FromStr;
 use outbox_store::Refused;
 use sqlx::postgres::PgConnectOptions;
 
-/// The parameters that sqlx supports. All others are removed, because sqlx would log their values, including
-/// that of `sslpassword`.
-const KNOWN_PARAMETERS: [&str; 18] = [
-    "sslmode",
-    "ssl-mode",
-    "sslrootcert",
-    "ssl-root-cert",
-    "ssl-ca",
-    "sslcert",
-    "ssl-cert",
-    "sslkey",
-    "ssl-key",
+use super::tls_mode::{TlsDemands, normalized};
+
+/// The parameters that sqlx supports, apart from those for TLS. All others are removed, because sqlx would log their
+/// values, including that of `sslpassword`.
+const KNOWN_PARAMETERS: [&str; 9] = [
     "statement-cache-capacity",
     "host",
     "hostaddr",
@@ -38,16 +31,16 @@ const IMPLIED_PARAMETERS: [(&str, &[&str]); 1] =
 const MULTIPLE_HOSTS_ERROR: &str =
     "several hosts are given, but only one is supported: use a host name that always points to the primary";
 
-/// Unlike libpq, sqlx always adds `sslrootcert` to the system's CAs, so only the host name identifies a server.
-const VERIFICATION_ADVICE: &str = "use verify-full, or, if the certificate has no usable host name, a proxy that \
-                                   verifies the server, such as the Cloud SQL Auth Proxy";
-
-/// Parses a URL, and returns warnings about ignored parameters and weak TLS modes.
+/// Parses a URL, and returns warnings about ignored parameters.
 ///
 /// # Errors
 /// Returns an error if the URL is invalid or unsupported. Errors and warnings omit values that could be
 /// passwords.
 pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused> {
+    read_with(url, TlsDemands::from_environment(|name| std::env::var(name).ok())?)
+}
+
+fn read_with(url: &str, mut tls: TlsDemands) -> Result<(PgConnectOptions, Vec<String>), Refused> {
     let url = canonical(url);
     let (base, query) = url.split_once('?').unwrap_or((&url, ""));
     let pairs: Vec<&str> = query.split('&').filter(|pair| !pair.is_empty()).collect();
@@ -78,14 +71,17 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
                 "the password appears to contain a ?, which must be encoded as %3F".to_owned(),
             ));
         }
-        if is_known(key) {
-            // Drop `sslrootcert=system`, because the system's certificate authorities are always trusted.
-            if (key, value) != ("sslrootcert", "system") {
-                kept.push(*pair);
-            }
-        } else if !IMPLIED_PARAMETERS.iter().any(|(name, values)| *name == key && values.contains(&value)) {
+        let name = Some(normalized(key)).filter(|name| name != "sslca").unwrap_or("sslrootcert".to_owned());
+        let is_tls =
+            tls.add(&name, value).map_err(|problem| Refused(format!("{key} in the URL {problem}")))?;
+        if ["sslrootcert", "sslcert", "sslkey"].contains(&name.as_str()) {
+            kept.extend((!value.is_empty() && value != "system").then(|| format!("{name}={value}")));
+        } else if is_known(key) {
+            kept.push((*pair).to_owned());
+        } else if !is_tls
+            && !IMPLIED_PARAMETERS.iter().any(|(name, values)| *name == key && values.contains(&value))
+        {
             let advice = match key {
-                "channel_binding" => ": only sslmode=verify-full verifies the server",
                 // These are the spellings of Prisma, JDBC and Go's drivers.
                 "schema" | "currentSchema" | "search_path" => {
                     ": if the outbox is in that schema, set store.postgres.schema"
@@ -95,26 +91,16 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
             warnings.push(format!("{key} in the URL has no effect on the relay{advice}"));
         }
     }
-    let has_root = ["sslrootcert", "ssl-root-cert", "ssl-ca"].into_iter().any(|key| value(key).is_some());
-    match value("sslmode").or(value("ssl-mode")) {
-        Some("verify-ca") => warnings.push(format!(
-            "sslmode=verify-ca accepts a certificate for any host name from any CA that the system trusts: \
-             {VERIFICATION_ADVICE}"
-        )),
-        Some("require") if has_root => warnings.push(format!(
-            "sslmode=require does not verify the server's certificate, even with sslrootcert: \
-             {VERIFICATION_ADVICE}"
-        )),
-        Some("allow") => {
-            warnings.push("sslmode=allow disables TLS in the relay: use prefer or verify-full".to_owned());
-        }
-        _ => {}
-    }
     let url = if kept.is_empty() { base.to_owned() } else { format!("{base}?{}", kept.join("&")) };
-    Ok((PgConnectOptions::from_str(&url).map_err(|error| Refused(error.to_string()))?, warnings))
+    let options = PgConnectOptions::from_str(&url).map_err(|error| {
+        Refused(format!(
+            "not a PostgreSQL URL ({error}); expected the form postgres://user:password@host:5432/database"
+        ))
+    })?;
+    Ok((tls.apply(options), warnings))
 }
 
-/// Rewrites the forms that libpq, SQLAlchemy and node-postgres accept, but sqlx does not.
+/// Rewrites the forms that libpq, SQLAlchemy and JDBC accept, but sqlx does not.
 fn canonical(url: &str) -> String {
     let (base, query) = url.split_once('?').unwrap_or((url, ""));
     let (scheme, rest) = base.split_once("//").unwrap_or((base, ""));
@@ -130,7 +116,7 @@ fn canonical(url: &str) -> String {
         base = format!("{scheme}//{path}");
     }
     pairs.extend(query.split('&').map(|pair| match pair.split_once('=') {
-        Some(("sslmode", "no-verify")) => "sslmode=require".to_owned(),
+        None if pair == "ssl" => "ssl=true".to_owned(),
         Some(("host", host)) => match host.replace("%3A", ":").split_once(':') {
             Some((name, port)) if port.parse::<u16>().is_ok() => format!("host={name}&port={port}"),
             _ => pair.to_owned(),
@@ -220,10 +206,7 @@ mod tests {
             ("postgres://u@h/db?sslmode=no-verify", "postgres://u@h/db?sslmode=require"),
         ] {
             let (options, _) = read(&normalize(url).expect(url)).expect(url);
-            assert_eq!(
-                format!("{options:?}"),
-                format!("{:?}", PgConnectOptions::from_str(equivalent).unwrap())
-            );
+            assert_eq!(format!("{options:?}"), format!("{:?}", read(equivalent).unwrap().0));
         }
         assert_eq!(read("postgres://u@/db?host=::1").unwrap().0.get_host(), "::1");
         let (options, warnings) = read("postgres://u@/db?host=a:5432&host=b:6432").unwrap();
@@ -232,12 +215,13 @@ mod tests {
 
     #[test]
     fn ignored_parameters_are_reported_without_their_values() {
-        let url = "postgres://u@db/shop?sslpassword=hunter2&channel_binding=require&target_session_attrs=read-write";
+        let url =
+            "postgres://u@db/shop?sslpassword=hunter2&connect_timeout=5&target_session_attrs=read-write";
         let (options, warnings) = read(url).unwrap();
         assert_eq!(options.get_host(), "db");
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
-            warnings[0].starts_with("sslpassword ") && warnings[1].starts_with("channel_binding "),
+            warnings[0].starts_with("sslpassword ") && warnings[1].starts_with("connect_timeout "),
             "{warnings:?}"
         );
         assert!(!warnings.concat().contains("hunter2"));
@@ -249,33 +233,68 @@ mod tests {
             ("schema=jobs", "set store.postgres.schema"),
             ("currentSchema=jobs", "set store.postgres.schema"),
             ("search_path=jobs", "set store.postgres.schema"),
-            ("sslmode=verify-ca&sslrootcert=/ca.crt", "Cloud SQL Auth Proxy"),
-            ("sslmode=require&sslrootcert=/ca.crt", "Cloud SQL Auth Proxy"),
         ] {
             let (_, warnings) = read(&format!("postgres://u@db/shop?{query}")).unwrap();
             assert!(warnings.concat().ends_with(advice), "{query}: {warnings:?}");
         }
     }
 
+    /// Returns the TLS mode for a query and a variable such as `PGSSLMODE=require`.
+    fn tls_mode(query: &str, variable: &str) -> Result<String, Refused> {
+        let value = |name: &str| variable.strip_prefix(name)?.strip_prefix('=').map(str::to_owned);
+        let url = format!("postgres://u@db/shop?{query}");
+        let (options, warnings) = read_with(&url, TlsDemands::from_environment(value)?)?;
+        assert_eq!(warnings, [""; 0]);
+        Ok(format!("{:?}", options.get_ssl_mode()))
+    }
+
     #[test]
-    fn weak_tls_modes_warn_and_known_parameters_are_kept() {
-        for (query, warns) in [
-            ("sslmode=verify-ca", true),
-            ("sslmode=require&sslrootcert=/ca.crt", true),
-            ("sslmode=require", false),
-            ("sslmode=verify-full&sslrootcert=system", false),
+    fn the_strictest_demand_for_tls_wins() {
+        for (expected, queries) in [
+            ("Disable", "sslmode=disable ssl=false ssl=0 ssl=disable sslmode=disable&sslrootcert=/ca"),
             (
-                "sslmode=verify-full&sslrootcert=/ca.crt&options%5Bsearch_path%5D=x&application_name=shop",
-                false,
+                "Prefer",
+                "user=u sslmode= sslmode=allow requiressl=0 channel_binding=prefer gssencmode=disable",
+            ),
+            ("Require", "ssl ssl=True ssl=1 ssl=require sslMode=require ssl-mode=require ssl_mode=require"),
+            ("Require", "requiressl=1 sslnegotiation=direct sslmode=no-verify ssl=true&sslmode=disable"),
+            ("VerifyFull", "sslmode=verify-ca ssl=verify-full sslrootcert=system sslaccept=strict"),
+            (
+                "VerifyFull",
+                "sslmode=require&channel_binding=require sslmode=require&sslRootCert=/ca ssl=1&ssl-ca=/ca",
             ),
         ] {
-            let (options, warnings) = read(&format!("postgres://u@db/shop?{query}")).unwrap();
-            assert_eq!(!warnings.is_empty(), warns, "{query}: {warnings:?}");
-            if query.contains("options") {
-                assert_eq!(options.get_options(), Some("-c search_path=x"));
-                assert!(options.to_url_lossy().as_str().contains("ca.crt"));
+            for query in queries.split(' ') {
+                assert_eq!(tls_mode(query, "").unwrap(), expected, "{query}");
             }
         }
+        for (query, variable, expected) in [
+            ("sslmode=prefer", "PGSSLMODE=require", "Require"),
+            ("sslmode=require", "PGSSLROOTCERT=/ca", "VerifyFull"),
+            ("", "PGSSLROOTCERT=system", "VerifyFull"),
+            ("", "PGSSLMODE=", "Prefer"),
+        ] {
+            assert_eq!(tls_mode(query, variable).unwrap(), expected, "{variable}");
+        }
+    }
+
+    #[test]
+    fn a_demand_that_cannot_be_met_is_refused_by_name() {
+        let queries = "gssencmode=require require_auth=md5 requirepeer=pg sslcrl=/a sslcrldir=/a ssl=yes sslmode=verify_full";
+        for query in queries.split(' ') {
+            let expected = format!("{} in the URL", query.split('=').next().unwrap());
+            assert!(tls_mode(query, "").unwrap_err().0.starts_with(&expected), "{query}");
+        }
+        assert!(tls_mode("", "PGSSLMODE=verify_full").unwrap_err().0.contains("PGSSLMODE is invalid"));
+    }
+
+    #[test]
+    fn certificates_and_known_parameters_are_kept() {
+        let query = "sslRootCert=/ca.crt&ssl-cert=/c.crt&sslkey=/c.key&options%5Bsearch_path%5D=x";
+        let (options, _) = read(&format!("postgres://u@db/shop?{query}")).unwrap();
+        assert_eq!(options.get_options(), Some("-c search_path=x"));
+        let url = options.to_url_lossy();
+        assert!(["ca.crt", "c.crt", "c.key"].iter().all(|file| url.as_str().contains(file)), "{url}");
     }
 
     #[test]

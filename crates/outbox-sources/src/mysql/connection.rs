@@ -48,7 +48,10 @@ const DRIVER_HINTS: [(&str, &str); 7] = [
         "UnknownIssuer",
         "set ssl-ca=FILE in the URL to the certificate authority (CA) that signed the server's certificate",
     ),
-    ("not valid for name", "connect with a name that the server's certificate has"),
+    (
+        "not valid for name",
+        "connect with a name that the server's certificate has, also with verify_ca or ssl-ca, or through a proxy that verifies the server",
+    ),
     (
         "UnsupportedCertVersion",
         "replace the server's X.509 version 1 certificate, or set ssl-mode=disabled if the network is trusted",

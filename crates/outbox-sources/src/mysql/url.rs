@@ -20,13 +20,13 @@ const PARAMETERS: [&str; 5] = ["socket", "sslmode", "sslca", "sslcert", "sslkey"
 /// A parameter of another driver may demand security if its name contains one of these.
 const SECURITY_WORDS: [&str; 4] = ["ssl", "tls", "cert", "encrypt"];
 
-/// From the least to the most secure.
+/// From the least to the most secure. There is no `verify_ca`, because sqlx adds `ssl-ca` to the system's certificate
+/// authorities, so that only the host name identifies a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum SslMode {
     Disabled,
     Preferred,
     Required,
-    VerifyCa,
     VerifyIdentity,
 }
 
@@ -65,15 +65,8 @@ impl SourceUrl {
             return Err(format!("the URL must name one database or a pattern: write {FORM}"));
         }
         let database = decode(path)?;
-        let (parameters, mut warnings) = parameters(&url)?;
+        let (parameters, warnings) = parameters(&url)?;
         let ssl_mode = ssl_mode(&parameters)?;
-        if ssl_mode == SslMode::VerifyCa {
-            warnings.push(
-                "verify_ca accepts a certificate for any name, from ssl-ca or from a CA that this system trusts: set \
-                 ssl-mode=verify_identity if the server's certificate has its name"
-                    .to_owned(),
-            );
-        }
         Ok(Self {
             user: match url.username() {
                 "" => whoami::username().map_err(|_| format!("the URL names no user: write {FORM}"))?,
@@ -100,7 +93,6 @@ impl SourceUrl {
                 SslMode::Disabled => MySqlSslMode::Disabled,
                 SslMode::Preferred => MySqlSslMode::Preferred,
                 SslMode::Required => MySqlSslMode::Required,
-                SslMode::VerifyCa => MySqlSslMode::VerifyCa,
                 SslMode::VerifyIdentity => MySqlSslMode::VerifyIdentity,
             })
             .found_rows(true)
@@ -168,8 +160,7 @@ fn ssl_mode(parameters: &BTreeMap<String, String>) -> Result<SslMode, String> {
         Some("disabled") => SslMode::Disabled,
         Some("preferred") | None => SslMode::Preferred,
         Some("required") => SslMode::Required,
-        Some("verifyca") => SslMode::VerifyCa,
-        Some("verifyidentity") => SslMode::VerifyIdentity,
+        Some("verifyca" | "verifyidentity") => SslMode::VerifyIdentity,
         Some(_) => {
             return Err(
                 "ssl-mode must be disabled, preferred, required, verify_ca or verify_identity".to_owned()
@@ -180,7 +171,7 @@ fn ssl_mode(parameters: &BTreeMap<String, String>) -> Result<SslMode, String> {
         [_, has_certificate, has_key] if has_certificate != has_key => {
             return Err("ssl-cert and ssl-key belong together: set both or neither".to_owned());
         }
-        [true, ..] => SslMode::VerifyCa,
+        [true, ..] => SslMode::VerifyIdentity,
         [false, true, _] => SslMode::Required,
         [false, false, _] => return Ok(named),
     };

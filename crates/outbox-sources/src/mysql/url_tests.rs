@@ -29,9 +29,9 @@ fn the_mode_is_never_below_what_the_parameters_imply() {
         ("", SslMode::Preferred),
         ("sslMode=DISABLED", SslMode::Disabled),
         ("ssl_mode=required", SslMode::Required),
-        ("ssl-mode=VERIFY-CA", SslMode::VerifyCa),
-        ("ssl-ca=ca.pem", SslMode::VerifyCa),
-        ("ssl-mode=required&SSL_CA=ca.pem", SslMode::VerifyCa),
+        ("ssl-mode=VERIFY-CA", SslMode::VerifyIdentity),
+        ("ssl-ca=ca.pem", SslMode::VerifyIdentity),
+        ("ssl-mode=required&SSL_CA=ca.pem", SslMode::VerifyIdentity),
         ("sslmode=verify_identity&sslca=ca.pem", SslMode::VerifyIdentity),
         ("ssl-mode=preferred&ssl-cert=a&ssl-key=b", SslMode::Required),
     ] {

@@ -14,7 +14,7 @@ from ..migrations import migrate
 
 APP_LABEL = "outbox_client"
 
-# The engine warns that it does not support the last two, which is better than dropping them silently.
+# The engine refuses the last two, because ignoring them would weaken the connection.
 _PARAMETERS = ("options", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslcrl", "require_auth")
 # libpq uses these files in ~/.postgresql without being told to.
 _DEFAULT_FILES = {"sslrootcert": "root.crt", "sslcert": "postgresql.crt", "sslkey": "postgresql.key"}
@@ -86,10 +86,10 @@ def _postgres_url(conn: Any) -> str:
         parameters["channel_binding"] = "require"
     # psycopg puts the result of its own lookup in `resolved`, but that address must not outlive a failover.
     address = conn.settings_dict["OPTIONS"].get("hostaddr", "")
-    uses_address = address and "," not in address and parameters["sslmode"] != "verify-full"
     parameters |= {
         "options": " ".join(filter(None, options)),
-        "host": address if uses_address else info.host,
+        "host": info.host,
+        "hostaddr": "," not in address and address,
         "port": info.port,
         "dbname": info.dbname,
         "user": info.user,
