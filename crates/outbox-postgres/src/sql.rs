@@ -43,6 +43,7 @@ impl Schema {
         let sql = sql.replace("{periodic_condition}", include_str!("sql/claim/periodic_condition.sql"));
         let sql = sql.replace("{job_blocks_key}", include_str!("sql/jobs/job_blocks_key.sql"));
         let sql = sql.replace("{event_columns}", include_str!("sql/claim/event_columns.sql"));
+        let sql = sql.replace("{api_roles}", include_str!("sql/migrations/api_roles.sql"));
         // Safe: only the quoted schema name was inserted.
         AssertSqlSafe(Arc::<str>::from(self.render(&sql))).into_sql_str()
     }

@@ -17,13 +17,16 @@ macro_rules! statements {
 /// The statements that `apply_missing.sql` executes, each from the variable `v_NAME_sql`.
 const STATEMENTS: &[(&str, &str)] = statements![
     "schema_version",
+    "api_roles",
     "migrations_lock",
     "functions_before",
+    "data_api_before",
     "migrations_table",
     "migrations_lock_tables",
     "migrations_before",
     "functions_after",
-    "migrations_after"
+    "migrations_after",
+    "data_api_after"
 ];
 
 /// Returns all migrations as one SQL script for use with other migration tools.

@@ -41,6 +41,9 @@ pub(super) fn transaction(upgrade: &[&Migration], pending: &[&Migration]) -> Str
     if has_functions {
         script += &with_names(include_str!("../sql/migrations/functions_before.sql"));
     }
+    script += &include_str!("../sql/migrations/data_api_before.sql")
+        .replace("{tables}", &[TABLES, WEBHOOK_RELATIONS].concat().join(" "))
+        .replace("{api_roles}", include_str!("../sql/migrations/api_roles.sql"));
     if is_installation(pending) {
         script += CREATE_MIGRATIONS_TABLE;
     } else {
@@ -63,7 +66,7 @@ pub(super) fn transaction(upgrade: &[&Migration], pending: &[&Migration]) -> Str
         script += &with_names(include_str!("../sql/migrations/functions_after.sql"));
     }
     script += &with_versions(include_str!("../sql/migrations/migrations_after.sql"));
-    script
+    script + include_str!("../sql/migrations/data_api_after.sql")
 }
 
 fn lock_tables(pending: &[&Migration]) -> String {

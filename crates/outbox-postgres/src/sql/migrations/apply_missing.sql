@@ -47,6 +47,7 @@ begin
     from unnest((string_to_array(v_functions_sql, 'create or replace function '))[2 :]) definition;
     execute replace(v_functions_before_sql, '{functions}', v_names);
   end if;
+  execute replace(replace(v_data_api_before_sql, '{tables}', v_tables || ' ' || v_webhook_relations), '{api_roles}', v_api_roles_sql);
   if v_applied = '{}' then
     execute v_migrations_table_sql;
   elsif v_locks <> '{}' then
@@ -69,5 +70,6 @@ begin
     execute replace(replace(v_functions_after_sql, '{functions}', v_names), '{tables}', v_tables);
   end if;
   execute replace(replace(v_migrations_after_sql, '{last}', v_last::text), '{schema_version}', v_schema_version_sql);
+  execute v_data_api_after_sql;
   perform set_config('check_function_bodies', v_check_function_bodies, true);
 end;

@@ -77,9 +77,7 @@ access as materialized (
   where has_schema_privilege(r.oid, namespace, 'USAGE'))
 select distinct quoted as role, role_id = r.oid as is_inherited,
   rolname = current_user or can_claim as may_run_relay, can_read_in_flight,
-  -- PostgREST logs in as `authenticator` by convention. Supabase's service_role needs a secret key.
-  rolname in ('anon', 'anonymous', 'authenticated', 'web_anon') or rolname <> 'service_role' and r.oid in (
-    select roleid from pg_catalog.pg_auth_members where member = to_regrole('authenticator')) as is_api,
+  r.oid in ({api_roles}) as is_api,
   kind, name::text, object, privilege, is_limited, has_no_rows, policies,
   case when grantee = 0 then 'PUBLIC' else grantee::regrole::text end as grantee,
   array(select roleid::regrole::text from pg_catalog.pg_auth_members
