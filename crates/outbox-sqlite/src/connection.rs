@@ -1,7 +1,10 @@
 //! Opens, configures and closes SQLite connections, with specific errors for unusable files.
 
+use std::fs::OpenOptions;
 use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use rusqlite::config::DbConfig;
@@ -47,10 +50,7 @@ pub fn check_library() -> Result<(), String> {
 /// Opens a read-write connection.
 pub(crate) fn open(options: &SqliteOptions) -> Result<Connection, Error> {
     check_path(&options.path, options.create)?;
-    let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    if options.create {
-        flags |= OpenFlags::SQLITE_OPEN_CREATE;
-    }
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = Connection::open_with_flags(&options.path, flags)
         .map_err(|error| with_path(&options.path, error.into()))?;
     configure(&conn, options).map_err(|error| with_path(&options.path, error))?;
@@ -112,10 +112,10 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     Ok(conn.pragma_update(None, "synchronous", "normal")?)
 }
 
-/// Checks that the path is usable. SQLite itself would report any problem with the path as "unable to open
+/// Checks that the path is usable, and creates a missing file if `create` is set. SQLite itself would report any problem with the path as "unable to open
 /// database file".
 ///
-/// This function must not open the file, because SQLite may already have it open in this process. POSIX locks
+/// This function must not open an existing file, because SQLite may already have it open in this process. POSIX locks
 /// belong to the process, so closing any descriptor of the file drops SQLite's locks too. Without those
 /// locks, an application would assume that it is the last user of the database. When closing the database,
 /// the application would then delete a WAL that the relay is still writing to.
@@ -150,11 +150,27 @@ fn check_missing(path: &Path, create: bool) -> Result<(), Error> {
         )));
     }
     if create {
-        return Ok(());
+        return create_private(path).map_err(|error| {
+            Error::unfit(format!(
+                "cannot create {file} ({error}): give the relay's user write access to its directory"
+            ))
+        });
     }
     Err(Error::unfit(format!(
         "{file} does not exist: check the path in store.url, or create the database with `outbox migrate up`"
     )))
+}
+
+/// Creates an empty database that only its owner can read. SQLite would let every user read it, and gives the WAL and
+/// the shared memory file the mode of the database.
+fn create_private(path: &Path) -> std::io::Result<()> {
+    // Closing the file would drop the locks of a connection that this process has just opened on another thread.
+    static CREATING: Mutex<()> = Mutex::new(());
+    let _creating = CREATING.lock();
+    if !path.try_exists()? {
+        OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+    }
+    Ok(())
 }
 
 /// Prefixes the message of an `Unfit` error with the file path.

@@ -6,6 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
@@ -255,9 +256,12 @@ fn open_existing(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
+/// Other users must not read payloads. The group may, so that a reader keeps its access after a rotation.
+const FILE_MODE: u32 = 0o640;
+
 /// Creates the file and syncs its directory, so that the new file survives a crash.
 fn create(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
+    let file = OpenOptions::new().read(true).append(true).create(true).mode(FILE_MODE).open(path)?;
     File::open(directory_of(path))?.sync_all()?;
     Ok(file)
 }
