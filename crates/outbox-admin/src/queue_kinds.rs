@@ -6,8 +6,8 @@ use outbox_schema::{KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE};
 use outbox_store::{AdminStore, EventFilter, Store, StoreError};
 use uuid::Uuid;
 
+use crate::actions::PAGE_SIZE;
 use crate::actions::queues::job_queues;
-use crate::actions::runner::PAGE_SIZE;
 use crate::status::view::Configured;
 use crate::vocabulary::Vocabulary;
 

@@ -13,3 +13,6 @@ mod retention;
 pub mod runner;
 pub mod schedules;
 pub mod undo;
+
+/// Maximum number of events read per query.
+pub(crate) const PAGE_SIZE: u32 = 5_000;

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use outbox_store::{AdminStore, EventFilter, EventState};
 use uuid::Uuid;
 
-use super::runner::PAGE_SIZE;
+use super::PAGE_SIZE;
 use crate::command_line::CommandLine;
 use crate::format::{counted_are, number};
 use crate::status::view::View;

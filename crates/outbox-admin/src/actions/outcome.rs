@@ -131,12 +131,15 @@ pub fn skipped(action: &Action) -> Option<String> {
     let reason = match ActionKind::of(action) {
         _ if action.skipped == 0 => return None,
         _ if undone_action(action).is_some() => {
-            "had been delivered, deleted or changed again since the original action"
+            "were still running, or had been delivered, deleted or changed again since the original action"
         }
         // An event whose backoff has ended by itself, or that was released with its key, needs nothing more.
         ActionKind::Change(ChangeKind::RetryNow | ChangeKind::Release) => return None,
         ActionKind::CANCEL => "were already delivered or in flight, or had been changed by another action",
         ActionKind::MOVE => "were in flight, or had been delivered, deleted or changed by another action",
+        ActionKind::Change(ChangeKind::Restore) => {
+            "were still running, or had been deleted or changed by another action"
+        }
         _ => "had been deleted, or changed by another action",
     };
     Some(format!(

@@ -1,4 +1,4 @@
-//! Checks whether restoring cancelled jobs can start a second run beside the first.
+//! Finds the cancelled jobs that cannot be restored yet, because they would start a second run beside the first.
 
 use std::collections::HashSet;
 
@@ -6,14 +6,11 @@ use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{AdminStore, EventFilter, StoreError};
 use uuid::Uuid;
 
-use super::runner::PAGE_SIZE;
+use super::PAGE_SIZE;
 use crate::format::counted;
 
-/// Returns a warning if a worker is still running one of these jobs, and no ordering key delays its next run.
-pub(super) async fn check_running(
-    admin: &dyn AdminStore,
-    ids: &[Uuid],
-) -> Result<Option<String>, StoreError> {
+/// Returns the jobs that a worker is still running, unless an ordering key would delay their next run.
+pub(super) async fn running(admin: &dyn AdminStore, ids: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let (restored, mut running) = (ids.iter().collect::<HashSet<_>>(), Vec::new());
     for mut queue in admin.job_stats().await? {
         queue.running_ids.retain(|id| restored.contains(id));
@@ -25,11 +22,19 @@ pub(super) async fn check_running(
             );
         }
     }
-    Ok(running.first().map(|job| {
+    Ok(running.iter().map(|job| job.id).collect())
+}
+
+/// Explains which of these jobs a restore would skip, if any.
+pub(super) async fn check_running(
+    admin: &dyn AdminStore,
+    ids: &[Uuid],
+) -> Result<Option<String>, StoreError> {
+    let running = running(admin, ids).await?;
+    Ok(running.first().map(|id| {
         format!(
-            "Workers have not stopped {} yet, such as {}. Such a job can run twice at once until its worker's next heartbeat.",
-            counted(running.len() as u64, "cancelled job"),
-            job.id
+            "Workers have not stopped {} yet, such as {id}. Such a job is skipped, so repeat this after its worker's next heartbeat.",
+            counted(running.len() as u64, "cancelled job")
         )
     }))
 }

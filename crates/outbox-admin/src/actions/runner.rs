@@ -1,6 +1,7 @@
 //! Works through a bulk action's selection in batches. The progress is stored with each batch, so any process can resume
 //! the action.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -13,15 +14,13 @@ use uuid::Uuid;
 
 use super::backfill::Backfill;
 use super::outcome::{resume_hint, undone_action};
+use super::restore;
 use crate::action_kind::ActionKind;
 use crate::vocabulary::Vocabulary;
 
 /// Maximum number of events changed per transaction. Relays cannot claim events from the affected queues
 /// until the transaction ends.
 const BATCH_SIZE: u32 = 500;
-
-/// Maximum number of events read per query.
-pub(crate) const PAGE_SIZE: u32 = 5_000;
 
 /// The number of selected ids stored per transaction.
 const SELECTION_CHUNK_SIZE: usize = 5_000;
@@ -64,7 +63,7 @@ impl Runner {
     /// Records a new action and its selection, or takes over an unfinished action.
     pub async fn start(admin: &dyn AdminStore, plan: Plan) -> anyhow::Result<Self> {
         let (store, runner) = (action_store(admin)?, rand::random());
-        let (mut new, groups) = match plan {
+        let (mut new, mut groups) = match plan {
             Plan::New(new, groups) => (new, groups),
             Plan::Resume(no) => {
                 let lease = ActionLease::new(no, runner);
@@ -81,6 +80,10 @@ impl Runner {
             }
         };
         new.total = new.skipped + groups.iter().map(|(_, ids)| ids.len() as u64).sum::<u64>();
+        for (_, ids) in groups.iter_mut().filter(|(change, _)| *change == Change::Restore) {
+            let running: HashSet<_> = restore::running(admin, ids).await?.into_iter().collect();
+            new.skipped += ids.extract_if(.., |id| running.contains(id)).count() as u64;
+        }
         let lease = ActionLease::new(store.open_action(&new, runner).await?, runner);
         let stored = async {
             for (change, ids) in &groups {

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::bulk::{self, BulkOptions};
 use super::outcome::undo_filter;
-use super::runner::{PAGE_SIZE, Plan};
-use super::{moves, restore};
+use super::runner::Plan;
+use super::{PAGE_SIZE, moves, restore};
 use crate::action_kind::ActionKind;
 use crate::command_line::CommandLine;
 use crate::limit_text;
@@ -17,7 +17,7 @@ use crate::status::view::View;
 
 /// Plans to undo the action whose id is `no`, or to resume an unfinished undo of it. If that action is itself unfinished,
 /// it is aborted first. Events that a later action has changed are skipped. Also returns warnings if the events could be
-/// delivered out of order, or if a job could run twice at once.
+/// delivered out of order, or if a job will be skipped because it is still running.
 ///
 /// The action is marked as undone only if no event is skipped, so that an incomplete undo can be run again.
 pub async fn plan(
