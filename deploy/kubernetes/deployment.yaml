@@ -12,7 +12,6 @@ spec:
       labels: { app: outbox }
     spec:
       terminationGracePeriodSeconds: 20 # must exceed relay.shutdown_grace
-      enableServiceLinks: false # avoids warnings about injected variables such as OUTBOX_PORT
       containers:
         - name: outbox
           image: outbox

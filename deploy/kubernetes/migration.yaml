@@ -8,7 +8,6 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      enableServiceLinks: false
       containers:
         - name: migrate
           image: outbox

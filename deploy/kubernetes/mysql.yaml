@@ -13,7 +13,6 @@ spec:
       labels: { app: outbox }
     spec:
       terminationGracePeriodSeconds: 20 # must exceed relay.shutdown_grace
-      enableServiceLinks: false # avoids warnings about injected variables such as OUTBOX_PORT
       securityContext: { fsGroup: 10001 } # lets the relay's user write to the volume
       initContainers:
         - name: migrate

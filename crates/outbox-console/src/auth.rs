@@ -1,7 +1,6 @@
 //! Token authentication, CSRF protection and security headers for the web console.
 
 use std::collections::HashSet;
-use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -12,8 +11,9 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq;
 use time::{Duration, OffsetDateTime};
 
-use super::settings::{ConsoleSettings, is_loopback_host};
+use super::settings::ConsoleSettings;
 use super::throttle::{Throttle, Throttled};
+use super::token::AccessToken;
 
 const SESSION_LIFETIME: Duration = Duration::days(7);
 
@@ -50,9 +50,9 @@ impl From<Throttled> for Denied {
 /// The access token is the HMAC key of session cookies and CSRF tokens, so all replicas that share the token
 /// accept them.
 pub(super) struct Auth {
-    /// The HMAC key for CSRF tokens if there is no access token.
+    /// The HMAC key for comparing tokens, and for CSRF tokens while the token file is unusable.
     process_key: [u8; 32],
-    token_file: Option<PathBuf>,
+    token: AccessToken,
     hosts: Vec<String>,
     throttle: Throttle,
     /// Anyone can sign a cookie with a guessed token, so new cookies are throttled like tokens. The cookies
@@ -64,7 +64,7 @@ impl Auth {
     pub(super) fn new(settings: &ConsoleSettings) -> Self {
         Self {
             process_key: rand::random(),
-            token_file: settings.token_file.clone(),
+            token: settings.token.clone(),
             hosts: settings.hosts.clone(),
             throttle: Throttle::new(),
             verified_sessions: Mutex::default(),
@@ -73,26 +73,12 @@ impl Auth {
 
     /// Returns the CSRF token. Every form that changes data must include it.
     pub(super) fn csrf_token(&self) -> String {
-        let token = self.token().ok().flatten();
+        let token = self.token().ok();
         sign(token.as_ref().map_or(&self.process_key, |token| token.as_bytes()), "page", "")
     }
 
     pub(super) fn is_csrf_token(&self, token: &str) -> bool {
         constant_time_eq(token, &self.csrf_token())
-    }
-
-    /// Checks the `Host` header. If no access token is configured, only loopback names are allowed, to
-    /// prevent DNS rebinding.
-    pub(super) fn check_host(&self, headers: &HeaderMap) -> Result<(), String> {
-        let host = header_text(headers, &header::HOST);
-        let name =
-            if host.ends_with(']') { host } else { host.rsplit_once(':').map_or(host, |(name, _)| name) };
-        if self.token_file.is_some() || is_loopback_host(name) {
-            return Ok(());
-        }
-        Err(format!(
-            "The host {host:?} is not allowed. To serve the console through a proxy, add the host to console.hosts and set console.token_file."
-        ))
     }
 
     /// Checks that the request's origin is the console itself or one of `console.hosts`.
@@ -113,14 +99,13 @@ impl Auth {
         ))
     }
 
-    /// Reads the token file on every call, so that the token can be rotated without a restart.
-    fn token(&self) -> Result<Option<String>, Denied> {
-        self.token_file.as_deref().map(read_token).transpose().map_err(Denied::NoToken)
+    fn token(&self) -> Result<String, Denied> {
+        self.token.read().map_err(Denied::NoToken)
     }
 
     /// Accepts a session cookie or a bearer token. An empty or unreadable token file denies all access.
     pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<(), Denied> {
-        let Some(token) = self.token()? else { return Ok(()) };
+        let token = self.token()?;
         let session = session_of(headers);
         if let Some(session) = &session
             && self.is_valid_session(session, &token).await?
@@ -137,7 +122,7 @@ impl Auth {
 
     /// Verifies a submitted token, and returns the value of a new session cookie.
     pub(super) async fn sign_in(&self, given: &str) -> Result<String, Denied> {
-        let token = self.token()?.ok_or(Denied::NotSignedIn)?;
+        let token = self.token()?;
         if !self.is_token(given, &token).await? {
             return Err(Denied::NotSignedIn);
         }
@@ -185,24 +170,6 @@ impl Auth {
     fn verified_sessions(&self) -> MutexGuard<'_, HashSet<String>> {
         self.verified_sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Reads the access token.
-///
-/// # Errors
-/// Returns a message for the operator if the file is unreadable or empty.
-pub fn read_token(file: &Path) -> Result<String, String> {
-    // The file is read for every request, and opening a pipe a second time would block.
-    let problem = if file.metadata().is_ok_and(|found| !found.is_file()) {
-        "is not a regular file: use a file that the console can read again when it changes".to_owned()
-    } else {
-        match std::fs::read_to_string(file) {
-            Ok(text) if !text.trim().is_empty() => return Ok(text.trim().to_owned()),
-            Ok(_) => "is empty: write a token to it, such as the output of `openssl rand -hex 32`".to_owned(),
-            Err(error) => format!("cannot be read: {error}; check path and permissions"),
-        }
-    };
-    Err(format!("console.token_file = {file:?} {problem}"))
 }
 
 /// Returns the HMAC of `text` in hex. `purpose` keeps CSRF tokens and session cookies distinct.

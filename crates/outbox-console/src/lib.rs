@@ -34,6 +34,7 @@ mod search;
 mod settings;
 mod state;
 mod throttle;
+mod token;
 mod traffic;
 
 use std::sync::Arc;
@@ -48,10 +49,10 @@ use outbox_runtime::http_server::{self, Limits};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-pub use auth::read_token;
 use request::ConsoleRequest;
-pub use settings::{ConsoleSettings, is_loopback_host, parse_base_path};
+pub use settings::{ConsoleSettings, parse_base_path};
 pub use state::Console;
+pub use token::AccessToken;
 
 /// Serves the console until `shutdown` is cancelled.
 pub async fn serve(listener: TcpListener, console: Arc<Console>, shutdown: CancellationToken) {
@@ -91,7 +92,7 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/do", post(actions::act))
         .route("/done/{action}", get(done::page))
         .layer(middleware::from_fn_with_state(Arc::clone(&console), login::require_access))
-        .route("/login", get(async |console: ConsoleRequest| console.redirect("/")).post(login::submit))
+        .route("/login", get(login::follow_link).post(login::submit))
         .route("/style.css", file("text/css; charset=utf-8", include_str!("pages/style.css")))
         .route("/app.js", file("text/javascript; charset=utf-8", include_str!("pages/app.js")))
         .fallback(async |console: ConsoleRequest| console.not_found())

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use axum::extract::{Form, Request};
+use axum::extract::{Form, Query, Request};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -12,13 +12,11 @@ use super::auth::{Denied, expired_cookie, session_cookie};
 use super::render;
 use super::request::ConsoleRequest;
 use super::throttle::QUEUE_TIMEOUT;
+use super::token::AccessToken;
 
-/// Rejects unknown hosts, unauthenticated requests and cross-origin POST requests.
+/// Rejects unauthenticated requests and cross-origin POST requests.
 pub(super) async fn require_access(console: ConsoleRequest, request: Request, next: Next) -> Response {
     let (headers, is_post) = (request.headers(), request.method() == Method::POST);
-    if let Err(text) = console.auth.check_host(headers) {
-        return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
-    }
     if let Err(denied) = console.auth.authenticate(headers).await {
         // A submitted form cannot be repeated by a redirect.
         let page = request.uri().path_and_query().filter(|_| !is_post).map_or("/", |page| page.as_str());
@@ -37,16 +35,33 @@ pub(super) async fn submit(
     Form(fields): Form<HashMap<String, String>>,
 ) -> Response {
     let next = fields.get("next").map(String::as_str).filter(|next| is_local_path(next)).unwrap_or("/");
-    if let Err(text) = console.auth.check_host(&headers).and_then(|()| console.auth.check_origin(&headers)) {
+    if let Err(text) = console.auth.check_origin(&headers) {
         return login_page(&console, StatusCode::FORBIDDEN, Some(&text), next);
     }
-    match console.auth.sign_in(fields.get("token").map(|token| token.trim()).unwrap_or_default()).await {
+    sign_in(&console, &headers, fields.get("token").map_or("", String::as_str), next).await
+}
+
+/// Signs in with the link that `outbox console` has printed. A token from a file must stay out of URLs, which
+/// browsers and proxies record.
+pub(super) async fn follow_link(
+    console: ConsoleRequest,
+    headers: HeaderMap,
+    Query(fields): Query<HashMap<String, String>>,
+) -> Response {
+    match (fields.get("token"), &console.settings.token) {
+        (Some(token), AccessToken::Generated(_)) => sign_in(&console, &headers, token, "/").await,
+        _ => console.redirect("/").into_response(),
+    }
+}
+
+async fn sign_in(console: &ConsoleRequest, headers: &HeaderMap, token: &str, next: &str) -> Response {
+    match console.auth.sign_in(token.trim()).await {
         Ok(session) => {
-            let cookie = session_cookie(&session, &console.base, &headers);
+            let cookie = session_cookie(&session, &console.base, headers);
             ([(header::SET_COOKIE, cookie)], console.redirect(next)).into_response()
         }
-        Err(Denied::NotSignedIn) => login_page(&console, StatusCode::FORBIDDEN, Some("Invalid token."), next),
-        Err(denied) => denial(&console, &denied, next),
+        Err(Denied::NotSignedIn) => login_page(console, StatusCode::FORBIDDEN, Some("Invalid token."), next),
+        Err(denied) => denial(console, &denied, next),
     }
 }
 
@@ -82,6 +97,8 @@ fn denial(console: &ConsoleRequest, denied: &Denied, next: &str) -> Response {
 
 /// Renders the sign-in form. `next` is the page to open after signing in.
 fn login_page(console: &ConsoleRequest, status: StatusCode, error: Option<&str>, next: &str) -> Response {
-    let page = console.pages.render("login.html", context! { base => console.base_value(), error, next });
+    let has_link = matches!(console.settings.token, AccessToken::Generated(_));
+    let page =
+        console.pages.render("login.html", context! { base => console.base_value(), error, next, has_link });
     (status, render::html(page)).into_response()
 }

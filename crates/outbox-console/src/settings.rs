@@ -1,18 +1,17 @@
-//! The console's settings, and the rules for its host names and base path.
-
-use std::net::IpAddr;
-use std::path::PathBuf;
+//! The console's settings, and the rules for its base path.
 
 use axum::http::HeaderName;
 
+use super::token::AccessToken;
+
 /// The validated console settings.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[cfg_attr(test, derive(Default))]
 pub struct ConsoleSettings {
     pub listen: String,
     pub actions: bool,
     pub payloads: bool,
-    pub token_file: Option<PathBuf>,
+    pub token: AccessToken,
     pub hosts: Vec<String>,
     /// Starts with a slash and does not end with one.
     pub base_path: Option<String>,
@@ -28,13 +27,6 @@ pub fn parse_base_path(path: &str) -> Option<&str> {
             && segment.chars().all(|c| c.is_ascii_alphanumeric() || "-._~".contains(c))
     };
     (path.is_empty() || path.strip_prefix('/')?.split('/').all(is_plain)).then_some(path)
-}
-
-/// Returns whether `host` is `localhost` or a loopback IP address.
-pub fn is_loopback_host(host: &str) -> bool {
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

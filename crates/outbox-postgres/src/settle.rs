@@ -74,7 +74,7 @@ impl<'a> GroupedVerdicts<'a> {
             let row = locate(event).map(Tid);
             // `row` is `None` if manual SQL has deleted the event or removed it from the claim. If the event
             // was blocking its key, unblock the key in that case too.
-            if event.is_hold && (row.is_none() || verdict.unblocks_key(policy)) {
+            if event.is_hold && (row.is_none() || verdict.unblocks_key(policy, &event.aggregate_type)) {
                 grouped.unblocked_types.push(&event.aggregate_type);
                 grouped.unblocked_ids.push(&event.aggregate_id);
                 grouped.unblocked_seqs.push(event.seq);

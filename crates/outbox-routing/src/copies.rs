@@ -43,8 +43,19 @@ impl<'m> Routed<'m> {
         let event = message.event;
         let headers = own_headers(message);
         let targets = settings.select(message.queue, event, &headers)?;
-        targets.iter().try_for_each(|target| check_key_length(event, &settings.targets[*target]))?;
-        Ok(Self { index, event, headers, targets })
+        let routed = Self { index, event, headers, targets };
+        for target in routed.targets.iter().map(|target| &settings.targets[*target]) {
+            check_key_length(event, target)?;
+            if let (Some(header), None) = (&target.tenant_header, routed.tenant(target)) {
+                return Err(format!(
+                    "the event matches the filter of queue {:?}, but has no valid header {header:?}, so it cannot reach a \
+                     customer; the name is case-sensitive. If such events are not for customers, exclude their type in \
+                     that filter",
+                    target.queue
+                ));
+            }
+        }
+        Ok(routed)
     }
 
     /// No database can store a NUL character in a tenant's name.

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::{Arc, LazyLock};
 
 use minijinja::{Environment, ErrorKind, Expression, Value, context};
-use outbox_store::Event;
+use outbox_store::{Event, QueuePolicy};
 use regex_lite::Regex;
 
 use crate::fields::{self, Fields, first_line, unknown_field};
@@ -30,9 +30,8 @@ const SYNTAX_HINT: &str = "write one expression without {{ }}, and combine condi
 pub struct FanOutSettings {
     pub targets: Vec<FanOutTarget>,
     pub drops_unmatched: bool,
-    /// Whether the source queue is ordered, so that an event that is retried holds up its key.
-    pub is_ordered: bool,
-    pub failed_blocks_key: bool,
+    /// The policy of the queue that is fanned out.
+    pub policy: QueuePolicy,
 }
 
 pub struct FanOutTarget {

@@ -11,7 +11,6 @@
 mod copies;
 pub mod fields;
 mod filter;
-mod missing_tenants;
 mod sink;
 
 pub use copies::EndpointRoute;

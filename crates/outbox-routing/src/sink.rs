@@ -10,13 +10,12 @@ use futures_util::future::OptionFuture;
 use outbox_sinks::internal::InternalSink;
 use outbox_sinks::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult};
 use outbox_store::jobs::JobStore;
-use outbox_store::routing::{MissingTenants, RoutingStore};
-use outbox_store::{Published, Store, StoreError};
+use outbox_store::routing::RoutingStore;
+use outbox_store::{Ordering, Published, Store, StoreError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::copies::{Routed, Subscribers};
 use crate::filter::{FanOutSettings, deleting_job_queue};
-use crate::missing_tenants::MissingTenantLog;
 
 /// The payload size at which a transaction gets no further copies.
 const MAX_TRANSACTION_BYTES: usize = 16 << 20;
@@ -24,12 +23,11 @@ const MAX_TRANSACTION_BYTES: usize = 16 << 20;
 pub struct FanOut {
     settings: Arc<FanOutSettings>,
     store: Arc<dyn Store>,
-    missing_tenants: MissingTenantLog,
 }
 
 impl FanOut {
     pub fn new(settings: Arc<FanOutSettings>, store: Arc<dyn Store>) -> Self {
-        Self { settings, store, missing_tenants: MissingTenantLog::default() }
+        Self { settings, store }
     }
 
     /// Reads the endpoints of the events' tenants, by target and tenant.
@@ -96,14 +94,6 @@ impl FanOut {
         Ok(())
     }
 
-    fn record_missing_tenants(&self, message: &Message<'_>, routed: &Routed<'_>) {
-        for target in routed.targets.iter().map(|index| &self.settings.targets[*index]) {
-            if let (Some(header), None) = (&target.tenant_header, routed.tenant(target)) {
-                self.missing_tenants.record(message, target, header);
-            }
-        }
-    }
-
     /// Runs the sink's statements without rows, which shows a missing table or privilege.
     async fn try_statements(&self) -> Result<(), StoreError> {
         let store = self.store.routing()?;
@@ -130,22 +120,22 @@ impl InternalSink for FanOut {
                 Ok(routed) => events.push(routed),
                 Err(error) => {
                     reports[index].seen = SendResult::refused(ErrorKind::Message, error);
-                    blocked.extend(self.settings.failed_blocks_key.then(|| message.event.key()));
+                    let blocks_key = self.settings.policy.failed_blocks(&message.event.aggregate_type);
+                    blocked.extend(blocks_key.then(|| message.event.key()));
                 }
             }
         }
         // One row can fail a whole statement, for example through an application's trigger. Halving isolates that row.
         let (mut parts, mut rejected_keys) = (vec![events], HashSet::new());
         while let Some(mut part) = parts.pop().filter(|_| !progress.is_over()) {
-            part.retain(|routed| !(self.settings.is_ordered && rejected_keys.contains(&routed.event.key())));
+            let is_ordered = self.settings.policy.ordering == Ordering::Key;
+            part.retain(|routed| !(is_ordered && rejected_keys.contains(&routed.event.key())));
             let accept = |index: usize, receipt| {
                 reports[index].seen = SendResult::Accepted { receipt: Some(receipt) };
                 progress.accepted(index, reports[index].clone());
             };
             let result = timeout_at(progress.deadline(), self.copy(&part, progress, accept)).await;
-            for routed in part.extract_if(.., |routed| reports[routed.index].seen.is_accepted()) {
-                self.record_missing_tenants(&batch[routed.index], &routed);
-            }
+            part.retain(|routed| !reports[routed.index].seen.is_accepted());
             let error = match result {
                 Ok(Ok(())) => continue,
                 Ok(Err(StoreError::Failed(_))) if part.len() > 1 => {
@@ -178,10 +168,6 @@ impl InternalSink for FanOut {
 
     fn reports_causes(&self) -> bool {
         true
-    }
-
-    fn missing_tenants(&self) -> Vec<MissingTenants> {
-        self.missing_tenants.summaries()
     }
 
     async fn check_health(&self, deadline: Instant) -> Result<String, SendError> {

@@ -137,6 +137,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0021_source_rows.sql"),
     },
+    Migration {
+        version: 22,
+        name: "inserted_times",
+        breaking: false,
+        sql: include_str!("../migrations/0022_inserted_times.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

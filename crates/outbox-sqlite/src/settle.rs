@@ -72,28 +72,30 @@ fn settle_blocks(
     let may_be_blocking = |seq| {
         all_blocks.as_ref().is_none_or(|blocks| blocks.iter().any(|(_, block)| block.hold_after == seq))
     };
-    for row in verdicts.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_blocking(row.seq)) {
-        release_key(conn, row.seq)?;
+    let mut blocking = Vec::new();
+    for RowVerdict { seq, verdict, .. } in verdicts {
+        match verdict {
+            Verdict::Release => {}
+            Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => blocking.push((*seq, error)),
+            Verdict::Failed { error } if failed_blocks(conn, policy, *seq)? => blocking.push((*seq, error)),
+            Verdict::Published { .. } | Verdict::Failed { .. } if may_be_blocking(*seq) => {
+                release_key(conn, *seq)?
+            }
+            Verdict::Published { .. } | Verdict::Failed { .. } => {}
+        }
     }
     // This loop must run after the keys are unblocked above. One batch can deliver a key's blocking event and
     // fail on a later row of that key. In that case `block_key` leaves the key unblocked, so that the rows
     // before the failed row can be claimed.
-    for row in verdicts {
-        if let Some(reason) = block_reason(policy, &row.verdict) {
-            block_key(conn, row.seq, token, reason)?;
-        }
-    }
-    Ok(())
+    blocking.into_iter().try_for_each(|(seq, reason)| block_key(conn, seq, token, reason))
 }
 
-/// Returns the error that explains why the row's key becomes blocked, or `None` if the verdict does not block
-/// the key.
-fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v str> {
-    match verdict {
-        Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => Some(error),
-        Verdict::Failed { error } if policy.failed_blocks_key() => Some(error),
-        Verdict::Published { .. } | Verdict::Failed { .. } | Verdict::Release => None,
-    }
+/// Returns whether row `seq` blocks its key when it becomes a dead letter.
+pub(crate) fn failed_blocks(conn: &Connection, policy: &QueuePolicy, seq: i64) -> Result<bool, Error> {
+    let mut statement = conn.prepare_cached("SELECT aggregate_type FROM outbox_tasks WHERE seq = ?1")?;
+    let mut found = statement.query([seq])?;
+    let Some(row) = found.next()? else { return Ok(false) };
+    Ok(policy.failed_blocks(&String::from_utf8_lossy(rows::bytes(row, 0)?)))
 }
 
 /// If row `seq` is blocking its key, unblocks the key. Must be called before the row is deleted.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::rows;
-use crate::settle::{block_key, release_key};
+use crate::settle::{block_key, failed_blocks, release_key};
 
 /// The number of rows read per step of the orphan scan.
 const ORPHAN_SCAN_ROWS: u32 = 10_000;
@@ -190,7 +190,7 @@ fn dead_letter(
     token: i64,
     now: i64,
 ) -> Result<(), Error> {
-    if policy.failed_blocks_key() {
+    if failed_blocks(conn, policy, row.seq)? {
         block_key(conn, row.seq, token, MAX_RETRIES_EXCEEDED)?;
     } else if policy.ordering == Ordering::Key {
         release_key(conn, row.seq)?;

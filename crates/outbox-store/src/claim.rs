@@ -201,10 +201,10 @@ pub enum Verdict {
 impl Verdict {
     /// Returns whether later events with the same ordering key may be delivered after this verdict.
     #[must_use]
-    pub fn unblocks_key(&self, policy: &QueuePolicy) -> bool {
+    pub fn unblocks_key(&self, policy: &QueuePolicy, aggregate_type: &str) -> bool {
         match self {
             Self::Published { .. } => true,
-            Self::Failed { .. } => !policy.failed_blocks_key(),
+            Self::Failed { .. } => !policy.failed_blocks(aggregate_type),
             Self::Retry { .. } | Self::Hold { .. } | Self::Release => false,
         }
     }

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
+use outbox_schema::KEYLESS_JOB_TYPE;
 use serde::{Deserialize, Serialize};
+
+/// The aggregate types whose dead letters never block a key. One failed run must not stop a schedule, and nothing waits
+/// for a job without a key. `outbox_failed_blocks_v1` has the same list for PostgreSQL.
+const NEVER_BLOCKING_TYPES: [&str; 2] = ["outbox-schedule", KEYLESS_JOB_TYPE];
 
 /// Whether a queue delivers the events of each ordering key in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -35,9 +40,9 @@ pub enum Published {
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum OnFailed {
     /// Later events continue to be delivered.
-    #[default]
     Skip,
     /// Later events wait until an operator retries or discards the dead letter.
+    #[default]
     Block,
 }
 
@@ -83,14 +88,20 @@ impl QueuePolicy {
             published: Published::Keep,
             keep_for: Duration::from_secs(24 * 60 * 60),
             failed_keep_for: None,
-            on_failed: OnFailed::Skip,
+            on_failed: OnFailed::Block,
             max_retries: 5,
         }
     }
 
-    /// Returns whether a dead letter blocks later events with the same ordering key.
+    /// Returns whether the queue's dead letters block later events with the same ordering key.
     #[must_use]
     pub fn failed_blocks_key(&self) -> bool {
         self.ordering == Ordering::Key && self.on_failed == OnFailed::Block
+    }
+
+    /// Returns whether a dead letter of this aggregate type blocks its key.
+    #[must_use]
+    pub fn failed_blocks(&self, aggregate_type: &str) -> bool {
+        self.failed_blocks_key() && !NEVER_BLOCKING_TYPES.contains(&aggregate_type)
     }
 }

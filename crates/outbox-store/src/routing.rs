@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -68,22 +67,6 @@ pub struct NewCopy {
     pub keeps_destination: bool,
     /// The endpoint that the copy is for. It becomes the copy's destination and a part of its key.
     pub endpoint: Option<String>,
-}
-
-/// The events that matched the filter of an endpoints' queue but named no tenant, since a relay started. Heartbeats store it.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct MissingTenants {
-    /// The endpoints' queue.
-    pub target: String,
-    /// The header that the events lacked.
-    pub header: String,
-    /// The number of events.
-    pub count: u64,
-    /// The id of the latest one.
-    pub last_id: Uuid,
-    /// When the latest one was claimed, by the database's clock.
-    #[serde(with = "time::serde::timestamp")]
-    pub last_at: OffsetDateTime,
 }
 
 /// An event that may need a copy.

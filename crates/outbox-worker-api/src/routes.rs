@@ -41,7 +41,7 @@ pub struct ApiState {
 }
 
 pub(crate) struct Api {
-    pub(crate) tokens: Option<BearerTokens>,
+    pub(crate) tokens: BearerTokens,
     relay: ApiState,
     claim_slots: ClaimSlots,
     other_slots: Semaphore,
@@ -113,7 +113,7 @@ async fn handle(
 }
 
 impl Api {
-    pub(crate) fn new(tokens: Option<BearerTokens>, relay: ApiState, claim_slots: ClaimSlots) -> Self {
+    pub(crate) fn new(tokens: BearerTokens, relay: ApiState, claim_slots: ClaimSlots) -> Self {
         let other_slots = Semaphore::new(MAX_OTHER_REQUESTS);
         Self { tokens, relay, claim_slots, other_slots }
     }
@@ -138,9 +138,7 @@ impl Api {
     }
 
     fn authorize(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), ApiError> {
-        let Some(Err(cause)) = self.tokens.as_ref().map(|tokens| tokens.authorize(headers)) else {
-            return Ok(());
-        };
+        let Err(cause) = self.tokens.authorize(headers) else { return Ok(()) };
         self.relay.rejected_tokens.record(peer, cause);
         Err(ApiError::Unauthorized)
     }
@@ -180,10 +178,23 @@ mod tests {
     #[test]
     fn waiting_claims_are_limited_and_block_neither_reports_nor_other_queues() {
         let claim_slots = ClaimSlots::new(&Limits::worker_api(), ["a/ä", "mail"].map(str::to_owned).iter());
-        let api =
-            Api { tokens: None, relay: ApiState::default(), claim_slots, other_slots: Semaphore::new(1) };
-        let admit =
-            |path| api.admit(&Request::post(path).body(()).unwrap().into_parts().0, [127, 0, 0, 1].into());
+        let api = Api {
+            tokens: BearerTokens::fixed("secret".to_owned()),
+            relay: ApiState::default(),
+            claim_slots,
+            other_slots: Semaphore::new(1),
+        };
+        let admit = |path| {
+            api.admit(
+                &Request::post(path)
+                    .header("authorization", "Bearer secret")
+                    .body(())
+                    .unwrap()
+                    .into_parts()
+                    .0,
+                [127, 0, 0, 1].into(),
+            )
+        };
         let busy = "/v1/queues/a%2F%C3%A4/claim";
         let waiting: Vec<_> = std::iter::from_fn(|| admit(busy).ok()).collect();
         assert!(matches!(&waiting[0].0, Route::Claim { queue } if queue == "a/ä"));

@@ -37,7 +37,7 @@ impl WorkerApi {
     /// # Errors
     /// Fails if the listener has no address.
     pub fn start<'a>(
-        (listener, tokens): (TcpListener, Option<BearerTokens>),
+        (listener, tokens): (TcpListener, BearerTokens),
         relay: ApiState,
         queues: impl ExactSizeIterator<Item = &'a String>,
         on_token_check: impl Fn(Option<String>) + Send + 'static,
@@ -67,8 +67,8 @@ impl WorkerApi {
 }
 
 async fn check_tokens(api: &Api, on_token_check: impl Fn(Option<String>)) {
-    while let Some(tokens) = &api.tokens {
-        on_token_check(tokens.error());
+    loop {
+        on_token_check(api.tokens.error());
         sleep(TOKEN_CHECK_INTERVAL).await;
     }
 }

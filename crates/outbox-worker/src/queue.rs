@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::jobs::policy::Declaration;
 use outbox_runtime::jobs::runner::QueueRunner;
 use outbox_runtime::settings::{lease_problem, name_problem, policy_problems};
 use outbox_schema::{JobArgs, MAX_EVENT_TYPE_BYTES, MAX_QUEUE_BYTES};
@@ -131,7 +132,7 @@ impl<S: Clone + Send + Sync + 'static> Queue<S> {
         runner.concurrency = self.concurrency;
         runner.lease = self.lease;
         runner.timeout = self.timeout;
-        runner.policy = self.policy;
+        runner.policy = self.policy.map(Box::new).map_or(Declaration::Listed, Declaration::Policy);
         runner
     }
 }

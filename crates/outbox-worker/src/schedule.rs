@@ -90,7 +90,7 @@ impl Schedule {
         let Self { name, options, payload_error } = self;
         let checked = match payload_error {
             Some(error) => Err(vec![format!("its arguments cannot be serialised as JSON: {error}")]),
-            None => ValidSchedule::new(&name, options),
+            None => ValidSchedule::unambiguous(&name, options),
         };
         checked.map_err(|problems| {
             problems.iter().map(|problem| format!("schedule {name:?}: {problem}")).collect()

@@ -141,15 +141,6 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
 
     async fn serve(mut self, shutdown: impl Future) -> Result<(), WorkerError> {
         self.validate()?;
-        for schedule in &self.runner.schedules {
-            for warning in schedule.calendar.warnings() {
-                tracing::warn!(
-                    schedule = schedule.name,
-                    warning,
-                    "a cron expression may not mean what you expect"
-                );
-            }
-        }
         // The directory often changes with each release. Without queues, nothing tells a program's workers apart.
         let program = std::env::current_exe().ok().filter(|_| !self.runner.queues.is_empty());
         self.runner.schedule_file = program.and_then(|path| path.file_name().map(Into::into));

@@ -60,23 +60,50 @@ impl TypedTime {
     /// offset from UTC at that time, if it is known. Each description reads well after the typed text.
     pub fn warnings(&self, local: Option<UtcOffset>) -> Vec<String> {
         let mut warnings = Vec::new();
-        let text = self.text.trim().trim_matches(['"', '\'']).trim();
-        if let Some(local) = local.filter(|local| self.assumes_utc && !local.is_utc()) {
-            let sign = if local.is_negative() { '-' } else { '+' };
-            let offset =
-                format!("{sign}{:02}:{:02}", local.whole_hours().abs(), local.minutes_past_hour().abs());
+        if let Some(local_time) = self.in_local_zone(local) {
             warnings.push(format!(
-                "has no time zone, so it is read as UTC. For your local time, write \"{text} {offset}\""
+                "has no time zone, so it is read as UTC. For your local time, write {local_time:?}"
             ));
         }
         if self.assumes_yesterday {
             let at = timestamp(self.at);
             warnings.push(format!("is still in the future today, so it is read as yesterday ({at})"));
         }
-        if let Some(warning) = duration::months_warning(age(text)) {
-            warnings.push(format!("is read as {}, because {warning}", timestamp(self.at)));
-        }
         warnings
+    }
+
+    /// Describes why the time is too ambiguous for a change, and the spellings that are not. It has the same causes as
+    /// [`Self::warnings`], and also reads well after the typed text.
+    pub fn ambiguity(&self, local: Option<UtcOffset>) -> Option<String> {
+        self.ambiguity_at(local, OffsetDateTime::now_utc())
+    }
+
+    fn ambiguity_at(&self, local: Option<UtcOffset>, now: OffsetDateTime) -> Option<String> {
+        let local_time = self.in_local_zone(local);
+        let cause = match local_time {
+            Some(_) => "has no time zone, and yours is not UTC",
+            None if self.assumes_yesterday => "has no date, and is still in the future today",
+            None => return None,
+        };
+        let as_read = format!("{}{}", self.unquoted(), if self.assumes_utc { " UTC" } else { "" });
+        let with_date = |text: String| match Self::parse_at(&text, now) {
+            Ok(time) if time.assumes_yesterday => format!("\"yesterday {text}\""),
+            _ => format!("\"{text}\""),
+        };
+        let spellings = Vec::from_iter(local_time.into_iter().chain([as_read]).map(with_date));
+        Some(format!("{cause}: write {}", spellings.join(" or ")))
+    }
+
+    /// Returns the text with the operator's offset, if it has no time zone and that offset is not UTC.
+    fn in_local_zone(&self, local: Option<UtcOffset>) -> Option<String> {
+        let local = local.filter(|local| self.assumes_utc && !local.is_utc())?;
+        let sign = if local.is_negative() { '-' } else { '+' };
+        let (hours, minutes) = (local.whole_hours().abs(), local.minutes_past_hour().abs());
+        Some(format!("{} {sign}{hours:02}:{minutes:02}", self.unquoted()))
+    }
+
+    fn unquoted(&self) -> &str {
+        self.text.trim().trim_matches(['"', '\'']).trim()
     }
 }
 

@@ -93,7 +93,6 @@ fn assumptions_are_reported() {
         ("14:00", offset!(-3:30), "read as UTC. For your local time, write \"14:00 -03:30\""),
         ("yesterday", offset!(+1), "write \"yesterday +01:00\""),
         ("16:00", offset!(UTC), "read as yesterday (2026-12-23T16:00:00Z)"),
-        ("30M ago", offset!(UTC), "M means months"),
     ] {
         assert!(warnings(text, local).contains(expected), "{text}: {}", warnings(text, local));
     }
@@ -101,6 +100,25 @@ fn assumptions_are_reported() {
     for text in ["14:00Z", "16:00 +01:00", "2026-12-15T14:00:00Z", "30m", "30 months", "now"] {
         assert_eq!(warnings(text, offset!(+1)), "", "{text}");
     }
+}
+
+#[test]
+fn an_ambiguous_time_has_spellings_that_are_not_ambiguous() {
+    let ambiguity =
+        |text: &str, local| TypedTime::parse_at(text, NOW).unwrap().ambiguity_at(Some(local), NOW);
+    for (text, local, expected) in [
+        ("14:00", offset!(+2), r#""14:00 +02:00" or "14:00 UTC""#),
+        ("16:00", offset!(+2), r#""16:00 +02:00" or "yesterday 16:00 UTC""#),
+        ("2026-12-15", offset!(-3:30), r#""2026-12-15 -03:30" or "2026-12-15 UTC""#),
+        ("16:00", offset!(UTC), r#""yesterday 16:00 UTC""#),
+        ("18:00 +01:00", offset!(+1), r#""yesterday 18:00 +01:00""#),
+    ] {
+        let problem = ambiguity(text, local).expect(text);
+        assert!(problem.ends_with(&format!(": write {expected}")), "{problem}");
+        expected.split(" or ").for_each(|spelling| assert_eq!(ambiguity(spelling, local), None));
+    }
+    assert_eq!(ambiguity("14:00", offset!(UTC)), None);
+    assert!(TypedTime::parse_at("30M ago", NOW).unwrap_err().contains("m for minutes"));
 }
 
 #[test]

@@ -31,7 +31,6 @@ pub enum ReasonCode {
     LongRunning,
     Misconfigured,
     MissingStandby,
-    MissingTenant,
     MixedConsumers,
     NoProgress,
     NoRelay,

@@ -12,7 +12,7 @@ use super::action::{running_cancel, unfinished_actions};
 use super::backlog::backlog_notice;
 use super::code::ReasonCode;
 use super::endpoint::{endpoint_reasons, failed_deliveries, is_oldest_in_line, unserved_endpoints};
-use super::fan_out::{missing_tenants, mixed_sinks};
+use super::fan_out::mixed_sinks;
 use super::held::held_events;
 use super::job::{job_reasons, long_running};
 use super::key::key_reasons;
@@ -143,7 +143,6 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
             reasons.extend(missing_relay(view, queue).or_else(|| sink_down(view, queue)));
             reasons.extend(stuck_claims(view, queue));
             reasons.extend(mixed_sinks(view, queue));
-            reasons.extend(missing_tenants(view, queue));
         }
     }
     reasons.extend(running_cancel(view, queue));

@@ -500,26 +500,6 @@ fn rejected_tokens_replace_the_advice_to_add_workers() {
 }
 
 #[test]
-fn recent_events_without_a_tenant_are_one_note_for_all_relays() {
-    let reporting = |seconds_ago: i64| {
-        let (mut relay, last_at) = (relay(3, None), OffsetDateTime::now_utc().unix_timestamp() - seconds_ago);
-        let missing = serde_json::json!([
-            {"target": "customers", "header": "tenant", "count": 3, "last_id": Uuid::max(), "last_at": last_at}
-        ]);
-        relay.report.sinks.get_mut("kafka").unwrap().missing_tenants =
-            serde_json::from_value(missing).unwrap();
-        relay
-    };
-    let relays = vec![relay(3, None), reporting(5), reporting(500), reporting(5000)];
-    let recent = view(vec![queue("orders", 0, 0)], relays);
-    assert_eq!(codes(&recent), ["missing-tenant"]);
-    let found = reasons(&recent);
-    assert!(found[0].text.starts_with("6 events matched"), "{}", found[0].text);
-    assert_eq!(Verdict::of(&recent, &found, None), Verdict::Healthy);
-    assert_eq!(codes(&view(vec![queue("orders", 0, 0)], vec![reporting(5000)])), [""; 0]);
-}
-
-#[test]
 fn one_dead_relay_is_one_paragraph() {
     let mut dead = relay(60, None);
     dead.report.queues.entry("billing".to_owned()).or_default();

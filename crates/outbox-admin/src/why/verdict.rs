@@ -159,7 +159,7 @@ impl QueueState {
             EndpointOutage | SourceStalled => Self::Stalled,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | BrokenAdoption | MissingTenant | RejectedTokens | UnfinishedAction
+            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | UnfinishedAction
             | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing | Failed
             | LastAttempt | LimitOverride | LongRunning | PriorityIgnored | Snoozed | WorkersBusy
             | WorkersIdle => Self::Enabled,

@@ -176,6 +176,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 63, name: "0063_functions", breaking: false, change: Change::Functions },
     migration!(64, "0064_source_rows", breaking: false, marker: "table outbox_source_rows", locks: &[]),
     Migration { version: 65, name: "0065_functions", breaking: false, change: Change::Functions },
+    Migration { version: 66, name: "0066_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

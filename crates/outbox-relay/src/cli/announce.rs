@@ -1,10 +1,10 @@
 //! Tells the operator, on standard error, how a command was understood.
 
-use std::time::Duration;
-
 use outbox_admin::format::timestamp;
+use outbox_admin::input::typed_time::TypedTime;
 use time::{OffsetDateTime, UtcOffset};
 
+use super::failure::UsageError;
 use super::out;
 use super::selection::FilterArgs;
 use crate::config::{ResolvedConfig, ResolvedStore};
@@ -16,21 +16,32 @@ pub(super) fn database(settings: &ResolvedConfig) {
     out::single_line_note(format_args!("Database: {location}"));
 }
 
+/// Like [`time_range`], for a command that changes events. It must not guess which time was meant.
+pub(super) fn change(events: &FilterArgs) -> Result<(), UsageError> {
+    for (flag, time) in typed_times(events) {
+        if let Some(problem) = time.ambiguity(local_offset(time.at)) {
+            return Err(UsageError(format!("{flag} {:?} {problem}", time.text)));
+        }
+    }
+    time_range(events);
+    Ok(())
+}
+
+fn typed_times(events: &FilterArgs) -> impl Iterator<Item = (&str, &TypedTime)> {
+    let flags = [("--since", &events.since), ("--until", &events.until)];
+    flags.into_iter().filter_map(|(flag, time)| Some((flag, time.as_ref()?)))
+}
+
 /// Prints the time range that `--since` and `--until` select, if either is set. Also warns about filters that
 /// may not mean what the operator intended.
-pub(super) fn time_range(events: &FilterArgs) {
+fn time_range(events: &FilterArgs) {
     if events.event_type.as_deref() == Some("") {
         out::warning(
             "--type is empty, so it matches the events that have no type. Is a shell variable unset?",
         );
     }
-    let [since, until] = [("--since", &events.since), ("--until", &events.until)].map(|(flag, time)| {
-        let time = time.as_ref()?;
-        for warning in time.warnings(local_offset(time.at)) {
-            out::warning(format_args!("{flag} {:?} {warning}", time.text));
-        }
-        Some(time.at.to_offset(UtcOffset::UTC))
-    });
+    let [since, until] =
+        [&events.since, &events.until].map(|time| Some(time.as_ref()?.at.to_offset(UtcOffset::UTC)));
     if since.is_some_and(|since| since > OffsetDateTime::now_utc()) {
         out::warning(
             "--since is in the future. Events are matched by when they were enqueued, delivered or failed.",
@@ -46,6 +57,11 @@ pub(super) fn time_range(events: &FilterArgs) {
 
 /// Like [`time_range`], for a command that only reads events. An empty range is not an error there.
 pub(super) fn search(events: &FilterArgs) {
+    for (flag, time) in typed_times(events) {
+        for warning in time.warnings(local_offset(time.at)) {
+            out::warning(format_args!("{flag} {:?} {warning}", time.text));
+        }
+    }
     time_range(events);
     if events.since.as_ref().zip(events.until.as_ref()).is_some_and(|(since, until)| since.at >= until.at) {
         out::warning(
@@ -53,14 +69,6 @@ pub(super) fn search(events: &FilterArgs) {
              day, so pass the following day to --until to include a whole day.",
         );
     }
-}
-
-/// Parses a duration option, and warns if its unit is likely to be a mistake.
-pub(super) fn duration(text: &str) -> Result<Duration, outbox_store::duration::InvalidDuration> {
-    if let Some(warning) = outbox_store::duration::months_warning(text) {
-        out::warning_after_parsing(format!("in {text:?}, {warning}"));
-    }
-    outbox_store::duration::parse(text)
 }
 
 /// Returns the offset of the local time zone at the given time. The standard library has no time zones, and

@@ -12,7 +12,6 @@ use uuid::Uuid;
 
 use super::adopt::AdoptArgs;
 use super::advance_seq::AdvanceSeqArgs;
-use super::announce;
 use super::change_args::{
     ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs, hide_status, retry_status,
 };
@@ -526,7 +525,7 @@ pub(super) struct EnqueueArgs {
     pub(super) destination: Option<String>,
 
     /// Delay delivery by this duration, such as 30s, 5m or 2h
-    #[arg(long, value_name = "TIME", value_parser = announce::duration)]
+    #[arg(long, value_name = "TIME", value_parser = outbox_store::duration::parse)]
     pub(super) delay: Option<Duration>,
 
     /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the

@@ -171,7 +171,7 @@ impl Request<'_> {
             steps.push(Step { kind, ids: Vec::new(), unfinished });
         }
         if steps.iter().any(|step| step.unfinished.is_none()) {
-            announce::time_range(&self.events);
+            announce::change(&self.events)?;
         }
         let (configured, policies) = (self.settings.configured(), sink_queues(self.settings));
         let (mut endpoint_warning, mut warnings) = (None, Vec::new());

@@ -30,11 +30,12 @@ pub(super) async fn console(
     let listen = args.listen.as_deref().or(configured).unwrap_or(DEFAULT_LISTEN);
     let mut wanted = config.settings_at(listen).map_err(ConfigError::from)?;
     wanted.actions |= args.actions;
+    let path = wanted.token.login_path().unwrap_or_default();
     let store = database::migrated(settings).await?;
     let (listener, console) = listen_at(settings, wanted, store).await?;
     let shutdown = signals::shutdown()?;
     let address = listener.local_addr().map_err(anyhow::Error::from)?;
-    out::line(format_args!("http://{address}"))?;
+    out::line(format_args!("http://{address}{path}"))?;
     tokio::select! {
         () = outbox_console::serve(listener, Arc::clone(&console), shutdown) => {}
         () = follow_file(&console, loaded, contents, load) => {}
@@ -88,9 +89,7 @@ pub(super) async fn listen_at(
     console: ConsoleSettings,
     store: Arc<dyn Store>,
 ) -> Result<(TcpListener, Arc<Console>), Failure> {
-    if let Some(file) = &console.token_file {
-        outbox_console::read_token(file).map_err(ConfigError::from)?;
-    }
+    console.token.read().map_err(ConfigError::from)?;
     let listener = http::bind_as("console.listen", &console.listen).await?;
     Ok((listener, Console::new(store, console, settings.configured(), change::sink_queues(settings))))
 }

@@ -187,10 +187,7 @@ pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
 async fn store(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {
     let ResolvedStore { url, database, misplaced, .. } = &settings.store;
     if let Some(problem) = misplaced {
-        if !create {
-            return Err(StoreError::Unfit(problem.clone()));
-        }
-        tracing::warn!(%problem, "creating a second database; delete it if that is a mistake");
+        return Err(StoreError::Unfit(problem.clone()));
     }
     let read_again = url.file().map(Path::to_owned).map(|file| -> ReadAgain {
         let database = Arc::clone(database);

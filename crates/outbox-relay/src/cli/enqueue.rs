@@ -9,6 +9,7 @@ use encoding_rs::{Encoding, UTF_8};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::input::filter::{state_label, state_name};
 use outbox_admin::queue_kinds::QueueKinds;
+use outbox_runtime::jobs::policy::Declaration;
 use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent, UNIQUE_JOB_TYPE};
 use outbox_store::{EventFilter, EventState, Ordering, StoredEvent, is_json};
 use tokio::time::timeout;
@@ -65,7 +66,7 @@ async fn ordering(settings: &ResolvedConfig, name: &str) -> Option<Ordering> {
     if let Some(queue) = settings.queues.iter().find(|queue| queue.policy.name == name) {
         return Some(queue.policy.ordering);
     }
-    if let Some(Some(policy)) = settings.job_queues.get(name) {
+    if let Some(Declaration::Policy(policy)) = settings.job_queues.get(name) {
         return Some(policy.ordering);
     }
     let store = database::open_lazily(settings).await.ok()?;

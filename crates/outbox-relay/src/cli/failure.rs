@@ -1,6 +1,6 @@
 //! Defines the error type and exit codes of all commands.
 
-use std::io;
+use std::{fmt, io};
 
 use outbox_admin::command_line::context;
 use outbox_store::StoreError;
@@ -9,8 +9,22 @@ use crate::config::ConfigError;
 
 /// Exit code for an invalid configuration (`EX_CONFIG` in `sysexits.h`).
 pub(super) const EXIT_CONFIG: u8 = 78;
-/// Exit code for a runtime failure. Usage errors are handled by clap, which exits with 2.
+/// Exit code for a runtime failure.
 pub(super) const EXIT_RUNTIME: u8 = 1;
+/// Exit code for invalid arguments, which clap uses too.
+pub(super) const EXIT_USAGE: u8 = 2;
+
+/// An argument that clap has accepted, but that the command cannot use.
+#[derive(Debug)]
+pub(super) struct UsageError(pub(super) String);
+
+impl fmt::Display for UsageError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for UsageError {}
 
 /// The reason a command failed, which determines its exit code.
 pub(super) enum Failure {

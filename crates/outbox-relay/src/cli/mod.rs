@@ -62,7 +62,7 @@ use crate::config::load::LoadedConfig;
 use crate::config::{CLIENT_VARIABLE, ConfigError, ResolvedConfig, sink_types};
 use crate::logging::{self, BackgroundLog, LogFormat};
 use args::{Cli, Command};
-use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
+use failure::{EXIT_CONFIG, EXIT_RUNTIME, EXIT_USAGE, Failure, UsageError, one_line};
 use out::Format;
 
 /// How long an exit waits for abandoned blocking tasks. One that a sink has started may never end.
@@ -125,6 +125,7 @@ fn level(command: &Command) -> LevelFilter {
 fn report(log: LogFormat, failure: &Failure) -> ExitCode {
     let (lines, code) = match failure {
         Failure::Config(error) => (error.problems.clone(), EXIT_CONFIG),
+        Failure::Runtime(error) if error.is::<UsageError>() => (vec![one_line(error)], EXIT_USAGE),
         Failure::Runtime(error) => (vec![one_line(error)], EXIT_RUNTIME),
         Failure::Reported { exit_code } => (Vec::new(), *exit_code),
         Failure::BrokenPipe => return ExitCode::SUCCESS,

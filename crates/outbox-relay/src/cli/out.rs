@@ -9,7 +9,6 @@ use outbox_admin::format::{number, timestamp};
 use outbox_admin::terminal::{escape, escape_json, escape_multiline};
 use outbox_admin::{table, wrap};
 use outbox_runtime::process::output::Output;
-use parking_lot::Mutex;
 use serde_json::json;
 use time::OffsetDateTime;
 
@@ -66,13 +65,9 @@ fn write(text: impl Display) -> Result<(), Failure> {
 /// The format of notes and warnings. It is unset while the command line is being parsed.
 static LOG_FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
-/// The warnings from parsing the command line, which wait until [`LOG_FORMAT`] is known.
-static EARLY_WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
-
-/// Sets the format of notes and warnings, and prints the warnings from parsing the command line.
+/// Sets the format of notes and warnings.
 pub(super) fn init(format: LogFormat) {
     LOG_FORMAT.get_or_init(|| format);
-    std::mem::take(&mut *EARLY_WARNINGS.lock()).into_iter().for_each(warning);
 }
 
 /// Prints prose to standard error.
@@ -100,11 +95,6 @@ pub(super) fn warning(text: impl Display) {
 /// Prints an error as [`warning`] does.
 pub(super) fn error(text: impl Display) {
     log("ERROR", "error: ", text, io::stderr().is_terminal());
-}
-
-/// Saves a warning about an argument, for [`init`] to print.
-pub(super) fn warning_after_parsing(text: String) {
-    EARLY_WARNINGS.lock().push(text);
 }
 
 /// Bypasses the log filter, because `RUST_LOG` must not hide a command's notes. Write errors are

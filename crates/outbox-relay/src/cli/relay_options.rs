@@ -9,6 +9,8 @@ use super::sinks::PreparedSink;
 use crate::config::console::ConsoleConfig;
 use crate::config::{ConfigError, ResolvedConfig};
 
+const OFF: &str = "off; HTTP workers and clients with a `url` need workers.token_file";
+
 /// The result for each part of a relay. Any error makes `outbox run` exit with the code for an invalid configuration.
 pub(super) struct RelayOptions {
     store_files: Result<(), ConfigError>,
@@ -40,14 +42,11 @@ impl RelayOptions {
 }
 
 fn describe_worker_api(settings: &ResolvedConfig) -> Result<String, ConfigError> {
-    let Some(api) = settings.workers.settings()? else { return Ok("off".to_owned()) };
-    if let Some(path) = &api.token_file {
-        BearerTokens::open(path)?;
-    }
+    let Some(api) = settings.workers.settings()? else { return Ok(OFF.to_owned()) };
+    BearerTokens::open(&api.token_file)?;
     Ok(format!("configured for {}", api.listen))
 }
 
 fn check_console(console: &ConsoleConfig) -> Result<(), String> {
-    let token_file = console.settings()?.and_then(|console| console.token_file);
-    token_file.map_or(Ok(()), |file| outbox_console::read_token(&file).map(drop))
+    console.settings()?.map_or(Ok(()), |console| console.token.read().map(drop))
 }

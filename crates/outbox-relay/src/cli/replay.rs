@@ -53,7 +53,7 @@ async fn backfill(settings: &ResolvedConfig, scope: &Scope<'_>, args: &ReplayArg
     let (store, ReplayArgs { change: args, rate, .. }) = (database::migrated(settings).await?, args);
     announce::database(settings);
     let events = args.filters();
-    announce::time_range(&events);
+    announce::change(&events).map_err(anyhow::Error::from)?;
     let (admin, mut filter, group) = (admin(&*store)?, events.filter(Vec::new()), events.group.as_deref());
     filter.phase = args.phase();
     let backfill = unless_locked(admin, select(settings, &store, scope, &filter, group)).await?;

@@ -135,17 +135,25 @@ pub(super) async fn run(
 async fn bind_worker_api(
     settings: &ResolvedConfig,
     owner: Option<&Owner>,
-) -> Result<Option<(TcpListener, Option<BearerTokens>)>, Failure> {
+) -> Result<Option<(TcpListener, BearerTokens)>, Failure> {
     if settings.job_queues.is_empty() {
         return Ok(None);
     }
-    let Some(api) = settings.workers.settings()? else { return Ok(None) };
-    outbox_runtime::process::open_files::raise_open_file_limit();
-    let tokens = match owner {
-        Some(owner) => Some(BearerTokens::fixed(owner.token.clone())),
-        None => api.token_file.as_deref().map(BearerTokens::open).transpose().map_err(ConfigError::from)?,
+    let api = match owner {
+        Some(owner) => {
+            settings.workers.address()?.map(|listen| (listen, BearerTokens::fixed(owner.token.clone())))
+        }
+        None => match settings.workers.settings()? {
+            Some(api) => Some((api.listen, BearerTokens::open(&api.token_file).map_err(ConfigError::from)?)),
+            None => None,
+        },
     };
-    Ok(Some((http::bind_as("workers.listen", &api.listen).await?, tokens)))
+    let Some((listen, tokens)) = api else {
+        tracing::info!("not serving the worker API, which needs workers.token_file");
+        return Ok(None);
+    };
+    outbox_runtime::process::open_files::raise_open_file_limit();
+    Ok(Some((http::bind_as("workers.listen", &listen).await?, tokens)))
 }
 
 fn announce(settings: &ResolvedConfig, listening: Option<SocketAddr>) {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::number;
-use outbox_store::{QueuePolicy, Store, StoreError};
+use outbox_runtime::jobs::policy::Declaration;
+use outbox_store::{JobPolicy, QueuePolicy, Store, StoreError};
 use outbox_sweeper::Sweeper;
 
 use super::failure::Failure;
@@ -58,10 +59,11 @@ async fn policies(
     store: &dyn Store,
 ) -> Result<(Vec<Arc<QueuePolicy>>, Vec<String>), StoreError> {
     let pushed = settings.queues.iter().map(|queue| Arc::clone(&queue.policy));
-    let declared = settings
-        .job_queues
-        .iter()
-        .filter_map(|(name, policy)| Some(Arc::new(policy.as_ref()?.for_queue(name))));
+    let declared = settings.job_queues.iter().filter_map(|(name, declaration)| match declaration {
+        Declaration::Listed => None,
+        Declaration::Bare => Some(Arc::new(JobPolicy::default().for_queue(name))),
+        Declaration::Policy(policy) => Some(Arc::new(policy.for_queue(name))),
+    });
     let mut policies: BTreeMap<_, _> =
         pushed.chain(declared).map(|policy| (policy.name.clone(), policy)).collect();
     let mut unreadable = Vec::new();

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use axum::http::HeaderName;
-use outbox_console::{ConsoleSettings, is_loopback_host, parse_base_path};
+use outbox_console::{AccessToken, ConsoleSettings, parse_base_path};
 use serde::{Deserialize, Serialize};
 
 use crate::text::expand_home;
@@ -22,7 +22,7 @@ pub(crate) struct ConsoleConfig {
     pub(crate) actions: bool,
     /// Whether the console shows event payloads.
     pub(crate) payloads: bool,
-    /// The file that contains the sign-in token. It is required if other machines can reach the console.
+    /// The file that contains the sign-in token. Only `outbox console` on a loopback address works without one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_file: Option<PathBuf>,
     /// The host names under which a reverse proxy serves the console.
@@ -53,26 +53,26 @@ impl ConsoleConfig {
     /// Returns the console settings for `outbox run`, or `None` if the console is disabled.
     ///
     /// # Errors
-    /// Returns an error if other machines could reach the console and no token file is set, or if a setting
-    /// is invalid.
+    /// Returns an error if no token file is set, or if a setting is invalid.
     pub(crate) fn settings(&self) -> Result<Option<ConsoleSettings>, String> {
         if self.listen == "off" {
             return Ok(None);
         }
+        if self.token_file.is_none() {
+            // A relay cannot print a token, because its output goes to shared logs.
+            return Err(token_required(&format!("console.listen = {:?} needs a token", self.listen)));
+        }
         self.settings_at(&self.listen).map(Some)
     }
 
-    /// Like [`Self::settings`], but uses the given listen address.
+    /// Returns the settings for `outbox console`, which generates a token if only this machine can reach it.
     pub(crate) fn settings_at(&self, listen: &str) -> Result<ConsoleSettings, String> {
         if self.token_file.is_none() && !(is_loopback(listen) && self.hosts.is_empty()) {
             let setting = match self.hosts.is_empty() {
                 true => format!("console.listen = {listen:?}"),
                 false => "console.hosts".to_owned(),
             };
-            return Err(format!(
-                "{setting} exposes the console to other machines: set console.token_file to a file with a \
-                 secret token, or listen on {DEFAULT_LISTEN} without console.hosts"
-            ));
+            return Err(token_required(&format!("{setting} exposes the console to other machines")));
         }
         let base_path = self.base_path.as_deref().map(|path| {
             parse_base_path(path).ok_or_else(|| {
@@ -94,7 +94,7 @@ impl ConsoleConfig {
             listen: listen.to_owned(),
             actions: self.actions,
             payloads: self.payloads,
-            token_file: self.token_file.as_ref().map(expand_home),
+            token: self.token_file.as_ref().map(expand_home).map(AccessToken::File).unwrap_or_default(),
             hosts: self.hosts.clone(),
             base_path: base_path.transpose()?.filter(|path| !path.is_empty()).map(str::to_owned),
             user_header: user_header.transpose()?,
@@ -102,11 +102,17 @@ impl ConsoleConfig {
     }
 }
 
+fn token_required(cause: &str) -> String {
+    format!(
+        "{cause}: run `(umask 077; openssl rand -hex 32 > console-token)`, and set console.token_file to that file"
+    )
+}
+
 /// Returns whether a listen address accepts connections only from this machine.
-pub(super) fn is_loopback(listen: &str) -> bool {
+fn is_loopback(listen: &str) -> bool {
     match listen.parse::<SocketAddr>() {
         Ok(address) => address.ip().is_loopback(),
-        Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| is_loopback_host(host)),
+        Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost")),
     }
 }
 
@@ -115,15 +121,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_non_loopback_address_requires_a_token() {
+    fn a_relay_or_a_non_loopback_address_requires_a_token_file() {
         let mut config = ConsoleConfig::default();
         assert!(config.settings().unwrap().is_none());
         for own in ["127.0.0.1:1", "[::1]:1", "localhost:1"] {
             assert!(config.settings_at(own).is_ok(), "{own}");
         }
         for open in ["0.0.0.0:1", "[::]:1", "10.0.0.1:1", "example.com:1"] {
-            assert!(config.settings_at(open).unwrap_err().contains("console.token_file"), "{open}");
+            assert!(
+                config.settings_at(open).is_err_and(|error| error.contains("console.token_file")),
+                "{open}"
+            );
         }
+        config.listen = DEFAULT_LISTEN.to_owned();
+        assert!(config.settings().is_err_and(|error| error.contains("openssl rand")));
         config.token_file = Some("/run/token".into());
         assert!(config.settings_at("0.0.0.0:1").is_ok());
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use outbox_routing::{FanOutSettings, FanOutTarget, Filter, deleting_job_queue};
 use outbox_runtime::hints::closest;
-use outbox_store::{OnFailed, Ordering, Published};
+use outbox_store::Published;
 
 use super::format::{FileConfig, FilterText, OnUnmatched, QueueOptions};
 use super::sink_kind::{ResolvedSink, SinkKind};
@@ -46,12 +46,10 @@ pub(super) fn add_sinks(
                 Err(text) => problem(format!("fan_out.{target_name}: {text}")),
             }
         }
-        let is_ordered = queue.ordering == Ordering::Key;
         let kind = SinkKind::FanOut(Arc::new(FanOutSettings {
             targets,
             drops_unmatched: queue.on_unmatched == Some(OnUnmatched::Drop),
-            is_ordered,
-            failed_blocks_key: is_ordered && queue.on_failed == OnFailed::Block,
+            policy: queue.policy(name),
         }));
         if sinks.insert(sink_name(name), ResolvedSink { kind, envelope: EnvelopeFormat::Raw }).is_some() {
             problem(format!("fan_out needs the sink name {:?}: rename that sink", sink_name(name)));

@@ -8,7 +8,7 @@ use figment::value::Dict;
 use outbox_runtime::schedule::ScheduleOptions;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::{AlertTime, RateBurst};
-use outbox_store::{OnFailed, Ordering, Published, RateLimit};
+use outbox_store::{OnFailed, Ordering, Published, QueuePolicy, RateLimit};
 use outbox_tracing::TracingOptions;
 use serde::{Deserialize, Serialize};
 
@@ -135,6 +135,21 @@ pub(crate) struct QueueOptions {
 }
 
 impl QueueOptions {
+    pub(super) fn policy(&self, name: &str) -> QueuePolicy {
+        QueuePolicy {
+            name: name.to_owned(),
+            ordering: self.ordering,
+            batch: self.batch,
+            batch_bytes: self.batch_bytes.as_u64(),
+            lease: self.lease,
+            published: self.published,
+            keep_for: self.keep_for,
+            failed_keep_for: self.failed_keep_for,
+            on_failed: self.on_failed,
+            max_retries: self.max_retries,
+        }
+    }
+
     /// Returns `alert_after_waiting` and `alert_after_running`.
     pub(crate) fn alert_times(&self) -> [Option<Duration>; 2] {
         [self.alert_after_waiting, self.alert_after_running].map(|time| time.map(|time| time.0))
@@ -147,7 +162,7 @@ impl QueueOptions {
 
 impl Default for QueueOptions {
     fn default() -> Self {
-        let policy = outbox_store::QueuePolicy::named("default");
+        let policy = QueuePolicy::named("default");
         Self {
             sink: None,
             workers: false,

@@ -4,7 +4,6 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use encoding_rs::WINDOWS_1252;
 use figment::value::{Dict, Map, Tag, Value};
 use figment::{Figment, Metadata, Profile, Provider};
 
@@ -13,13 +12,10 @@ use super::{syntax, tables};
 use crate::text::{self, Undecodable};
 
 /// Prefix of the environment variables that are read.
-const PREFIX: &str = "OUTBOX_";
+pub(super) const PREFIX: &str = "OUTBOX_";
 
 /// The variable in which a framework's command, such as `manage.py outbox`, passes the worker's configuration as JSON.
 pub(crate) const CLIENT_VARIABLE: &str = "OUTBOX_CLIENT_CONFIG";
-
-/// Environment variables that do not name a configuration key.
-const FLAG_VARIABLES: [&str; 4] = [CLIENT_VARIABLE, "OUTBOX_CHECK_CONFIG", "OUTBOX_CONFIG", "OUTBOX_LOG"];
 
 /// Environment variables that are used even when their value is empty. An empty database URL must cause an
 /// error, because falling back to the default could create a new SQLite file, or leave a source unread.
@@ -153,33 +149,29 @@ pub(super) fn locate(explicit: Option<&Path>) -> Option<PathBuf> {
 }
 
 /// Reads a TOML configuration file.
-pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer, ConfigError> {
+pub(super) fn from_file(path: &Path) -> Result<Layer, ConfigError> {
     let shown = path.display();
     let bytes = File::open(path)
         .and_then(|file| text::read_at_most(file, MAX_FILE_BYTES))
         .map_err(|error| format!("cannot read the configuration file {shown}: {error}; check --config"))?;
-    let text = text::decode(bytes).unwrap_or_else(|Undecodable { bytes, line }| {
-        warnings.push(format!(
-            "{shown} line {line} is not valid UTF-8, so the file is read as Windows-1252: save the file as UTF-8"
-        ));
-        WINDOWS_1252.decode_without_bom_handling(&bytes).0.into_owned()
-    });
+    let text = text::decode(bytes).map_err(|Undecodable { line, .. }| {
+        format!("{shown} line {line} is not valid UTF-8: save the file as UTF-8")
+    })?;
     match Value::serialize(syntax::parse(path, &text)?) {
         Ok(Value::Dict(_, dict)) => Ok(Layer { origin: Origin::File(path.to_owned()), dict }),
         _ => Err(format!("{shown} is not a table of keys; see `outbox config show`").into()),
     }
 }
 
-/// Reads the `OUTBOX_*` variables. Empty ones are ignored, because Docker Compose passes unset variables as
-/// empty strings.
+/// Reads the `OUTBOX_*` variables that name a setting or contain a table. Platforms set others, such as `OUTBOX_PORT`.
+/// Empty ones are ignored, because Docker Compose passes unset variables as empty strings.
 pub(super) fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Layer {
     let mut layer = Layer { origin: Origin::Environment, dict: Dict::new() };
     for (variable, text) in variables {
-        let Some(name) =
-            variable.strip_prefix(PREFIX).filter(|_| !FLAG_VARIABLES.contains(&variable.as_str()))
-        else {
-            continue;
+        let is_setting = |name: &&str| {
+            name.contains("__") || (tables::exists(&name.to_lowercase()) && text.starts_with('{'))
         };
+        let Some(name) = variable.strip_prefix(PREFIX).filter(is_setting) else { continue };
         if !text.is_empty() || KEPT_WHEN_EMPTY.contains(&name) {
             let path: Vec<String> = name.to_lowercase().split("__").map(str::to_owned).collect();
             layer.put_text(&path, &text);

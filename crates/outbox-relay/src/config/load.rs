@@ -8,22 +8,15 @@ use figment::value::{Dict, Value};
 use super::error::ConfigError;
 use super::format::FileConfig;
 use super::layers::{self, Layer, Origin};
+use super::misplaced_database::UnusedVariable;
 use super::secrets::read_secret_files;
-use super::{read, spelling};
-
-/// Variables that earlier releases ignored, and that would now be taken for an invalid table. Each comes with the
-/// variable that the user may have meant.
-const IGNORED_VARIABLES: [(&str, &str); 3] = [
-    ("OUTBOX_SOURCE", "OUTBOX_SOURCE__URL"),
-    ("OUTBOX_WORKERS", "OUTBOX_QUEUES__NAME__WORKERS"),
-    ("OUTBOX_SCHEDULES", "OUTBOX_SCHEDULES__NAME__CRON"),
-];
+use super::{read, spelling, underscores};
 
 /// A parsed configuration that has not been validated yet, with the origin of each value.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedConfig {
     pub(crate) config: FileConfig,
-    /// Warnings about the configuration, such as an unknown environment variable that was ignored.
+    /// Warnings about the configuration, such as a parameter of the URL that is ignored.
     pub(crate) warnings: Vec<String>,
     /// The configuration file that was read, if any.
     pub(crate) file: Option<PathBuf>,
@@ -31,8 +24,7 @@ pub(crate) struct LoadedConfig {
     /// Maps each secret setting, such as `store.url`, to the file that its value was read from.
     pub(super) secret_files: BTreeMap<String, PathBuf>,
     pub(super) sinks: Sinks,
-    /// Whether `DATABASE_URL` is set. Many other tools read that variable, but this one does not.
-    pub(super) has_database_url: bool,
+    pub(super) unused_url_variable: Option<UnusedVariable>,
 }
 
 /// Whether the `[sinks]` table is part of a [`LoadedConfig`].
@@ -71,7 +63,7 @@ impl LoadedConfig {
             layer.put(&http, "off".into());
         }
         layer.put(&workers, "127.0.0.1:0".into());
-        let loaded = Self::parse(vec![layer], Vec::new(), Vec::new())?;
+        let loaded = Self::parse(vec![layer], Vec::new())?;
         let mut problems = Vec::new();
         if !loaded.is_set(&["store", "url"].map(str::to_owned)) {
             problems.push("store.url is missing: pass the database's URL to the worker".to_owned());
@@ -102,26 +94,17 @@ impl LoadedConfig {
     ) -> Result<Self, ConfigError> {
         let file = layers::locate(path);
         let mut problems = Vec::new();
-        let mut environment: Vec<_> = environment.collect();
+        let environment: Vec<_> = environment.collect();
         let mut found = Vec::from_iter(layers::from_client(&environment)?);
-        let mut warnings = Vec::new();
-        match file.as_deref().map(|file| layers::from_file(file, &mut warnings)) {
+        match file.as_deref().map(layers::from_file) {
             Some(Ok(layer)) => found.push(layer),
             Some(Err(error)) => problems.extend(error.problems),
             None => {}
         }
-        for (variable, intended) in IGNORED_VARIABLES {
-            for _ in environment
-                .extract_if(.., |(name, _)| name == variable)
-                .filter(|(_, value)| !value.is_empty())
-            {
-                warnings.push(format!(
-                    "{variable} is not a known setting and is ignored: did you mean {intended}?"
-                ));
-            }
-        }
-        let has_database_url =
-            environment.iter().any(|(name, value)| name == "DATABASE_URL" && !value.is_empty());
+        problems.extend(
+            environment.iter().filter_map(|(name, value)| underscores::misspelt_setting(name, value)),
+        );
+        let unused_url_variable = UnusedVariable::find(&environment);
         let variables = layers::from_environment(environment.into_iter());
         found.push(found.iter().fold(variables, Layer::with_names_from));
         match layers::from_flags(sets) {
@@ -138,43 +121,32 @@ impl LoadedConfig {
                 layer.dict.remove("sinks");
             }
         }
-        Ok(Self { file, sinks, has_database_url, ..Self::parse(found, problems, warnings)? })
+        Ok(Self { file, sinks, unused_url_variable, ..Self::parse(found, problems)? })
     }
 
-    /// Parses the layers. `problems` and `warnings` are those that reading the layers has caused.
-    fn parse(
-        mut found: Vec<Layer>,
-        mut problems: Vec<String>,
-        mut warnings: Vec<String>,
-    ) -> Result<Self, ConfigError> {
+    /// Parses the layers. `problems` are those that reading the layers has caused.
+    fn parse(mut found: Vec<Layer>, mut problems: Vec<String>) -> Result<Self, ConfigError> {
         let secret_files = read_secret_files(&mut found, &mut problems);
         found.iter_mut().for_each(spelling::normalize_listen);
         ConfigError::unless_empty(problems)?;
-        let mut config: FileConfig = read::read(&mut found, &mut warnings)?;
+        let mut config: FileConfig = read::read(&mut found)?;
         if let Some(file) = secret_files.get("store.url") {
             config.store.url = config.store.url.kept_in(file);
         }
-        // An unknown `OUTBOX_SOURCE__*` variable is only a warning, but it leaves an empty table behind.
-        let sets_source = |layer: &Layer| {
-            layer
-                .dict
-                .get("source")
-                .and_then(Value::as_dict)
-                .is_some_and(|table| !table.is_empty() || layer.origin != Origin::Environment)
-        };
-        config.source.take_if(|_| !found.iter().any(sets_source));
         if let (Some(source), Some(file)) = (&mut config.source, secret_files.get("source.url")) {
             source.url = source.url.take().map(|url| url.kept_in(file));
         }
-        Ok(Self {
+        let mut loaded = Self {
             config,
-            warnings,
+            warnings: Vec::new(),
             file: None,
             layers: found,
             secret_files,
             sinks: Sinks::Loaded,
-            has_database_url: false,
-        })
+            unused_url_variable: None,
+        };
+        loaded.apply_dependent_defaults();
+        Ok(loaded)
     }
 
     /// Returns whether the user set the value at `path`.

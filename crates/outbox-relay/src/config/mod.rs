@@ -6,6 +6,7 @@
 // do not change the public API. The public types are adapters in `compat.rs`.
 
 pub(crate) mod console;
+mod dependent_defaults;
 pub(crate) mod entries;
 mod envelope;
 pub(crate) mod error;

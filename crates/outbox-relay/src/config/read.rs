@@ -16,13 +16,7 @@ use super::underscores;
 
 /// Deserializes the merged layers and reports all invalid values at once. Serde stops at the first error, so
 /// this function records the error, removes the invalid value and tries again.
-///
-/// An unknown environment variable is only a warning, because some platforms set their own `OUTBOX_*`
-/// variables.
-pub(super) fn read<T: DeserializeOwned>(
-    layers: &mut [Layer],
-    warnings: &mut Vec<String>,
-) -> Result<T, ConfigError> {
+pub(super) fn read<T: DeserializeOwned>(layers: &mut [Layer]) -> Result<T, ConfigError> {
     let mut problems = Vec::new();
     loop {
         let error = match merge(layers).extract() {
@@ -39,19 +33,10 @@ pub(super) fn read<T: DeserializeOwned>(
             source.put(&error.path, parsed);
             continue;
         }
-        let misspelled = underscores::suggest(source, &error.path);
-        match &error.kind {
-            ErrorKind::UnknownField(name, allowed) if source.origin == Origin::Environment => {
-                let (variable, hint) = misspelled
-                    .unwrap_or_else(|| (source.origin.describe(&error.path), suggestion(name, allowed)));
-                warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
-            }
-            // `OUTBOX_QUEUES__MAIL_SINK` looks like a queue named `mail_sink`, so it is not an unknown key.
-            _ => problems.push(match misspelled.filter(|_| error.path.len() == 2) {
-                Some((variable, hint)) => format!("{variable} is not a known setting: {hint}"),
-                None => describe(&error, source),
-            }),
-        }
+        // `OUTBOX_QUEUES__MAIL_SINK` looks like a queue named `mail_sink`, so it is not an unknown key.
+        let may_be_misspelt = matches!(error.kind, ErrorKind::UnknownField(..)) || error.path.len() == 2;
+        let misspelt = underscores::suggest(source, &error.path).filter(|_| may_be_misspelt);
+        problems.push(misspelt.unwrap_or_else(|| describe(&error, source)));
         source.remove(&error.path);
     }
 }

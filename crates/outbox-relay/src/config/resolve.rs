@@ -8,13 +8,14 @@ use std::time::Duration;
 use outbox_admin::status::view::Configured;
 use outbox_routing::FanOutSettings;
 use outbox_runtime::hints::{closest, quoted};
+use outbox_runtime::jobs::policy::Declaration;
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_runtime::settings::{
     alert_time_problems, backoff_problems, burst_problem, host_and_pid, name_problem, per_key_problem,
 };
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
-use outbox_store::{Database, JobPolicy, QueuePolicy};
+use outbox_store::{Database, JobPolicy};
 use outbox_sweeper::SweeperSettings;
 use outbox_tracing::{Tracer, TracingOptions};
 
@@ -26,7 +27,7 @@ use super::misplaced_database;
 use super::sink_kind::{ResolvedSink, SinkKind};
 use super::source::{NOT_A_STORE, ResolvedSource};
 use super::workers::WorkersConfig;
-use super::{fan_out, listen, spelling, tables};
+use super::{fan_out, listen, spelling};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, ResolvedQueue, check_claim_interval, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
@@ -40,8 +41,8 @@ pub(crate) struct ResolvedConfig {
     pub(crate) source: Option<ResolvedSource>,
     /// The queues that have a sink, sorted by name. The list may be empty.
     pub(crate) queues: Vec<ResolvedQueue>,
-    /// The job queues by name, each with its declared policy. Those in `workers.queues` keep their stored policy.
-    pub(crate) job_queues: BTreeMap<String, Option<JobPolicy>>,
+    /// The job queues by name.
+    pub(crate) job_queues: BTreeMap<String, Declaration>,
     /// The cron schedules, sorted by name.
     pub(crate) schedules: Vec<ValidSchedule>,
     /// The absolute path of the configuration file, if there is one.
@@ -108,7 +109,7 @@ pub(crate) struct ResolvedStore {
     /// The engine's name, as in `[store.ENGINE]`.
     pub(crate) engine: &'static str,
     pub(crate) database: Arc<dyn Database>,
-    /// Set if the SQLite file does not exist, but one of that name lies beside the configuration file.
+    /// Set if the SQLite file does not exist, and another database was probably meant.
     pub(crate) misplaced: Option<String>,
 }
 
@@ -131,18 +132,15 @@ impl LoadedConfig {
         self.warnings.extend(remarks.into_iter().flatten());
         let mut sinks = self.sinks(&mut problems);
         fan_out::add_sinks(&self.config, &mut sinks, &mut problems);
-        self.warnings.extend(spelling::months_warnings(
-            tables::deserialize::<FileConfig>,
-            &self.explicit_values()?,
-            &[],
-            &self.layers,
-        ));
-        self.warnings.extend(spelling::retention_warnings(&self.config, &self.layers));
+        problems.extend(spelling::retention_problems(&self.config, &self.layers));
         let config = &self.config;
         let (mut queues, mut job_queues) = (Vec::new(), BTreeMap::new());
         for (name, queue) in &config.queues {
             if queue.workers {
-                job_queues.insert(name.clone(), Some(job_policy(name, queue, self, &mut problems)));
+                let policy = Box::new(job_policy(name, queue, self, &mut problems));
+                let declaration =
+                    if self.is_bare(name) { Declaration::Bare } else { Declaration::Policy(policy) };
+                job_queues.insert(name.clone(), declaration);
             } else {
                 queues.extend(push_queue(name, queue, self, &mut problems));
             }
@@ -162,12 +160,8 @@ impl LoadedConfig {
         }
         let mut schedules = Vec::new();
         for (name, options) in &config.schedules {
-            match ValidSchedule::new(name, options.clone()) {
-                Ok(schedule) => {
-                    let warnings = schedule.calendar.warnings().iter();
-                    self.warnings.extend(warnings.map(|warning| format!("schedules.{name}.{warning}")));
-                    schedules.push(schedule);
-                }
+            match ValidSchedule::unambiguous(name, options.clone()) {
+                Ok(schedule) => schedules.push(schedule),
                 Err(found) => {
                     problems.extend(found.iter().map(|problem| format!("schedules.{name}.{problem}")));
                 }
@@ -211,14 +205,6 @@ impl LoadedConfig {
         }
         // A program that uses the public API may have replaced the default after loading.
         let is_default = origin == "default" && store.url == StoreOptions::default().url;
-        if self.has_database_url && is_default {
-            self.warnings.push(format!(
-                "DATABASE_URL is ignored and store.url is not set, so this command uses the default, {}. To use \
-                 DATABASE_URL, run: export OUTBOX_STORE__URL=\"$DATABASE_URL\". To keep the default, set store.url \
-                 to it",
-                store.url
-            ));
-        }
         let (engine, database) = store.engine().map_err(|error| match error {
             EngineError::UnusedPassword => format!(
                 "store.password_command ({}) applies only to PostgreSQL, but store.url is \"{}\" ({origin}): \
@@ -244,8 +230,19 @@ impl LoadedConfig {
             None => url,
         };
         self.warnings.extend(remarks.iter().map(|remark| format!("store.url ({origin}): {remark}")));
-        let misplaced = self.file.as_deref().and_then(|file| misplaced_database::problem(url.expose(), file));
+        let misplaced =
+            self.file.as_deref().and_then(|file| misplaced_database::beside_file(url.expose(), file));
+        let unused_variable = self.unused_url_variable.filter(|_| is_default);
+        let misplaced =
+            misplaced.or_else(|| misplaced_database::unintended_default(url.expose(), unused_variable?));
         Ok(ResolvedStore { url, name: store.name.clone(), engine, database, misplaced })
+    }
+
+    /// Returns whether `workers` is the only setting of the queue.
+    fn is_bare(&self, queue: &str) -> bool {
+        let path = ["queues", queue].map(str::to_owned);
+        let mut tables = self.layers.iter().filter_map(|layer| layer.get(&path)?.as_dict());
+        tables.all(|table| table.keys().all(|key| key == "workers"))
     }
 
     fn origin(&self, key: &str) -> String {
@@ -276,7 +273,7 @@ fn job_policy(
             .map(humantime::format_duration);
         problems.push(format!("queues.{name}.lease = \"{lease}\": in a job queue it must be {min} to {max}"));
     }
-    let mut policy = JobPolicy::from_parts(&policy(name, queue), queue.retry.policy());
+    let mut policy = JobPolicy::from_parts(&queue.policy(name), queue.retry.policy());
     (policy.max_in_flight, policy.rate_limit) = (queue.max_in_flight, queue.rate_limit);
     (policy.max_in_flight_per_key, policy.rate_burst) = (queue.max_in_flight_per_key, queue.burst());
     problems.extend(per_key_problem(&policy).map(|problem| format!("queues.{name}.{problem}")));
@@ -311,7 +308,7 @@ fn push_queue(
         problems.push(format!("queues.{name}.destination: {problem}"));
     }
     let settings = ResolvedQueue {
-        policy: Arc::new(policy(name, queue)),
+        policy: Arc::new(queue.policy(name)),
         store_name: loaded.config.store.name.clone(),
         sink: sink?,
         destination: queue.destination.clone(),
@@ -328,21 +325,6 @@ fn push_queue(
         check_alert_time(name, &settings, problems);
     }
     (problems.len() == before).then_some(settings)
-}
-
-fn policy(name: &str, queue: &QueueOptions) -> QueuePolicy {
-    QueuePolicy {
-        name: name.to_owned(),
-        ordering: queue.ordering,
-        batch: queue.batch,
-        batch_bytes: queue.batch_bytes.as_u64(),
-        lease: queue.lease,
-        published: queue.published,
-        keep_for: queue.keep_for,
-        failed_keep_for: queue.failed_keep_for,
-        on_failed: queue.on_failed,
-        max_retries: queue.max_retries,
-    }
 }
 
 /// Returns the name of the queue's sink. Records a problem if the sink is missing or undefined.

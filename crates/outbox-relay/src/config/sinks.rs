@@ -21,7 +21,7 @@ use super::{read, sink_types, spelling};
 use crate::text;
 
 impl LoadedConfig {
-    pub(super) fn sinks(&mut self, problems: &mut Vec<String>) -> BTreeMap<String, ResolvedSink> {
+    pub(super) fn sinks(&self, problems: &mut Vec<String>) -> BTreeMap<String, ResolvedSink> {
         let mut sinks = BTreeMap::new();
         for (name, table) in self.config.sinks.clone() {
             match self.sink(&name, table) {
@@ -34,7 +34,7 @@ impl LoadedConfig {
         sinks
     }
 
-    fn sink(&mut self, name: &str, mut table: Dict) -> Result<ResolvedSink, ConfigError> {
+    fn sink(&self, name: &str, mut table: Dict) -> Result<ResolvedSink, ConfigError> {
         for (option, value) in &mut table {
             let Value::String(_, text) = value else { continue };
             if option == "path" || option.ends_with("_file") {
@@ -74,45 +74,24 @@ impl LoadedConfig {
     }
 
     fn sink_options<T>(
-        &mut self,
+        &self,
         name: &str,
         mut table: Dict,
         parse: fn(Dict) -> Parsed<T>,
     ) -> Result<T, ConfigError> {
         loop {
             let mut error = match parse(table.clone()) {
-                Ok(options) => {
-                    self.warnings.extend(spelling::months_warnings(
-                        parse,
-                        &table,
-                        &["sinks", name],
-                        &self.layers,
-                    ));
-                    return Ok(options);
-                }
+                Ok(options) => return Ok(options),
                 Err(error) => error,
             };
             if error.path.is_empty() {
                 error.path = locate(&error.kind, &table, parse);
             }
             let is_typed = self.is_from_file(&[sink_path(name, &[]), error.path.clone()].concat());
-            if spelling::respell_option(&mut table, &error) || (!is_typed && convert_text(&mut table, &error))
+            if !spelling::respell_option(&mut table, &error)
+                && (is_typed || !convert_text(&mut table, &error))
             {
-                continue;
-            }
-            match &error.kind {
-                ErrorKind::UnknownField(field, allowed)
-                    if error.path.len() == 1
-                        && table.contains_key(field)
-                        && self.is_from_environment(name, field) =>
-                {
-                    let path = sink_path(name, &[field]);
-                    let hint = suggestion(field, allowed);
-                    let variable = Origin::Environment.describe(&path);
-                    self.warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
-                    table.remove(field);
-                }
-                _ => return Err(self.sink_problem(name, &[], &error).into()),
+                return Err(self.sink_problem(name, &[], &error).into());
             }
         }
     }
@@ -143,10 +122,6 @@ impl LoadedConfig {
 
     fn is_from_file(&self, path: &[String]) -> bool {
         matches!(self.source(path), Some(Origin::File(_)))
-    }
-
-    fn is_from_environment(&self, sink: &str, field: &str) -> bool {
-        self.source(&sink_path(sink, &[field])) == Some(&Origin::Environment)
     }
 
     /// Formats a deserialization error in a sink's table as one line.

@@ -1,12 +1,11 @@
-//! Accepts other spellings of a setting's value, and warns about spellings that are easily misunderstood.
+//! Accepts other spellings of a setting's value, and rejects spellings that are easily misunderstood.
 
 use figment::error::{Error, Kind as ErrorKind};
 use figment::value::{Dict, Value};
-use outbox_store::duration;
 
 use super::format::FileConfig;
 use super::layers::{Layer, origin_of};
-use super::tables::{self, Parsed};
+use super::tables;
 
 /// Returns the value that was meant by `text`, which caused `error`. Letter case and surrounding whitespace do
 /// not matter in booleans and keywords.
@@ -50,73 +49,26 @@ pub(super) fn normalize_listen(layer: &mut Layer) {
     }
 }
 
-/// Returns a warning for each duration in `values` that has the unit `M`. `values` is the valid table at
-/// `prefix`, which `parse` reads.
-pub(super) fn months_warnings<T>(
-    parse: fn(Dict) -> Parsed<T>,
-    values: &Dict,
-    prefix: &[&str],
-    layers: &[Layer],
-) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (path, text) in strings(values) {
-        let Some(warning) = duration::months_warning(text) else { continue };
-        if is_duration(parse, values, &path) {
-            let path: Vec<String> = prefix.iter().map(|name| (*name).to_owned()).chain(path).collect();
-            warnings.push(format!(
-                "{} ({}) is {text:?}, and {warning}",
-                path.join("."),
-                origin_of(layers, &path)
-            ));
-        }
-    }
-    warnings
-}
-
-/// Returns every string in the table and its subtables, with its path.
-fn strings(table: &Dict) -> Vec<(Vec<String>, &str)> {
-    let mut found = Vec::new();
-    for (name, value) in table {
-        match value {
-            Value::String(_, text) => found.push((vec![name.clone()], text.as_str())),
-            Value::Dict(_, inner) => {
-                let inner = strings(inner).into_iter();
-                found.extend(inner.map(|(path, text)| ([vec![name.clone()], path].concat(), text)));
-            }
-            _ => {}
-        }
-    }
-    found
-}
-
-/// Returns whether the setting at `path` is a duration, as opposed to a size or a password that looks like one.
-/// The error for an invalid value reveals the type, so a new setting needs no change here.
-fn is_duration<T>(parse: fn(Dict) -> Parsed<T>, values: &Dict, path: &[String]) -> bool {
-    let mut invalid = values.clone();
-    super::layers::insert(&mut invalid, path, "?".into());
-    parse(invalid).is_err_and(|error| error.to_string().contains("a duration"))
-}
-
-/// Returns a warning for each retention period of zero, which disables the limit in many other programs.
-pub(super) fn retention_warnings(config: &FileConfig, layers: &[Layer]) -> Vec<String> {
-    let mut warnings = Vec::new();
+/// Describes each retention period of zero, which disables the limit in many other programs.
+pub(super) fn retention_problems(config: &FileConfig, layers: &[Layer]) -> Vec<String> {
+    let mut problems = Vec::new();
     for (name, queue) in &config.queues {
         let path = |key: &str| ["queues", name, key].map(str::to_owned);
         if queue.failed_keep_for.is_some_and(|period| period.is_zero()) {
-            warnings.push(format!(
-                "queues.{name}.failed_keep_for ({}) is 0, so every sweep deletes all dead letters: write \"off\" \
+            problems.push(format!(
+                "queues.{name}.failed_keep_for ({}) is 0, so every sweep would delete all dead letters: write \"off\" \
                  to keep them, or \"1s\" to confirm",
                 origin_of(layers, &path("failed_keep_for"))
             ));
         }
         let written = layers.iter().rev().find_map(|layer| layer.get(&path("keep_for"))?.as_str());
         if queue.keep_for.is_zero() && written.is_some_and(|text| text.trim() == "0") {
-            warnings.push(format!(
-                "queues.{name}.keep_for ({}) is 0, so every sweep deletes all delivered, discarded and cancelled \
+            problems.push(format!(
+                "queues.{name}.keep_for ({}) is 0, so every sweep would delete all delivered, discarded and cancelled \
                  events: write \"forever\" to keep them, or \"0s\" to confirm",
                 origin_of(layers, &path("keep_for"))
             ));
         }
     }
-    warnings
+    problems
 }

@@ -18,6 +18,10 @@ fn all() -> impl Iterator<Item = &'static str> {
     keys_in(&[]).iter().copied()
 }
 
+pub(super) fn exists(name: &str) -> bool {
+    all().any(|table| table == name)
+}
+
 /// Returns the top-level tables whose keys are names that the user chooses, as in `[queues.NAME]`.
 pub(super) fn with_free_names() -> impl Iterator<Item = &'static str> {
     all().filter(|table| keys_in(&[(*table).to_owned()]).is_empty())

@@ -3,14 +3,19 @@
 use figment::value::{Dict, Value};
 
 use super::envelope::EnvelopeOptions;
-use super::layers::{Layer, Origin};
+use super::layers::{Layer, Origin, PREFIX};
 use super::secrets::secret_stem;
 use super::sink_types;
 use super::tables::{keys_in, keys_of, with_free_names};
 
-/// Returns the variable that set the invalid value at `path`, and a hint, if other underscores would make that
-/// variable a valid setting.
-pub(super) fn suggest(layer: &Layer, path: &[String]) -> Option<(String, String)> {
+/// Describes a variable that has no two adjacent underscores, and would be a setting if it had them.
+pub(super) fn misspelt_setting(variable: &str, value: &str) -> Option<String> {
+    let name = variable.strip_prefix(PREFIX).filter(|name| !name.contains("__") && !value.is_empty())?;
+    describe(&[name.to_lowercase()])
+}
+
+/// Describes the variable that set the invalid value at `path`, if other underscores would make it a valid setting.
+pub(super) fn suggest(layer: &Layer, path: &[String]) -> Option<String> {
     let mut value = layer.get(path).filter(|_| layer.origin == Origin::Environment)?;
     // The error is about the first unknown table, but the variable's name may continue after it.
     let mut written = path.to_vec();
@@ -18,9 +23,16 @@ pub(super) fn suggest(layer: &Layer, path: &[String]) -> Option<(String, String)
         written.push(key.clone());
         value = inner;
     }
-    let intended = split(&[], &written.join("_")).filter(|intended| *intended != written)?;
-    let [written, intended] = [written, intended].map(|path| Origin::Environment.describe(&path));
-    Some((written, format!("did you mean {intended}? Two underscores stand for each dot in a key")))
+    describe(&written)
+}
+
+fn describe(written: &[String]) -> Option<String> {
+    let intended =
+        split(&[], &written.join("_")).filter(|intended| intended.len() > 1 && intended != written)?;
+    let [written, intended] = [written, &intended].map(|path| Origin::Environment.describe(path));
+    Some(format!(
+        "{written} is not a known setting: did you mean {intended}? Two underscores stand for each dot in a key"
+    ))
 }
 
 /// Splits `words` at underscores into the path of a setting inside `table`, and returns the whole path.
@@ -28,7 +40,10 @@ fn split(table: &[String], words: &str) -> Option<Vec<String>> {
     let child = |key: &str| [table, &[key.to_owned()]].concat();
     let has_free_names = matches!(table, [name] if with_free_names().any(|free| free == name.as_str()));
     let known = keys(table);
-    if known.contains(&secret_stem(words).unwrap_or(words)) {
+    if let Some(key) = known.iter().find(|key| key.replace('_', "") == words.replace('_', "")) {
+        return Some(child(key));
+    }
+    if secret_stem(words).is_some_and(|stem| known.contains(&stem)) {
         return Some(child(words));
     }
     let mut splits = words.match_indices('_').map(|(at, _)| (&words[..at], &words[at + 1..]));

@@ -4,22 +4,22 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::console::is_loopback;
 use super::error::ConfigError;
 use super::listen;
 use crate::text;
 
-const DEFAULT_LISTEN: &str = "127.0.0.1:9466";
+/// The default address, if there is a token file.
+pub(super) const DEFAULT_LISTEN: &str = "127.0.0.1:9466";
 
 /// The `[workers]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct WorkersConfig {
     /// The address at which `outbox run` serves the API, or `"off"`.
-    listen: String,
-    /// The file with one bearer token per line. It is required if other machines can reach the API.
+    pub(super) listen: String,
+    /// The file with one bearer token per line, which the API requires.
     #[serde(skip_serializing_if = "Option::is_none")]
-    token_file: Option<PathBuf>,
+    pub(super) token_file: Option<PathBuf>,
     /// The job queues to serve with their stored policies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) queues: Vec<String>,
@@ -27,7 +27,7 @@ pub(crate) struct WorkersConfig {
 
 impl Default for WorkersConfig {
     fn default() -> Self {
-        Self { listen: DEFAULT_LISTEN.to_owned(), token_file: None, queues: Vec::new() }
+        Self { listen: "off".to_owned(), token_file: None, queues: Vec::new() }
     }
 }
 
@@ -35,12 +35,12 @@ impl Default for WorkersConfig {
 #[derive(Debug)]
 pub(crate) struct WorkerApiSettings {
     pub(crate) listen: String,
-    pub(crate) token_file: Option<PathBuf>,
+    pub(crate) token_file: PathBuf,
 }
 
 impl WorkersConfig {
     /// Returns the listen address, or `None` if the API is disabled.
-    pub(super) fn address(&self) -> Result<Option<String>, ConfigError> {
+    pub(crate) fn address(&self) -> Result<Option<String>, ConfigError> {
         listen::parse("workers.listen", &self.listen, DEFAULT_LISTEN)
     }
 
@@ -48,16 +48,15 @@ impl WorkersConfig {
     /// API do not call this, so they need no token file.
     ///
     /// # Errors
-    /// Returns an error if other machines could reach the API and no token file is set.
+    /// Returns an error if the API has an address, but no token file.
     pub(crate) fn settings(&self) -> Result<Option<WorkerApiSettings>, ConfigError> {
         let Some(listen) = self.address()? else { return Ok(None) };
-        if self.token_file.is_none() && !is_loopback(&listen) {
-            return Err(format!(
-                "workers.listen = {listen:?} exposes the worker API to other machines: set workers.token_file \
-                 to a file with one secret token per line, or listen on {DEFAULT_LISTEN}"
+        let token_file = self.token_file.as_ref().map(text::expand_home).ok_or_else(|| {
+            format!(
+                "workers.listen = {listen:?} needs a token, because the worker API hands out jobs and their payloads: run \
+                 `(umask 077; openssl rand -hex 32 > worker-tokens)`, and set workers.token_file to that file"
             )
-            .into());
-        }
-        Ok(Some(WorkerApiSettings { listen, token_file: self.token_file.as_ref().map(text::expand_home) }))
+        })?;
+        Ok(Some(WorkerApiSettings { listen, token_file }))
     }
 }

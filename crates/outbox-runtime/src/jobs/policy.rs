@@ -12,6 +12,20 @@ use crate::status::{self, Consumer};
 /// The name that the audit log uses for a change of policy or limits.
 pub const POLICY_ACTION: &str = "policy";
 
+/// What a process's configuration says about the policy of a job queue.
+#[derive(Clone, Debug, Default)]
+#[allow(clippy::exhaustive_enums, reason = "this crate is internal")]
+pub enum Declaration {
+    /// The queue is only named. It must not have a sink.
+    #[default]
+    Listed,
+    /// The queue has `workers = true` and no other setting. It keeps a usable stored policy, and otherwise gets the
+    /// defaults, even if it has had a sink.
+    Bare,
+    /// The policy replaces the stored one.
+    Policy(Box<JobPolicy>),
+}
+
 /// Returns the store's interface for job queues.
 pub(super) fn job_store(store: &dyn Store) -> Result<&dyn JobStore, StoreError> {
     store.jobs().ok_or_else(|| StoreError::Unfit("this store does not support job queues".to_owned()))
@@ -32,8 +46,23 @@ impl<'a> Policies<'a> {
         Self { store, process }
     }
 
-    /// Replaces the queue's stored policy.
-    pub(super) async fn declare(&self, queue: &str, policy: &JobPolicy) -> Result<JobQueue, StoreError> {
+    /// Returns the policy with which this process starts to serve the queue.
+    pub(super) async fn declare(
+        &self,
+        queue: &str,
+        declaration: &Declaration,
+    ) -> Result<JobQueue, StoreError> {
+        let defaults = JobPolicy::default();
+        match declaration {
+            Declaration::Policy(policy) => self.store_policy(queue, policy).await,
+            Declaration::Bare if self.stored(queue).await?.is_none_or(|stored| stored.policy().is_err()) => {
+                self.store_policy(queue, &defaults).await
+            }
+            Declaration::Bare | Declaration::Listed => self.read_or_store(queue, &defaults).await,
+        }
+    }
+
+    async fn store_policy(&self, queue: &str, policy: &JobPolicy) -> Result<JobQueue, StoreError> {
         if let Some(relay) =
             self.served_by(queue, Consumer::Sink).await?.iter().find(|relay| self.is_other(relay))
         {
@@ -59,7 +88,11 @@ impl<'a> Policies<'a> {
     ) -> Result<JobQueue, StoreError> {
         loop {
             if let Some(stored) = self.stored(queue).await? {
-                return stored.policy().map(|_| stored);
+                if !stored.has_outdated_defaults() {
+                    return stored.policy().map(|_| stored);
+                }
+                self.replace(queue, Some(&stored), Some(&JobPolicy::default())).await?;
+                continue;
             }
             if let Some(relay) = self.served_by(queue, Consumer::Sink).await?.first() {
                 return Err(StoreError::Unfit(format!(

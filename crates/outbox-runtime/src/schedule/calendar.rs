@@ -39,9 +39,8 @@ impl Calendar {
     }
 
     /// Describes each way in which the expression is easy to misread. The descriptions start with `cron`.
-    #[must_use]
-    pub fn warnings(&self) -> &[String] {
-        &self.expression.warnings
+    pub(super) fn ambiguities(&self) -> &[String] {
+        &self.expression.ambiguities
     }
 
     /// Returns the first tick after `time`, in UTC.

@@ -139,7 +139,20 @@ pub struct ValidSchedule {
 }
 
 impl ValidSchedule {
-    /// Checks the settings.
+    /// Checks the settings that a configuration or a program supplies.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Self::new`], and also rejects a cron expression that is easy to misread.
+    pub fn unambiguous(name: &str, options: ScheduleOptions) -> Result<Self, Vec<String>> {
+        let schedule = Self::new(name, options)?;
+        match schedule.calendar.ambiguities() {
+            [] => Ok(schedule),
+            problems => Err(problems.to_vec()),
+        }
+    }
+
+    /// Checks the settings, which may be those of a stored definition.
     ///
     /// # Errors
     ///

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_store::routing::MissingTenants;
 use outbox_store::{OutstandingWork, Published, QueueStats, RelayHeartbeat};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -150,9 +149,6 @@ pub struct SinkReport {
     pub last_outage: Option<(i64, i64)>,
     /// The p50 and p99 send latency in seconds, over the last 30 to 60 minutes.
     pub within: Option<(f64, f64)>,
-    /// The events that a fan-out has found without a tenant, per target. Older relays omit it.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub missing_tenants: Vec<MissingTenants>,
 }
 
 impl SinkReport {

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use outbox_schema::{KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE};
-use outbox_store::{Claimed, OnFailed, Ordering, QueuePolicy};
+use outbox_store::{Claimed, Ordering, QueuePolicy};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
 use super::due_search::{DueRow, DueSearch, SearchPositions};
@@ -375,10 +375,7 @@ impl<'c> Scan<'c> {
             }
             let (parked, unread_from) =
                 self.parked(index, follow_from, room.min(self.windows.followers), max_delayed)?;
-            let failed = match self.policy.on_failed {
-                OnFailed::Block => self.first_failed(index, follow_from)?,
-                OnFailed::Skip => None,
-            };
+            let failed = self.blocking_dead_letter(index, follow_from)?;
             // So far, the key has only delayed rows. The next scan continues the search.
             if let Some(seq) =
                 unread_from.filter(|&seq| parked.is_empty() && failed.is_none_or(|at| at > seq))
@@ -505,8 +502,11 @@ impl<'c> Scan<'c> {
         Ok((parked, None))
     }
 
-    fn first_failed(&self, index: usize, follow_from: i64) -> Result<Option<i64>, Error> {
+    fn blocking_dead_letter(&self, index: usize, follow_from: i64) -> Result<Option<i64>, Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+        if !self.policy.failed_blocks(&String::from_utf8_lossy(&aggregate_type.0)) {
+            return Ok(None);
+        }
         Ok(self
             .conn
             .prepare_cached(include_str!("../sql/claim/ordered/walk_failed.sql"))?

@@ -9,4 +9,4 @@ mod tests;
 
 pub(crate) use fields::deserialize_or_off;
 pub use fields::{deserialize, optional, or_forever, serialize};
-pub use spelling::{FOREVER, InvalidDuration, months_warning, parse};
+pub use spelling::{FOREVER, InvalidDuration, parse};

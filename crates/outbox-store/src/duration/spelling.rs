@@ -10,8 +10,8 @@ pub const FOREVER: Duration = Duration::from_secs(1000 * 31_557_600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidDuration {
-    /// The text has the unit `M` among other upper-case units, as in `1H30M`.
-    #[error("the unit M is ambiguous here: write m for minutes, or months")]
+    /// The text has the unit `M`, which is often meant as minutes, and is months in other programs.
+    #[error("the unit M is ambiguous: write m for minutes, or months")]
     AmbiguousUnit,
     /// The text has no known form.
     #[error("expected a duration with a unit, such as 30s, 5m, 2h or 7d")]
@@ -20,29 +20,22 @@ pub enum InvalidDuration {
 
 /// Parses a duration such as `90s`, `1h 30m`, `2 Hours`, ISO 8601's `PT5M` or psql's `1 day 02:00:00`.
 ///
-/// Units are case-insensitive, except that `m` is minutes and `M` is months.
+/// Units are case-insensitive, except that `m` is minutes and `M` is rejected.
 ///
 /// # Errors
 ///
 /// Returns an error if the text is not a duration, or if its meaning is unclear.
 pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
     let text = text.trim();
+    let iso_8601 = from_iso_8601(text);
+    if iso_8601.is_none() && text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(InvalidDuration::AmbiguousUnit);
+    }
     let parsed = humantime::parse_duration(text).or_else(|_| {
-        let respelled = from_iso_8601(text).map_or_else(|| from_words(text), Ok)?;
+        let respelled = iso_8601.map_or_else(|| from_words(text), Ok)?;
         humantime::parse_duration(&respelled).map_err(|_| InvalidDuration::Unknown)
     });
     Ok(parsed?.min(FOREVER))
-}
-
-/// Returns a warning if the duration has the unit `M`, which means months but is often meant as minutes.
-#[must_use]
-pub fn months_warning(text: &str) -> Option<&'static str> {
-    let has_months = humantime::parse_duration(text.trim()).is_ok() && has_unit_m(text);
-    has_months.then_some("the unit M means months, not minutes: write m for minutes, or months to confirm")
-}
-
-fn has_unit_m(text: &str) -> bool {
-    text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M")
 }
 
 /// Rewrites a duration such as `P1DT2H` in humantime's syntax.
@@ -59,9 +52,6 @@ fn from_iso_8601(text: &str) -> Option<String> {
 
 /// Rewrites a duration such as `1 Hour, 30 Minutes` or `2 mons 02:00:00` in humantime's syntax.
 fn from_words(text: &str) -> Result<String, InvalidDuration> {
-    if has_unit_m(text) {
-        return Err(InvalidDuration::AmbiguousUnit);
-    }
     let mut respelled = String::new();
     for word in text.to_lowercase().split_whitespace().filter(|word| *word != "and") {
         // humantime would join two numbers, and read `1 5m` as 15 minutes.

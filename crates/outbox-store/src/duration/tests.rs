@@ -27,7 +27,7 @@ fn common_spellings_are_accepted() {
         ("1 hour and 30 MINS", 5400),
         ("2000 milliseconds", 2),
         ("5m", 300),
-        ("5M", 5 * MONTH),
+        ("5months", 5 * MONTH),
         ("PT5M", 300),
         ("P5M", 5 * MONTH),
         ("00:05:00", 300),
@@ -44,16 +44,8 @@ fn unclear_spellings_are_rejected() {
     {
         assert_eq!(parse(text), Err(InvalidDuration::Unknown), "{text}");
     }
-    assert_eq!(parse("1H30M"), Err(InvalidDuration::AmbiguousUnit));
-}
-
-#[test]
-fn only_the_unit_m_causes_a_warning() {
-    for text in ["5M", "1h 30M", " 5 M "] {
-        assert!(months_warning(text).is_some(), "{text}");
-    }
-    for text in ["5m", "5months", "5Min", "PT5M", "P5M", "5MS"] {
-        assert_eq!(months_warning(text), None, "{text}");
+    for text in ["5M", "1h 30M", " 5 M ", "1H30M"] {
+        assert_eq!(parse(text), Err(InvalidDuration::AmbiguousUnit), "{text}");
     }
 }
 

@@ -7,6 +7,16 @@ use serde::{Deserialize, Serialize};
 use crate::limits::QueueLimits;
 use crate::{OnFailed, Ordering, Published, QueuePolicy, RateLimit, RetryPolicy, StoreError};
 
+/// The version that each stored policy gets. Policies from releases up to 0.1.4 have none.
+const POLICY_VERSION: u32 = 2;
+
+#[derive(Deserialize, Serialize)]
+struct Versioned<P> {
+    #[serde(flatten)]
+    policy: P,
+    version: Option<u32>,
+}
+
 /// The settings of a job queue. Start with [`JobPolicy::default`] and change the fields that you need.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
@@ -144,7 +154,8 @@ impl JobPolicy {
     /// Returns the text to store in `outbox_queues.job_policy`.
     #[must_use]
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("a policy contains only strings and numbers")
+        serde_json::to_string(&Versioned { policy: self, version: Some(POLICY_VERSION) })
+            .expect("a policy contains only strings and numbers")
     }
 }
 
@@ -178,6 +189,15 @@ impl JobQueue {
                 self.name
             ))
         })
+    }
+
+    /// Returns whether a release up to 0.1.4 stored its defaults, which then count as no policy. They include
+    /// `on_failed = "skip"`, although no user chose that.
+    #[must_use]
+    pub fn has_outdated_defaults(&self) -> bool {
+        let outdated = JobPolicy { on_failed: OnFailed::Skip, ..JobPolicy::default() };
+        serde_json::from_str::<Versioned<JobPolicy>>(&self.policy_json)
+            .is_ok_and(|stored| stored.version.is_none() && stored.policy == outdated)
     }
 
     /// Returns the policy for settling a running job, whose queue may no longer have a stored policy.

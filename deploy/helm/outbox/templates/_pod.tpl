@@ -19,8 +19,6 @@ add container fields. Parameters: root, shard, configMap, args, and migrationUrl
   {{- end -}}
 {{- end -}}
 automountServiceAccountToken: false
-{{- /* Service links would add variables such as OUTBOX_PORT, which cause warnings about unknown settings. */}}
-enableServiceLinks: false
 {{- range $field, $value := dict "securityContext" $values.podSecurityContext "imagePullSecrets" $values.imagePullSecrets "nodeSelector" $values.nodeSelector "tolerations" $values.tolerations }}
 {{- with $value }}
 {{ $field }}: {{- toYaml . | nindent 2 }}

@@ -25,7 +25,8 @@ begin
   if v_claim.key_id is not null then perform from {schema}.outbox_queues where queue = v_claim.queue for update; end if;
   perform {schema}.outbox_settle_v2(v_claim.queue, p_token, p_ordered, v_claim.keep, p_failed_blocks, p_block_from => 0,
     p_done_types => array[v_claim.key_type], p_done_ids => array[v_claim.key_id],
-    p_done_seqs => case when v_cancelled or p_kind = 'F' and not p_failed_blocks then array[v_claim.seq_from] else '{}' end,
+    p_done_seqs => case when v_cancelled or p_kind = 'F' and not {schema}.outbox_failed_blocks_v1(p_failed_blocks, v_claim.key_type)
+      then array[v_claim.seq_from] else '{}' end,
     p_gone => v_cancelled::int, p_ok => '{}', p_ok_ids => '{}', p_receipts => '{}',
     p_back => case when p_kind = 'Q' then v_rows else '{}' end, p_back_ids => array[p_id],
     p_bad => case when p_kind <> 'Q' then v_rows else '{}' end, p_bad_ids => array[p_id],

@@ -12,7 +12,7 @@
 --   p_queue, p_token    The queue and the claim.
 --   p_ordered           True if the queue is ordered.
 --   p_keep              True to keep delivered rows as PUBLISHED, and false to delete them.
---   p_failed_blocks     True if a dead letter blocks its key (on_failed = "block").
+--   p_failed_blocks     True under on_failed = "block". outbox_failed_blocks_v1 has the exceptions.
 --   p_block_from        The claim's next_block_from, which is the lowest `no` to search in outbox_blocked_keys.
 --   p_done_types, p_done_ids, p_done_seqs
 --                       The ordering key and seq of each resolved event that the claim reported as blocking its key. These keys are
@@ -62,11 +62,12 @@ begin
       from unnest(p_done_types, p_done_ids, p_done_seqs) resolved(key_type, key_id, seq)));
   end if;
   if p_ordered and p_bad <> '{}' then
-    -- Block each key at its earliest event that will be tried again, counting dead letters too if p_failed_blocks is true.
+    -- Block each key at its earliest event that will be tried again, counting the dead letters that block too.
     perform {schema}.outbox_hold_key_v1(p_queue, p_block_from, aggregate_type, aggregate_id, min(seq), min(errored.error))
     from unnest(p_bad, p_bad_ids, p_kind, p_error) errored(row_location, id, kind, error)
       join {schema}.outbox_tasks t on t.ctid = errored.row_location and (t.id = errored.id) is true
-    where t.claim_token = p_token and (kind <> 'F' or p_failed_blocks) group by aggregate_type, aggregate_id;
+    where t.claim_token = p_token and (kind <> 'F' or {schema}.outbox_failed_blocks_v1(p_failed_blocks, aggregate_type))
+    group by aggregate_type, aggregate_id;
   end if;
 
   if p_bad <> '{}' then

@@ -5,8 +5,8 @@
 --   PENDING once it has not been updated for p_lease_ms. Neither an attempt nor a lost claim is counted, because no relay is known
 --   to have crashed with the row. `recovered` is the number of these rows.
 -- - A row that became PUBLISHED or FAILED without the trigger has no settled_at, and is settled.
--- - A key is unblocked if its blocking event no longer exists, or is a dead letter while p_failed_blocks is false. p_failed_blocks
---   is true under on_failed = "block".
+-- - A key is unblocked if its blocking event no longer exists, or is a dead letter that does not block according to
+--   outbox_failed_blocks_v1.
 --
 -- It also passes the rows that have been tried to outbox_backfill_ages_v1. It leaves held rows alone, but warns about them,
 -- because delayed rows can hide them from the bounded reads of `outbox why`.
@@ -80,7 +80,7 @@ begin
       and (select seq from {schema}.outbox_tasks t
         where t.queue = p_queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
           and t.seq = b.hold_after and settled_at is null and available_at is not null limit 1) is null
-      and not (p_failed_blocks and (select seq from {schema}.outbox_tasks t
+      and not ({schema}.outbox_failed_blocks_v1(p_failed_blocks, b.aggregate_type) and (select seq from {schema}.outbox_tasks t
         where t.queue = p_queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
           and t.seq = b.hold_after and failed_at is not null limit 1) is not null);
     next_step := 2; next_type := ''; next_id := ''; next_seq := v_last_block_no;

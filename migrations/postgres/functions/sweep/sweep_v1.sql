@@ -4,7 +4,7 @@
 --
 -- An event is a poison message if it was alone in the claim and its lost_count has reached its max_retries, for which
 -- p_max_retries is the default. It becomes a dead letter with the error p_last_error instead, and the failed_ columns describe
--- it. The dead letter blocks its key if p_failed_blocks is true.
+-- it. outbox_failed_blocks_v1 decides whether the dead letter blocks its key.
 --
 -- A claim whose rows cannot be changed, for example because an application's trigger rejects the update, does not hold up the
 -- other claims. The function skips it, and raises its error only if no other claim can be recovered.
@@ -54,7 +54,7 @@ begin
         where ctid = any(v_rows) and claim_token = v_claim.token and lost_count >= coalesce(max_retries, p_max_retries)
         returning aggregate_type as key_type, aggregate_id as key_id, seq, id, event_type, lost_count into v_poison;
         if found then
-          if p_failed_blocks then
+          if {schema}.outbox_failed_blocks_v1(p_failed_blocks, v_poison.key_type) then
             perform {schema}.outbox_hold_key_v1(p_queue, 0, v_poison.key_type, v_poison.key_id, v_poison.seq, p_last_error);
           else
             update {schema}.outbox_blocked_keys set released = true

@@ -4,7 +4,7 @@
 create or replace function {schema}.outbox_on_insert() returns trigger language plpgsql security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
-declare v_wake_up_key bigint;
+declare v_wake_up_key bigint; v_is_restored boolean;
 begin
   if tg_table_schema <> {schema_literal} or tg_table_name <> 'outbox_tasks' then
     perform {schema}.outbox_require_own_table(tg_relid);
@@ -34,6 +34,17 @@ begin
           octet_length(new.aggregate_id) using errcode = 'invalid_parameter_value',
           hint = 'Use a shorter id or a hash of it, and put the long value in the payload.';
     end;
+  end if;
+
+  -- Times from the year 9000 on mark the rows that wait for their key or their endpoint, and a relay would send such a row
+  -- with those. A restore or a subscription must keep them, and is recognised by a seq that this session has not just drawn.
+  if new.available_at >= '9000-01-01 00:00+00' then
+    begin
+      v_is_restored := new.seq <> currval(format('%I.outbox_tasks_seq_seq', {schema_literal}));
+    exception when object_not_in_prerequisite_state or insufficient_privilege then
+      v_is_restored := true;
+    end;
+    if not v_is_restored then new.available_at := '8999-12-31 00:00+00'; end if;
   end if;
 
   -- Make the row ready if its time has already passed. The application may have used now(), which is the start of its

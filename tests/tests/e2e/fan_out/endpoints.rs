@@ -84,22 +84,17 @@ async fn an_endpoint_gets_only_its_tenants_events_and_none_of_the_applications_h
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_without_the_tenant_header_cause_one_warning_and_a_note() -> Result<()> {
+async fn an_event_without_the_tenant_header_becomes_a_dead_letter() -> Result<()> {
     on_both_engines(async |engine| {
-        let (mut fixture, _receiver) = start(engine, &[]).await?;
-        let bare = |name| NewEvent::new("Order", "1").event_type(name);
-        let misspelt = || bare("Paid").header("Tenant", "acme");
-        fixture.enqueue(vec![event("1", "Paid"), bare("Internal"), misspelt(), misspelt()]).await?;
+        let (fixture, receiver) = start(engine, &[]).await?;
+        let bare = |key, name| NewEvent::new("Order", key).event_type(name);
+        let (misspelt, unknown) = (bare("2", "Paid").header("Tenant", "acme"), bare("3", "Paid").header("tenant", "new"));
+        fixture.enqueue(vec![event("1", "Paid"), bare("1", "Internal"), misspelt, event("2", "Sent"), unknown]).await?;
         let filter = "queues.default.fan_out.customers=event_type != 'Internal'";
-        let relay = fixture.start(&["--set", filter, "--set", "queues.default.on_unmatched=drop", "run"])?;
-        let reported = "SELECT count(*) FROM outbox_relays WHERE CAST(report AS TEXT) LIKE '%\"count\":2%'";
-        fixture.until(reported, 1, HANG_TIMEOUT).await?;
-        fixture
-            .until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 4, HANG_TIMEOUT)
-            .await?;
-        assert_eq!(relay.log().matches("has no tenant header").count(), 1, "{}", relay.log());
-        let why = fixture.outbox(&["why", "--format", "json"])?;
-        assert!(why.contains("missing-tenant") && why.contains("2 events matched"), "{why}");
+        fixture.outbox(&["--set", filter, "--set", "queues.default.on_unmatched=drop", "run", "--once"])?;
+        let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND last_error LIKE '%header \"tenant\"%'";
+        assert_eq!((fixture.number(failed).await?, fixture.count("PENDING").await?), (1, 1));
+        assert_eq!(receiver.take().len(), 1);
         Ok(())
     })
     .await

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::jobs::dispatch::{ClaimRequest, ClaimedJob, DispatchTasks, Dispatcher};
+use outbox_runtime::jobs::policy::Declaration;
 use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_store::{JobPolicy, Ordering};
@@ -38,7 +39,7 @@ async fn on_queue(ordering: Ordering, test: &impl AsyncFn(&Fixture<'_>)) {
         let (mut policy, observer) = (JobPolicy::default(), Arc::<Observer>::default());
         (policy.ordering, policy.lease) = (ordering, HOUR * 3);
         let store = Arc::new(ObservedStore { inner: h.store().await, observer: Arc::clone(&observer) });
-        let queues = [("default".to_owned(), Some(policy.clone()))];
+        let queues = [("default".to_owned(), Declaration::Policy(Box::new(policy.clone())))];
         let (dispatcher, tasks) = Dispatcher::start(store, "process", &queues).await.unwrap();
         let fixture = Fixture { h, policy, observer, dispatcher, _tasks: tasks };
         let result = timeout(HANG_TIMEOUT, test(&fixture)).await;

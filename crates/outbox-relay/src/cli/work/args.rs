@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use outbox_schema::MAX_QUEUE_BYTES;
-use outbox_store::JobPolicy;
-
-use crate::cli::announce;
+use outbox_store::{JobPolicy, duration};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -42,7 +40,7 @@ pub(in crate::cli) struct WorkArgs {
     pub(super) timeout: Option<Duration>,
 
     /// How long running jobs may continue during a shutdown before they are stopped and requeued
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = announce::duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration::parse)]
     pub(super) grace: Duration,
 
     /// Exit when no job is running or ready to run
@@ -74,11 +72,11 @@ fn queue(text: &str) -> Result<String, String> {
 }
 
 fn lease(text: &str) -> Result<Duration, &'static str> {
-    let lease = announce::duration(text).ok().filter(|lease| JobPolicy::LEASE_RANGE.contains(lease));
+    let lease = duration::parse(text).ok().filter(|lease| JobPolicy::LEASE_RANGE.contains(lease));
     lease.ok_or("expected a duration from 1s to 12h, such as 60s")
 }
 
 fn timeout(text: &str) -> Result<Duration, &'static str> {
-    let timeout = announce::duration(text).ok().filter(|timeout| !timeout.is_zero());
+    let timeout = duration::parse(text).ok().filter(|timeout| !timeout.is_zero());
     timeout.ok_or("expected a duration above zero, such as 5m; omit the option for no timeout")
 }

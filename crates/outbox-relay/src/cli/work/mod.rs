@@ -189,7 +189,7 @@ fn runner(
         Box::pin(async move { executor.run(&job, &control, &shutdown).await })
     });
     let mut queue = QueueRunner::new(args.queue.clone(), run_job);
-    queue.policy = settings.job_queues.get(&args.queue).cloned().flatten();
+    queue.policy = settings.job_queues.get(&args.queue).cloned().unwrap_or_default();
     queue.concurrency = args.concurrency.into();
     queue.lease = args.lease;
     queue.timeout = args.timeout;

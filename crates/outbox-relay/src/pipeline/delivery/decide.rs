@@ -104,7 +104,7 @@ pub(crate) fn decide(
             Outcome::Invalid(error) => Verdict::Failed { error: sanitize(error) },
             Outcome::Refused(failure) => failure_verdict(event, failure, context, random()),
         };
-        if ordered && blocks_key(outcome, context.policy) && !is_blocked {
+        if ordered && blocks_key(event, outcome, context.policy) && !is_blocked {
             blocked.insert(key);
         }
         verdicts.push(verdict);
@@ -114,10 +114,10 @@ pub(crate) fn decide(
 
 /// Returns whether later events with the same key must wait. An invalid event blocks them only with
 /// `on_failed = "block"`.
-fn blocks_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
+fn blocks_key(event: &Event, outcome: &Outcome, policy: &QueuePolicy) -> bool {
     match outcome {
         Outcome::Accepted { .. } => false,
-        Outcome::Invalid(_) => policy.failed_blocks_key(),
+        Outcome::Invalid(_) => policy.failed_blocks(&event.aggregate_type),
         Outcome::NotSent | Outcome::DestinationUnavailable { .. } | Outcome::InLine | Outcome::Refused(_) => {
             true
         }

@@ -74,7 +74,7 @@ pub(super) fn prepare<'a>(
             Err(Obstacle::Configuration(error)) => {
                 prepared.results.stop_key(position, misconfiguration.snooze(&error));
             }
-            Err(Obstacle::Event(error)) if policy.failed_blocks_key() => {
+            Err(Obstacle::Event(error)) if policy.failed_blocks(&event.aggregate_type) => {
                 prepared.results.stop_key(position, Outcome::Invalid(error));
             }
             Err(Obstacle::Event(error)) => prepared.results.set(position, Outcome::Invalid(error)),

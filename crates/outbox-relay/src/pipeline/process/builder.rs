@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::jobs::policy::Declaration;
 use outbox_runtime::schedule::{Source, ValidSchedule};
 use outbox_sinks::Sink;
-use outbox_store::{JobPolicy, Store};
+use outbox_store::Store;
 use outbox_sweeper::SweeperSettings;
 use outbox_tracing::Tracer;
 use parking_lot::Mutex;
@@ -28,7 +29,7 @@ pub struct RelayBuilder {
     store: Arc<dyn Store>,
     queues: Vec<ResolvedQueue>,
     claim_intervals: BTreeMap<String, Duration>,
-    job_queues: BTreeMap<String, Option<JobPolicy>>,
+    job_queues: BTreeMap<String, Declaration>,
     schedules: Vec<ValidSchedule>,
     schedule_source: Option<Source>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
@@ -71,7 +72,7 @@ impl RelayBuilder {
     }
 
     /// Sets the job queues, each with the policy that the relay stores when it starts, if any.
-    pub(crate) fn job_queues(self, job_queues: BTreeMap<String, Option<JobPolicy>>) -> Self {
+    pub(crate) fn job_queues(self, job_queues: BTreeMap<String, Declaration>) -> Self {
         Self { job_queues, ..self }
     }
 

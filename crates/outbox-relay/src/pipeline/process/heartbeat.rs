@@ -137,7 +137,6 @@ impl Heartbeats {
             }
             report.pause_seconds = sink.pauses().iter().map(|pause| pause.remaining.as_secs()).min();
             sink.sink.kind().clone_into(&mut report.kind);
-            report.missing_tenants = sink.sink.missing_tenants();
             report.within =
                 sink.latency.lock().percentiles().map(|(p50, p99)| (p50.as_secs_f64(), p99.as_secs_f64()));
             (name.clone(), report)

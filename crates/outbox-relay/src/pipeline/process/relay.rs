@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::jobs::policy::Declaration;
 use outbox_runtime::schedule::{Source, ValidSchedule};
 use outbox_runtime::status::{ClientWorker, SourceStatus};
-use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
 use tokio::sync::{SetOnce, watch};
 use tokio_util::task::TaskTracker;
@@ -52,7 +52,7 @@ pub(crate) struct Drains {
 pub struct Relay {
     pub(super) shared: Arc<Shared>,
     pub(super) queues: Vec<Arc<Queue>>,
-    pub(super) job_queues: BTreeMap<String, Option<JobPolicy>>,
+    pub(super) job_queues: BTreeMap<String, Declaration>,
     pub(super) schedules: Vec<ValidSchedule>,
     pub(super) schedule_source: Option<Source>,
     /// The worker API's requests in progress.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
-use outbox_store::{JobPolicy, Store, StoreError};
+use outbox_store::{Store, StoreError};
 use outbox_sweeper::SweeperSettings;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ use self::claims::{ClaimLoop, Waiter};
 use self::reporter::{AckClaim, Reporter};
 use self::reports::ReportLoop;
 use self::state::State;
-use super::policy::Policies;
+use super::policy::{Declaration, Policies};
 use crate::status::{Activity, DatabaseErrorReport};
 pub(super) use job::HEARTBEATS_PER_LEASE;
 pub use job::{ClaimedJob, unset_empty};
@@ -69,7 +69,7 @@ pub struct DispatchTasks {
 }
 
 impl Dispatcher {
-    /// Starts serving queues. A queue's policy, if given, replaces its stored policy.
+    /// Declares the queues' policies, and starts serving the queues.
     ///
     /// # Errors
     ///
@@ -78,14 +78,11 @@ impl Dispatcher {
     pub async fn start(
         store: Arc<dyn Store>,
         process: &str,
-        queues: &[(String, Option<JobPolicy>)],
+        queues: &[(String, Declaration)],
     ) -> Result<(Arc<Self>, DispatchTasks), StoreError> {
         let (policies, mut stored) = (Policies::new(store.as_ref(), process), Vec::new());
-        for (name, policy) in queues {
-            stored.push(match policy {
-                Some(policy) => policies.declare(name, policy).await?,
-                None => policies.read_or_store(name, &JobPolicy::default()).await?,
-            });
+        for (name, declaration) in queues {
+            stored.push(policies.declare(name, declaration).await?);
         }
         policies
             .warn_about_overrides(&queues.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())

@@ -5,14 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use outbox_store::StoreError;
 use outbox_store::jobs::JobReport;
-use outbox_store::{JobPolicy, StoreError};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::blocked_threads::BlockedThreads;
 use crate::jobs::dispatch::{ClaimRequest, ClaimedJob, DispatchError, Dispatcher};
+use crate::jobs::policy::Declaration;
 use crate::schedule::ScheduleError;
 
 /// How long a cancelled job may take to stop before its future is dropped.
@@ -85,8 +86,8 @@ impl JobControl {
 pub struct QueueRunner {
     /// The queue's name.
     pub name: String,
-    /// Replaces the queue's stored policy.
-    pub policy: Option<JobPolicy>,
+    /// What this process declares about the queue's policy.
+    pub policy: Declaration,
     /// The maximum number of jobs to run at once, at least 1.
     pub concurrency: usize,
     /// Replaces the policy's lease in this process.
@@ -104,7 +105,7 @@ impl QueueRunner {
     pub fn new(name: String, executor: Executor) -> Self {
         Self {
             name,
-            policy: None,
+            policy: Declaration::Listed,
             concurrency: 1,
             lease: None,
             timeout: None,

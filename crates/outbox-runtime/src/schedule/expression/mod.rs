@@ -1,13 +1,13 @@
 //! Reads a cron expression.
 //!
 //! The `croner` crate decides what an expression means. This module adds steps such as `5/15`, explains why an
-//! expression is invalid, and warns about expressions that are easy to misread.
+//! expression is invalid, and finds expressions that are easy to misread.
 
+mod ambiguity;
 mod field;
 mod refusal;
 #[cfg(test)]
 mod tests;
-mod warning;
 
 use croner::Cron;
 
@@ -17,11 +17,11 @@ use self::field::{Fields, parse_standard};
 #[derive(Clone, Debug)]
 pub(super) struct Expression {
     pub(super) cron: Cron,
-    pub(super) warnings: Vec<String>,
+    pub(super) ambiguities: Vec<String>,
 }
 
 impl Expression {
-    /// Parses an expression. The error and the warnings start with `cron = "..."`.
+    /// Parses an expression. The error and the ambiguities start with `cron = "..."`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let fields = Fields::split(text);
         let cron = match &fields {
@@ -29,8 +29,8 @@ impl Expression {
             None => parse_standard(text),
         };
         let cron = cron.ok_or_else(|| describe(text, &refusal::explain(text)))?;
-        let warnings = fields.map(|fields| warning::find(&fields, &cron)).unwrap_or_default();
-        Ok(Self { cron, warnings: warnings.iter().map(|warning| describe(text, warning)).collect() })
+        let ambiguities = fields.map(|fields| ambiguity::find(&fields, &cron)).unwrap_or_default();
+        Ok(Self { cron, ambiguities: ambiguities.iter().map(|problem| describe(text, problem)).collect() })
     }
 
     /// Returns the error for a valid expression that matches no date.

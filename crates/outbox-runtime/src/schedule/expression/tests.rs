@@ -84,7 +84,7 @@ fn a_refusal_gives_the_cause_and_the_fix() {
 }
 
 #[test]
-fn a_misleading_expression_has_a_warning_and_its_fixes_have_none() {
+fn a_misleading_expression_is_ambiguous_and_its_fixes_are_not() {
     for (text, phrases, fixes) in [
         ("0 0 */90 * *", &["every 90 days", "only 1."][..], &["0 0 1 * *"][..]),
         ("0 0 1 */18 *", &["every 18 months", "only JAN."], &["0 0 1 JAN *"]),
@@ -104,22 +104,22 @@ fn a_misleading_expression_has_a_warning_and_its_fixes_have_none() {
         ("0 0 9 ? * 2-6", &["fires on TUE", "Quartz reads 2 as MON"], &["0 0 9 ? * MON-FRI"]),
         ("* */2 * * *", &["every minute", "\"0 */2 * * *\""], &["0 */2 * * *", "0-59 */2 * * *"]),
     ] {
-        let warnings = parse(text).warnings;
-        assert_eq!(warnings.len(), 1, "{text}: {warnings:?}");
-        assert_mentions(text, &warnings[0], phrases);
+        let ambiguities = parse(text).ambiguities;
+        assert_eq!(ambiguities.len(), 1, "{text}: {ambiguities:?}");
+        assert_mentions(text, &ambiguities[0], phrases);
         for fix in fixes {
-            assert_eq!(parse(fix).warnings, [""; 0]);
+            assert_eq!(parse(fix).ambiguities, [""; 0]);
         }
     }
 }
 
 #[test]
-fn ordinary_expressions_have_no_warning() {
+fn ordinary_expressions_are_not_ambiguous() {
     let texts = "@weekly|* * * * *|*/15 * * * *|0/5 * * * *|5/15 * * * *|*/7 * * * *|*/60 * * * *|0 */24 * * *|\
                  0 0 */2 * *|0 0 1 */3 *|0 0 1 */12 *|0 0 * * */7|0 9 * * MON-FRI|30 4 1,15 * 5|* 9-17 * * *|\
                  0 9-17/2 * * 1-5|0 0 12 1/1 * ?|0 0 L * *|0 0 15W * *|0 0 ? * 5L|0 9 * * MON#1|*/10 * * * * *";
     for text in texts.split('|') {
-        assert_eq!(parse(text).warnings, [""; 0]);
+        assert_eq!(parse(text).ambiguities, [""; 0]);
     }
 }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::QueuePolicy;
-use outbox_store::routing::MissingTenants;
 use tokio::time::Instant;
 
 use crate::interface::answer::answers;
@@ -98,11 +97,6 @@ pub trait InternalSink: Send + Sync {
     /// Returns a warning if `destination`, which may be a template, does not keep the order of its messages.
     fn order_warning(&self, _destination: &str) -> Option<String> {
         None
-    }
-
-    /// Returns the events that fan-out could not copy to any endpoint because they named no tenant, for the heartbeat.
-    fn missing_tenants(&self) -> Vec<MissingTenants> {
-        Vec::new()
     }
 
     /// Returns the duration and the error of a fault that keeps only this relay from reaching its receivers,

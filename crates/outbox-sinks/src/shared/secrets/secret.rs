@@ -136,7 +136,8 @@ impl Serialize for Secret {
     }
 }
 
-/// A URL that may contain a password. `Debug`, `Display` and `Serialize` replace the password with `***`.
+/// A URL that may contain a password. `Debug`, `Display` and `Serialize` replace the password, and the path of an
+/// HTTP URL, with `***`.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub struct SecretUrl(Secret);
@@ -174,19 +175,19 @@ impl SecretUrl {
 
 impl fmt::Display for SecretUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&redact_url(self.expose()))
+        f.write_str(&redact("url", self.expose()))
     }
 }
 
 impl fmt::Debug for SecretUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&redact_url(self.expose()), f)
+        fmt::Debug::fmt(&redact("url", self.expose()), f)
     }
 }
 
 impl Serialize for SecretUrl {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&redact_url(self.expose()))
+        serializer.serialize_str(&redact("url", self.expose()))
     }
 }
 
@@ -199,7 +200,22 @@ pub fn is_secret_key(key: &str) -> bool {
 /// Returns a configuration value with its secrets redacted.
 #[must_use]
 pub fn redact(key: &str, value: &str) -> String {
-    if is_secret_key(key) { HIDDEN.to_owned() } else { redact_url(value) }
+    match key {
+        _ if is_secret_key(key) => HIDDEN.to_owned(),
+        "url" => redact_http_path(&redact_url(value)),
+        _ => redact_url(value),
+    }
+}
+
+/// Redacts the path of an HTTP URL, which is the secret of many webhooks.
+fn redact_http_path(url: &str) -> String {
+    let (location, query) = url.split_at(url.find('?').unwrap_or(url.len()));
+    match location.splitn(4, '/').collect::<Vec<_>>()[..] {
+        [scheme, "", server, path] if scheme.to_ascii_lowercase().contains("http") && !path.is_empty() => {
+            format!("{scheme}//{server}/{HIDDEN}{query}")
+        }
+        _ => url.to_owned(),
+    }
 }
 
 /// Redacts the passwords and tokens in a URL. Text that is not a URL is replaced with `***` if it appears to
@@ -253,6 +269,14 @@ fn redact_query(rest: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_path_of_an_http_url_is_hidden() {
+        assert_eq!(redact("url", "https://hooks.example/T0/hunter2?v=1"), "https://hooks.example/***?v=1");
+        for url in ["https://hooks.example/", "redis://cache/3"] {
+            assert_eq!(redact("url", url), url);
+        }
+    }
 
     #[test]
     fn passwords_are_hidden_wherever_a_url_may_carry_them() {

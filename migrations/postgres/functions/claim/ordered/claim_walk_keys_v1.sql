@@ -24,7 +24,7 @@ begin
     with unblocked as materialized (
       select no, aggregate_type as key_type, aggregate_id as key_id, follow_from,
         (select seq from {schema}.outbox_tasks
-          where p_failed_blocks and queue = p_queue and failed_at is not null
+          where {schema}.outbox_failed_blocks_v1(p_failed_blocks, block.aggregate_type) and queue = p_queue and failed_at is not null
             and aggregate_type = block.aggregate_type and aggregate_id = block.aggregate_id and seq >= block.follow_from
           order by seq limit 1) as dead_letter_seq,
         -- One row is enough to see that a key is in flight. Its other rows must not use up the share of the other keys.

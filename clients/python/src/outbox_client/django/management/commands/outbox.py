@@ -80,9 +80,6 @@ def _configuration(config: dict[str, Any]) -> dict[str, str]:
     variables = dict(_variables("OUTBOX_STORE", config.pop("store")))
     # A running worker has the console's address.
     config.pop("console", None)
-    if config.keys() & {"queues", "workers"} and isinstance(config.setdefault("workers", {}), dict):
-        # The worker's API is private, so its job queues must not open one that has no token.
-        config["workers"].setdefault("listen", "off")
     queues = config.get("queues")
     for queue in queues.values() if isinstance(queues, dict) else ():
         # The worker infers this from its jobs, which this command does not import.

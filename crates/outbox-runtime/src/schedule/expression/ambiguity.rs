@@ -1,6 +1,6 @@
 //! Finds valid cron expressions that other cron programs read differently, or that do not mean what they seem to.
 //!
-//! Each warning offers a spelling that fires at the same times and causes no warning.
+//! Each description offers an unambiguous spelling that fires at the same times.
 
 use croner::Cron;
 
@@ -9,7 +9,7 @@ use super::field::{Field, Fields, Step, StepBase, number};
 /// The shortest step in the day of month that is usually meant as an interval, such as "every two weeks".
 const MIN_INTERVAL_DAYS: u32 = 14;
 
-/// Returns the warnings for a valid expression, as phrases that follow the expression.
+/// Describes the ambiguities of a valid expression, in phrases that follow the expression.
 pub(super) fn find(fields: &Fields<'_>, cron: &Cron) -> Vec<String> {
     let steps = fields.items().filter_map(|(field, item)| misleading_step(field, item, field.step(item)?));
     let others = [either_day(fields, cron), numbered_weekday(fields), wildcard_before_step(fields)];
