@@ -525,7 +525,7 @@ pub(crate) fn command(config: &Path, arguments: &[&str]) -> Result<Command> {
 fn command_for(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(binary);
     command.arg("--config").arg(config).args(arguments).env("RUST_LOG", "warn").stdout(Stdio::null());
-    // The relay would treat these variables as unknown settings and log a warning.
+    // A baseline up to 0.1.4 would treat these variables as unknown settings and log a warning.
     command.env_remove("OUTBOX_TEST_KAFKA_LIBS").env_remove("OUTBOX_TEST_MYSQL_BIN");
     command
 }

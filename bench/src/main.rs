@@ -26,6 +26,7 @@ mod steady;
 mod sustained;
 mod textbook;
 mod timed_relay;
+mod token;
 mod traffic;
 mod work;
 mod workload;

@@ -9,6 +9,7 @@ use outbox_tests::process::Relay;
 
 use crate::engine::{Engine, Server};
 use crate::report::Report;
+use crate::token::Token;
 use crate::workload::Workload;
 use crate::{backlog, drain};
 
@@ -28,9 +29,12 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
     backlog::fail_oldest(engine, &database.url, DEAD_LETTERS).await?;
 
     let config = directory.path().join("outbox.toml");
+    let token = Token::new()?;
     let text = format!(
-        "store.url = \"{}\"\nqueues.default.sink = \"out\"\nsinks.out.type = \"null\"\n",
-        database.url
+        "store.url = \"{}\"\nqueues.default.sink = \"out\"\nsinks.out.type = \"null\"\n\
+         console.token_file = \"{}\"\n",
+        database.url,
+        token.path().display()
     );
     std::fs::write(&config, text)?;
     let outbox = |arguments: &str| -> Result<Vec<u8>> {
@@ -73,7 +77,7 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
             tokio::time::sleep(CACHE_EXPIRY).await;
             let start = Instant::now();
             let url = format!("http://{address}{}", page.replace("ID", id));
-            client.get(url).send().await?.error_for_status()?.bytes().await?;
+            client.get(url).bearer_auth(token.value()).send().await?.error_for_status()?.bytes().await?;
             times.push(milliseconds(start));
         }
         report.line(format!("Page `{page}`"), "ms", times);

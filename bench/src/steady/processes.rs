@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use super::scenario::Scenario;
 use crate::engine::Engine;
 use crate::source::{self, Source};
+use crate::token::Token;
 use crate::work::http::Api;
 use crate::{drain, textbook, value_name};
 
@@ -29,6 +30,7 @@ pub(super) struct Processes {
     running: Vec<Relay>,
     /// One client of the worker API for each relay and job queue.
     workers: JoinSet<Result<()>>,
+    token: Token,
     directory: TempDir,
 }
 
@@ -40,7 +42,12 @@ impl Processes {
         source: Option<&mut Source>,
         scenario: &Scenario,
     ) -> Result<Self> {
-        let mut processes = Self { running: Vec::new(), workers: JoinSet::new(), directory: TempDir::new()? };
+        let mut processes = Self {
+            running: Vec::new(),
+            workers: JoinSet::new(),
+            token: Token::new()?,
+            directory: TempDir::new()?,
+        };
         match (program, source) {
             (Program::Outbox(binary), source) => {
                 let source_table = source.as_deref().map(Source::config_text).unwrap_or_default();
@@ -65,15 +72,18 @@ impl Processes {
         std::fs::write(&config, config_text)?;
         drain::migrate(binary, &config)?;
         let config = config.to_string_lossy();
+        let token_file = format!("--set=workers.token_file={}", self.token.path().display());
         for _ in 0..scenario.relays {
             let port = scenario.has_jobs.then(free_port).transpose()?;
             let listen = port.map(|port| format!("--set=workers.listen=127.0.0.1:{port}"));
-            let arguments: Vec<_> =
-                ["--config", &config, "run"].into_iter().chain(listen.as_deref()).collect();
+            let mut arguments: Vec<&str> = vec!["--config", &config, "run"];
+            if let Some(listen) = &listen {
+                arguments.extend([listen.as_str(), token_file.as_str()]);
+            }
             self.spawn(binary, &arguments, "relay started").await?;
             if let Some(port) = port {
                 for queue in scenario.queues() {
-                    self.workers.spawn(Api::new(port)?.work(queue, JOBS_PER_REQUEST, |_| {}));
+                    self.workers.spawn(Api::new(port, &self.token)?.work(queue, JOBS_PER_REQUEST, |_| {}));
                 }
             }
         }

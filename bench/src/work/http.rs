@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use super::library::{Payload, Progress, STALL_TIMEOUT};
 use crate::cost::{Cost, Meter};
 use crate::engine::Server;
+use crate::token::Token;
 use crate::workload::Workload;
 use crate::{backlog, drain};
 
@@ -60,13 +61,14 @@ pub(super) async fn round(
     concurrency: u32,
 ) -> Result<Cost> {
     let jobs = work.rows;
-    let (directory, port) = (tempfile::tempdir()?, free_port()?);
-    let api = Api::new(port)?;
+    let (directory, port, token) = (tempfile::tempdir()?, free_port()?, Token::new()?);
+    let api = Api::new(port, &token)?;
     let config = directory.path().join("outbox.toml");
     let text = format!(
         "[store]\nurl = \"{url}\"\n[queues.{}]\nworkers = true\n[workers]\nlisten = \"127.0.0.1:{port}\"\n\
-         [http]\nlisten = \"off\"\n",
-        Payload::QUEUE
+         token_file = \"{}\"\n[http]\nlisten = \"off\"\n",
+        Payload::QUEUE,
+        token.path().display()
     );
     std::fs::write(&config, text)?;
     drain::migrate(binary, &config)?;
@@ -106,13 +108,15 @@ async fn run_clients(api: &Api, jobs: u32, concurrency: u32) -> Result<()> {
 pub(crate) struct Api {
     client: Client,
     port: u16,
+    token: String,
 }
 
 impl Api {
-    pub(crate) fn new(port: u16) -> Result<Self> {
+    pub(crate) fn new(port: u16, token: &Token) -> Result<Self> {
         // reqwest needs a TLS provider even for plain HTTP. This fails only if one is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        Ok(Self { client: Client::builder().http1_only().no_proxy().build()?, port })
+        let client = Client::builder().http1_only().no_proxy().build()?;
+        Ok(Self { client, port, token: token.value().to_owned() })
     }
 
     /// Claims and acks batches. Returns only if a request fails.
@@ -135,7 +139,8 @@ impl Api {
     async fn post<T: DeserializeOwned>(&self, route: &str, body: &impl Serialize) -> Result<T> {
         let url = format!("http://127.0.0.1:{}/v1/{route}", self.port);
         loop {
-            let response = self.client.post(&url).body(serde_json::to_vec(body)?).send().await?;
+            let request = self.client.post(&url).bearer_auth(&self.token);
+            let response = request.body(serde_json::to_vec(body)?).send().await?;
             if response.status() != StatusCode::SERVICE_UNAVAILABLE {
                 return Ok(serde_json::from_slice(&response.error_for_status()?.bytes().await?)?);
             }
