@@ -73,16 +73,20 @@ declare
     , (63, '0063_functions', false, '', null)
     , (64, '0064_source_rows', false, '', $outbox_sql${include migrations/postgres/0064_source_rows.sql}$outbox_sql$)
     , (65, '0065_functions', false, '', null)
+    , (66, '0066_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;
+  v_api_roles_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/api_roles.sql}$outbox_sql$;
   v_migrations_lock_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock.sql}$outbox_sql$;
   v_functions_before_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_before.sql}$outbox_sql$;
+  v_data_api_before_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/data_api_before.sql}$outbox_sql$;
   v_migrations_table_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_table.sql}$outbox_sql$;
   v_migrations_lock_tables_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_lock_tables.sql}$outbox_sql$;
   v_migrations_before_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_before.sql}$outbox_sql$;
   v_functions_after_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/functions_after.sql}$outbox_sql$;
   v_migrations_after_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/migrations_after.sql}$outbox_sql$;
+  v_data_api_after_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/data_api_after.sql}$outbox_sql$;
 begin
 {include crates/outbox-postgres/src/sql/migrations/apply_missing.sql}
 end $outbox_script$;

@@ -20,3 +20,4 @@
 {include migrations/sqlite/0019_sources.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (19, 'sources', 0);
 {include migrations/sqlite/0020_limit_overrides.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (20, 'limit_overrides', 0);
 {include migrations/sqlite/0021_source_rows.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (21, 'source_rows', 0);
+{include migrations/sqlite/0022_inserted_times.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (22, 'inserted_times', 0);
