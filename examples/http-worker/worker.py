@@ -1,4 +1,4 @@
-"""A worker for the HTTP API that docs/jobs/http.md describes. Usage: worker.py [RELAY_URL]
+"""A worker for the HTTP API that docs/jobs/http.md describes. Usage: WORKER_TOKEN=TOKEN worker.py [RELAY_URL]
 
 It needs only the standard library, and runs one job of the queue `mail` at a time. Python cannot interrupt a
 thread, so a long `handle` function must check `stop` regularly. If you kill the worker, its job runs again
@@ -7,6 +7,7 @@ after the lease expires.
 
 import http.client
 import json
+import os
 import sys
 import threading
 import time
@@ -17,6 +18,7 @@ from typing import Any
 Json = dict[str, Any]
 
 API = (sys.argv[1] if len(sys.argv) > 1 else "http://127.0.0.1:9466") + "/v1"
+HEADERS = {"Authorization": "Bearer " + os.environ["WORKER_TOKEN"]}
 
 
 def handle(job: Json, stop: threading.Event) -> None:
@@ -25,8 +27,9 @@ def handle(job: Json, stop: threading.Event) -> None:
 
 def post(path: str, body: Json, timeout: float) -> Any:
     """Returns the response, or None if the request should be repeated."""
+    request = urllib.request.Request(API + path, json.dumps(body).encode(), HEADERS)
     try:
-        with urllib.request.urlopen(API + path, json.dumps(body).encode(), timeout) as response:
+        with urllib.request.urlopen(request, timeout=timeout) as response:
             return json.load(response)
     except (OSError, http.client.HTTPException) as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
