@@ -182,6 +182,24 @@ send_receipt.enqueue(connections["jobs"], Receipt(Order.objects.create(email="a@
     assert "p%40ss" not in worker.output
 
 
+def test_the_engine_connects_to_hostaddr_and_gets_the_host_for_verification(postgres, tmp_path, start):
+    project = Project(tmp_path, start, postgres)
+    settings = {"HOST": "db.invalid", "OPTIONS": {"hostaddr": "127.0.0.1"}}
+    project.append("mysite/settings.py", f'DATABASES["default"] |= {settings!r}\n')
+    output = project.shell("from outbox_client.django._database import *; print(engine_database('default'))")
+    assert "host=db.invalid&hostaddr=127.0.0.1&" in output
+    project.manage("migrate")
+    project.manage("outbox_worker", "--once")
+
+
+@pytest.mark.parametrize("name", ["requirepeer", "sslcrl", "sslcrldir"])
+def test_the_worker_refuses_a_security_option_that_its_engine_cannot_honor(postgres, tmp_path, start, name):
+    project = Project(tmp_path, start, postgres)
+    # libpq ignores these options on a TCP connection without TLS.
+    project.append("mysite/settings.py", f'DATABASES["default"]["OPTIONS"] = {{{name!r}: "unused"}}\n')
+    assert f"{name} in the URL is not supported" in project.manage("outbox_worker", "--once", code=1)
+
+
 def test_a_new_package_has_an_unapplied_migration_and_mistakes_are_reported(tmp_path, start):
     project = Project(tmp_path, start)
     assert "manage.py migrate" in project.manage("outbox_worker", code=1)

@@ -14,8 +14,9 @@ from ..migrations import migrate
 
 APP_LABEL = "outbox_client"
 
-# The engine refuses the last two, because ignoring them would weaken the connection.
-_PARAMETERS = ("options", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslcrl", "require_auth")
+_PARAMETERS = ["options", "sslmode", "sslrootcert", "sslcert", "sslkey", "channel_binding"]
+# The engine refuses to start if it cannot meet these demands. Leaving them out would weaken its connection.
+_PARAMETERS += ["gssencmode", "require_auth", "requirepeer", "sslcrl", "sslcrldir"]
 # libpq uses these files in ~/.postgresql without being told to.
 _DEFAULT_FILES = {"sslrootcert": "root.crt", "sslcert": "postgresql.crt", "sslkey": "postgresql.key"}
 
@@ -82,8 +83,6 @@ def _postgres_url(conn: Any) -> str:
         options.append("-c role=" + re.sub(r"([\\\s])", r"\\\1", role))
     if "default_transaction_isolation" in (parameters["options"] or ""):
         options.append(r"-c default_transaction_isolation=read\ committed")
-    if resolved.get("channel_binding") == "require":
-        parameters["channel_binding"] = "require"
     # psycopg puts the result of its own lookup in `resolved`, but that address must not outlive a failover.
     address = conn.settings_dict["OPTIONS"].get("hostaddr", "")
     parameters |= {
