@@ -91,6 +91,22 @@ def test_packaged_migrations_give_the_same_schema_as_migrate_up(create, dialect,
         assert dialect == "postgres" or database.query("PRAGMA journal_mode") == [("wal",)]
 
 
+@pytest.mark.parametrize("dialect", ["postgres"])
+def test_packaged_migrations_revoke_the_default_privileges_of_a_data_api(create, clients):
+    accessible = """
+        SELECT relname::text FROM pg_class, aclexplode(relacl) WHERE grantee = 'anon'::regrole
+        UNION SELECT proname FROM pg_proc, aclexplode(proacl)
+        WHERE grantee = 'anon'::regrole AND proname NOT LIKE 'outbox_enqueue%'"""
+    create().query("CREATE ROLE anon")
+    for client in clients:
+        database = create()
+        for kind in ["TABLES", "SEQUENCES", "FUNCTIONS"]:
+            database.query(f"ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON {kind} TO anon")
+        database.query("CREATE TABLE orders ()")
+        client(database)
+        assert database.query(accessible) == [("orders",)]
+
+
 @pytest.mark.parametrize("dialect", ["sqlite"])
 def test_migrating_a_source_fails_and_keeps_its_tables_and_rows(create, clients, capfd):
     (python, typescript), source = clients, create()

@@ -12,7 +12,7 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from outbox_client import Job, Outbox, enqueue_job, get_job, testing
+from outbox_client import Job, Outbox, WorkerError, enqueue_job, get_job, testing
 from processes import TIMEOUT, children_of, wait_until
 from servers import TOKEN
 
@@ -95,6 +95,34 @@ def test_one_command_runs_all_queues_and_replaces_only_declared_policies(outbox,
     policies = dict(outbox.query("SELECT queue, job_policy FROM outbox_queues"))
     assert json.loads(policies["mail"])["max_retries"] == 9
     assert json.loads(policies["reports"])["lease"] == "30s"
+
+
+def run_once(outbox, **policy):
+    app = Outbox(database=outbox.url, engine=os.environ["OUTBOX_BIN"])
+    app.queue("mail", **policy)
+
+    @app.job(queue="mail")
+    def ping():
+        pass
+
+    app.run(once=True)
+    [(stored,)] = outbox.query("SELECT job_policy FROM outbox_queues WHERE queue = 'mail'")
+    return json.loads(stored)
+
+
+def test_a_queue_without_settings_keeps_its_stored_policy(sqlite):
+    assert run_once(sqlite)["on_failed"] == "block"
+    declared = run_once(sqlite, on_failed="skip", keep_for="30days")
+    assert declared["on_failed"] == "skip"
+    assert run_once(sqlite) == declared
+
+
+def test_a_retention_of_zero_is_rejected_if_it_could_mean_no_limit(sqlite):
+    for name, zero in [("keep_for", 0), ("failed_keep_for", 0), ("failed_keep_for", timedelta(0))]:
+        with pytest.raises(WorkerError, match=rf"queues\.mail\.{name} .* is 0"):
+            run_once(sqlite, **{name: zero})
+    for zero in ["0s", timedelta(0)]:
+        assert run_once(sqlite, keep_for=zero)["keep_for"] == "0s"
 
 
 def test_a_shared_relay_serves_the_queues_that_declare_nothing(create_outbox, start):

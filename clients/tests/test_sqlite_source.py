@@ -81,7 +81,7 @@ def test_committed_events_and_jobs_arrive_unchanged(sqlite, write_with_each_driv
     written = source.query(COPIED_ROWS)
     assert len(written) == 10 * len(drivers) > 0
 
-    sqlite.run("run", "--once", "--set", "workers.listen=off")
+    sqlite.run("run", "--once")
     assert sqlite.query(COPIED_ROWS) == written
     lines = [json.loads(line) for line in (sqlite.directory / "events.jsonl").read_text("utf-8").splitlines()]
     for name in drivers:

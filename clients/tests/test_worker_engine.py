@@ -97,11 +97,12 @@ def test_a_killed_worker_leaves_no_child(sqlite, start_worker):
     wait_until(lambda: not is_running(engine))
 
 
-def test_the_stored_policy_and_rate_limit_are_kept(sqlite, start_worker):
+@pytest.mark.parametrize("config", [{}, {"queues": {"mail": {"workers": True}}}], ids=["undeclared", "bare"])
+def test_the_stored_policy_and_rate_limit_are_kept(sqlite, start_worker, config):
     settings = ["--set=queues.mail.max_retries=0", "--set=queues.mail.rate_limit=1/h"]
     sqlite.run("work", "mail", "--once", *settings, "--", "true")
     failing, limited = sqlite.add_job("fail_with_cause"), sqlite.add_job("succeed")
-    worker = start_worker(None, database=sqlite, concurrency=2)
+    worker = start_worker(None, database=sqlite, concurrency=2, config=config)
     worker.wait_until(lambda: sqlite.row(failing, "retry_count") == (1,))
     assert worker.stop() == 0
     assert [sqlite.row(job_id, "status")[0] for job_id in [failing, limited]] == ["FAILED", "PENDING"]

@@ -82,3 +82,9 @@ def test_only_a_worker_with_once_gives_up(
     wait_for_requests(busy, relay, "claim", len(relay.sent("claim")) + 2)
     release(long_job)
     assert [busy.wait(), *(worker.stop() for worker in waiting)] == [0, 0, 0]
+
+
+def test_a_worker_without_a_token_explains_why_its_relay_may_refuse_connections(start_worker):
+    worker = start_worker(f"http://127.0.0.1:{free_port()}", token=None)
+    worker.wait_for("only with workers.token_file")
+    assert worker.stop() == 0

@@ -2,7 +2,11 @@
 
 import * as validate from "./validate.js";
 
-/** Throw this in a handler to make the job a dead letter without further attempts. */
+/**
+ * Throw this in a handler to make the job a dead letter without further attempts.
+ *
+ * By default, a dead letter blocks the later jobs with its `key` or `uniqueKey`, until you retry or discard it.
+ */
 export class Permanent extends Error {
   override name = "Permanent";
 }

@@ -7,7 +7,7 @@ import type { Endpoint } from "./messages.js";
 import * as validate from "./validate.js";
 
 export interface WorkerOptions {
-  /** The bearer token of the worker API. */
+  /** The bearer token of a shared relay's worker API, which is a line of its `workers.token_file`. */
   token?: string | undefined;
   /** The maximum number of jobs to run at once in each queue. The default is 1. */
   concurrency?: number | undefined;
@@ -52,7 +52,7 @@ export interface WorkerConfig extends WorkerOptions {
 export interface QueueOptions {
   /** Overrides the worker's `concurrency`. */
   concurrency?: number | undefined;
-  /** Replaces the queue's whole stored policy. It has the keys of `[queues.NAME]` in `outbox.toml`. */
+  /** Replaces the queue's whole stored policy, unless it is empty. It has the keys of `[queues.NAME]` in `outbox.toml`. */
   policy?: Record<string, unknown> | undefined;
 }
 
@@ -134,5 +134,5 @@ function checkUrl(url: string): string {
 function checkToken(token: string | undefined): string | undefined {
   if (token == null) return undefined;
   if (typeof token === "string" && /^[ -~]+$/.test(token.trim())) return token.trim();
-  throw new TypeError("token: must be one line of printable ASCII; omit it to send no token");
+  throw new TypeError("token: must be one line of printable ASCII, as in workers.token_file");
 }

@@ -7,6 +7,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { defineJob, enqueueJob, getJob, Permanent, Snooze, Worker, WorkerError } from "outbox-client";
+import { reset } from "outbox-client/testing";
 import pg from "pg";
 import { z } from "zod";
 
@@ -99,10 +100,29 @@ test("schedules fire, and only a declared policy replaces the stored one", async
   assert.deepEqual(await firstJob({ queues }, enqueue), [18, { full: false }]);
   const schedule = (worker) => worker.schedule(tick, "* * * * * *", { payload: { full: true } });
   assert.deepEqual(await firstJob({}, schedule), [18, { full: true }]);
+  assert.equal((await firstJob({ queues: { ticks: { policy: {} } } }, enqueue))[0], 18);
   await assert.rejects(
     firstJob({}, (worker) => worker.schedule(tick, "0 0 * * *")),
     /schedule "tick": payload\.full/,
   );
+});
+
+test("a dead letter blocks its key until reset deletes it", async (t) => {
+  const step = defineJob({ queue: "steps", type: "step" });
+  const runOnce = async (...payloads) => {
+    const ran = [];
+    const { worker } = createWorker(t, { database, schema });
+    worker.handle(step, ({ payload }) => {
+      ran.push(payload);
+      if (payload === "broken") throw new Permanent("gone");
+    });
+    for (const payload of payloads) await step.enqueue(conn, payload, { key: ["Order", 7] });
+    await worker.run({ once: true, handleSignals: false });
+    return ran;
+  };
+  assert.deepEqual(await runOnce("broken", "blocked"), ["broken"]);
+  await reset(conn, { schema });
+  assert.deepEqual(await runOnce("next"), ["next"]);
 });
 
 test("more outcomes than fit into one request are all recorded", async (t) => {

@@ -19,6 +19,7 @@ _FIXES = {
     404: "check the URL, and add the queue to workers.queues or set workers = true for it "
     "in the relay's configuration",
 }
+_MISSING_TOKEN_FIX = "a relay serves its worker API only with workers.token_file, so set it and pass a token"
 _DEFAULT_FIX = "check that the URL is the address of the relay's worker API; redirects are not followed"
 
 
@@ -63,7 +64,9 @@ class Api(Connection):
         try:
             status, text = self.request("POST", path, body.encode(), timeout, retry_body.encode())
         except NETWORK_ERRORS as error:
-            raise Unavailable(self._describe(path, f"failed: {type(error).__name__}: {error}")) from None
+            fix = "" if self._relay.token else f"; {_MISSING_TOKEN_FIX}"
+            cause = f"failed: {type(error).__name__}: {error}{fix}"
+            raise Unavailable(self._describe(path, cause)) from None
         with suppress(LookupError, RecursionError, TypeError, ValueError):
             if status == 200 and isinstance((response := decode_response(text))[key], list):
                 self._relay.has_accepted_a_request = True

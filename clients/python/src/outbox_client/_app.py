@@ -75,6 +75,7 @@ class Outbox:
         """Declares a queue's policy, which replaces the whole stored policy when a worker starts.
 
         The settings are those of a queue in outbox.toml. Durations can also be seconds or timedeltas.
+        Without any setting, the queue keeps its stored policy.
         """
         name = validate.text("name", name, 128)
         if name in self._policies:

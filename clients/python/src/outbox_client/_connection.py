@@ -61,7 +61,7 @@ class Relay:
         self.headers = {"Content-Type": "application/json"}
         if self.token is not None:
             if not isinstance(self.token, str) or not re.fullmatch(r"[ -~]+", self.token):
-                raise ValueError("token: must be one line of printable ASCII; pass None to send no token")
+                raise ValueError("token: must be one line of printable ASCII, as in workers.token_file")
             self.headers["Authorization"] = f"Bearer {self.token}"
 
 

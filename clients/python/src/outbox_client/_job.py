@@ -16,7 +16,11 @@ from ._statement import Statement, qualified
 
 
 class Permanent(Exception):
-    """Raise this in a handler to make the job a dead letter without further attempts."""
+    """Raise this in a handler to make the job a dead letter without further attempts.
+
+    By default, a dead letter blocks the later jobs with its `key` or `unique_key`,
+    until you retry or discard it.
+    """
 
 
 class Snooze(Exception):

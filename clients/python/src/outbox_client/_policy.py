@@ -49,6 +49,9 @@ def _table(settings: Mapping[str, object], kind: type) -> dict[str, object]:
     for name, value in settings.items():
         if name == "retry" and isinstance(value, Mapping):
             table[name] = _table(value, Backoff)
+        elif name == "keep_for" and type(value) in (int, float) and value == 0:
+            # A bare zero often means no limit. The engine rejects it, and offers unambiguous spellings.
+            table[name] = "0"
         elif name in _DURATIONS and not isinstance(value, str):
             table[name] = timedelta(seconds=validate.seconds(name, value, 0, 36500 * validate.DAY))
     return table

@@ -19,6 +19,7 @@ const FIXES: Record<number, string> = {
   401: "pass a token from the relay's workers.token_file",
   404: "check the URL, and set workers = true for the queue in the relay's configuration",
 };
+const MISSING_TOKEN_FIX = "a relay serves its worker API only with workers.token_file, so set it and pass a token";
 const DEFAULT_FIX = "check that the URL is the address of the relay's worker API; redirects are not followed";
 
 /** A request failed, but may succeed if it is repeated. */
@@ -120,7 +121,7 @@ export class Api {
       // Whatever broke this connection has probably broken the idle ones too.
       for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
       const { message, code } = error as NodeJS.ErrnoException;
-      throw new Unavailable(describe(`failed: ${message || code}`));
+      throw new Unavailable(describe(`failed: ${message || code}${this.#token ? "" : `; ${MISSING_TOKEN_FIX}`}`));
     });
     let body: Body = {};
     try {
