@@ -29,7 +29,7 @@ const NON_DEFAULT: &str = r#"
     published = "delete"
     keep_for = "12h"
     failed_keep_for = "30d"
-    on_failed = "block"
+    on_failed = "skip"
     max_retries = 7
     retry = { initial = "1s", factor = 2.0, max = "1h", jitter = 0.5 }
 "#;
@@ -101,7 +101,8 @@ fn both_types_parse_the_released_settings_alike() {
             let loaded = load_text(EMPTY_TABLES, &[format!("{key}={value}")]).expect(line);
             assert_parsed_alike(&loaded);
             assert_eq!(values(&loaded.original.config).get(&key), Some(&value), "{line}");
-            if is_default {
+            // The default of `on_failed` has changed since.
+            if is_default && !key.ends_with(".on_failed") {
                 assert_eq!(defaults.get(&key), Some(&value), "{line}");
             }
         }

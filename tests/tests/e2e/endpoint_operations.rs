@@ -6,7 +6,7 @@ use outbox_tests::cli::sql;
 use outbox_tests::endpoints::{CONFIG, KEY, SOURCE, URL_SECRET, assert_contains, delivered, without_secrets};
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 use outbox_tests::grants::{read_only_grants, unprivileged_role};
-use outbox_tests::http::{free_address, get};
+use outbox_tests::http::{console_token, free_address, get};
 use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
@@ -143,6 +143,7 @@ async fn endpoints_and_copies_are_listed_without_secrets() -> Result<()> {
 async fn long_lists_of_copies_and_endpoints_say_that_they_are_cut() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, CONFIG.to_owned()).await?;
     let address = free_address()?;
+    fixture.environment.push(console_token());
     let _console = fixture.start(&["console", "--listen", &address])?;
     wait_until("the console", STARTUP_TIMEOUT, || std::net::TcpStream::connect(&address).is_ok())?;
     let page = get(&address, "/events")?;

@@ -9,6 +9,8 @@ mod bulk_actions;
 mod commands;
 mod connections;
 mod crashes;
+mod data_api;
+mod defaults;
 mod endpoint_operations;
 mod fan_out;
 mod grants;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::http::{free_address, scrape};
+use outbox_tests::http::{TOKEN_FILE, free_address, scrape};
 use outbox_tests::postgres::{Options, Postgres};
 use outbox_tests::process::wait_until;
 
@@ -254,8 +254,10 @@ async fn every_metric(engine: Engine) -> Result<()> {
     let mut metrics = released::lines("metrics.txt")?;
     metrics.retain(|line| !line.contains(other_engine));
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let jobs = "[workers]\nlisten = \"127.0.0.1:0\"\n[queues.jobs]\nworkers = true\n\
-                [schedules.s]\ncron = \"@yearly\"\nqueue = \"jobs\"\n";
+    let jobs = &format!(
+        "[workers]\nlisten = \"127.0.0.1:0\"\ntoken_file = {TOKEN_FILE:?}\n[queues.jobs]\nworkers = true\n\
+         [schedules.s]\ncron = \"@yearly\"\nqueue = \"jobs\"\n"
+    );
     let directory = tempfile::tempdir()?;
     let source_file = directory.path().join("app.db");
     std::fs::File::create(&source_file)?;

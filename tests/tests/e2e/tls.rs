@@ -1,9 +1,10 @@
-//! Tests TLS connections to PostgreSQL, and the errors for missing certificates.
+//! Tests TLS connections to PostgreSQL, and the errors for missing or wrong certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Result, ensure};
+use outbox_postgres::PostgresOptions;
 use outbox_tests::certificates::make_certificates;
 use outbox_tests::cli::Cli;
 use outbox_tests::postgres::{Options, Postgres};
@@ -28,12 +29,33 @@ fn server(certificates: &TempDir) -> Result<Postgres> {
     Postgres::start(Options { fsync: false, settings: settings.into(), ..Options::installed()? })
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
+fn certificates() -> Result<TempDir> {
     let certificates = TempDir::new()?;
     make_certificates(certificates.path())?;
     fs::set_permissions(certificates.path(), fs::Permissions::from_mode(0o755))?;
     outbox_tests::postgres::chown_to_server(&certificates.path().join("server.key"))?;
+    Ok(certificates)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_connection_reads_the_client_certificate_again() -> Result<()> {
+    let (current, foreign) = (certificates()?, certificates()?);
+    let (server, directory) = (server(&current)?, foreign.path().display());
+    let url = server.create_database().await?;
+    let options = PostgresOptions::from_url(&format!(
+        "{}?sslmode=require&sslcert={directory}/client.crt&sslkey={directory}/client.key",
+        &*url
+    ))?;
+    ensure!(options.open().await.is_err(), "the server accepted a foreign certificate");
+    for name in ["client.crt", "client.key"] {
+        fs::copy(current.path().join(name), foreign.path().join(name))?;
+    }
+    Ok(options.open().await.map(drop)?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
+    let certificates = certificates()?;
     let server = server(&certificates)?;
     let plain = server.create_database().await?.replace("127.0.0.1", "localhost");
     let file = |name: &str| certificates.path().join(name).display().to_string();
@@ -45,6 +67,12 @@ async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
     known.succeeds(&["check"])?;
     for arguments in ["run", "check"] {
         cli("")?.fails(&[arguments], &["UnknownIssuer", "sslrootcert=FILE"])?;
+    }
+    // The certificate is valid only for `localhost`.
+    let by_address = plain.replace("localhost", "127.0.0.1");
+    for mode in ["verify-ca", "require"] {
+        Cli::new(&format!("url = \"{by_address}?sslmode={mode}&sslrootcert={ca}\""))?
+            .fails(&["status"], &["not valid for name", "hostaddr"])?;
     }
     let guest = |query: &str| {
         Cli::new(&format!(

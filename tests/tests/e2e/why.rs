@@ -8,7 +8,7 @@ use outbox_sinks::scripted::{Controller, Delivery, Reply};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::diagnosis::{apply_fix, arguments, command, run, why};
 use outbox_tests::fixture::{Database, Engine, Fixture, on_both_engines};
-use outbox_tests::http::{free_address, get};
+use outbox_tests::http::{TOKEN_FILE, free_address, get};
 use outbox_tests::process::{Relay, wait_until};
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection, Row};
@@ -84,7 +84,7 @@ async fn faults(engine: Engine) -> Result<()> {
     let sink = Controller::bind(|_| Reply::Refuse("HTTP 401 Unauthorized".to_owned())).await?;
     let console = free_address()?;
     let config = format!(
-        "[console]\nlisten = \"{console}\"\n[queues.default]\nsink = \"scripted\"\non_failed = \"block\"\nretry = {{ initial = \"200ms\", max = \"200ms\" }}\n\
+        "[console]\ntoken_file = {TOKEN_FILE:?}\nlisten = \"{console}\"\n[queues.default]\nsink = \"scripted\"\non_failed = \"block\"\nretry = {{ initial = \"200ms\", max = \"200ms\" }}\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
         sink.address()
     );

@@ -155,7 +155,7 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     }
 
     let config = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n\
-                  [queues.jobs]\nworkers = true\n[workers]\nlisten = \"off\"\n\
+                  [queues.jobs]\nworkers = true\n\
                   [queues.customers]\nsink = \"customers\"\n[sinks.customers]\ntype = \"http\"\nendpoints = true\n\
                   [schedules.yearly]\ncron = \"@yearly\"\nqueue = \"jobs\"\n";
     let mut fixture = Fixture::new(Engine::Sqlite, config.to_owned()).await?;

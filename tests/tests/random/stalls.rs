@@ -23,8 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(700);
 const ALERT_TIME: Duration = Duration::from_secs(2);
 
 const CONFIG: &str = r#"
-[workers]
-listen = "off"
 [sinks.null]
 type = "null"
 [queues]

@@ -221,8 +221,8 @@ Examples:
     Endpoints(EndpointsArgs),
     /// Serve the web console
     #[command(after_help = "\
-To serve the console from `outbox run` instead, set `console.listen`.
-Listening on a non-loopback address requires `console.token_file`.
+Open the printed link, which signs you in. A non-loopback address requires `console.token_file` instead.
+To serve the console from `outbox run`, set `console.listen` and `console.token_file`.
 
 Example:
   outbox console --actions")]
@@ -255,7 +255,7 @@ and keep their counts. The audit log records these steps as the actions `retry` 
 Examples:
   outbox retry 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90
   outbox retry --queue mail
-  outbox retry --status failed --type OrderShipped --error 422 --since yesterday"
+  outbox retry --status failed --type OrderShipped --error 422 --since 1d"
     )]
     Retry(ChangeArgs),
     /// End the backoff of events and jobs that wait for a retry. `outbox retry` also retries dead letters
@@ -282,7 +282,7 @@ If the command is interrupted, run it again to resume the replay.
 With --endpoint and a --queue that fans out, it creates only the deliveries that this endpoint has missed.
 
 Examples:
-  outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"
+  outbox replay --queue orders --since \"2026-12-15 14:00 UTC\" --until \"2026-12-15 15:00 UTC\"
   outbox replay --queue default --endpoint acme --since 2h"
     )]
     Replay(ReplayArgs),
@@ -292,7 +292,7 @@ Relays claim nothing from the affected queues while the command runs. Afterwards
 The exit code is 1 if a selected event was already delivered or in flight.
 
 Examples:
-  outbox cancel --type OrderCreated --since 14:00
+  outbox cancel --type OrderCreated --since 30m
   outbox cancel --running 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
     Cancel(CancelArgs),
     /// Move waiting or failed events or jobs to another queue
@@ -432,7 +432,7 @@ pub(super) struct ShowArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Deliver the events that are due or in flight, then exit. The exit code is 1 if a sink outage or an
+    /// Deliver the events that are due or in flight, sweep every queue, then exit. The exit code is 1 if a sink outage or an
     /// invalid `destination` setting leaves events undelivered. Events that are snoozed because their destination
     /// does not exist also stay undelivered, but the exit code is still 0
     #[arg(long)]

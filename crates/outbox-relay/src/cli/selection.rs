@@ -97,8 +97,8 @@ pub(super) struct FilterArgs {
     pub(super) group: Option<String>,
 
     /// Match events at or after this time, such as 2h (two hours ago), 14:00, yesterday or "2026-12-24 14:00+01".
-    /// A time without a zone is UTC. A time of day that is still in the future means that time yesterday. An
-    /// event's time is when it was delivered or failed. For a waiting event, it is when the event was enqueued
+    /// In a search, a time without a zone is UTC, and a time of day that is still in the future means that time
+    /// yesterday. A change rejects the latter, and needs a zone unless yours is UTC. An event's time is when it was delivered or failed. For a waiting event, it is when the event was enqueued
     #[arg(long, value_name = "TIME", value_parser = TypedTime::parse, allow_hyphen_values = true)]
     #[arg(help_heading = FILTER_HEADING)]
     pub(super) since: Option<TypedTime>,

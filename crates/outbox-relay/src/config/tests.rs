@@ -99,7 +99,7 @@ fn the_documented_values_are_the_defaults() {
         published = "keep"
         keep_for = "24h"
         failed_keep_for = "off"
-        on_failed = "skip"
+        on_failed = "block"
         max_retries = 5
         retry = { initial = "10s", factor = 6.0, max = "4h", jitter = 0.2 }
         batch_bytes = "16MiB"
@@ -264,14 +264,11 @@ fn sink_options_are_validated_for_the_sink_type() {
 }
 
 #[test]
-fn an_unknown_variable_for_a_sink_only_warns() {
+fn an_unknown_variable_for_a_sink_is_an_error() {
     let variables = [("OUTBOX_SINKS__OUT__COLOUR", "12345"), ("OUTBOX_SINKS__OUT__PATH", "42")];
-    let mut loaded = loaded("sinks.out.type = \"file\"", &variables, &[]).unwrap();
-    let settings = loaded.validate().unwrap();
-    assert_eq!(settings.sinks["out"].config.kind(), "file");
-    assert_eq!(loaded.warnings.len(), 1, "{:?}", loaded.warnings);
-    assert_contains(&loaded.warnings[0], &["OUTBOX_SINKS__OUT__COLOUR", "ignored"]);
-    assert!(!loaded.warnings[0].contains("12345"));
+    let error =
+        loaded("sinks.out.type = \"file\"", &variables, &[]).unwrap().validate().unwrap_err().to_string();
+    assert!(error.contains("OUTBOX_SINKS__OUT__COLOUR") && !error.contains("12345"), "{error}");
 }
 
 #[test]
@@ -306,10 +303,12 @@ fn source(environment: &[(&str, &str)]) -> Result<Option<Duration>, ConfigError>
 #[test]
 fn only_known_variables_configure_a_source() {
     const URL: (&str, &str) = ("OUTBOX_SOURCE__URL", "mysql://relay:hunter2@db/shop");
-    assert_eq!(source(&[("OUTBOX_SOURCE", "orders"), ("OUTBOX_SOURCE__NAME", "orders")]), Ok(None));
+    assert_eq!(source(&[("OUTBOX_SOURCE", "orders")]), Ok(None));
     for (environment, expected) in [
         (&[(URL.0, "")][..], "unknown scheme"),
         (&[("OUTBOX_SOURCE__POLL_INTERVAL", "1s")], "source.url is missing"),
+        (&[("OUTBOX_SOURCE", "{poll_interval=1s}")], "source.url is missing"),
+        (&[("OUTBOX_SOURCE__NAME", "orders")], "unknown key"),
         (&[URL, ("OUTBOX_SOURCE__POLL_INTERVAL", "1m")], "from 1ms to 10s"),
     ] {
         assert_contains(&source(environment).unwrap_err().to_string(), &[expected]);

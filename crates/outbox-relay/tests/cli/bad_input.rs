@@ -152,14 +152,6 @@ fn each_configuration_error_is_printed_on_its_own_line() {
 }
 
 #[test]
-fn unknown_environment_variables_only_cause_a_warning() {
-    let sandbox = Sandbox::migrated();
-    let outcome = sandbox.run_with(&["status"], &[("OUTBOX_PORT_9464_TCP", "tcp://10.0.0.1:9464")]);
-    assert_eq!(outcome.code, 0, "{outcome:?}");
-    assert!(outcome.stderr.contains("warning: OUTBOX_PORT_9464_TCP"), "{outcome:?}");
-}
-
-#[test]
 fn usage_errors_have_their_own_exit_code() {
     let sandbox = Sandbox::migrated();
     let id = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";

@@ -39,7 +39,7 @@ fn only_the_flag_cancels_a_running_job() {
 }
 
 #[test]
-fn restoring_a_job_that_is_still_running_warns_unless_its_key_delays_it() {
+fn restoring_a_job_that_is_still_running_is_skipped_unless_its_key_delays_it() {
     let sandbox = Sandbox::migrated();
     let keyless = sandbox.enqueue_job("mail", "keyless", &[]);
     sandbox.enqueue_job("mail", "keyed", &["--aggregate-type", "User", "--aggregate-id", "1"]);
@@ -49,10 +49,15 @@ fn restoring_a_job_that_is_still_running_warns_unless_its_key_delays_it() {
     worker.wait_for_output("started");
     sandbox.run(&["cancel", "--running", "--queue", "mail"]).success();
     let action = sandbox.json(&["actions"])[0]["no"].to_string();
-    for command in [&["failed", "restore", "--all", "--dry-run"][..], &["actions", "undo", &action]] {
+    for command in [&["actions", "undo", &action][..], &["failed", "restore", "--all"]] {
         let outcome = sandbox.run(command);
+        assert!(outcome.code == 1 && outcome.stderr.contains("were still running"), "{outcome:?}");
         assert!(outcome.stderr.contains(&format!("1 cancelled job yet, such as {keyless}")), "{outcome:?}");
+        assert_eq!(sandbox.column(&keyless, "receipt"), "cancelled");
     }
+    sandbox.sql("UPDATE outbox_claims SET lease_until = 0");
+    sandbox.run(&["sweep"]).success();
+    sandbox.run(&["actions", "undo", &action]).success();
 }
 
 #[test]

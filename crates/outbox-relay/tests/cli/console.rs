@@ -31,6 +31,8 @@ pub(crate) fn request(address: &str, request: &str, headers: &[&str], body: &str
 pub(crate) struct Console {
     pub(crate) sandbox: Sandbox,
     pub(crate) address: String,
+    /// The cookie that the printed link sets, unless the console has a token file.
+    cookie: Option<String>,
     running: Running,
 }
 
@@ -49,13 +51,18 @@ impl Console {
 
     pub(crate) fn start(sandbox: Sandbox, arguments: &[&str]) -> Self {
         let running = sandbox.start(&[&["console", "--listen", "127.0.0.1:0"], arguments].concat());
-        let address = running.wait_for_output("http://").trim_start_matches("http://").to_owned();
-        Self { sandbox, address, running }
+        let link = running.wait_for_output("http://").trim_start_matches("http://").to_owned();
+        let (address, login) = link.split_at(link.find('/').unwrap_or(link.len()));
+        let cookie = (!login.is_empty()).then(|| {
+            let (_, response) = request(address, &format!("GET {login}"), &[], "");
+            format!("Cookie: {}", between(&response, "set-cookie: ", ";")[0])
+        });
+        Self { sandbox, address: address.to_owned(), cookie, running }
     }
 
     /// Sends a request, and returns the status code and the raw response.
     pub(crate) fn request(&self, request: &str, headers: &[&str], body: &str) -> (u16, String) {
-        self::request(&self.address, request, headers, body)
+        self::request(&self.address, request, &[headers, self.cookie.as_deref().as_slice()].concat(), body)
     }
 
     pub(crate) fn get(&self, page: &str) -> String {
@@ -205,11 +212,13 @@ fn event_data_is_escaped() {
 }
 
 #[test]
-fn unknown_hosts_are_rejected() {
+fn only_the_printed_link_signs_in_without_a_token_file() {
     let console = Console::serve(&[]);
-    for (host, expected) in [("elsewhere.example", 421), ("localhost:7", 200), ("[::1]", 200)] {
-        let (status, response) = console.request("GET /", &[&format!("Host: {host}")], "");
-        assert_eq!(status, expected, "{host}: {response}");
+    assert!(console.get("/events").contains("Order"));
+    for (page, expected) in [("/events", 401), ("/login?token=", 403), ("/login?token=wrong", 403)] {
+        let (status, response) = request(&console.address, &format!("GET {page}"), &[], "");
+        assert!(status == expected && response.contains("Open the link"), "{page}: {response}");
+        assert!(!response.contains("Order") && !response.contains("set-cookie"), "{response}");
     }
 }
 
@@ -237,6 +246,7 @@ fn a_token_grants_access_until_it_is_rotated() {
     assert!(status == 401 && !response.contains("Order"), "{response}");
     assert_eq!(console.request("GET /", &["Authorization: Bearer wrong"], "").0, 401);
     assert_eq!(console.request("GET /", &["Authorization: Bearer open sesame"], "").0, 200);
+    assert!(!console.request("GET /login?token=open+sesame", &[], "").1.contains("set-cookie"));
     let here = format!("Origin: http://{}", console.address);
     assert_eq!(console.request("POST /login", &[&here], "token=wrong").0, 403);
     for (next, location) in
@@ -263,10 +273,14 @@ fn a_token_grants_access_until_it_is_rotated() {
 }
 
 #[test]
-fn a_non_loopback_address_requires_a_token() {
+fn a_relay_or_a_non_loopback_address_requires_a_token_file() {
     let sandbox = Sandbox::migrated();
     sandbox.run(&["console", "--listen", "0.0.0.0:0"]).assert_error(78, &["console.token_file"]);
-    sandbox.run(&["run", "--set", "console.listen=0.0.0.0:0"]).assert_error(78, &["console.token_file"]);
+    for command in [&["run"][..], &["migrate", "up", "--check-config"]] {
+        sandbox
+            .run(&[command, &["--set", "console.listen=127.0.0.1:0"]].concat())
+            .assert_error(78, &["console.token_file", "openssl rand"]);
+    }
     sandbox.run(&["console", "--set", "console.lisen=off"]).assert_error(78, &["lisen", "listen"]);
     let shown = sandbox.run(&["config", "show"]).success();
     assert!(shown.lines().any(|line| line.starts_with("console.listen") && line.contains("off")), "{shown}");

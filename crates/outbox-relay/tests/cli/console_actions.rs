@@ -243,7 +243,7 @@ fn action_count(console: &Console) -> usize {
 }
 
 #[test]
-fn a_running_job_is_restored_only_after_its_warning_is_confirmed() {
+fn a_restore_announces_and_skips_a_running_job() {
     for is_undo in [true, false] {
         let console = Console::start(Sandbox::migrated(), &["--actions"]);
         let id = console.sandbox.enqueue_job("mail", "keyless", &[]);
@@ -259,9 +259,9 @@ fn a_running_job_is_restored_only_after_its_warning_is_confirmed() {
         let (_, question) = console.submit("/do", &form);
         assert!(question.contains(&format!("1 cancelled job yet, such as {id}")), "{question}");
         assert!(heading(&question).ends_with('?'), "{question}");
-        assert_eq!(console.sandbox.column(&id, "receipt"), "cancelled");
         confirm(&console, &question, "");
-        wait_until("the restore", || console.sandbox.column(&id, "status") != "FAILED");
+        assert_eq!(console.sandbox.json(&["actions"])[0]["skipped"], 1);
+        assert_eq!(console.sandbox.column(&id, "receipt"), "cancelled");
     }
 }
 
@@ -307,9 +307,11 @@ fn a_retry_warns_about_a_disabled_endpoint() {
 #[test]
 fn a_replay_warns_about_retention_and_misread_times_even_if_nothing_matches() {
     let console = Console::serve(&["--actions"]);
-    let page = console.get("/ask?what=replay&since=6M");
+    let page = console.get("/ask?what=replay&since=6months");
     assert_eq!(heading(&page), "No matching events.");
-    assert!(page.contains("past retention") && page.contains("Since &quot;6M&quot; is read as"), "{page}");
+    assert!(page.contains("past retention"), "{page}");
+    let page = console.get("/ask?what=replay&since=23:59:59.999");
+    assert!(page.contains("read as yesterday"), "{page}");
 }
 
 #[test]

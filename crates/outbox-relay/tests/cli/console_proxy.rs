@@ -115,7 +115,13 @@ fn invalid_settings_stop_the_console_at_startup() {
     ] {
         for command in ["console", "run"] {
             let setting = format!("console.{setting}");
-            let arguments = [command, "--set", "console.listen=127.0.0.1:0", "--set", &setting];
+            let arguments = [
+                command,
+                "--set=console.listen=127.0.0.1:0",
+                "--set=console.token_file=token",
+                "--set",
+                &setting,
+            ];
             sandbox.run(&arguments).assert_error(78, &[setting.split('=').next().unwrap(), cause]);
         }
     }

@@ -40,15 +40,9 @@ fn configuration_files_can_be_utf8_or_utf16() {
         assert_eq!((check.code, check.stderr.as_str()), (0, ""), "{check:?}");
     }
     fs::write(sandbox.path("outbox.toml"), latin1(&text)).unwrap();
-    for command in [&["config", "show"][..], &["check"]] {
-        let outcome = sandbox.run(command);
-        assert!(
-            outcome.stderr.contains("outbox.toml line 5 is not valid UTF-8")
-                && outcome.stderr.contains("save the file as UTF-8")
-        );
-        outcome.success();
-    }
-    assert!(sandbox.run(&["config", "show"]).success().contains("Büro"));
+    sandbox
+        .run(&["check"])
+        .assert_error(78, &["outbox.toml line 5 is not valid UTF-8", "save the file as UTF-8"]);
 }
 
 #[test]

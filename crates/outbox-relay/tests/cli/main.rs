@@ -12,6 +12,7 @@ mod console_proxy;
 mod console_queue;
 #[cfg(feature = "http")]
 mod dead_endpoints;
+mod defaults;
 mod events;
 mod file_sink;
 mod files;

@@ -262,11 +262,14 @@ fn an_edit_during_an_upgrade_is_known_from_the_earlier_heartbeat() {
 }
 
 #[test]
-fn a_misleading_expression_loads_with_a_warning() {
-    let sandbox = started("cron = \"0 0 */90 * *\"");
-    for command in ["check", "schedules"] {
-        assert!(sandbox.run(&[command]).stderr.contains("warning: schedules.report.cron"), "{command}");
-    }
+fn a_misleading_expression_is_rejected_unless_it_is_stored() {
+    let sandbox = started("cron = \"0 0 1 * *\"");
+    sandbox
+        .run(&["check", "--set=schedules.report.cron=0 0 */90 * *"])
+        .assert_error(78, &["schedules.report.cron", "Write 1"]);
+    sandbox.sql("UPDATE outbox_schedules SET definition = replace(definition, '0 0 1 ', '0 0 */90 ')");
+    sandbox.write("outbox.toml", "");
+    sandbox.run(&["schedules", "run", "report"]).success();
 }
 
 #[test]

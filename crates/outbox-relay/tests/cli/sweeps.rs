@@ -11,7 +11,7 @@ fn a_sweep_that_keeps_failing_is_reported_until_it_succeeds() {
     sandbox.write(
         "outbox.toml",
         "http.listen = \"off\"\nsweeper.interval = \"100ms\"\nsinks.out.type = \"null\"\n\
-         queues.default = { sink = \"out\", keep_for = \"0\" }\nqueues.mail = { workers = true, keep_for = \"1s\" }\n",
+         queues.default = { sink = \"out\", keep_for = \"0s\" }\nqueues.mail = { workers = true, keep_for = \"1s\" }\n",
     );
     sandbox.sql(KEEP_DELIVERED);
     sandbox.enqueue("1");
@@ -35,8 +35,11 @@ fn dead_letters_are_deleted_although_delivered_events_cannot_be() {
     sandbox.sql("UPDATE outbox_tasks SET headers = '[]' WHERE aggregate_id = '2'");
     sandbox.run(&["run", "--once"]).success();
     sandbox.sql(KEEP_DELIVERED);
-    let outcome =
-        sandbox.run(&["sweep", "--set=queues.default.keep_for=0", "--set=queues.default.failed_keep_for=0"]);
+    let outcome = sandbox.run(&[
+        "sweep",
+        "--set=queues.default.keep_for=0s",
+        "--set=queues.default.failed_keep_for=1ms",
+    ]);
     assert!(
         outcome.code == 1 && outcome.stderr.matches("default: database error").count() == 1,
         "{outcome:?}"

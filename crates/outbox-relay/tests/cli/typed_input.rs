@@ -48,10 +48,12 @@ fn the_time_range_is_shown_in_utc_and_a_missing_zone_is_reported() {
     for command in [&["cancel"][..], &["list"], &["failed", "list"], &["failed", "groups"]] {
         let run = |since, zone| sandbox.run_with(&[command, &["--since", since]].concat(), &[("TZ", zone)]);
         let berlin = "CET-1CEST,M3.5.0,M10.5.0/3";
-        assert_warns(
-            run("2024-07-01 14:00", berlin),
-            "read as UTC. For your local time, write \"2024-07-01 14:00 +02:00\"",
-        );
+        let (ambiguous, local) = (run("2024-07-01 14:00", berlin), "write \"2024-07-01 14:00 +02:00\"");
+        if command == ["cancel"] {
+            ambiguous.assert_error(2, &[local, "14:00 UTC"]);
+        } else {
+            assert_warns(ambiguous, local);
+        }
         assert_eq!(warnings(run("2024-07-01 14:00", "UTC")), "");
         let exact = run("2024-07-01 14:00 +02:00", berlin);
         assert!(exact.stderr.contains("Time range: from 2024-07-01T12:00:00Z until now\n"), "{exact:?}");
@@ -60,29 +62,32 @@ fn the_time_range_is_shown_in_utc_and_a_missing_zone_is_reported() {
 }
 
 #[test]
-fn values_that_are_easily_misunderstood_keep_their_meaning_and_cause_a_warning() {
+fn ambiguous_values_are_rejected_and_doubtful_filters_cause_a_warning() {
     let sandbox = Sandbox::migrated();
+    let web = "status --set sinks.web.type=http --set sinks.web.url=http://127.0.0.1/ --set sinks.web";
+    for (line, code, expected) in [
+        ("enqueue --aggregate-type A --aggregate-id 1 --delay 5M", 2, "m for minutes"),
+        ("cancel --dry-run --since 30M", 2, "m for minutes"),
+        ("replay --dry-run --until 23:59:59.999Z", 2, "\"yesterday 23:59:59.999Z\""),
+        ("status --set queues.default.failed_keep_for=0", 78, "write \"off\""),
+        ("status --set queues.default.keep_for=0", 78, "write \"forever\""),
+        ("status --set queues.default.keep_for=5M", 78, "m for minutes"),
+        ("status --set queues.default.retry.max=5M", 78, "queues.default.retry.max"),
+        (&format!("{web}.connect_timeout=1M"), 78, "sinks.web.connect_timeout"),
+    ] {
+        let outcome = run(&sandbox, line);
+        assert!(outcome.code == code && outcome.stderr.contains(expected), "{line}: {outcome:?}");
+    }
     for (line, expected) in [
-        ("enqueue --aggregate-type A --aggregate-id 1 --delay 5M", "in \"5M\", the unit M means months"),
-        ("cancel --dry-run --since 30M", "M means months"),
         ("cancel --dry-run --type=", "--type is empty"),
         ("list --since 23:59:59.999Z", "read as yesterday"),
         ("list --since 2999-01-01Z", "--since is in the future"),
         ("list --since 2024-03-04Z --until 2024-03-04Z", "the time range is empty"),
-        ("status --set queues.default.failed_keep_for=0", "deletes all dead letters"),
-        ("status --set queues.default.keep_for=0", "write \"forever\""),
-        ("status --set queues.default.lease=5M", "queues.default.lease (--set) is \"5M\""),
-        ("status --set queues.default.retry.max=5M", "queues.default.retry.max"),
-        (
-            "status --set sinks.web.type=http --set sinks.web.url=http://127.0.0.1/ --set sinks.web.connect_timeout=1M",
-            "sinks.web.connect_timeout",
-        ),
     ] {
         assert_warns(run(&sandbox, line), expected);
     }
+    run(&sandbox, "enqueue --aggregate-type A --aggregate-id 1").success();
     assert_eq!(sandbox.json(&["cancel", "--dry-run", "--type", ""])["events"], 1);
-    let id = sandbox.json(&["list"])[0]["id"].as_str().unwrap().to_owned();
-    assert_eq!(sandbox.column(&id, "(available_at - created_at) / 86400000"), "152");
     for setting in ["batch_bytes=5M", "destination=5M", "lease=5months", "keep_for=0s"] {
         assert_eq!(
             warnings(run(&sandbox, &format!("status --set queues.default.{setting}"))),
@@ -95,15 +100,13 @@ fn values_that_are_easily_misunderstood_keep_their_meaning_and_cause_a_warning()
 #[test]
 fn standard_error_stays_json_with_json_logs() {
     let sandbox = Sandbox::migrated();
-    for line in ["enqueue --aggregate-type A --aggregate-id 1 --delay 5M", "cancel --since 30M"] {
-        let outcome = run(&sandbox, &format!("{line} --log json"));
-        let entries: Vec<Value> =
-            outcome.stderr.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        for (level, text) in [("INFO", "Database: "), ("WARN", "M means months")] {
-            let is_match =
-                |entry: &Value| entry["level"] == level && entry["message"].as_str().unwrap().contains(text);
-            assert_eq!(entries.iter().filter(|entry| is_match(entry)).count(), 1, "{outcome:?}");
-        }
+    let outcome = run(&sandbox, "cancel --type= --log json");
+    let entries: Vec<Value> =
+        outcome.stderr.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    for (level, text) in [("INFO", "Database: "), ("WARN", "--type is empty")] {
+        let is_match =
+            |entry: &Value| entry["level"] == level && entry["message"].as_str().unwrap().contains(text);
+        assert_eq!(entries.iter().filter(|entry| is_match(entry)).count(), 1, "{outcome:?}");
     }
 }
 

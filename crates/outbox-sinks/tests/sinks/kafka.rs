@@ -111,6 +111,11 @@ fn run_of(key: &str, numbers: std::ops::Range<i64>) -> Vec<Event> {
     numbers.map(|number| event(number, key, String::leak(number.to_string()))).collect()
 }
 
+/// Returns events that are all sent at once.
+fn with_distinct_keys(seqs: std::ops::Range<i64>) -> Vec<Event> {
+    seqs.flat_map(|seq| run_of(&format!("k{seq}"), seq..seq + 1)).collect()
+}
+
 fn after(millis: u64) -> Instant {
     Instant::now() + Duration::from_millis(millis)
 }
@@ -354,11 +359,11 @@ async fn a_broker_outage_is_a_sink_error_until_the_broker_recovers() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.cluster.broker_down(-1).unwrap();
-    let answers = mock.time_out(&run_of("a", 1..4)).await;
+    let answers = mock.time_out(&with_distinct_keys(1..4)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     assert!(refusal(&answers[0]).silent && refusal(&answers[0]).error.contains("last error"), "{answers:?}");
     // After a timeout, the next publish looks up the topic again. That lookup also times out.
-    let answers = mock.time_out(&run_of("a", 1..4)).await;
+    let answers = mock.time_out(&with_distinct_keys(1..4)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     mock.cluster.broker_up(-1).unwrap();
     assert!(mock.publish(&run_of("a", 1..4), soon()).await.iter().all(Answer::is_acked));
@@ -383,7 +388,7 @@ async fn a_dropped_publish_leaves_nothing_queued() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timeout_does_not_affect_a_concurrent_batch() {
     let mock = Mock::new(1);
-    let (hasty, patient) = (run_of("a", 1..11), run_of("b", 11..21));
+    let (hasty, patient) = (with_distinct_keys(1..11), run_of("b", 11..21));
     // Create and connect both producers.
     tokio::join!(mock.publish(&hasty, soon()), mock.publish(&patient, soon()));
     // Both batches stay unacknowledged until the first one has timed out.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serializer, de};
 
-use super::spelling::{FOREVER, parse};
+use super::spelling::{FOREVER, InvalidDuration, parse};
 
 /// The words that disable a time limit.
 const UNLIMITED: [&str; 2] = ["off", "forever"];
@@ -27,7 +27,10 @@ impl de::Visitor<'_> for Visitor {
         if self.words.iter().any(|word| text.trim().eq_ignore_ascii_case(word)) {
             return Ok(None);
         }
-        parse(text).map(Some).map_err(|_| E::invalid_value(de::Unexpected::Str(text), &self))
+        parse(text).map(Some).map_err(|error| match error {
+            InvalidDuration::AmbiguousUnit => E::custom(error),
+            InvalidDuration::Unknown => E::invalid_value(de::Unexpected::Str(text), &self),
+        })
     }
 }
 

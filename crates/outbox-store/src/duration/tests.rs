@@ -95,7 +95,9 @@ fn random_text_keeps_the_meaning_that_humantime_gives_it() {
         let text: String =
             (0..random.random_range(0..7)).map(|_| *pieces.choose(&mut random).unwrap()).collect();
         let parsed = parse(&text);
-        if let Ok(released) = humantime::parse_duration(&text) {
+        if let Ok(released) = humantime::parse_duration(&text)
+            && !(text.contains('M') && parsed == Err(InvalidDuration::AmbiguousUnit))
+        {
             assert_eq!(parsed, Ok(released.min(FOREVER)), "{text:?} with seed {seed}");
         }
     }

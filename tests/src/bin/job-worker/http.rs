@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::http::TOKEN;
 use outbox_tests::scripted_job::ScriptedJob;
 use outbox_worker::JobArgs;
 use serde::Deserialize;
@@ -89,8 +90,10 @@ async fn post(relays: &[String], path: &str, body: Value) -> Value {
 }
 
 async fn post_once(relay: &str, path: &str, body: &str) -> Result<Value> {
-    let request =
-        format!("POST {path} HTTP/1.0\r\nHost: {relay}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let request = format!(
+        "POST {path} HTTP/1.0\r\nHost: {relay}\r\nAuthorization: Bearer {TOKEN}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
     let (mut stream, mut response) = (TcpStream::connect(relay).await?, String::new());
     stream.write_all(request.as_bytes()).await?;
     stream.read_to_string(&mut response).await?;

@@ -22,7 +22,7 @@ const HOUR: i64 = 3600;
 async fn job_queues(engine: Engine, queues: &[&str], settings: &str) -> Result<Fixture> {
     let policy =
         |queue| format!("[queues.{queue}]\nworkers = true\nlease = '1h'\nretry.initial = '3h'\n{settings}\n");
-    let config = queues.iter().map(policy).collect::<String>() + "[workers]\nlisten = 'off'\n";
+    let config = queues.iter().map(policy).collect::<String>();
     let fixture = Fixture::new(engine, config).await?;
     for queue in queues {
         work(&fixture, queue, "true")?;

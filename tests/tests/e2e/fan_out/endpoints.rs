@@ -86,7 +86,7 @@ async fn an_endpoint_gets_only_its_tenants_events_and_none_of_the_applications_h
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_without_the_tenant_header_becomes_a_dead_letter() -> Result<()> {
     on_both_engines(async |engine| {
-        let (fixture, receiver) = start(engine, &[]).await?;
+        let (mut fixture, receiver) = start(engine, &[]).await?;
         let bare = |key, name| NewEvent::new("Order", key).event_type(name);
         let (misspelt, unknown) = (bare("2", "Paid").header("Tenant", "acme"), bare("3", "Paid").header("tenant", "new"));
         fixture.enqueue(vec![event("1", "Paid"), bare("1", "Internal"), misspelt, event("2", "Sent"), unknown]).await?;

@@ -19,7 +19,7 @@ async fn fixture(engine: Engine, receiver: &Receiver, source: &str) -> Result<Fi
     let config = format!(
         "[queues.default]\n{source}\n[queues.jobs]\nworkers = true\n[queues.kept]\nsink = \"hook\"\n\
          [queues.renamed]\nsink = \"hook\"\ndestination = \"own\"\n[queues.customers]\nsink = \"customers\"\n\
-         [workers]\nlisten = \"off\"\n\
+         \
          [sinks.hook]\n{sink}\nurl = \"{}\"\n[sinks.customers]\n{sink}\nendpoints = true\n",
         receiver.url("hook")
     );

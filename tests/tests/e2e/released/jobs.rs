@@ -44,6 +44,28 @@ async fn stored_jobs_run_once_and_in_order() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_defaults_become_the_new_ones_and_other_policies_stay() -> Result<()> {
+    const POLICIES: &str =
+        "SELECT queue || ' ' || job_policy FROM outbox_queues WHERE job_policy IS NOT NULL ORDER BY queue";
+    for engine in ENGINES {
+        let directory = TempDir::new()?;
+        let mut fixture =
+            upgraded(JOB_RELEASES[JOB_RELEASES.len() - 1].name, engine, &directory, LEASES_EXPIRED).await?;
+        let before = fixture.texts(POLICIES).await?;
+        let queues = Vec::from_iter(before.iter().filter_map(|line| line.split(' ').next()));
+        fixture.outbox(&["run", "--once", &format!("--set=workers.queues={queues:?}")])?;
+        let after = fixture.texts(POLICIES).await?;
+        let changed = Vec::from_iter(before.iter().zip(&after).filter(|(old, new)| old != new));
+        ensure!(!changed.is_empty() && changed.len() < before.len(), "{before:#?} {after:#?}");
+        for (old, new) in changed {
+            assert_eq!(new.replace("block", "skip").replace(",\"version\":2", ""), *old);
+            ensure!(new.ends_with(&outbox_store::JobPolicy::default().to_json()), "{new}");
+        }
+    }
+    Ok(())
+}
+
 async fn run_stored_jobs(release: JobRelease, engine: Engine) -> Result<()> {
     let directory = TempDir::new()?;
     let mut fixture = upgraded(release.name, engine, &directory, LEASES_EXPIRED).await?;

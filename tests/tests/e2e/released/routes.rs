@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::http::free_address;
+use outbox_tests::http::{TOKEN, TOKEN_FILE, console_token, free_address};
 use outbox_tests::process::{Relay, wait_until};
 use outbox_tests::released::LEASES_HELD;
 use serde_json::{Value, json};
@@ -30,6 +30,7 @@ impl Listeners {
         let (http, console, workers) = (free_address()?, free_address()?, free_address()?);
         fixture.environment.push(("OUTBOX_CONSOLE__LISTEN", console.clone()));
         fixture.environment.push(("OUTBOX_WORKERS__LISTEN", workers.clone()));
+        fixture.environment.extend([console_token(), ("OUTBOX_WORKERS__TOKEN_FILE", TOKEN_FILE.to_owned())]);
         let relay = fixture.relay_listening("relay", &http)?;
         let is_ready = || request(&http, "GET", "/readyz", "", "").is_ok_and(|(status, _)| status == 200);
         wait_until("readiness", HANG_TIMEOUT, is_ready).with_context(|| relay.log())?;
@@ -97,7 +98,7 @@ fn request(address: &str, method: &str, path: &str, headers: &str, body: &str) -
     stream.set_read_timeout(Some(HANG_TIMEOUT))?;
     let length = body.len();
     let text = format!(
-        "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+        "{method} {path} HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {TOKEN}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
     );
     stream.write_all(text.as_bytes())?;
     let mut response = String::new();

@@ -27,7 +27,7 @@ impl Setup {
     async fn new(engine: Engine, source: &str) -> Result<Self> {
         let sink = Controller::bind(|_| Reply::Ack).await?;
         let template = format!(
-            "[workers]\nlisten = \"off\"\n[queues]\ndefault.sink = \"out\"\nmail.workers = true\n\
+            "[queues]\ndefault.sink = \"out\"\nmail.workers = true\n\
              [sinks]\nout = {{ type = \"scripted\", relay = \"RELAY\", address = \"{}\" }}\n",
             sink.address()
         );

@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::browser::Browser;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::http::free_address;
+use outbox_tests::http::{console_token, free_address};
 use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::{Value, json};
 use thirtyfour::prelude::*;
 
-use super::driver::{Console, check_layout, open, texts};
+use super::driver::{Console, check_layout, texts};
 
 const CONFIG: &str = "[queues.mail]\nworkers = true\nalert_after_waiting = \"2h\"\nlease = \"1h\"\n\
                       rate_limit = \"100/s\"\nretry = { initial = \"1h\", max = \"1h\" }\n\
@@ -65,10 +65,11 @@ async fn a_flood_is_cancelled_and_its_queue_throttled(engine: Engine) -> Result<
     fixture.backdate("outbox_tasks", "created_at", Duration::from_secs(120)).await?;
 
     let address = free_address()?;
+    fixture.environment.push(console_token());
     let _console = fixture.start(&["console", "--actions", "--listen", &address])?;
     wait_until("the console", STARTUP_TIMEOUT, || std::net::TcpStream::connect(&address).is_ok())?;
     let browser = Browser::start(1280, 1000)?;
-    let console = Console { driver: open(&browser).await?, address };
+    let console = Console::sign_in(&browser, address).await?;
     let result = async {
         cancel_the_flood(&mut fixture, &console).await?;
         override_and_reset_the_rate(&fixture, &console).await?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::browser::Browser;
+use outbox_tests::http::TOKEN;
 use serde_json::{Value, json};
 use thirtyfour::prelude::*;
 
@@ -25,6 +26,15 @@ pub(super) struct Console {
 }
 
 impl Console {
+    /// Opens a browser session, and signs in with the form.
+    pub(super) async fn sign_in(browser: &Browser, address: String) -> Result<Self> {
+        let console = Self { driver: open(browser).await?, address };
+        console.visit("/").await?;
+        console.driver.find(By::Name("token")).await?.send_keys(format!("{TOKEN}\u{e007}")).await?;
+        console.driver.query(By::Css("nav")).wait(PAGE_TIMEOUT, Duration::from_millis(50)).first().await?;
+        Ok(console)
+    }
+
     pub(super) async fn visit(&self, page: &str) -> Result<()> {
         Ok(self.driver.goto(format!("http://{}{page}", self.address)).await?)
     }

@@ -4,12 +4,12 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::browser::Browser;
 use outbox_tests::endpoints::{SOURCE, assert_contains, delivered, without_secrets};
 use outbox_tests::fixture::Engine;
-use outbox_tests::http::{free_address, get};
+use outbox_tests::http::{console_token, free_address, get};
 use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::json;
 use thirtyfour::prelude::*;
 
-use super::driver::{Console, check_layout, open, texts};
+use super::driver::{Console, check_layout, texts};
 
 const MARKUP: &str = "</a></td><img id=injected src=x>";
 
@@ -27,6 +27,7 @@ async fn the_console_leads_from_an_endpoint_to_its_deliveries_and_keeps_customer
         ))
         .await?;
     let address = free_address()?;
+    fixture.environment.push(console_token());
     let _console = fixture.start(&["console", "--actions", "--listen", &address])?;
     wait_until("the console", STARTUP_TIMEOUT, || std::net::TcpStream::connect(&address).is_ok())?;
     for page in [
@@ -39,7 +40,7 @@ async fn the_console_leads_from_an_endpoint_to_its_deliveries_and_keeps_customer
     }
     assert_contains(&get(&address, "/endpoints?tenant=%00")?, &["No matching endpoints."]);
     let browser = Browser::start(1280, 1000)?;
-    let console = Console { driver: open(&browser).await?, address };
+    let console = Console::sign_in(&browser, address).await?;
     let result = check_pages(&console, &error).await;
     console.driver.clone().quit().await?;
     result?;

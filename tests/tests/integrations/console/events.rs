@@ -5,18 +5,18 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use outbox_tests::browser::Browser;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::http::free_address;
+use outbox_tests::http::{TOKEN_FILE, free_address};
 use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::json;
 use thirtyfour::prelude::*;
 
-use super::driver::{Console, open};
+use super::driver::Console;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_selected_and_long_names_fit_under_a_sub_path() -> Result<()> {
     let address = free_address()?;
     let config = format!(
-        "[console]\nlisten = \"{address}\"\nactions = true\nbase_path = \"/outbox\"\n\
+        "[console]\ntoken_file = {TOKEN_FILE:?}\nlisten = \"{address}\"\nactions = true\nbase_path = \"/outbox\"\n\
          [queues.default]\nsink = \"null\"\n[sinks.null]\ntype = \"null\"\n"
     );
     let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
@@ -32,7 +32,7 @@ async fn rows_are_selected_and_long_names_fit_under_a_sub_path() -> Result<()> {
     let _relay = fixture.relay("relay")?;
     wait_until("the console", STARTUP_TIMEOUT, || std::net::TcpStream::connect(&address).is_ok())?;
     let browser = Browser::start(1280, 1000)?;
-    let console = Console { driver: open(&browser).await?, address: format!("{address}/outbox") };
+    let console = Console::sign_in(&browser, format!("{address}/outbox")).await?;
     let result = async {
         cancel_the_second_page(&mut fixture, &console).await?;
         pages_fit(&mut fixture, &console, &long).await?;

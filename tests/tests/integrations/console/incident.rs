@@ -12,12 +12,12 @@ use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
 use outbox_tests::browser::Browser;
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::http::free_address;
+use outbox_tests::http::{TOKEN_FILE, free_address};
 use outbox_tests::process::Relay;
 use serde_json::Value;
 use thirtyfour::prelude::*;
 
-use super::driver::{Console, open};
+use super::driver::Console;
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const DELIVERED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
@@ -131,10 +131,11 @@ async fn dead_letters_are_resolved_with_the_cli() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_are_resolved_in_the_web_console() -> Result<()> {
     let address = free_address()?;
-    let console_config = format!("[console]\nlisten = \"{address}\"\nactions = true\n");
+    let console_config =
+        format!("[console]\ntoken_file = {TOKEN_FILE:?}\nlisten = \"{address}\"\nactions = true\n");
     let mut incident = Incident::begin(Engine::Postgres, &console_config).await?;
     let browser = Browser::start(1280, 1000)?;
-    let console = Console { driver: open(&browser).await?, address };
+    let console = Console::sign_in(&browser, address).await?;
     let result = resolve_in_console(&mut incident, &console).await;
     console.driver.clone().quit().await?;
     result

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use outbox_tests::browser::Browser;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::http::free_address;
-use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
+use outbox_tests::process::STARTUP_TIMEOUT;
 use serde_json::json;
 use thirtyfour::prelude::*;
 
@@ -24,10 +24,12 @@ async fn job_pages_fit_and_keep_output_and_payloads_as_text() -> Result<()> {
     let output = format!("{MARKUP}\n    at {}", "W".repeat(300));
     fixture.execute(&format!("UPDATE outbox_tries SET error = '{MARKUP}\n{output}'")).await?;
     let address = free_address()?;
-    let _console = fixture.start(&["console", "--actions", "--listen", &address])?;
-    wait_until("the console", STARTUP_TIMEOUT, || std::net::TcpStream::connect(&address).is_ok())?;
+    let process = fixture.start(&["console", "--actions", "--listen", &address])?;
+    let printed = process.wait_for_log("/login?token=", STARTUP_TIMEOUT).await?;
+    let link = printed.lines().rfind(|line| line.starts_with("http://")).unwrap_or_default();
     let browser = Browser::start(1280, 1000)?;
     let console = Console { driver: open(&browser).await?, address };
+    console.driver.goto(link).await?;
     let result = check_pages(&console, &output).await;
     console.driver.clone().quit().await?;
     result

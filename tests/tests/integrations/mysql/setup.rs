@@ -82,7 +82,7 @@ impl<'a> Setup<'a> {
     pub(crate) async fn empty(kind: Kind, server: &'a MySql, engine: Engine, settings: &str) -> Result<Self> {
         let sink = Controller::bind(|_| Reply::Ack).await?;
         let template = format!(
-            "[workers]\nlisten = \"off\"\n[sweeper]\ninterval = \"500ms\"\n[sinks.null]\ntype = \"null\"\n\
+            "[sweeper]\ninterval = \"500ms\"\n[sinks.null]\ntype = \"null\"\n\
              [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n\
              [queues.default]\nsink = \"scripted\"\n{settings}\n",
             sink.address()

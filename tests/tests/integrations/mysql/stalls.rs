@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
-use outbox_tests::http::{free_address, get, scrape};
+use outbox_tests::http::{TOKEN_FILE, free_address, get, scrape};
 use outbox_tests::process::Relay;
 use serde_json::Value;
 
@@ -57,7 +57,11 @@ impl Monitored {
         let environment = if has_source { &setup.store.environment[..] } else { &[] };
         let relay = Relay::start_with_env(
             &config,
-            &["run", &format!("--set=console.listen={console}")],
+            &[
+                "run",
+                &format!("--set=console.listen={console}"),
+                &format!("--set=console.token_file={TOKEN_FILE}"),
+            ],
             &log,
             environment,
         )?;

@@ -9,7 +9,7 @@ use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::brokers::redis::Redis;
 use outbox_tests::diagnosis::wait_for_authentication_failure;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
-use outbox_tests::http::{free_address, get};
+use outbox_tests::http::{console_token, free_address, get};
 use outbox_tests::process::{outbox_bin, wait_until};
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ async fn a_wrong_secret_is_reported_and_its_file_is_reloaded() -> Result<()> {
     let (file, console) = (fixture.path("key"), free_address()?);
     fs::write(&file, "wrong-hunter2")?;
     fixture.environment.push(("OUTBOX_SINKS__LISTS__ACCESS_KEY_FILE", file.display().to_string()));
-    fixture.environment.push(("OUTBOX_CONSOLE__LISTEN", console.clone()));
+    fixture.environment.extend([("OUTBOX_CONSOLE__LISTEN", console.clone()), console_token()]);
     let relay = fixture.relay("relay")?;
     fixture.insert("a", 1).await?;
     wait_for_authentication_failure(&fixture).await.with_context(|| relay.log())?;

@@ -21,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
-use super::{Broker, Received, fidelity, missing, outage, relay_config, tls};
+use super::{Broker, Received, fidelity, missing, outage, rejected, relay_config, tls};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
@@ -171,6 +171,14 @@ async fn idle_queues_do_not_prevent_recovery_from_an_outage() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_wait_while_their_destination_returns_404() -> Result<()> {
     missing::run(&Receiver::start("")?, Engine::Sqlite).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    let broker = Receiver::start("")?;
+    let destination = broker.destination("orders");
+    broker.create(&destination).await?;
+    rejected::run(&broker, &destination, rejected::event(10).header("x-invalid", "\u{7f}")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

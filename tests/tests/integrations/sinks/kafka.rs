@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::fidelity::Limits;
-use super::{Broker, Received, consume, fidelity, missing, outage, relay_config};
+use super::{Broker, Received, consume, fidelity, missing, outage, rejected, relay_config};
 
 const PARTITIONS: &str = "4";
 
@@ -105,6 +105,14 @@ async fn events_arrive_unchanged() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_topic_blocks_only_its_own_keys() -> Result<()> {
     missing::run(&Cluster::shared().await?, Engine::Postgres).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    let (cluster, topic) = (Cluster::shared().await?, topic("rejecting"));
+    cluster.create_with(&topic, &["max.message.bytes=262144"]).await?;
+    // With this size, the event fits a producer batch, and the next one does not fit beside it.
+    rejected::run(&cluster, &topic, rejected::event(523_500)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! Tests each sink with a real database and broker, and reads the messages back with an independent client.
 //!
 //! Each broker's module implements [`Broker`]. The scenarios that all sinks must pass are in `fidelity`,
-//! `outage`, `missing` and `tls`.
+//! `outage`, `missing`, `rejected` and `tls`.
 
 mod aws;
 mod bridge;
@@ -21,6 +21,7 @@ mod outage;
 mod pubsub;
 mod rabbitmq;
 pub(crate) mod redis;
+mod rejected;
 mod shards;
 mod tls;
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
+use super::{Broker, Received, consume, fidelity, missing, outage, rejected, relay_config, tls};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
@@ -72,6 +72,13 @@ async fn an_outage_loses_no_events_and_counts_no_attempts_on_sqlite() -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_wait_for_a_missing_stream_on_postgres() -> Result<()> {
     missing::run(&Server::start("")?, Engine::Postgres).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    let server = Server::start("")?;
+    server.nats.create_stream("small", json!({"max_msg_size": 1000}))?;
+    rejected::run(&server, "small", rejected::event(2000)).await
 }
 
 /// The server also allows plaintext on the same port, for the test's admin client and the consumer.

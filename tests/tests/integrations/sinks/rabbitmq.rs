@@ -17,7 +17,7 @@ use outbox_tests::fixture::{Engine, Fixture};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
+use super::{Broker, Received, consume, fidelity, missing, outage, rejected, relay_config, tls};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -143,6 +143,14 @@ async fn nothing_is_lost_while_the_broker_is_killed() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_exchange_blocks_only_its_own_keys() -> Result<()> {
     missing::run(&Node { exchanges: true, ..Node::new(shared()) }, Engine::Postgres).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    let broker = Node::new(shared());
+    let destination = broker.destination("rejecting");
+    broker.create(&destination).await?;
+    rejected::run(&broker, &destination, rejected::event(MAX_MESSAGE_BYTES)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,7 +16,7 @@ use outbox_tests::fixture::{Engine, Fixture};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
+use super::{Broker, Received, consume, fidelity, missing, outage, rejected, relay_config, tls};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -69,6 +69,14 @@ async fn an_outage_loses_no_events_and_counts_no_attempts_on_postgres() -> Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_wait_for_a_missing_stream_on_sqlite() -> Result<()> {
     missing::run(&Server::start(&[])?, Engine::Sqlite).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    let broker = Server::start(&["--proto-max-bulk-len", "1mb"])?;
+    let destination = broker.destination("orders");
+    broker.create(&destination).await?;
+    rejected::run(&broker, &destination, rejected::event(1 << 20)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -50,7 +50,7 @@ pub(super) fn config(source: &Settings, sink: &str, batch: &str) -> String {
     format!(
         "{batch}fan_out = {{ archive = true, jobs = 'event_type == \"{PAID}\"', customers = true }}\n\
          {archive}{batch}{sink}{jobs}workers = true\n{customers}{batch}sink = \"customers\"\n\
-         [workers]\nlisten = \"off\"\n[sinks.customers]\ntype = \"http\"\nendpoints = true\nallow_private_addresses = true\n"
+         [sinks.customers]\ntype = \"http\"\nendpoints = true\nallow_private_addresses = true\n"
     )
 }
 

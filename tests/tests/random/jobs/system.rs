@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use outbox_schema::NewEvent;
 use outbox_tests::clock::{CLOCK_STEP, Direction};
 use outbox_tests::fixture::{Engine, Fixture};
-use outbox_tests::http::free_address;
+use outbox_tests::http::{TOKEN_FILE, free_address};
 use outbox_tests::job_queue::{declare_policy, start_worker};
 use outbox_tests::process::Relay;
 use outbox_tests::run_log;
@@ -108,8 +108,9 @@ impl System {
         match role {
             Role::Relay => {
                 self.fixture.environment.push(("OUTBOX_WORKERS__LISTEN", self.relay_addresses[n].clone()));
+                self.fixture.environment.push(("OUTBOX_WORKERS__TOKEN_FILE", TOKEN_FILE.to_owned()));
                 let relay = self.fixture.relay(&name);
-                self.fixture.environment.pop();
+                self.fixture.environment.retain(|(name, _)| !name.starts_with("OUTBOX_WORKERS__"));
                 relay
             }
             Role::LibraryWorker => start_worker(&self.fixture, &name, concurrency, &[]),

@@ -16,11 +16,11 @@ use time::OffsetDateTime;
 
 use super::limits::Limits;
 use super::manual::ManualChange;
-use super::reference::{KEYLESS_PREFIX, QUEUES, Reference, State, UNIQUE_PREFIX};
+use super::reference::{KEYLESS_PREFIX, QUEUES, Reference, SCHEDULE_KEY, State, UNIQUE_PREFIX};
 use crate::routing::copy_of;
 
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
-const KEYS: [&str; 3] = ["A", "B", "C"];
+const KEYS: [&str; 3] = ["A", "B", SCHEDULE_KEY];
 /// Keeps a case with a large backlog short.
 const MAX_COPIES: usize = 4;
 /// A case is steady if its seed is a multiple of this number.
@@ -121,6 +121,9 @@ impl<'a> Case<'a> {
         let delayed = self.rng.random_bool(if self.has_jobs && !self.has_plain_jobs { 0.3 } else { 0.1 });
         let when = if delayed { When::In(HOUR) } else { When::Now };
         let mut row = row(key, "x").when(when);
+        if key == SCHEDULE_KEY {
+            "outbox-schedule".clone_into(&mut row.aggregate_type);
+        }
         if self.has_jobs {
             row.priority = if self.has_plain_jobs { 0 } else { self.rng.random_range(-1..3) };
             let keyless_share = match (self.is_steady, self.has_plain_jobs) {

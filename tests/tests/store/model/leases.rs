@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use outbox_store::contract::{published, release, retry};
 use outbox_store::jobs::{JobOutcome, JobReport, JobStatus, JobToken, LeasedJob};
-use outbox_store::{OnFailed, Ordering, QueuePolicy, Verdict};
+use outbox_store::{Ordering, QueuePolicy, Verdict};
 
-use super::reference::{Entry, KEYLESS_PREFIX, Reference, State};
+use super::reference::{Entry, KEYLESS_PREFIX, Reference, State, failed_blocks};
 use crate::jobs::worker::HOUR;
 
 /// A job's claim. It keeps blocking its original key even if an operator changes or moves the row.
@@ -78,7 +78,7 @@ impl Leases {
             let mut first_of_key = BTreeMap::new();
             for (seq, entry) in rows {
                 let keeps_its_place = match entry.state {
-                    State::Failed => self.policy.on_failed == OnFailed::Block,
+                    State::Failed => failed_blocks(self.policy.on_failed, &entry.key),
                     state => !state.is_done() && !entry.delay_left,
                 };
                 if keeps_its_place && !self.is_key_leased(entry) {

@@ -9,12 +9,12 @@ use std::collections::{HashMap, HashSet};
 
 use outbox_store::contract::{Available, NewRow, Row, When, row};
 use outbox_store::limits::QueueLimits;
-use outbox_store::{OnFailed, Ordering, RateLimit};
+use outbox_store::{Ordering, RateLimit};
 use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::case::{Case, HOUR};
-use super::reference::{QUEUES, State};
+use super::reference::{QUEUES, State, failed_blocks};
 
 /// The share of the cases that check progress. The check takes several times as long as the rest of a case.
 pub(super) const SHARE_OF_CASES: f64 = 0.08;
@@ -122,11 +122,10 @@ impl Progress {
 
     /// Returns the pending rows that wait for no earlier row.
     fn first_rows(&self, case: &Case<'_>) -> Vec<Row> {
-        let (is_ordered, blocks) =
-            (case.policy.ordering == Ordering::Key, case.policy.on_failed == OnFailed::Block);
+        let is_ordered = case.policy.ordering == Ordering::Key;
+        let blocks = |row: &Row| row.failed && failed_blocks(case.policy.on_failed, &row.key);
         let mut seen = HashSet::new();
-        let rows =
-            self.rows.iter().filter(|row| row.queue == QUEUES[0] && (!row.settled || row.failed && blocks));
+        let rows = self.rows.iter().filter(|row| row.queue == QUEUES[0] && (!row.settled || blocks(row)));
         rows.filter(|row| (seen.insert(&row.key) || !is_ordered) && !row.settled).cloned().collect()
     }
 

@@ -16,6 +16,14 @@ pub(super) const KEYLESS_PREFIX: &str = "keyless-";
 /// The start of the `aggregate_id` of each unique job.
 pub(super) const UNIQUE_PREFIX: &str = "unique-";
 
+/// The key that has the aggregate type of a schedule's runs.
+pub(super) const SCHEDULE_KEY: &str = "C";
+
+/// Returns whether a dead letter of this key blocks it.
+pub(super) fn failed_blocks(on_failed: OnFailed, key: &str) -> bool {
+    on_failed == OnFailed::Block && key != SCHEDULE_KEY && !key.starts_with(KEYLESS_PREFIX)
+}
+
 /// The expected state of a committed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -197,7 +205,7 @@ impl Reference {
     pub(super) fn assert_first_of_key(&self, seq: i64, claim: &[i64]) {
         let entry = &self.rows[&seq];
         for (earlier, other) in self.rows.range(..seq).filter(|(_, other)| other.shares_key(entry)) {
-            let skipped = other.state == State::Failed && self.on_failed == OnFailed::Skip;
+            let skipped = other.state == State::Failed && !failed_blocks(self.on_failed, &other.key);
             assert!(
                 entry.delayed || other.delayed || other.state.is_done() || skipped || claim.contains(earlier),
                 "row {seq} was claimed before row {earlier}: {other:?}"
@@ -226,7 +234,7 @@ impl Reference {
     /// an earlier event with the same key.
     pub(super) fn deliver(&mut self, seq: i64) {
         let entry = self.rows[&seq].clone();
-        let skips = self.on_failed == OnFailed::Skip;
+        let skips = !failed_blocks(self.on_failed, &entry.key);
         // A relay with an expired claim may still send an event that was delivered, dead-lettered or
         // discarded.
         let settled = entry.state.is_done() || skips && entry.state == State::Failed;
@@ -315,7 +323,6 @@ impl Reference {
     }
 
     pub(super) fn resolve_dead_letters(&mut self, retry: bool) {
-        let blocks = self.on_failed == OnFailed::Block;
         for entry in self.rows.values_mut().filter(|entry| entry.state == State::Failed) {
             if !retry {
                 entry.state = State::Discarded;
@@ -323,7 +330,7 @@ impl Reference {
             }
             (entry.retry_count, entry.lost_count) = (0, 0);
             entry.requeue();
-            entry.out_of_order |= !blocks;
+            entry.out_of_order |= !failed_blocks(self.on_failed, &entry.key);
         }
     }
 
@@ -336,7 +343,7 @@ impl Reference {
             match entry.state {
                 state if !self.is_ordered => *pending |= state == State::Pending,
                 State::Published | State::Deleted | State::Discarded | State::Cancelled => {}
-                State::Failed => *free &= self.on_failed == OnFailed::Skip,
+                State::Failed => *free &= !failed_blocks(self.on_failed, &entry.key),
                 State::Pending if !entry.delayed => *pending = true,
                 State::Pending | State::Waiting | State::InFlight(_) => *free = false,
             }

@@ -156,6 +156,7 @@ fn an_invalid_event_blocks_its_key_only_with_on_failed_block() {
     let invalid = || Outcome::Invalid("bad headers".into());
     let rows = [(event("a"), invalid()), (event("a"), acked()), (event("a"), invalid())];
     let mut case = Case::new();
+    case.policy.on_failed = OnFailed::Skip;
     assert_eq!(letters(&case.decide(&rows)), "FPF");
     case.policy.on_failed = OnFailed::Block;
     let rows = [(event("a"), invalid()), (event("a"), Outcome::NotSent), (event("b"), acked())];

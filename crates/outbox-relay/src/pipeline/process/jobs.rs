@@ -84,6 +84,7 @@ mod tests {
     use std::time::Duration;
 
     use outbox_runtime::jobs::dispatch::ClaimRequest;
+    use outbox_runtime::jobs::policy::Declaration;
     use outbox_sqlite::{SqliteOptions, SqliteStore};
     use outbox_store::Store;
     use tokio::time::{advance, pause, resume, timeout};
@@ -102,7 +103,8 @@ mod tests {
         let insert =
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('mail', 'User', '1')";
         rusqlite::Connection::open(&path).unwrap().execute(insert, []).unwrap();
-        let builder = Relay::builder("r1", Arc::new(store)).job_queues([("mail".to_owned(), None)].into());
+        let builder =
+            Relay::builder("r1", Arc::new(store)).job_queues([("mail".to_owned(), Declaration::Bare)].into());
         let mut relay = builder.shutdown_grace(GRACE).build().unwrap();
         relay.waits_for_jobs = true;
         let (shared, shutdown) = (Arc::clone(&relay.shared), CancellationToken::new());

@@ -20,10 +20,12 @@ pub(super) fn sandbox() -> Sandbox {
     let config = r#"
         queues.mail.workers = true
         workers.listen = "127.0.0.1:0"
+        workers.token_file = "worker-tokens"
         http.listen = "off"
         relay.shutdown_grace = "50s"
     "#;
     sandbox.write("outbox.toml", config);
+    sandbox.write("worker-tokens", "sesame");
     sandbox.run(&["migrate", "up"]).success();
     sandbox
 }
@@ -59,12 +61,19 @@ impl Api {
         stream
     }
 
+    /// Adds the sandbox's token, unless `headers` has one.
     pub(super) fn send_head(&self, request: &str, headers: &[&str], length: usize) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let start =
             format!("{request} HTTP/1.1\r\nHost: relay\r\nConnection: close\r\nContent-Length: {length}");
-        stream.write_all([&[start.as_str()], headers, &["\r\n"]].concat().join("\r\n").as_bytes()).unwrap();
+        let has_token = headers.iter().any(|header| header.starts_with("Authorization:"));
+        let token = (!has_token).then_some("Authorization: Bearer sesame");
+        stream
+            .write_all(
+                [&[start.as_str()], headers, token.as_slice(), &["\r\n"]].concat().join("\r\n").as_bytes(),
+            )
+            .unwrap();
         stream
     }
 

@@ -24,7 +24,6 @@ fn invalid_settings_are_explained() {
         ("workers.queues=mail", "a list, such as [a,b]"),
         ("workers.queues=[\"\"]", "1 to 128 bytes"),
         ("workers.listen=9466", "HOST:PORT"),
-        ("workers.listen=0.0.0.0:0", "set workers.token_file"),
         ("workers.token_file=missing", "cannot be read"),
         ("workers.token_file=empty", "contains no token"),
         ("workers.token_file=.", "not a regular file"),
@@ -51,20 +50,31 @@ fn the_released_config_api_rejects_job_settings() {
         let error = load(variable, value).unwrap_err().to_string();
         assert!(error.contains("workers is not supported"), "{error}");
     }
-    for unknown in ["OUTBOX_WORKERS", "OUTBOX_WORKERS__COUNT"] {
-        assert_eq!(load(unknown, "4").unwrap().warnings.len(), 1);
+}
+
+#[test]
+fn the_api_is_served_only_with_a_token_file() {
+    let sandbox = sandbox();
+    sandbox.write("outbox.toml", "queues.mail.workers = true\nhttp.listen = 'off'");
+    sandbox.start(&["run"]).wait_for_log("not serving the worker API");
+    for command in [&["run"][..], &["migrate", "up", "--check-config"]] {
+        sandbox
+            .run(&[command, &["--set", "workers.listen=127.0.0.1:0"]].concat())
+            .assert_error(78, &["workers.token_file", "openssl rand"]);
     }
+    let checked = sandbox.run(&["check", "--set", "workers.token_file=worker-tokens"]).stdout;
+    assert!(checked.contains("127.0.0.1:9466"), "{checked}");
 }
 
 #[test]
 fn a_worker_needs_none_of_the_relays_secrets() {
     let sandbox = sandbox();
     let secrets = r#"
-        workers.token_file = "missing"
         queues.default.sink = "out"
         sinks.out = { type = "redis", url_file = "missing" }
     "#;
     sandbox.write("outbox.toml", &(sandbox.read("outbox.toml") + secrets));
+    std::fs::remove_file(sandbox.path("worker-tokens")).unwrap();
     sandbox.run(&["work", "mail", "--once", "--", "true"]).success();
 }
 
@@ -116,11 +126,14 @@ fn run_once_and_sweep_recover_expired_leases() {
 }
 
 #[test]
-fn a_listed_queue_keeps_its_stored_policy() {
+fn a_bare_or_listed_queue_keeps_its_stored_policy() {
     let sandbox = sandbox();
     sandbox.run(&["run", "--once", "--set", "queues.mail.max_retries=41"]).success();
-    sandbox
-        .write("outbox.toml", "workers = { listen = '127.0.0.1:0', queues = ['mail'] }\nhttp.listen = 'off'");
+    sandbox.run(&["run", "--once"]).success();
+    sandbox.run(&["work", "mail", "--once", "--", "true"]).success();
+    let config =
+        sandbox.read("outbox.toml").replace("queues.mail.workers = true", "workers.queues = ['mail']");
+    sandbox.write("outbox.toml", &config);
     sandbox.enqueue_job("mail", "welcome", &[]);
     assert_eq!(Api::start(&sandbox, &[]).claim()["max_attempts"], 42);
     let conflict = ["run", "--set", "queues.mail.sink=out", "--set", "sinks.out.type=null"];

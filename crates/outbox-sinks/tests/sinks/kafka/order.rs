@@ -37,7 +37,7 @@ async fn timed_out_messages_are_written_only_when_resent() {
     mock.warm_up().await;
     let mut expected = Vec::new();
     for first in [1, 11, 21] {
-        let (given_up, later) = (run_of("a", first..first + 5), run_of("a", first + 5..first + 10));
+        let (given_up, later) = (with_distinct_keys(first..first + 5), run_of("a", first + 5..first + 10));
         mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
         let answers = mock.time_out(&given_up).await;
         assert_eq!(causes(&answers), [Some(Cause::Sink); 5], "{answers:?}");

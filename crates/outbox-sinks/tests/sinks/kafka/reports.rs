@@ -47,23 +47,18 @@ async fn messages_reported_as_accepted_are_stored_in_the_topic() {
     assert!(reports.iter().any(|report| report.seen == SendResult::Unsent), "{reports:?}");
 }
 
-/// After a message is rejected, later messages with the same key must not be reported as delivered.
-/// `on_failed = "block"` relies on this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_that_overtook_a_rejected_one_is_not_reported_as_accepted() {
+async fn no_message_overtakes_a_rejected_one_of_its_key() {
     let (refused, taken) =
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
     let mock = Mock::new(1);
     let sink = request_by_request(&mock);
     mock.cluster.broker_round_trip_time(-1, ROUND_TRIP_TIME).unwrap();
-    // The fourth response rejects the first message again when the sink resends it on its own.
-    mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
+    // The third response rejects the first message again when the sink resends it on its own.
+    mock.fail(RDKafkaApiKey::Produce, &[refused, taken, refused]);
     let reports = sink.deliver(&to(TOPIC, &padded_events(&["a", "a", "b"])), &Progress::new(soon())).await;
     mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
-    assert!(
-        mock.log().iter().map(|body| &body[..1]).eq(["2", "3"]),
-        "the other messages did not overtake the first"
-    );
+    assert!(mock.log().iter().map(|body| &body[..1]).eq(["3"]), "only the other key may be written");
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
     assert_eq!(reports[1].seen, SendResult::Unsent);
     assert!(reports[2].seen.is_accepted(), "{reports:?}");

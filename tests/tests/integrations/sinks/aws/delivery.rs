@@ -9,7 +9,7 @@ use processed_events::{EventMeta, sns_payload, sqs_payload};
 use uuid::Uuid;
 
 use super::{Cloud, Service};
-use crate::sinks::{Broker, fidelity, missing, relay_config};
+use crate::sinks::{Broker, fidelity, missing, rejected, relay_config};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_sqs_fifo_queue_gets_every_event_unchanged_and_in_order() -> Result<()> {
@@ -36,6 +36,17 @@ async fn an_sns_fifo_topic_gets_every_event_unchanged_and_in_order() -> Result<(
 async fn events_for_a_missing_queue_or_topic_wait_until_it_exists() -> Result<()> {
     missing::run(&Cloud::start(Service::Sqs, true).await?, Engine::Sqlite).await?;
     missing::run(&Cloud::start(Service::Sns, true).await?, Engine::Postgres).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    for service in [Service::Sqs, Service::Sns] {
+        let cloud = Cloud::start(service, true).await?;
+        let destination = cloud.destination("orders");
+        cloud.create(&destination).await?;
+        rejected::run(&cloud, &destination, rejected::event(1 << 20)).await?;
+    }
+    Ok(())
 }
 
 /// Returns events that AWS would reject or lose if they were sent as they are, with their payloads.

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{Server, TOPIC};
 use crate::sinks::tls::{FAILED_OR_RETRIED, PUBLISHED};
-use crate::sinks::{fidelity, missing, outage};
+use crate::sinks::{Broker, fidelity, missing, outage, rejected};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn googles_client_gets_every_event_unchanged_and_in_order() -> Result<()> {
@@ -19,6 +19,14 @@ async fn googles_client_gets_every_event_unchanged_and_in_order() -> Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_for_a_missing_topic_wait_until_it_exists() -> Result<()> {
     missing::run(&Server::start().await?, Engine::Sqlite).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
+    let broker = Server::start().await?;
+    let destination = broker.destination("orders");
+    broker.create(&destination).await?;
+    rejected::run(&broker, &destination, rejected::event(10).header("note", "x".repeat(1025))).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
