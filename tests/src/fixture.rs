@@ -36,6 +36,17 @@ impl Engine {
             Self::Sqlite => "9223372036854775807",
         }
     }
+
+    /// Wraps an `INSERT` so that it can create parked rows, whose `available_at` a trigger would otherwise lower.
+    pub fn keeping_infinity(self, insert: &str) -> String {
+        match self {
+            Self::Postgres => format!(
+                "DO $$ BEGIN ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_on_insert; {insert};
+                 ALTER TABLE outbox_tasks ENABLE ALWAYS TRIGGER outbox_on_insert; END $$"
+            ),
+            Self::Sqlite => format!("DROP TRIGGER IF EXISTS outbox_reserved_time; {insert}"),
+        }
+    }
 }
 
 /// Runs a test that mostly waits on both engines at once.

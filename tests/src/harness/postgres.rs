@@ -261,7 +261,7 @@ impl PostgresWriter {
 const INSERT: &str = "INSERT INTO outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, \
     content_type, headers, destination, max_retries, priority, available_at) \
     VALUES ($1, $2, $3, $4, $5, $6::text::json, $7, $8, $9::text::json, $10, $11, $12, \
-      CASE WHEN $13 = 'infinity'::float8 THEN 'infinity' ELSE now() + $13 * interval '1 ms' END) RETURNING seq";
+      now() + $13 * interval '1 ms') RETURNING seq";
 
 #[async_trait]
 impl Writer for PostgresWriter {
@@ -273,12 +273,7 @@ impl Writer for PostgresWriter {
             Payload::Binary(bytes) => (None, Some(&bytes[..])),
             Payload::Tombstone => (None, None),
         };
-        let delay = if row.when == When::Parked {
-            Some(f64::INFINITY)
-        } else {
-            delay_ms(row.when).map(|ms| ms as f64)
-        };
-        sqlx::query_scalar(INSERT)
+        let seq = sqlx::query_scalar(INSERT)
             .bind(row.id)
             .bind(&row.queue)
             .bind(&row.aggregate_type)
@@ -291,10 +286,15 @@ impl Writer for PostgresWriter {
             .bind(&row.destination)
             .bind(row.max_retries.map(|n| i32::try_from(n).expect("max_retries fits in i32")))
             .bind(row.priority)
-            .bind(delay)
+            .bind(delay_ms(row.when).map(|ms| ms as f64))
             .fetch_one(&mut self.conn)
             .await
-            .expect("insert")
+            .expect("insert");
+        if row.when == When::Parked {
+            let park = sqlx::query("UPDATE outbox_tasks SET available_at = 'infinity' WHERE id = $1");
+            park.bind(row.id).execute(&mut self.conn).await.expect("park");
+        }
+        seq
     }
 
     async fn lock_row(&mut self, seq: i64) {

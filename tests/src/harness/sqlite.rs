@@ -274,11 +274,7 @@ const INSERT: &str = "INSERT INTO outbox_tasks (id, queue, aggregate_type, aggre
 #[async_trait]
 impl Writer for SqliteWriter {
     async fn insert(&mut self, row: &NewRow) -> i64 {
-        let available_at = match (row.when, delay_ms(row.when)) {
-            (When::Parked, _) => INFINITY.to_string(),
-            (_, Some(ms)) => format!("{NOW} + {ms}"),
-            _ => "NULL".to_owned(),
-        };
+        let available_at = delay_ms(row.when).map_or("NULL".to_owned(), |ms| format!("{NOW} + {ms}"));
         let query = sqlx::query(sqlx::AssertSqlSafe(format!("{INSERT}{available_at})")))
             .bind(row.id.to_string())
             .bind(&row.queue)
@@ -292,7 +288,7 @@ impl Writer for SqliteWriter {
             Payload::Binary(bytes) => query.bind(bytes.to_vec()),
             Payload::Tombstone => query.bind(None::<String>),
         };
-        query
+        let seq = query
             .bind(&row.content_type)
             .bind(&row.headers)
             .bind(&row.destination)
@@ -301,7 +297,15 @@ impl Writer for SqliteWriter {
             .execute(&mut self.conn)
             .await
             .expect("insert")
-            .last_insert_rowid()
+            .last_insert_rowid();
+        if row.when == When::Parked {
+            run(
+                &mut self.conn,
+                format!("UPDATE outbox_tasks SET available_at = {INFINITY} WHERE seq = {seq}"),
+            )
+            .await;
+        }
+        seq
     }
 
     async fn lock_row(&mut self, _seq: i64) {

@@ -11,7 +11,7 @@ const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS N
 const QUEUES: [&str; 3] = ["skip", "block", "unordered"];
 const CONFIG: &str = r#"
 [queues]
-skip = { sink = "s" }
+skip = { sink = "s", on_failed = "skip" }
 block = { sink = "s", on_failed = "block" }
 unordered = { sink = "s", ordering = "none" }
 [sinks.s]

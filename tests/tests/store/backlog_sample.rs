@@ -47,7 +47,7 @@ fn two_backlogs(engine: Engine) -> String {
         engine.infinity(),
         if engine == Engine::Postgres { "::timestamptz" } else { "" }
     );
-    insert(engine, 2 * MILLION, &values)
+    engine.keeping_infinity(&insert(engine, 2 * MILLION, &values))
 }
 
 async fn pending(store: &dyn Store, queue: &str) -> u64 {

@@ -24,6 +24,7 @@ const FIXTURE_SQL: &str = "
       CASE i % 10 WHEN 2 THEN now() + '1h' WHEN 3 THEN now() + '1h' WHEN 4 THEN 'infinity'::timestamptz END,
       CASE i % 10 WHEN 2 THEN 'down' END, now() - '1d'::interval
     FROM generate_series(1, 400) i, (VALUES ('default'), ('other')) q(queue) ORDER BY i;
+    UPDATE outbox_tasks SET available_at = 'infinity' WHERE available_at > '8999-01-01';
     INSERT INTO outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, follow_from)
     SELECT 'default', 'Order', i::text, CASE WHEN i % 2 = 0 THEN -1 ELSE (
         SELECT max(seq) FROM outbox_tasks WHERE queue = 'default' AND aggregate_id = '3') END, 0

@@ -248,7 +248,7 @@ async fn a_blocking_event_of_a_dead_relay_can_be_settled_in_sql() {
     for status in ["FAILED", "PUBLISHED"] {
         for h in each_engine().await {
             let h = h.as_ref();
-            let mut relay = Relay::new(h, 1).await;
+            let mut relay = Relay::skipping(h, 1).await;
             insert(h, &[row("A", "A1"), row("A", "A2")]).await;
             let claim = relay.rows().await;
             relay.settle_all(&claim, retry()).await;

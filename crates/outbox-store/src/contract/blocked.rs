@@ -527,7 +527,7 @@ pub async fn hold_charges_nothing(h: &dyn Harness) {
 /// letter.
 pub async fn skipped_head_lets_followers_out(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
-    let mut relay = Relay::new(h, 1).await;
+    let mut relay = Relay::skipping(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
     relay.settle_all(&claim, retry()).await;
     relay.expect_empty().await;

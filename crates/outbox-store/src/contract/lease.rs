@@ -232,7 +232,10 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     let mut rows: Vec<NewRow> = (0..40).map(|n| row(&format!("K{}", n % 20), "healthy")).collect();
     rows[17].event_type = Some("poison".to_owned());
     insert(h, &rows).await;
-    let mut relay = Relay::with(h, |policy| (policy.batch, policy.max_retries) = (64, 3)).await;
+    let mut relay = Relay::with(h, |policy| {
+        (policy.batch, policy.max_retries, policy.on_failed) = (64, 3, crate::OnFailed::Skip)
+    })
+    .await;
     let mut delivered = 0;
     let mut failed = Vec::new();
     let mut crashes = 0;

@@ -25,7 +25,7 @@ async fn stats_of(relay: &Relay, queue: &str) -> QueueStats {
 
 /// Checks the counts per state, the age of the oldest waiting event, and the paused flag.
 pub async fn stats_count_each_state(h: &dyn Harness) {
-    let mut relay = Relay::new(h, 4).await;
+    let mut relay = Relay::skipping(h, 4).await;
     let empty = stats_of(&relay, "default").await;
     assert_eq!(empty, QueueStats { queue: "default".into(), ..QueueStats::default() });
     let keys = ["A", "B", "C", "D"];

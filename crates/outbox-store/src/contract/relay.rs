@@ -55,6 +55,11 @@ impl Relay {
         Self::with(h, |policy| policy.batch = batch).await
     }
 
+    /// Works like [`Self::new`], but lets events pass a dead letter.
+    pub async fn skipping(h: &dyn Harness, batch: u32) -> Self {
+        Self::with(h, |policy| (policy.batch, policy.on_failed) = (batch, crate::OnFailed::Skip)).await
+    }
+
     /// Creates a relay whose policy is the default policy modified by `change`.
     pub async fn with(h: &dyn Harness, change: impl FnOnce(&mut QueuePolicy)) -> Self {
         let mut policy = QueuePolicy::named("default");

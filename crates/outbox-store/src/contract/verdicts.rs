@@ -42,7 +42,7 @@ pub async fn published_rows_are_kept_or_deleted(h: &dyn Harness) {
 /// Checks that with `on_failed = "skip"`, a dead letter keeps its error and does not delay later events.
 pub async fn failed_row_is_skipped(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
-    let mut relay = Relay::new(h, 10).await;
+    let mut relay = Relay::skipping(h, 10).await;
     let claim = relay.expect(&["A1", "A2"]).await;
     relay.settle(&claim, &[failed("header with a line break"), release()]).await;
     let rows = h.rows().await;
@@ -91,7 +91,7 @@ pub async fn blocked_keys_go_on_under_skip(h: &dyn Harness) {
     assert_eq!(before.store.recover_orphans(&before.policy).await.expect("recover"), 0);
     before.expect_nothing().await;
 
-    let mut relay = Relay::new(h, 10).await;
+    let mut relay = Relay::skipping(h, 10).await;
     assert_eq!(relay.store.recover_orphans(&relay.policy).await.expect("recover"), 0);
     assert_eq!(relay.drain().await, ["A2", "A3", "A4"]);
     assert_eq!(h.rows().await[0].status, "FAILED");
@@ -189,7 +189,7 @@ pub async fn released_tail_keeps_its_order(h: &dyn Harness) {
 /// Checks that one call to `settle` can apply every kind of verdict.
 pub async fn all_verdicts_in_one_settle(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1"), row("D", "D1"), row("E", "E1")]).await;
-    let mut relay = Relay::new(h, 10).await;
+    let mut relay = Relay::skipping(h, 10).await;
     let claim = relay.rows().await;
     let hold = Verdict::Hold { after: Duration::from_secs(3600), error: "no topic".into() };
     relay.settle(&claim, &[published(), retry(), hold, failed("bad"), release()]).await;
@@ -252,7 +252,7 @@ pub async fn backoff_saturates(h: &dyn Harness) {
 /// `max_retries`. The limit is enforced by the relay's pipeline, not by the store.
 pub async fn retries_are_counted_until_given_up(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(2), row("A", "A2")]).await;
-    let mut relay = Relay::new(h, 1).await;
+    let mut relay = Relay::skipping(h, 1).await;
     for retry_count in 0..3 {
         let claim = relay.expect(&["A1"]).await;
         let event = &claim.events[0];

@@ -30,7 +30,10 @@ async fn the_size_depends_only_on_the_queues_own_rows() -> Result<()> {
             "CASE n % 4 WHEN 0 THEN 'woven' ELSE 'delayed' END, n, CASE WHEN n % 4 > 0 THEN {later} END"
         );
         insert(&mut fixture, 16_000, columns, &values).await?;
-        insert(&mut fixture, 13_000, columns, &format!("'one-key', 'acme', {}", engine.infinity())).await?;
+        insert(&mut fixture, 13_000, columns, "'one-key', 'acme', NULL").await?;
+        let park =
+            format!("UPDATE outbox_tasks SET available_at = {} WHERE queue = 'one-key'", engine.infinity());
+        fixture.execute(&park).await?;
         skip_seq_values(&mut fixture).await?;
 
         // A count can time out on a busy machine, but then its figure must be marked.

@@ -54,15 +54,15 @@ async fn an_endpoint_gets_only_its_tenants_events_and_none_of_the_applications_h
                 event("1", "PaidLate").destination("other"),
                 bare("Foreign").header("tenant", "Acme").header("x-outbox-tenant", "acme"),
                 bare("Unknown").header("tenant", "%"),
-                bare("Anonymous").header("x-outbox-tenant", "acme"),
+                NewEvent::new("Order", "2").event_type("Anonymous").header("x-outbox-tenant", "acme"),
             ])
             .await?;
         drain(&fixture, &[])?;
         assert_eq!(receiver.take_types(), ["all Paid", "all PaidLate", "other Foreign", "paid Paid"]);
         assert_eq!(
             fixture.count("PUBLISHED").await?,
-            5 + 4,
-            "an event without an endpoint is no dead letter"
+            4 + 4,
+            "only the event without a tenant is a dead letter"
         );
 
         let private = [("authorization", TOKEN), ("traceparent", TOKEN), ("Content-Type", "a/b")];
@@ -86,7 +86,7 @@ async fn an_endpoint_gets_only_its_tenants_events_and_none_of_the_applications_h
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_without_the_tenant_header_becomes_a_dead_letter() -> Result<()> {
     on_both_engines(async |engine| {
-        let (mut fixture, receiver) = start(engine, &[]).await?;
+        let (mut fixture, receiver) = start(engine, &["all"]).await?;
         let bare = |key, name| NewEvent::new("Order", key).event_type(name);
         let (misspelt, unknown) = (bare("2", "Paid").header("Tenant", "acme"), bare("3", "Paid").header("tenant", "new"));
         fixture.enqueue(vec![event("1", "Paid"), bare("1", "Internal"), misspelt, event("2", "Sent"), unknown]).await?;

@@ -19,7 +19,6 @@ async fn fixture(engine: Engine, receiver: &Receiver, source: &str) -> Result<Fi
     let config = format!(
         "[queues.default]\n{source}\n[queues.jobs]\nworkers = true\n[queues.kept]\nsink = \"hook\"\n\
          [queues.renamed]\nsink = \"hook\"\ndestination = \"own\"\n[queues.customers]\nsink = \"customers\"\n\
-         \
          [sinks.hook]\n{sink}\nurl = \"{}\"\n[sinks.customers]\n{sink}\nendpoints = true\n",
         receiver.url("hook")
     );
@@ -78,7 +77,7 @@ async fn an_event_that_cannot_be_routed_becomes_a_dead_letter_without_copies() -
         fixture.enqueue(events).await?;
         let key = "k".repeat(2550);
         fixture.execute(&format!("UPDATE outbox_tasks SET aggregate_id = '{key}' WHERE event_type = 'Long'")).await?;
-        drain(&fixture, &[])?;
+        drain(&fixture, &["queues.default.on_failed=skip"])?;
         let expected = [
             "Unmatched FAILED the event matches no filter in queues.default.fan_out",
             "Broken FAILED the filter queues.default.fan_out.kept failed",
@@ -90,7 +89,7 @@ async fn an_event_that_cannot_be_routed_becomes_a_dead_letter_without_copies() -
 
         fixture.execute("DELETE FROM outbox_tasks").await?;
         fixture.enqueue(vec![event("1", "Unmatched"), in_europe("Broken"), in_europe("Blocked")]).await?;
-        drain(&fixture, &["queues.default.on_unmatched=drop", "queues.default.on_failed=block"])?;
+        drain(&fixture, &["queues.default.on_unmatched=drop"])?;
         let expected = ["Unmatched PUBLISHED no copies", "Broken FAILED", "Blocked PENDING"];
         assert_contain(&fixture.texts(SOURCES).await?, &expected);
         assert_eq!(fixture.texts(COPIES).await?, [""; 0]);
@@ -150,7 +149,7 @@ async fn a_replay_creates_only_the_missing_copies() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_the_database_rejects_holds_up_only_its_key_until_it_is_a_dead_letter() -> Result<()> {
     on_both_engines(async |engine| {
-        let source = "fan_out.jobs = true\nretry.initial = \"1h\"\nretry.max = \"1h\"";
+        let source = "fan_out.jobs = true\non_failed = \"skip\"\nretry.initial = \"1h\"\nretry.max = \"1h\"";
         let mut fixture = fixture(engine, &Receiver::start().await?, source).await?;
         fixture.execute(reject_copies(engine)).await?;
         let events = [("1", "Before"), ("1", "Rejected"), ("2", "Other"), ("1", "After"), ("2", "Last")];

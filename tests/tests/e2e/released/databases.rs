@@ -34,9 +34,6 @@ cron = { workers = true }
 limited = { workers = true, lease = "10m", max_in_flight = 1, rate_limit = "600/m" }
 mail = { workers = true, lease = "10m", max_retries = 7 }
 ranked = { workers = true, ordering = "none" }
-
-[workers]
-listen = "off"
 "#;
 
 /// The queues of the relay that wrote the databases of 5e9f2d13, without [`ROUTED_QUEUES`]. Later releases have them too.
@@ -57,9 +54,6 @@ ranked = { workers = true, ordering = "none" }
 receipts = { workers = true }
 reports = { workers = true }
 search = { workers = true, lease = "1h" }
-
-[workers]
-listen = "off"
 "#;
 
 /// The queues that lead to endpoints. Only a test that has replaced the endpoints' URLs may serve them.

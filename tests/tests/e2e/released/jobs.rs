@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
+use outbox_tests::process::Relay;
 use outbox_tests::released::{LEASES_EXPIRED, LEASES_HELD};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -54,13 +55,20 @@ async fn stored_defaults_become_the_new_ones_and_other_policies_stay() -> Result
             upgraded(JOB_RELEASES[JOB_RELEASES.len() - 1].name, engine, &directory, LEASES_EXPIRED).await?;
         let before = fixture.texts(POLICIES).await?;
         let queues = Vec::from_iter(before.iter().filter_map(|line| line.split(' ').next()));
-        fixture.outbox(&["run", "--once", &format!("--set=workers.queues={queues:?}")])?;
+        let config = directory.path().join("listed.toml");
+        std::fs::write(&config, format!("store.url = {:?}\nworkers.queues = {queues:?}", fixture.url))?;
+        let mut run = Relay::start(&config, &["run", "--once"], &directory.path().join("log"))?;
+        ensure!(run.wait(HANG_TIMEOUT)?.success(), "{}", run.log());
         let after = fixture.texts(POLICIES).await?;
         let changed = Vec::from_iter(before.iter().zip(&after).filter(|(old, new)| old != new));
         ensure!(!changed.is_empty() && changed.len() < before.len(), "{before:#?} {after:#?}");
+        let new_defaults = outbox_store::JobPolicy::default().to_json();
         for (old, new) in changed {
-            assert_eq!(new.replace("block", "skip").replace(",\"version\":2", ""), *old);
-            ensure!(new.ends_with(&outbox_store::JobPolicy::default().to_json()), "{new}");
+            ensure!(
+                old.ends_with(&new_defaults.replace("block", "skip").replace(",\"version\":2", "")),
+                "{old}"
+            );
+            ensure!(new.ends_with(&new_defaults), "{new}");
         }
     }
     Ok(())
@@ -108,7 +116,12 @@ async fn running_jobs_keep_their_tokens_keys_and_slots() -> Result<()> {
 async fn continue_running_jobs(release: JobRelease, engine: Engine) -> Result<()> {
     let directory = TempDir::new()?;
     let mut fixture = upgraded(release.name, engine, &directory, LEASES_HELD).await?;
-    let last_action = fixture.number("SELECT max(no) FROM outbox_actions").await?;
+    // Only the default of `on_failed` and the version differ from what the same configuration has stored.
+    let stored =
+        "SELECT replace(replace(job_policy, 'block', 'skip'), ',\"version\":2', '') FROM outbox_queues
+        WHERE job_policy IS NOT NULL ORDER BY queue";
+    let (policies, last_action) =
+        (fixture.texts(stored).await?, fixture.number("SELECT max(no) FROM outbox_actions").await?);
     fixture.environment.push(("OUTBOX_SWEEPER__INTERVAL", "500ms".to_owned()));
     let relay = Listeners::start(&mut fixture)?;
     ensure!(relay.wait_for_types("mail")? == ["job-waiting"]);
@@ -126,12 +139,11 @@ async fn continue_running_jobs(release: JobRelease, engine: Engine) -> Result<()
     ensure!(relay.wait_for_types("limited")? == ["limited-waiting"]);
     // The relay counts the job that was acked in SQL.
     fixture.until("SELECT count(*) FROM outbox_acked", 0, HANG_TIMEOUT).await?;
+    assert_eq!(fixture.texts(stored).await?, policies);
     let changes =
-        fixture.texts(&format!("SELECT filter FROM outbox_actions WHERE no > {last_action}")).await?;
-    ensure!(
-        changes.is_empty(),
-        "the stored policies or limits differ from the same configuration: {changes:?}"
-    );
+        format!("SELECT filter FROM outbox_actions WHERE no > {last_action} AND filter NOT LIKE '%version%'");
+    let changes = fixture.texts(&changes).await?;
+    ensure!(changes.is_empty(), "the stored limits differ from the same configuration: {changes:?}");
     Ok(())
 }
 

@@ -200,7 +200,7 @@ async fn an_invalid_row_fails_its_insert_or_becomes_a_dead_letter_but_is_never_i
         insert(column, value)?;
     }
     insert("available_at", "-9223372036854775808")?;
-    setup.store.outbox(&["run", "--once"])?;
+    setup.store.outbox(&["run", "--once", "--set=queues.default.on_failed=skip"])?;
 
     let errors = "SELECT last_error FROM outbox_tasks WHERE status = 'FAILED' ORDER BY seq";
     let errors = setup.store.texts(errors).await?;

@@ -17,7 +17,7 @@ pub(crate) fn event(bytes: usize) -> NewEvent {
 /// Delivers a backlog in which the broker rejects the fourth of seven events of a key. `destination` must exist.
 pub(crate) async fn run(broker: &dyn Broker, destination: &str, rejected: NewEvent) -> Result<()> {
     let config = format!(
-        "queues.default = {{ sink = \"broker\", destination = \"{destination}\" }}\n[sinks.broker]\n{}",
+        "[queues.default]\nsink = \"broker\"\ndestination = \"{destination}\"\n[sinks.broker]\n{}",
         broker.sink()
     );
     let mut fixture = Fixture::new(Engine::Sqlite, config).await?;

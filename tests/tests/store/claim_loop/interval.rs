@@ -81,8 +81,9 @@ async fn the_next_events_of_a_key_do_not_wait() {
 }
 
 #[tokio::test]
-async fn the_follower_of_a_dead_letter_does_not_wait() {
+async fn the_follower_of_a_skipped_dead_letter_does_not_wait() {
     on_each_queue(async |f| {
+        f.policy.on_failed = outbox_store::OnFailed::Skip;
         f.claim_interval = Some(LONG_INTERVAL);
         f.reply_once("a1", Reply::Reject("too large".to_owned()));
         f.start_idle_relay().await;

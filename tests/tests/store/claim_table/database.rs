@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::Store;
 use outbox_store::contract::Harness;
+use outbox_tests::fixture;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Options, Postgres};
 use rusqlite::ffi;
@@ -80,6 +81,13 @@ impl Database {
         match self.counter {
             Counter::Postgres { .. } => ("now() + interval '1 day'", "'infinity'::timestamptz"),
             Counter::Sqlite(_) => ("(unixepoch() + 86400) * 1000", "9223372036854775807"),
+        }
+    }
+
+    pub(super) fn keeping_infinity(&self, insert: &str) -> String {
+        match self.counter {
+            Counter::Postgres { .. } => fixture::Engine::Postgres.keeping_infinity(insert),
+            Counter::Sqlite(_) => fixture::Engine::Sqlite.keeping_infinity(insert),
         }
     }
 

@@ -111,7 +111,7 @@ impl<'a> Queue<'a> {
              SELECT '{name}', {columns}, '{label}', {available_at}, {error} FROM numbers",
             self.inserted
         );
-        h.sql(&insert).await;
+        h.sql(&if state == State::Parked { self.db.keeping_infinity(&insert) } else { insert }).await;
         if state == State::Due {
             // An insert would make a row ready if its time has passed.
             let ready = format!("queue = '{name}' AND settled_at IS NULL AND available_at IS NULL");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::contract::{Available, NewRow, When, insert, row};
-use outbox_store::{JobPolicy, Ordering, Published};
+use outbox_store::{JobPolicy, OnFailed, Ordering, Published};
 use outbox_tests::harness::SqlHarness;
 
 use super::worker::{ACK, HOUR, Worker, nack};
@@ -30,7 +30,9 @@ async fn on_each_ordering(published: Published, test: impl AsyncFn(&dyn SqlHarne
 #[tokio::test]
 async fn a_job_absorbs_its_waiting_duplicates_but_no_later_request() {
     on_each_ordering(Published::Keep, async |h, policy| {
-        let mut worker = Worker::declare(h.store().await, "default", policy).await;
+        let mut policy = policy.clone();
+        policy.on_failed = OnFailed::Skip;
+        let mut worker = Worker::declare(h.store().await, "default", &policy).await;
         insert(h, &[request("A"), request("A"), request("A").when(When::In(HOUR)), request("B")]).await;
         let [a, _] = worker.expect(["reindex"; 2]).await;
         let merged = h.texts("SELECT receipt FROM outbox_tasks WHERE status = 'PUBLISHED'").await;
