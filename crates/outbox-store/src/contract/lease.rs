@@ -233,7 +233,7 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     rows[17].event_type = Some("poison".to_owned());
     insert(h, &rows).await;
     let mut relay = Relay::with(h, |policy| {
-        (policy.batch, policy.max_retries, policy.on_failed) = (64, 3, crate::OnFailed::Skip)
+        (policy.batch, policy.max_retries, policy.on_failed) = (64, 3, crate::OnFailed::Skip);
     })
     .await;
     let mut delivered = 0;
