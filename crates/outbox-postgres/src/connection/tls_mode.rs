@@ -35,9 +35,14 @@ pub(super) struct TlsDemands {
     has_root_file: bool,
 }
 
-/// Returns a parameter's name in lower case and without separators, so that `sslMode` and `ssl-mode` are the same.
+/// Returns one name for all drivers' spellings of a parameter, in lower case and without separators.
 pub(super) fn normalized(name: &str) -> String {
-    name.to_ascii_lowercase().replace(['-', '_'], "")
+    match name.to_ascii_lowercase().replace(['-', '_'], "").as_str() {
+        "sslca" => "sslrootcert",
+        "tls" | "usessl" | "encrypt" => "ssl",
+        name => name,
+    }
+    .to_owned()
 }
 
 impl TlsDemands {
@@ -60,7 +65,8 @@ impl TlsDemands {
             ("sslmode" | "ssl", "allow" | "prefer") => Mode::Prefer,
             ("sslmode" | "ssl", "require" | "no-verify")
             | ("ssl" | "requiressl", "true" | "1")
-            | ("sslnegotiation", "direct") => Mode::Require,
+            | ("sslnegotiation", "direct")
+            | ("sslcertmode", "require") => Mode::Require,
             ("sslmode" | "ssl", "verify-ca" | "verify-full")
             | ("sslrootcert", "system")
             | ("sslaccept", "strict")

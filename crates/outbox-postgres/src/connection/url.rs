@@ -71,7 +71,16 @@ fn read_with(url: &str, mut tls: TlsDemands) -> Result<(PgConnectOptions, Vec<St
                 "the password appears to contain a ?, which must be encoded as %3F".to_owned(),
             ));
         }
-        let name = Some(normalized(key)).filter(|name| name != "sslca").unwrap_or("sslrootcert".to_owned());
+        if value
+            .split(['?', ';'])
+            .skip(1)
+            .any(|rest| rest.contains('=') && normalized(rest).starts_with("ssl"))
+        {
+            return Err(Refused(format!(
+                "{key} in the URL contains a TLS parameter: separate parameters with &"
+            )));
+        }
+        let name = normalized(key);
         let is_tls =
             tls.add(&name, value).map_err(|problem| Refused(format!("{key} in the URL {problem}")))?;
         if ["sslrootcert", "sslcert", "sslkey"].contains(&name.as_str()) {
@@ -257,7 +266,10 @@ mod tests {
                 "user=u sslmode= sslmode=allow requiressl=0 channel_binding=prefer gssencmode=disable",
             ),
             ("Require", "ssl ssl=True ssl=1 ssl=require sslMode=require ssl-mode=require ssl_mode=require"),
-            ("Require", "requiressl=1 sslnegotiation=direct sslmode=no-verify ssl=true&sslmode=disable"),
+            (
+                "Require",
+                "requiressl=1 tls=true useSSL=true sslnegotiation=direct sslmode=no-verify ssl=true&sslmode=disable",
+            ),
             ("VerifyFull", "sslmode=verify-ca ssl=verify-full sslrootcert=system sslaccept=strict"),
             (
                 "VerifyFull",
@@ -280,7 +292,8 @@ mod tests {
 
     #[test]
     fn a_demand_that_cannot_be_met_is_refused_by_name() {
-        let queries = "gssencmode=require require_auth=md5 requirepeer=pg sslcrl=/a sslcrldir=/a ssl=yes sslmode=verify_full";
+        let queries = "gssencmode=require require_auth=md5 requirepeer=pg sslcrl=/a sslcrldir=/a ssl=yes sslmode=verify_full \
+                       schema=a?sslmode=require";
         for query in queries.split(' ') {
             let expected = format!("{} in the URL", query.split('=').next().unwrap());
             assert!(tls_mode(query, "").unwrap_err().0.starts_with(&expected), "{query}");

@@ -47,8 +47,11 @@ fn split(table: &[String], words: &str) -> Option<Vec<String>> {
         return Some(child(words));
     }
     let mut splits = words.match_indices('_').map(|(at, _)| (&words[..at], &words[at + 1..]));
-    splits
-        .find_map(|(key, rest)| (has_free_names || known.contains(&key)).then(|| split(&child(key), rest))?)
+    splits.find_map(|(key, rest)| {
+        let plural = with_free_names().find(|name| table.is_empty() && name.strip_suffix('s') == Some(key));
+        let key = plural.unwrap_or(key);
+        (has_free_names || known.contains(&key)).then(|| split(&child(key), rest))?
+    })
 }
 
 /// Returns the keys that `table` accepts.

@@ -79,6 +79,7 @@ fn a_variable_with_a_missing_underscore_suggests_the_right_name() {
         ("QUEUES__DEFAULT_SINK", "QUEUES__DEFAULT__SINK"),
         ("QUEUES__DEFAULT__KEEPFOR", "QUEUES__DEFAULT__KEEP_FOR"),
         ("QUEUES_DEFAULT_KEEPFOR", "QUEUES__DEFAULT__KEEP_FOR"),
+        ("QUEUE_DEFAULT_KEEP_FOR", "QUEUES__DEFAULT__KEEP_FOR"),
         ("WORKERS_TOKEN_FILE", "WORKERS__TOKEN_FILE"),
         ("SINKS_MY_SINK_PATH", "SINKS__MY_SINK__PATH"),
         ("SINKS__OUT_TYPE", "SINKS__OUT__TYPE"),

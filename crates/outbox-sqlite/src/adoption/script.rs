@@ -8,6 +8,10 @@ use outbox_store::adoption::{
     Counts, ImportAs, Insert, MIN_UNIX_MILLIS, Mapping, TRIGGER_VERSION, fill, identifier,
 };
 
+/// The last day of the year 8999. The insert trigger lowers later times, but not when an update replaces an event, whose
+/// own `seq` looks like a restore.
+const MAX_AVAILABLE_AT: i64 = 221_845_305_600_000;
+
 /// How long after a row was copied an update still replaces its event. The limit keeps the table of links small.
 const LINK_LIFETIME_MILLIS: u32 = 10 * 60 * 1000;
 
@@ -206,7 +210,7 @@ pub(super) fn convert(column: &'static str, value: &str) -> (&'static str, Strin
         "payload" => with("CASE typeof(v) WHEN 'blob' THEN v ELSE CAST(v AS TEXT) END", value),
         "queue" => format!("coalesce(nullif(CAST({value} AS TEXT), ''), 'default')"),
         // An unreadable time is left for `outbox_tasks` to reject, because NULL would deliver the event early.
-        "available_at" => with(&format!("coalesce({millis}, v)"), value),
+        "available_at" => with(&format!("coalesce(min({millis}, {MAX_AVAILABLE_AT}), v)"), value),
         "created_at" => with(&format!("coalesce({millis}, {NOW})"), value),
         "headers" => fill(include_str!("../sql/adoption/adoption_headers.sql"), &[("value", value)]),
         "max_retries" => value.to_owned(),

@@ -133,7 +133,8 @@ async fn only_oversized_messages_fail_and_errors_name_the_limit() -> Result<()> 
     let cluster = Cluster { options: "batch_size = 50000", ..Cluster::shared().await? };
     let topic = topic("poison");
     cluster.create_with(&topic, &["max.message.bytes=100000"]).await?;
-    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, "")).await?;
+    let mut fixture =
+        Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, "on_failed = \"skip\"")).await?;
     let sizes = |n: u32| match n {
         100 => 2_000_000,
         200 => 300_000,
@@ -338,7 +339,7 @@ async fn check_reports_durability_risks() -> Result<()> {
     let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
     let found = fixture.outbox(&["check"])?;
     ensure!(!found.contains("`acks`") && !found.contains("cannot be read"), "{found}");
-    let order = format!("max.message.bytes is below `batch_size` = 524288: {topic}");
+    let order = format!("max.message.bytes is below 65536 (raise it, or lower `batch_size` to it): {topic}");
     for fragment in [
         "1 broker, ",
         "replication factor 1: ",

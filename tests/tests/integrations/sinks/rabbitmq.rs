@@ -176,7 +176,8 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
 async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let node = Node::new(shared());
     node.create("good").await?;
-    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "good", "")).await?;
+    let mut fixture =
+        Fixture::new(Engine::Postgres, relay_config(&node, "good", "on_failed = \"skip\"")).await?;
     let poisons = [
         NewEvent::new("Order", "oversize").bytes(vec![b'x'; MAX_MESSAGE_BYTES + 1]),
         NewEvent::new("Order", "long-key").json_text("{}").destination("k".repeat(256)),
