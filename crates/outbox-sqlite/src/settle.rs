@@ -79,7 +79,7 @@ fn settle_blocks(
             Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => blocking.push((*seq, error)),
             Verdict::Failed { error } if failed_blocks(conn, policy, *seq)? => blocking.push((*seq, error)),
             Verdict::Published { .. } | Verdict::Failed { .. } if may_be_blocking(*seq) => {
-                release_key(conn, *seq)?
+                release_key(conn, *seq)?;
             }
             Verdict::Published { .. } | Verdict::Failed { .. } => {}
         }

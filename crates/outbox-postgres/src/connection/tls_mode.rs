@@ -65,8 +65,7 @@ impl TlsDemands {
             ("sslmode" | "ssl", "allow" | "prefer") => Mode::Prefer,
             ("sslmode" | "ssl", "require" | "no-verify")
             | ("ssl" | "requiressl", "true" | "1")
-            | ("sslnegotiation", "direct")
-            | ("sslcertmode", "require") => Mode::Require,
+            | ("sslnegotiation", "direct") => Mode::Require,
             ("sslmode" | "ssl", "verify-ca" | "verify-full")
             | ("sslrootcert", "system")
             | ("sslaccept", "strict")
@@ -88,6 +87,9 @@ impl TlsDemands {
             ("sslmode" | "ssl", _) => return Err("is invalid: use disable, prefer, require or verify-full"),
             ("requiressl" | "sslnegotiation" | "sslaccept" | "channelbinding" | "gssencmode", _) => {
                 return Err("has an unknown value: remove it, and set sslmode instead");
+            }
+            (_, "require" | "verify-ca" | "verify-full") if name.contains("ssl") => {
+                return Err("is not supported: remove it, and set sslmode instead");
             }
             _ => return Ok(false),
         };

@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn a_demand_that_cannot_be_met_is_refused_by_name() {
         let queries = "gssencmode=require require_auth=md5 requirepeer=pg sslcrl=/a sslcrldir=/a ssl=yes sslmode=verify_full \
-                       schema=a?sslmode=require";
+                       sslmod=require schema=a?sslmode=require";
         for query in queries.split(' ') {
             let expected = format!("{} in the URL", query.split('=').next().unwrap());
             assert!(tls_mode(query, "").unwrap_err().0.starts_with(&expected), "{query}");

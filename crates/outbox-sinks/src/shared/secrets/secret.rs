@@ -136,7 +136,7 @@ impl Serialize for Secret {
     }
 }
 
-/// A URL that may contain a password. `Debug`, `Display` and `Serialize` replace the password, and the path of an
+/// A URL that may contain a password. `Debug`, `Display` and `Serialize` replace the password, and the path and query of an
 /// HTTP URL, with `***`.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
@@ -207,13 +207,11 @@ pub fn redact(key: &str, value: &str) -> String {
     }
 }
 
-/// Redacts the path of an HTTP URL, which is the secret of many webhooks.
+/// Redacts the path and the query of an HTTP URL, either of which can be the secret of a webhook.
 fn redact_http_path(url: &str) -> String {
-    let (location, query) = url.split_at(url.find('?').unwrap_or(url.len()));
-    match location.splitn(4, '/').collect::<Vec<_>>()[..] {
-        [scheme, "", server, path] if scheme.to_ascii_lowercase().contains("http") && !path.is_empty() => {
-            format!("{scheme}//{server}/{HIDDEN}{query}")
-        }
+    let http = url.split_once("://").filter(|(scheme, _)| scheme.to_ascii_lowercase().starts_with('h'));
+    match http.and_then(|(scheme, rest)| Some((scheme, rest.split_once(['/', '?'])?))) {
+        Some((scheme, (server, path))) if !path.is_empty() => format!("{scheme}://{server}/{HIDDEN}"),
         _ => url.to_owned(),
     }
 }
@@ -272,7 +270,7 @@ mod tests {
 
     #[test]
     fn the_path_of_an_http_url_is_hidden() {
-        assert_eq!(redact("url", "https://hooks.example/T0/hunter2?v=1"), "https://hooks.example/***?v=1");
+        assert_eq!(redact("url", "https://hooks.example/T0/hunter2?v=1"), "https://hooks.example/***");
         for url in ["https://hooks.example/", "redis://cache/3"] {
             assert_eq!(redact("url", url), url);
         }

@@ -22,22 +22,25 @@ pub(super) struct Durability {
 }
 
 impl Durability {
-    /// Returns the confirmations for a batch that is about to be sent.
+    /// Returns the confirmations for a batch that is about to be sent, or `None` if a failover could discard the batch
+    /// even with them.
     ///
     /// # Errors
-    /// Returns an error if a failover could discard the batch, even with those confirmations.
+    /// Returns the errors of [`Self::count_replicas`].
     pub(super) async fn confirmations(
         &self,
         connection: &Pooled<'_>,
         deadline: Instant,
-    ) -> Result<Vec<Confirmation>, Unreachable> {
+    ) -> Result<Option<Vec<Confirmation>>, Unreachable> {
         let (aof, timeout) = (self.wait_aof, self.timeout);
         let configured = Confirmation { aof, replicas: self.wait_replicas.unwrap_or(0), timeout };
         let replicas = self.count_replicas(connection, deadline).await?;
-        self.known.lock().require_none_lost(&connection.run_id)?;
+        if self.known.lock().may_be_failing_over(&connection.run_id) {
+            return Ok(None);
+        }
         // A replica may have no append-only file, so only `wait_replicas` makes a batch wait for its flush.
         let all = [configured, Confirmation { aof: false, replicas, timeout }];
-        Ok(all.into_iter().filter(|wait| wait.aof || wait.replicas > 0).collect())
+        Ok(Some(all.into_iter().filter(|wait| wait.aof || wait.replicas > 0).collect()))
     }
 
     /// Counts and remembers the server's online replicas. With `wait_replicas`, returns 0 without a request.

@@ -5,12 +5,13 @@
 //! pipelines.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use ::redis::{RedisError, Value, cmd, pipe};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::confirmation::Confirmation;
 use super::connection::{Pooled, describe};
@@ -41,6 +42,9 @@ const MAX_PIPELINE_BYTES: usize = 16 << 10;
 /// Maximum connections per batch.
 const MAX_CONNECTIONS: usize = 8;
 
+/// How long a batch waits before it is requeued, while a failover may be in progress.
+const FAILOVER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 impl Streams {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Report> {
         let began = Instant::now();
@@ -49,11 +53,16 @@ impl Streams {
             Err(error) => return vec![Report::new(error.into(), began); batch.len()],
         };
         let confirmations = match self.durability.confirmations(&connections[0], deadline).await {
-            Ok(confirmations) => confirmations,
-            Err(error) => {
+            Ok(Some(confirmations)) => confirmations,
+            refused => {
                 // After a failover, new connections lead to the new master.
-                drop(self.pool.take_idle());
-                return vec![Report::new(error.into(), began); batch.len()];
+                drop((connections, self.pool.take_idle()));
+                // A lost replica is no outage, because its pause ends by itself, and `--once` must outlast it.
+                let result = refused.map_or_else(SendResult::from, |_| SendResult::Unsent);
+                if result == SendResult::Unsent {
+                    sleep_until(deadline.min(began + FAILOVER_POLL_INTERVAL)).await;
+                }
+                return vec![Report::new(result, began); batch.len()];
             }
         };
         let shares = distribute_keys(batch, connections[0].max_value_bytes, connections.len());

@@ -1,7 +1,6 @@
 //! Tests Redis publishing against a fake server: transactions, confirmations, timeouts and cancellation.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use outbox_store::Event;
@@ -241,11 +240,7 @@ async fn by_default_a_batch_waits_for_all_replicas_and_a_lost_one_stops_it() {
         for _ in 0..2 {
             assert!(sink.publish(&batch, soon()).await[0].is_acked());
         }
-        let answers = sink.publish(&batch, soon()).await;
-        assert!(
-            matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) if error.contains("lost a replica")),
-            "{answers:?}"
-        );
+        assert_eq!(sink.publish(&batch, soon()).await, [Answer::Unsent]);
     };
     tokio::join!(publish, server);
 }

@@ -7,8 +7,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-
-use crate::shared::error::Unreachable;
+use tracing::warn;
 
 /// How long a server that has lost a replica gets no entries. Sentinel demotes an old master within about 10 seconds.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,22 +45,21 @@ impl KnownReplicas {
         let replicas = u32::from(self.0.is_empty() && replication.has_backlog);
         let expected = self.0.entry(run_id.to_owned()).or_insert(Expected { replicas, fewer_since: None });
         if replication.online >= expected.replicas
-            || now.duration_since(*expected.fewer_since.get_or_insert(now)) >= FAILOVER_TIMEOUT
+            || expected.fewer_since.is_some_and(|since| now.duration_since(since) >= FAILOVER_TIMEOUT)
         {
             *expected = Expected { replicas: replication.online, fewer_since: None };
+        } else if expected.fewer_since.is_none() {
+            expected.fewer_since = Some(now);
+            warn!(
+                online = replication.online,
+                seconds = FAILOVER_TIMEOUT.as_secs(),
+                "Redis has lost a replica; pausing delivery in case this is a failover"
+            );
         }
     }
 
-    pub(super) fn require_none_lost(&self, run_id: &str) -> Result<(), Unreachable> {
-        if self.0.get(run_id).is_none_or(|expected| expected.fewer_since.is_none()) {
-            return Ok(());
-        }
-        Err(format!(
-            "the server has lost a replica, so a failover may be about to discard new entries; delivery resumes when \
-             the replica returns, `url` leads to a new master, or this process has waited {} seconds",
-            FAILOVER_TIMEOUT.as_secs()
-        )
-        .into())
+    pub(super) fn may_be_failing_over(&self, run_id: &str) -> bool {
+        self.0.get(run_id).is_some_and(|expected| expected.fewer_since.is_some())
     }
 }
 
@@ -74,7 +72,7 @@ mod tests {
         let (mut known, start) = (KnownReplicas::default(), Instant::now());
         let observe = |&(run_id, online, second): &(&str, u32, u64)| {
             known.observe(run_id, Replication { online, has_backlog }, start + Duration::from_secs(second));
-            known.require_none_lost(run_id).is_ok()
+            !known.may_be_failing_over(run_id)
         };
         observations.iter().map(observe).collect()
     }
