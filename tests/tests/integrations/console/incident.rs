@@ -49,7 +49,7 @@ impl Incident {
         };
         let sink = Controller::bind(respond).await?;
         let config = format!(
-            "[queues.default]\nsink = \"scripted\"\n{console_config}\n\
+            "[queues.default]\nsink = \"scripted\"\non_failed = \"skip\"\n{console_config}\n\
              [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
             sink.address()
         );

@@ -11,6 +11,8 @@ use uuid::Uuid;
 use super::setup::{Columns, Setup, header, insert, source_seq};
 use super::sources::{Kind, Session, Source, all_kinds, on_each};
 
+/// Lets valid rows pass the invalid ones, which have the same key.
+const SKIP: &str = "on_failed = \"skip\"";
 const ID: &str = "'0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90'";
 const DEAD: &str = "failed_at IS NOT NULL";
 const MAIL_QUEUE: &str = "[queues.mail]\nworkers = true";
@@ -72,7 +74,7 @@ async fn add_veto(store: &mut Fixture) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_row_is_a_dead_letter_and_stays_until_that_is_discarded() -> Result<()> {
     on_each(all_kinds(), async |kind, engine| {
-        let mut setup = Setup::of(kind, engine, "").await?;
+        let mut setup = Setup::of(kind, engine, SKIP).await?;
         add_veto(&mut setup.store).await?;
         let rows = [INVALID_ROWS, kind.dialect(INVALID_MYSQL_ROWS, INVALID_SQLITE_ROWS)].concat();
         leave_strict_mode(&mut setup).await?;
@@ -286,7 +288,7 @@ async fn a_repeated_id_or_idempotency_key_is_delivered_once() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
     on_each(all_kinds(), async |kind, engine| {
-        let mut setup = Setup::of(kind, engine, MAIL_QUEUE).await?;
+        let mut setup = Setup::of(kind, engine, &format!("{MAIL_QUEUE}\n{SKIP}")).await?;
         let (valid, invalid) = ("NULL", "'{'");
         let jobs = [
             ("outbox-job", "plain", invalid),
@@ -327,7 +329,8 @@ async fn an_invalid_job_never_runs_and_absorbs_no_valid_one() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_is_deleted_when_its_last_copy_is_finished() -> Result<()> {
     on_each(all_kinds(), async |kind, engine| {
-        let queues = format!("{MAIL_QUEUE}\n[queues.all.fan_out]\ndefault = true\nmail = true");
+        let queues =
+            format!("{MAIL_QUEUE}\n[queues.all]\n{SKIP}\n[queues.all.fan_out]\ndefault = true\nmail = true");
         let mut setup = Setup::of(kind, engine, &queues).await?;
         setup.insert(&[("queue", "'all'"), ("headers", "'{'")]).await?;
         setup.insert(&[("queue", "'all'"), ("payload", "'copied'")]).await?;

@@ -82,6 +82,13 @@ async fn run(mut consumer: Consumer, sink: &str, topic: &str) -> Result<()> {
 }
 
 async fn check(database: &mut Fixture, failing_id: Uuid) -> Result<()> {
+    let dead_letter = format!(
+        "outbox_tasks WHERE failed_at IS NOT NULL AND retry_count >= 2
+         AND lower(last_error) LIKE '%check constraint%' AND CAST(headers AS TEXT) LIKE '%{failing_id}%'"
+    );
+    database.until(&format!("SELECT count(*) FROM {dead_letter}"), 1, HANG_TIMEOUT).await?;
+    // The account's later orders wait for the dead letter.
+    database.outbox(&["failed", "discard", "--all"])?;
     let finished = format!("SELECT count(DISTINCT account_id) FROM history WHERE amount = {LAST_AMOUNT}");
     database.until(&finished, ACCOUNTS.len().try_into()?, HANG_TIMEOUT).await?;
     let expected: Vec<_> = (1..=LAST_AMOUNT).map(|amount| amount.to_string()).collect();
@@ -92,12 +99,7 @@ async fn check(database: &mut Fixture, failing_id: Uuid) -> Result<()> {
     }
 
     assert_eq!(database.count("FAILED").await?, 1);
-    let dead_letter = format!(
-        "outbox_tasks WHERE failed_at IS NOT NULL AND retry_count >= 2
-         AND lower(last_error) LIKE '%check constraint%' AND CAST(headers AS TEXT) LIKE '%{failing_id}%'"
-    );
     for rows in [
-        &dead_letter,
         "rejected_messages WHERE reason LIKE '%merged%'",
         "rejected_messages WHERE reason LIKE '%outbox-id%' AND length(body) > 0",
         "rejected_messages WHERE reason LIKE '%aggregate_id: 1200 bytes%' AND length(body) = 2",

@@ -146,7 +146,8 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start("max_payload: 65536")?;
     server.create("orders").await?;
     server.nats.create_stream("small", json!({"max_msg_size": 1000}))?;
-    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
+    let mut fixture =
+        Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "on_failed = \"skip\"")).await?;
     let bytes = |length| NewEvent::new("Order", "bytes").bytes(vec![7; length]);
     let poison = [
         (event("c", 0).header("Nats-Rollup", "all"), "header `Nats-Rollup`"),

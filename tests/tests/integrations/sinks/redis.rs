@@ -161,7 +161,7 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
     fixture.until(published, 100, TIMEOUT).await.with_context(|| relay.log())?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED'", 2, TIMEOUT).await?;
-    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 3, TIMEOUT).await?;
     for (id, status, retried, cause) in [
         (large, "FAILED", 1, "proto-max-bulk-len"),
         (named, "FAILED", 1, "header `payload`"),

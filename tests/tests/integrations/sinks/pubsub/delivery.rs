@@ -24,7 +24,7 @@ async fn events_for_a_missing_topic_wait_until_it_exists() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_event_passes_a_rejected_one_of_its_key() -> Result<()> {
     let broker = Server::start().await?;
-    let destination = broker.destination("orders");
+    let destination = broker.destination("rejecting");
     broker.create(&destination).await?;
     rejected::run(&broker, &destination, rejected::event(10).header("note", "x".repeat(1025))).await
 }
