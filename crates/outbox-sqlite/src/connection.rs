@@ -112,8 +112,8 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     Ok(conn.pragma_update(None, "synchronous", "normal")?)
 }
 
-/// Checks that the path is usable, and creates a missing file if `create` is set. SQLite itself would report any problem with the path as "unable to open
-/// database file".
+/// Checks that the path is usable, and creates a missing file if `create` is set. SQLite itself would report any
+/// problem with the path as "unable to open database file".
 ///
 /// This function must not open an existing file, because SQLite may already have it open in this process. POSIX locks
 /// belong to the process, so closing any descriptor of the file drops SQLite's locks too. Without those
