@@ -1,6 +1,7 @@
 //! Runs the steps of a sweep. Each step searches on the read connection, and then changes what it has found in short write
 //! transactions. A step that finds nothing does not take the write lock.
 
+use futures_util::future::try_join_all;
 use outbox_store::{PurgeBatch, PurgeCursor, QueuePolicy, StoreError, Swept};
 
 use super::{ROWS_PER_TRANSACTION, SqliteStore};
@@ -57,11 +58,13 @@ impl SqliteStore {
         let (search, start) = (policy.clone(), from.clone());
         let mut page = self.read(move |conn| retention::scan(conn, &search, &start, page_size)).await?;
         page.seqs.truncate(usize::try_from(max_deleted).unwrap_or(usize::MAX));
-        let mut deleted = 0;
-        for seqs in page.seqs.chunks(ROWS_PER_TRANSACTION as usize) {
+        // The writer serves its callers in turn. With only one transaction waiting, retention would get no more turns
+        // than a queue that delivers a backlog, and would fall behind it.
+        let transactions = page.seqs.chunks(ROWS_PER_TRANSACTION as usize).map(|seqs| {
             let (policy, scan, seqs) = (policy.clone(), from.clone(), seqs.to_vec());
-            deleted += self.write(move |conn| retention::delete(conn, &policy, &scan, &seqs)).await?;
-        }
+            self.write(move |conn| retention::delete(conn, &policy, &scan, &seqs))
+        });
+        let deleted = try_join_all(transactions).await?.into_iter().sum();
         Ok(PurgeBatch::new(deleted, page.rows_read, page.next))
     }
 
