@@ -207,11 +207,17 @@ pub fn redact(key: &str, value: &str) -> String {
     }
 }
 
-/// Redacts the path and the query of an HTTP URL, either of which can be the secret of a webhook.
+/// Redacts the path and the query of an HTTP URL, either of which can be the secret of a webhook. A URL whose scheme is
+/// missing may be one too.
 fn redact_http_path(url: &str) -> String {
-    let http = url.split_once("://").filter(|(scheme, _)| scheme.to_ascii_lowercase().starts_with('h'));
-    match http.and_then(|(scheme, rest)| Some((scheme, rest.split_once(['/', '?'])?))) {
-        Some((scheme, (server, path))) if !path.is_empty() => format!("{scheme}://{server}/{HIDDEN}"),
+    let (is_http, rest) = match url.split_once("://") {
+        Some((scheme, rest)) => (scheme.starts_with(['h', 'H']), rest),
+        None => (!url.starts_with("sqlite:"), url),
+    };
+    match rest.split_once(['/', '?']) {
+        Some((server, path)) if is_http && !server.is_empty() && !path.is_empty() => {
+            format!("{}{server}/{HIDDEN}", &url[..url.len() - rest.len()])
+        }
         _ => url.to_owned(),
     }
 }
@@ -271,7 +277,9 @@ mod tests {
     #[test]
     fn the_path_of_an_http_url_is_hidden() {
         assert_eq!(redact("url", "https://hooks.example/T0/hunter2?v=1"), "https://hooks.example/***");
-        for url in ["https://hooks.example/", "redis://cache/3"] {
+        assert_eq!(redact("url", "hooks.example/T0/hunter2"), "hooks.example/***");
+        assert_eq!(redact("url", "https:/hooks.example/hunter2"), "https:/***");
+        for url in ["https://hooks.example/", "redis://cache/3", "sqlite:data/outbox.db", "/data/outbox.db"] {
             assert_eq!(redact("url", url), url);
         }
     }
