@@ -74,6 +74,7 @@ declare
     , (64, '0064_source_rows', false, '', $outbox_sql${include migrations/postgres/0064_source_rows.sql}$outbox_sql$)
     , (65, '0065_functions', false, '', null)
     , (66, '0066_functions', false, '', null)
+    , (67, '0067_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

@@ -143,6 +143,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0022_inserted_times.sql"),
     },
+    Migration {
+        version: 23,
+        name: "whole_results",
+        breaking: false,
+        sql: include_str!("../migrations/0023_whole_results.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

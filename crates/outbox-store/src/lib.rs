@@ -101,6 +101,10 @@ pub use text::{is_json, percent_decoded, storable};
 #[doc(hidden)]
 pub const REPLAY_HEADER: &str = "x-outbox-replay";
 
+/// The header in which the Python client stores the defaults of a payload's unset fields. It counts as a part of the payload.
+#[doc(hidden)]
+pub const UNSET_FIELDS_HEADER: &str = "x-outbox-unset";
+
 /// The header that has the relay's `store.name`.
 #[doc(hidden)]
 pub const STORE_HEADER: &str = "outbox-store";

@@ -30,6 +30,9 @@ pub fn is_snoozed(job: &StoredEvent) -> bool {
         && job.last_error.as_deref().map(StoredError::parse) == Some(StoredError::Snoozed)
 }
 
+/// A longer result appears only among the job's fields.
+const MAX_QUOTED_RESULT_BYTES: usize = 1000;
+
 /// Returns the id of the job that this unique job was merged into.
 pub fn merged_into(job: &StoredEvent) -> Option<Uuid> {
     let is_completed = job.state == EventState::Delivered && job.aggregate_type == UNIQUE_JOB_TYPE;
@@ -139,7 +142,8 @@ impl JobDetails<'_> {
         match job.state {
             EventState::InFlight => self.why_running(name, view),
             EventState::Delivered => {
-                let result = job.receipt.as_deref().map(|result| format!("Result: {} ", sentence(result)));
+                let result = job.receipt.as_deref().filter(|result| result.len() <= MAX_QUOTED_RESULT_BYTES);
+                let result = result.map(|result| format!("Result: {} ", sentence(result)));
                 Some(Explanation {
                     title: format!("{name} was completed {} ago", duration(since(now, job.at()))),
                     text: result.unwrap_or_default() + "Replay the job to run it again.",

@@ -177,6 +177,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(64, "0064_source_rows", breaking: false, marker: "table outbox_source_rows", locks: &[]),
     Migration { version: 65, name: "0065_functions", breaking: false, change: Change::Functions },
     Migration { version: 66, name: "0066_functions", breaking: false, change: Change::Functions },
+    Migration { version: 67, name: "0067_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -7,6 +7,9 @@ use super::policy::JobPolicy;
 use crate::stored_error::{INTERRUPTED, SNOOZED, StoredError};
 use crate::{RetryPolicy, Verdict, storable};
 
+/// The size of the largest result that is stored. `outbox_ack` and the clients have the same limit.
+const MAX_RESULT_BYTES: usize = 64 << 10;
+
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -15,7 +18,7 @@ pub enum JobReport {
     Heartbeat,
     /// The job has succeeded.
     Ack {
-        /// The text to store in `receipt`.
+        /// The text to store in `receipt`. A note replaces it if it is larger than 64 KiB.
         result: Option<String>,
     },
     /// The attempt has failed. The job is retried if it has attempts left.
@@ -82,11 +85,16 @@ impl JobReport {
         matches!(self, Self::RequestedSnooze { .. } | Self::SnoozeWithReason { is_requested: true, .. })
     }
 
-    /// Returns the report's result, error or reason, shortened and safe to store.
+    /// Returns the report's result, error or reason as it is stored.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         match self {
-            Self::Ack { result: Some(result) } => Some(storable(result, MAX_LINE_BYTES).into_owned()),
+            // A part of a result would look like the whole, or be invalid JSON.
+            Self::Ack { result: Some(result) } if result.len() > MAX_RESULT_BYTES => Some(format!(
+                "result not stored: it has {} bytes, but at most {MAX_RESULT_BYTES} are allowed",
+                result.len()
+            )),
+            Self::Ack { result: Some(result) } => Some(storable(result, MAX_RESULT_BYTES).into_owned()),
             Self::Nack { error, .. } => Some(bounded(error)),
             Self::SnoozeWithReason { reason, .. } => Some(reason.clone()),
             _ => None,

@@ -5,8 +5,8 @@
 -- Raises SQLSTATE OB001 if the job is no longer running under this token. It runs as the owner, so EXECUTE is the only privilege
 -- that the caller needs.
 --
--- Applications call this function. `token` is the job token, which consists of the job's id and its claim's token. The first
--- 1,000 characters of `result` are stored as the job's receipt.
+-- Applications call this function. `token` is the job token, which consists of the job's id and its claim's token. `result` is
+-- stored as the job's receipt, or replaced by a note if it is larger than 64 KiB.
 create or replace function {schema}.outbox_ack(token text, result text default null) returns void
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp
@@ -21,14 +21,17 @@ begin
       hint = 'Pass the token exactly as you received it with the job.';
   end if;
   v_id := left(token, 36); v_token := substr(token, 38);
+  if octet_length(result) > 65536 then
+    result := format('result not stored: it has %s bytes, but at most 65536 are allowed', octet_length(result));
+  end if;
   -- Wait for a concurrent heartbeat or sweep.
   perform from {schema}.outbox_claims c where c.token = v_token and job_id = v_id for update;
-  v_completed := {schema}.outbox_complete_jobs_v2(array[v_id], array[v_token], array[left(result, 1000)]);
+  v_completed := {schema}.outbox_complete_jobs_v2(array[v_id], array[v_token], array[result]);
   if v_completed.job_numbers is null then
     -- Another transaction may have locked the row. Wait for it only now, because this lookup can make SERIALIZABLE
     -- transactions conflict. See outbox_complete_jobs_v2.
     perform from {schema}.outbox_tasks where id = v_id and claim_token = v_token for no key update;
-    v_completed := {schema}.outbox_complete_jobs_v2(array[v_id], array[v_token], array[left(result, 1000)]);
+    v_completed := {schema}.outbox_complete_jobs_v2(array[v_id], array[v_token], array[result]);
   end if;
   if v_completed.job_numbers is null then
     raise exception 'outbox_lease_lost: the job is no longer running under this token' using errcode = 'OB001';

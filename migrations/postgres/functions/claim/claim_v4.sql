@@ -1,6 +1,6 @@
 -- The general claim: claims a batch of events, or selects jobs, from an ordered or unordered queue. Read the much simpler
 -- outbox_claim_few_events_v1 first. README.md in this folder defines the terms. The result is always one row. The caller reads
--- events with outbox_read_claim_v1, and passes jobs to outbox_lease_jobs_v2 in the same transaction.
+-- events with outbox_read_claim_v1, and passes jobs to outbox_lease_jobs_v3 in the same transaction.
 create or replace function {schema}.outbox_claim_v4(
     p_queue text,
     p_is_ordered boolean,     -- The ordering that the caller is configured with. If the queue had another, claims convert its blocks.
@@ -112,7 +112,7 @@ begin
   if outcome = 'Limited' then limit_wait_us := v_wait_us; end if;
   if outcome <> 'Rows' then return; end if;
 
-  -- Stage 7: record the claim. For jobs, outbox_lease_jobs_v2 does that.
+  -- Stage 7: record the claim. For jobs, outbox_lease_jobs_v3 does that.
   locations := v_selection.batch; blocks_keys := v_selection.blocks_keys; made_at := clock_timestamp();
   missed := v_selection.missed;
   if v_queue.is_limited then perform {schema}.outbox_spend_tokens_v1(p_queue, cardinality(locations)); end if;

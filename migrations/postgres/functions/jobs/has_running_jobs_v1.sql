@@ -4,7 +4,7 @@ create or replace function {schema}.outbox_has_running_jobs_v1(p_queue text) ret
   set search_path = pg_catalog, pg_temp
 as $outbox$
 begin
-  -- The advisory lock is for claims that do not lock the queue: see outbox_lease_jobs_v2. It comes first, because
+  -- The advisory lock is for claims that do not lock the queue: see outbox_lease_jobs_v3. It comes first, because
   -- outbox_take_jobs_v1 can hold it while it waits for the queue.
   perform pg_advisory_xact_lock(hashtext({schema_literal}), hashtext(p_queue));
   perform from {schema}.outbox_queues where queue = p_queue for update;

@@ -1,5 +1,6 @@
 //! Enqueues into a source with `outbox-schema` and with SQL, and checks what arrives.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -176,6 +177,32 @@ async fn jobs_from_the_library_and_the_views_run_merge_and_wait_as_in_a_store() 
             let count = setup.store.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {condition}")).await?;
             assert_eq!(count, 3, "{engine:?}: {condition}");
         }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_merged_job_has_the_newest_payload_after_the_store_is_lost() -> Result<()> {
+    on_both_engines(async |engine| {
+        let setup = Setup::new(engine, SOURCE).await?;
+        let file = setup.create(SOURCE, "wal")?;
+        let requests = "INSERT INTO outbox_enqueue_unique_job (queue, type, unique_key, payload, available_at) VALUES
+            ('mail', 'price', 'failed', '100', NULL), ('mail', 'price', 'failed', '200', NULL), ('mail', 'price', 'failed', '300', NULL),
+            ('mail', 'price', 'delayed', '1', (unixepoch() + 86400) * 1000), ('mail', 'price', 'delayed', '2', NULL),
+            ('mail', 'price', 'completed', '3', NULL), ('mail', 'price', 'completed', '4', NULL)";
+        shell(&file, requests)?;
+        let retry = "queues.mail.retry={initial=\"1h\", max=\"1h\"}";
+        setup.store.outbox(&["work", "mail", "--once", "--set", retry, "--", "sh", "-c", "test $(cat) != 300"])?;
+        assert_eq!(shell(&file, "SELECT group_concat(payload) FROM outbox_tasks")?, "100,200,300,1,2");
+
+        let mut replacement = Setup::new(engine, &file.to_string_lossy()).await?;
+        let path = replacement.store.path("runs");
+        let record = format!("echo \"$(cat)\" >>'{}'", path.display());
+        replacement.store.outbox(&["work", "mail", "--once", "--", "sh", "-c", &record])?;
+        assert_eq!(BTreeSet::from_iter(std::fs::read_to_string(path)?.lines()), BTreeSet::from(["2", "300"]));
+        let waiting = "SELECT CAST(payload AS text) FROM outbox_tasks WHERE status = 'PENDING'";
+        assert_eq!(replacement.store.texts(waiting).await?, ["2"]);
         Ok(())
     })
     .await

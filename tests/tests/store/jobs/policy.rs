@@ -74,8 +74,8 @@ async fn the_ordering_changes_only_while_no_lease_can_be_renewed() {
 /// Returns the statement that leases the queue's job, as the last step of a claim does.
 fn lease(ordering: Ordering) -> AssertSqlSafe<String> {
     AssertSqlSafe(format!(
-        "SELECT FROM outbox_lease_jobs_v2('default', 3, 'relay', array(SELECT ctid FROM outbox_tasks), '{{worker}}', '{{3600000}}',
-           {}, true, 0)",
+        "SELECT FROM outbox_lease_jobs_v3('default', 3, 'relay', array(SELECT ctid FROM outbox_tasks), '{{worker}}', '{{3600000}}',
+           {}, true, 0, 0)",
         ordering == Ordering::Key
     ))
 }

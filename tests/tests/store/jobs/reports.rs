@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_store::EventFilter;
 use outbox_store::contract::{insert, row};
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
@@ -27,6 +28,38 @@ async fn only_an_ack_can_be_repeated_and_it_changes_nothing() {
         }
         assert_eq!(worker.try_report(JobToken::new(a.id, b.claim), ACK).await, JobStatus::Lost);
         assert_eq!(h.rows().await, rows);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_result_is_stored_whole_or_replaced_by_a_note_and_lists_read_only_its_start() {
+    on_each_engine(async |h| {
+        insert(h, &["A", "B", "C", "D"].map(|key| row(key, key))).await;
+        let mut worker = Worker::new(h).await;
+        let tokens = worker.expect(["A", "B", "C", "D"]).await;
+        let largest = "é".repeat(32 << 10);
+        for (tokens, result) in tokens.chunks(2).zip([largest.clone(), format!("{largest}!")]) {
+            let ack = match h.concurrent_writers() {
+                true => format!("SELECT outbox_ack('{}', '{result}')", tokens[0]),
+                false => {
+                    format!("INSERT INTO outbox_ack (token, result) VALUES ('{}', '{result}')", tokens[0])
+                }
+            };
+            h.sql(&ack).await;
+            worker.report(tokens[1], JobReport::Ack { result: Some(result) }).await;
+        }
+        let note = "result not stored: it has 65537 bytes, but at most 65536 are allowed";
+        let rows = h.rows().await;
+        let receipts: Vec<_> =
+            rows.iter().map(|row| row.receipt.as_deref().filter(|_| row.settled).unwrap()).collect();
+        assert!(receipts == [&largest, &largest, note, note], "{:?}", receipts.iter().map(|text| text.len()));
+
+        let admin = worker.store.operate().unwrap();
+        assert_eq!(admin.story(rows[0].id).await.unwrap().unwrap().event.receipt, Some(largest));
+        let listed = admin.find(&EventFilter::default(), 10, 10).await.unwrap().events;
+        let lengths = listed.iter().map(|event| event.receipt.as_ref().unwrap().chars().count());
+        assert_eq!(lengths.max(), Some(1000));
     })
     .await;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::contract::{Available, NewRow, When, insert, row};
-use outbox_store::{JobPolicy, OnFailed, Ordering, Published};
+use outbox_store::{JobPolicy, OnFailed, Ordering, Payload, Published};
 use outbox_tests::harness::SqlHarness;
 
 use super::worker::{ACK, HOUR, Worker, nack};
@@ -17,6 +17,23 @@ fn request(key: &str) -> NewRow {
     let mut row = row(key, "reindex").when(When::Ago(Duration::from_secs(1)));
     UNIQUE_JOB_TYPE.clone_into(&mut row.aggregate_type);
     row
+}
+
+/// Returns a request whose payload is `text` as a JSON string.
+fn request_with(key: &str, text: &str) -> NewRow {
+    request(key).payload(Payload::Json(format!("{text:?}").into()))
+}
+
+/// Claims once, acks the jobs, and returns the strings in their payloads.
+async fn run(worker: &mut Worker) -> Vec<String> {
+    let mut jobs = worker.claim(10).await;
+    jobs.sort_by_key(|job| job.event.seq);
+    let mut texts = Vec::new();
+    for job in jobs {
+        worker.report(job.token, ACK).await;
+        texts.push(serde_json::from_slice(job.event.payload.bytes().unwrap()).unwrap());
+    }
+    texts
 }
 
 async fn on_each_ordering(published: Published, test: impl AsyncFn(&dyn SqlHarness, &JobPolicy)) {
@@ -33,7 +50,7 @@ async fn a_job_absorbs_its_waiting_duplicates_but_no_later_request() {
         let mut policy = policy.clone();
         policy.on_failed = OnFailed::Skip;
         let mut worker = Worker::declare(h.store().await, "default", &policy).await;
-        insert(h, &[request("A"), request("A"), request("A").when(When::In(HOUR)), request("B")]).await;
+        insert(h, &[request("A"), request("A"), request("A"), request("B")]).await;
         let [a, _] = worker.expect(["reindex"; 2]).await;
         let merged = h.texts("SELECT receipt FROM outbox_tasks WHERE status = 'PUBLISHED'").await;
         assert_eq!(merged, vec![format!("merged into {}", a.id); 2]);
@@ -42,6 +59,98 @@ async fn a_job_absorbs_its_waiting_duplicates_but_no_later_request() {
         worker.report(a, nack(true)).await;
         let [a] = worker.expect(["reindex"]).await;
         worker.report(a, ACK).await;
+        worker.expect([]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_job_keeps_its_id_and_attempts_and_takes_the_newest_payload_with_its_headers() {
+    on_each_ordering(Published::Delete, async |h, policy| {
+        let first = NewRow { headers: Some(r#"{"n": "1"}"#.to_owned()), ..request("A").max_retries(7) };
+        let mut newest = request("A").payload(Payload::Binary(vec![0, 255].into()));
+        (newest.headers, newest.content_type) =
+            (Some(r#"{"n": "3"}"#.to_owned()), Some("image/png".to_owned()));
+        insert(h, &[first.clone(), request("A"), newest.clone()]).await;
+        let [job] = &Worker::declare(h.store().await, "default", policy).await.claim(1).await[..] else {
+            panic!()
+        };
+        let event = &job.event;
+        assert_eq!((event.id, event.max_retries), (first.id, Some(7)));
+        assert_eq!((&event.payload, &event.content_type), (&newest.payload, &newest.content_type));
+        assert_eq!(h.texts("SELECT CAST(headers AS text) FROM outbox_tasks").await, [r#"{"n": "3"}"#]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_request_with_a_longer_delay_keeps_its_time_and_never_runs_with_an_older_payload() {
+    on_each_ordering(Published::Keep, async |h, policy| {
+        let later = |text| request_with("A", text).when(When::In(HOUR));
+        let seqs = insert(h, &[later("old"), request_with("A", "now"), later("newest")]).await;
+        let mut worker = Worker::declare(h.store().await, "default", policy).await;
+        assert_eq!(run(&mut worker).await, ["now"]);
+        worker.expect([]).await;
+        for (seq, text) in [(seqs[0], "now"), (seqs[2], "newest")] {
+            h.make_due(&[seq]).await;
+            assert_eq!(run(&mut worker).await, [text]);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_burst_with_one_delay_runs_once_but_the_age_of_a_replayed_job_is_no_delay() {
+    on_each_ordering(Published::Keep, async |h, policy| {
+        let delayed = |text, delay| request_with("A", text).when(When::In(delay));
+        let first = insert(h, &[delayed("first", HOUR)]).await;
+        h.age(HOUR).await;
+        insert(h, &[delayed("last", HOUR), delayed("next week", 168 * HOUR)]).await;
+        h.make_due(&first).await;
+        let mut worker = Worker::declare(h.store().await, "default", policy).await;
+        assert_eq!(run(&mut worker).await, ["last"]);
+
+        h.age(200 * HOUR).await;
+        insert(h, &[delayed("tomorrow", 24 * HOUR)]).await;
+        h.sql(&format!("UPDATE outbox_tasks SET status = 'PENDING' WHERE seq = {}", first[0])).await;
+        assert_eq!(run(&mut worker).await, ["last"]);
+        assert_eq!(h.rows().await.iter().filter(|row| row.status == "PENDING").count(), 2);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_retry_that_a_newer_request_has_passed_takes_its_payload() {
+    on_each_engine(async |h| {
+        let mut policy = JobPolicy::default();
+        policy.ordering = Ordering::None;
+        let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+        insert(h, &[request_with("A", "old")]).await;
+        let [failing] = worker.expect(["reindex"]).await;
+        worker.report(failing, nack(false)).await;
+        insert(h, &[request_with("A", "new")]).await;
+        assert_eq!(run(&mut worker).await, ["new"]);
+        h.make_due(&[]).await;
+        assert_eq!(run(&mut worker).await, ["new"]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_newer_payload_that_exceeds_the_byte_limit_runs_later_unless_the_job_is_alone() {
+    on_each_ordering(Published::Keep, async |h, policy| {
+        let mut policy = policy.clone();
+        policy.batch_bytes = 1000;
+        let [medium, large] = [600, 5000].map(|size| "x".repeat(size));
+        let requests = [("A", "a"), ("B", "b"), ("A", &medium), ("B", &medium), ("A", &large)];
+        insert(h, &requests.map(|(key, text)| request_with(key, text))).await;
+        let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+        assert_eq!(run(&mut worker).await, [&medium, "b"]);
+        assert_eq!(run(&mut worker).await, [medium]);
+        assert_eq!(run(&mut worker).await, [large.as_str()]);
+
+        insert(h, &[request_with("A", "a"), request_with("A", &large)]).await;
+        assert_eq!(run(&mut worker).await, [large]);
         worker.expect([]).await;
     })
     .await;

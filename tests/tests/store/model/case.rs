@@ -4,7 +4,6 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::contract::{Available, NewRow, Relay, When, Writer, insert, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::schedules::WaitingRetry;
@@ -13,10 +12,12 @@ use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use time::OffsetDateTime;
+use uuid::Uuid;
 
 use super::limits::Limits;
 use super::manual::ManualChange;
 use super::reference::{KEYLESS_PREFIX, QUEUES, Reference, SCHEDULE_KEY, State, UNIQUE_PREFIX};
+use super::unique::{Requests, SMALL_BATCH_BYTES};
 use crate::routing::copy_of;
 
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
@@ -42,6 +43,7 @@ pub(super) struct Case<'a> {
     pub(super) relays: Vec<Relay>,
     pub(super) model: Reference,
     pub(super) limits: Limits,
+    pub(super) requests: Requests,
     pub(super) has_jobs: bool,
     /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with its shortcuts.
     pub(super) has_plain_jobs: bool,
@@ -73,6 +75,9 @@ impl<'a> Case<'a> {
         if rng.random_bool(if has_jobs { 0.4 } else { 0.25 }) {
             policy.ordering = Ordering::None;
         }
+        if has_jobs && rng.random_bool(0.3) {
+            policy.batch_bytes = SMALL_BATCH_BYTES;
+        }
         let is_steady = seed.is_multiple_of(STEADY_SEED_DIVISOR);
         if is_steady {
             (policy.ordering, policy.batch) = (Ordering::Key, policy.batch.max(3));
@@ -94,6 +99,7 @@ impl<'a> Case<'a> {
             relays,
             model,
             limits,
+            requests: Requests::default(),
             has_jobs,
             has_plain_jobs,
             is_steady,
@@ -135,9 +141,7 @@ impl<'a> Case<'a> {
                 "outbox-job".clone_into(&mut row.aggregate_type);
                 row.aggregate_id = format!("{KEYLESS_PREFIX}{}", self.rng.random::<u32>());
             } else if delayed && self.rng.random_bool(0.6) {
-                UNIQUE_JOB_TYPE.clone_into(&mut row.aggregate_type);
-                (row.aggregate_id, row.priority) =
-                    (format!("{UNIQUE_PREFIX}{}", self.rng.random_range(0..2)), 0);
+                self.make_unique(&mut row);
             }
         }
         (row, delayed)
@@ -164,6 +168,17 @@ impl<'a> Case<'a> {
             writer.commit().await;
             self.model.commit(QUEUES[0], rows);
         }
+    }
+
+    /// Inserts a few requests for unique jobs, and makes some of them due.
+    pub(super) async fn request_unique_jobs(&mut self) {
+        let mut rows = vec![row("", "x").when(When::In(HOUR)); self.rng.random_range(2..8)];
+        for row in &mut rows {
+            row.id = Uuid::now_v7();
+            self.make_unique(row);
+        }
+        self.insert_rows(&rows).await;
+        self.make_due().await;
     }
 
     /// Inserts more rows than a scan of `window` rows can read. Sometimes the number of distinct keys also
@@ -213,6 +228,7 @@ impl<'a> Case<'a> {
         self.log_step(format!("{manual:?} of {seqs}, as an action: {is_action}"));
         let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
         rows.retain(|row| manual.apply(self.model.entry(row.seq), is_action, self.has_jobs));
+        self.requests.reorder(rows.iter().map(|row| &row.key));
         let update =
             |column, value| format!("UPDATE outbox_tasks SET {column} = '{value}' WHERE seq IN ({seqs})");
         match &manual {
@@ -282,6 +298,7 @@ impl<'a> Case<'a> {
             Vec::from_iter(added.iter().map(|row| (&row.key, row.id))),
             Vec::from_iter(missing.map(|(source, copy)| (&source.key, copy.ids.by_event)))
         );
+        self.requests.reorder(added.iter().map(|row| &row.key));
         for row in added {
             // The copy of a unique job is a delayed row that is already due, so that it can be merged.
             let is_unique = row.key.starts_with(UNIQUE_PREFIX);
@@ -313,6 +330,7 @@ impl<'a> Case<'a> {
         } else {
             self.log_step(format!("{} commits late {:?}", open.key, open.rows));
             open.writer.commit().await;
+            self.requests.reorder(open.rows.iter().map(|(_, key, _)| key));
             self.model.commit(QUEUES[0], open.rows);
         }
     }
@@ -337,6 +355,7 @@ impl<'a> Case<'a> {
     pub(super) async fn make_these_due(&mut self, seqs: &[i64]) {
         self.log_step(format!("due: {seqs:?}"));
         self.h.make_due(seqs).await;
+        self.end_bursts(seqs).await;
         self.model.made_due(seqs);
     }
 
@@ -361,6 +380,8 @@ impl<'a> Case<'a> {
             false => store.discard_failed(&Selection::All).await,
         };
         assert_eq!(done.expect("retry or discard"), self.model.failed() as u64);
+        let retried = self.model.rows.values().filter(|entry| retry && entry.state == State::Failed);
+        self.requests.reorder(retried.map(|entry| &entry.key));
         self.model.resolve_dead_letters(retry);
     }
 

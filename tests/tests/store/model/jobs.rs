@@ -102,6 +102,7 @@ impl JobCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
             0..2 if self.open_acks.is_empty() => self.case.fan_out().await,
+            2..7 if !self.case.has_plain_jobs => self.case.request_unique_jobs().await,
             0..14 => self.case.insert().await,
             14 if self.open_acks.is_empty() => self.case.rewrite_table().await,
             15 if self.case.rng.random() => self.change_key_limit().await,
@@ -164,13 +165,11 @@ impl JobCase<'_> {
         let queue = self.workers[worker].policy.name.clone();
         self.case.log_step(format!("worker {worker} claims up to {max}, defer_suspects: {defer_suspects}"));
         for claims in 0..MAX_BUSY_CLAIMS {
-            let may_merge = self.case.has_unique_jobs();
-            let before = if defer_suspects || may_merge { self.case.h.rows().await } else { Vec::new() };
+            let requests = self.case.read_requests().await;
+            let before = if defer_suspects { self.case.h.rows().await } else { Vec::new() };
             let admitted = self.case.admitted(&queue).min(max);
             let claimed = self.workers[worker].try_claim(max, defer_suspects).await;
-            if may_merge {
-                self.case.record_merges(&before).await;
-            }
+            self.case.record_merges(&requests).await;
             if defer_suspects {
                 self.record_deferrals(&queue, &before).await;
             }
@@ -207,6 +206,11 @@ impl JobCase<'_> {
     }
 
     async fn record_leases(&mut self, queue: &str, jobs: &[LeasedJob]) {
+        let bytes: usize = jobs.iter().map(|job| job.event.payload.len()).sum();
+        assert!(
+            jobs.len() == 1 || bytes as u64 <= self.case.policy.batch_bytes,
+            "the claim has {bytes} bytes"
+        );
         for job in jobs {
             self.case.log_step(format!("  job {} as {}", job.event.seq, job.token.claim));
             self.leases.leased(&mut self.case.model, queue, job);
@@ -232,13 +236,11 @@ impl JobCase<'_> {
         let queue = self.workers[worker].policy.name.clone();
         let summary: Vec<_> = tokens.iter().map(|token| token.claim).collect();
         self.case.log_step(format!("worker {worker} acks {summary:?} and claims"));
-        let before = self.case.h.rows().await;
+        let requests = self.case.read_requests().await;
         let (replies, jobs) = self.workers[worker].ack_and_claim(tokens).await;
         let is_busy = replies.iter().any(|reply| reply.status == JobStatus::Busy);
         self.check_replies(&tokens.iter().map(|&token| (token, ACK)).collect::<Vec<_>>(), replies);
-        if self.case.has_unique_jobs() {
-            self.case.record_merges(&before).await;
-        }
+        self.case.record_merges(&requests).await;
         let admitted =
             if is_busy || self.case.paused { 0 } else { self.case.admitted(&queue).min(tokens.len()) };
         assert!(jobs.len() <= admitted, "{} jobs started, but only {admitted} may", jobs.len());

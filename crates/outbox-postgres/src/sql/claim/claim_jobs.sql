@@ -16,6 +16,6 @@ select outcome, job_tokens, waited_seconds, more, missed, next_due_us, limit_wai
   pg_catalog.set_config('synchronous_commit', 'off', true)
 from selected, lateral (
   select array_agg(job_token) as job_tokens, array_agg(date_part('epoch', made_at) - date_part('epoch', due_at)) as waited_seconds
-  from {schema}.outbox_lease_jobs_v2($1, $4, $5, coalesce(locations, '{}'), $24, $25, $2, $23, next_block_from)
+  from {schema}.outbox_lease_jobs_v3($1, $4, $5, coalesce(locations, '{}'), $24, $25, $2, $23, next_block_from, $11)
   where case when event_lost_count >= (select $26)
     then {schema}.outbox_settle_job_v1(event_id, job_token, $2, $3, 'H', $27, $28) <> 'ok' else true end) leased

@@ -64,6 +64,7 @@ cross join lateral (
 left join lateral (
   select id, seq, /*escape*/(queue) as queue, /*escape*/(aggregate_type) as aggregate_type,
     /*escape*/(aggregate_id) as aggregate_id, /*escape*/(event_type) as event_type, status::text, created_at, available_at,
-    settled_at, failed_at, retry_count, max_retries, lost_count, /*escape*/(last_error) as last_error, /*escape*/(receipt) as receipt,
+    settled_at, failed_at, retry_count, max_retries, lost_count, /*escape*/(last_error) as last_error,
+    /*escape*/(left(receipt, 1000)) as receipt,
     held_since is not null as is_snoozed
   from {schema}.outbox_tasks where ctid = f.place and not $16::boolean offset 0) e on true

@@ -54,7 +54,7 @@ published as materialized (
   select * from (
     select coalesce(event_type, '') as event_type, settled_at, status, receipt from {schema}.outbox_tasks
     where queue = /*unescape*/($1) and settled_at is not null and failed_at is null order by settled_at desc limit $2) settled
-  where status = 'PUBLISHED' and coalesce(receipt, '') not like 'merged into %'),
+  where status = 'PUBLISHED' and left(receipt, 12) is distinct from 'merged into '),
 successes as materialized (
   select event_type, max(times[1]) as succeeded_at, max(times[$7]) as several_succeeded_at from (
     select event_type, array_agg(settled_at order by settled_at desc) as times from published group by 1

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
 
+use outbox_store::storable;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::secrets::Secrets;
@@ -11,8 +12,11 @@ use crate::process::output::Output;
 /// The default capacity of a pipe on Linux. Reading that much at once keeps short writes in one piece.
 const READ_BYTES: usize = 64 * 1024;
 
-/// How much of a line is remembered. The store keeps slightly less, and cuts at a character boundary.
+/// How much of a line is remembered.
 const MAX_LINE_BYTES: usize = 1024;
+
+/// How much of that becomes the job's result. This is less, so that the result ends at a character boundary.
+const MAX_RESULT_BYTES: usize = 1000;
 
 /// How much of standard error is searched for the cause of a failure, which can precede a long stack trace.
 const MAX_TAIL_BYTES: usize = 64 * 1024;
@@ -87,7 +91,8 @@ impl Recorder for LastLine {
 
 impl LastLine {
     pub(super) fn text(&self) -> Option<String> {
-        (!self.bytes.is_empty()).then(|| String::from_utf8_lossy(self.bytes.trim_ascii_end()).into_owned())
+        let line = String::from_utf8_lossy(self.bytes.trim_ascii_end());
+        (!self.bytes.is_empty()).then(|| storable(&line, MAX_RESULT_BYTES).into_owned())
     }
 }
 

@@ -65,6 +65,7 @@ fits AS MATERIALIZED (
       AND (?14 IS NULL OR (coalesce(t.failed_at, t.settled_at, t.created_at), t.seq) < (?14, ?15))
     ORDER BY at DESC, t.seq DESC LIMIT ?11)
 SELECT (SELECT count(*) FROM seen) >= ?10, t.seq, t.id, t.queue, t.aggregate_type, t.aggregate_id, t.event_type, t.status,
-    t.created_at, t.available_at, t.settled_at, t.failed_at, t.retry_count, t.max_retries, t.lost_count, t.last_error, t.receipt,
+    t.created_at, t.available_at, t.settled_at, t.failed_at, t.retry_count, t.max_retries, t.lost_count, t.last_error,
+    substr(t.receipt, 1, 1000),
     t.held_since IS NOT NULL AS is_snoozed
 FROM (SELECT 1) LEFT JOIN fits ON 1 LEFT JOIN outbox_tasks AS t ON t.seq = fits.seq

@@ -1,5 +1,5 @@
 -- Returns the running jobs of committed claims, and makes those claims durable: when this transaction has committed, all earlier
--- commits are flushed too. A relay or worker process calls this with the tokens from outbox_lease_jobs_v2, before it starts the
+-- commits are flushed too. A relay or worker process calls this with the tokens from outbox_lease_jobs_v3, before it starts the
 -- jobs. A claim that a crash has undone is missing from the result, and so are all the
 -- others if it was the first. The caller starts no job unless it gets all of them.
 create or replace function {schema}.outbox_read_jobs_v1(p_tokens bigint[])

@@ -68,7 +68,7 @@ begin
   outcome := 'Declined';
   if coalesce(cardinality(acked_numbers), 0) < cardinality(p_ack_ids)
       or not {schema}.outbox_is_cursor_valid_v1(p_epoch, p_from, p_due_from, v_last_seq)
-      -- outbox_lease_jobs_v2 explains this lock.
+      -- outbox_lease_jobs_v3 explains this lock.
       or not pg_try_advisory_xact_lock_shared(hashtext({schema_literal}), hashtext(p_queue)) then
     return next; return;
   end if;
@@ -118,7 +118,7 @@ begin
   if v_state.is_limited then perform {schema}.outbox_spend_tokens_v1(p_queue, job_count); end if;
   if v_locks_queue or job_count > c_max_returned_jobs or v_bytes > c_max_returned_bytes then
     perform from {schema}.outbox_start_jobs_v1(p_queue, p_token, p_relay, v_batch, p_workers, p_leases_ms, p_ordered, p_keep);
-    -- These keys had no blocks, so this is simpler than the same step in outbox_lease_jobs_v2.
+    -- These keys had no blocks, so this is simpler than the same step in outbox_lease_jobs_v3.
     if v_state.needs_queue_lock then
       insert into {schema}.outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, follow_from, reason, since)
       select queue, key_type, key_id, seq_from, seq_from, 'no answer yet', claimed_at

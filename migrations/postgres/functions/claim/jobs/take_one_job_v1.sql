@@ -53,7 +53,7 @@ begin
     delete from {schema}.outbox_claims where ctid = v_claim.ctid;
   end if;
 
-  -- 2. Inspect the queue, as outbox_take_jobs_inspect_v1 would. outbox_lease_jobs_v2 explains the advisory lock.
+  -- 2. Inspect the queue, as outbox_take_jobs_inspect_v1 would. outbox_lease_jobs_v3 explains the advisory lock.
   if not {schema}.outbox_is_cursor_valid_v1(p_epoch, p_from, p_due_from, v_last_seq)
       or not pg_try_advisory_xact_lock_shared(hashtext({schema_literal}), hashtext(p_queue)) then
     return;

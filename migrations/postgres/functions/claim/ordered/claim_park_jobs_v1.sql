@@ -1,6 +1,6 @@
 -- Internal. Parks the jobs in p_backlog that share a key with a job in p_batch. A claim calls it if such jobs have
 -- filled the first window. Leaving them to the next claim would not work: a short job unblocks its key before then, so no claim
--- would get past that key's backlog. outbox_lease_jobs_v2 creates the blocks that the parked rows need.
+-- would get past that key's backlog. outbox_lease_jobs_v3 creates the blocks that the parked rows need.
 create or replace function {schema}.outbox_claim_park_jobs_v1(p_queue text, p_backlog tid[], p_batch tid[])
   returns void language plpgsql
 as $outbox$

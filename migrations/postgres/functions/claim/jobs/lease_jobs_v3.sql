@@ -1,12 +1,12 @@
 -- Leases the rows p_rows as jobs with outbox_start_jobs_v1, which describes the parameters, and returns them. A relay or worker
 -- process calls this for the rows that outbox_claim_v4 has just selected in the same transaction. Duplicates of unique jobs are
--- merged first, so fewer rows may be leased. p_block_from is the claim's next_block_from.
+-- merged first, so fewer rows may be leased. p_block_from is the claim's next_block_from, and p_max_bytes is its limit.
 --
 -- The commit is durable, for workers that start these jobs at once. A caller that reads the jobs with outbox_read_jobs_v1 turns
 -- synchronous_commit off again, so that it does not hold the queue lock during the flush.
-create or replace function {schema}.outbox_lease_jobs_v2(
+create or replace function {schema}.outbox_lease_jobs_v3(
     p_queue text, p_token bigint, p_relay text, p_rows tid[], p_workers text[], p_leases_ms bigint[], p_ordered boolean,
-    p_keep boolean, p_block_from bigint)
+    p_keep boolean, p_block_from bigint, p_max_bytes bigint)
   returns table (
     event_seq bigint, event_ctid tid, event_id uuid, event_aggregate_type text, event_aggregate_id text,
     event_event_type text, event_payload json, event_payload_bytes bytea, event_content_type text, event_headers json,
@@ -33,7 +33,7 @@ begin
     raise exception 'the ordering of the queue changed during the claim' using errcode = '40001';
   end if;
   perform {schema}.outbox_require_flush_v1();
-  p_rows := {schema}.outbox_merge_jobs_v1(p_queue, p_rows, p_keep);
+  p_rows := {schema}.outbox_merge_jobs_v1(p_queue, p_rows, p_keep, p_max_bytes);
   return query select * from {schema}.outbox_start_jobs_v1(
     p_queue, p_token, p_relay, p_rows, p_workers, p_leases_ms, p_ordered, p_keep);
   if not p_ordered then return; end if;
