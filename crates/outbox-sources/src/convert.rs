@@ -10,8 +10,8 @@ use outbox_schema::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_DELAY, MAX_HEADERS, MAX_PAYLOAD_BYTES,
     MAX_QUEUE_BYTES, NewEvent, UNIQUE_JOB_TYPE, idempotent_id,
 };
-use outbox_store::Payload;
 use outbox_store::sources::{ImportedEvent, ROW_SEQ_HEADER, RowKey, placeholder_headers};
+use outbox_store::{Payload, UNSET_FIELDS_HEADER};
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 use uuid::{Builder, Uuid, Variant, Version};
@@ -212,7 +212,8 @@ fn check_limits(
     if headers.len() > MAX_HEADERS {
         return Err(format!("headers: {} headers, at most {MAX_HEADERS} are allowed", headers.len()));
     }
-    checked.headers(headers).validate().map_err(|error| format!("headers: {error}"))
+    let limited = headers.iter().filter(|(name, _)| *name != UNSET_FIELDS_HEADER);
+    checked.headers(limited).validate().map_err(|error| format!("headers: {error}"))
 }
 
 /// Returns an event that has the row's queue and key, as far as they are valid. Without a type, it is never merged with a unique job.

@@ -102,6 +102,15 @@ fn the_header_with_the_seq_replaces_the_applications() {
 }
 
 #[test]
+fn only_the_header_of_unset_fields_may_exceed_the_limit_of_a_value() {
+    for (name, is_valid) in [("x-outbox-unset", true), ("x-other", false)] {
+        let headers = serde_json::json!({ name: "v".repeat(1 << 20) }).to_string();
+        let event = to_event("", &row(|row| row.body = body(&headers, b"")));
+        assert_eq!(event.headers.len() > 1 << 20, is_valid, "{name}");
+    }
+}
+
+#[test]
 fn a_delay_counts_from_the_insert() {
     for (kind, delay, expected) in
         [("Order", 10, Some(6)), ("Order", 3, None), ("Order", -5, None), (UNIQUE_JOB_TYPE, 0, Some(0))]

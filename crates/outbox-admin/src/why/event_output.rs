@@ -1,8 +1,8 @@
 //! The details of one event, as JSON and as a list of fields.
 
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::{EventState, StoredEvent};
-use serde_json::{Value, json};
+use outbox_store::{EventState, StoredEvent, UNSET_FIELDS_HEADER};
+use serde_json::{Map, Value, json};
 
 use super::explain::EventDetails;
 use super::job_details::merged_into;
@@ -10,6 +10,16 @@ use crate::command_line::CommandLine;
 use crate::format::timestamp;
 use crate::input::filter::state_label;
 use crate::status::view::View;
+
+/// Removes the header that contains values of the payload.
+pub fn remove_payload_header(found: &mut EventDetails) {
+    let stored = &mut found.history.headers;
+    let mut headers: Map<String, Value> =
+        stored.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    if headers.remove(UNSET_FIELDS_HEADER).is_some() {
+        *stored = (!headers.is_empty()).then(|| Value::Object(headers).to_string());
+    }
+}
 
 /// Returns everything but the payload. The keys are stable across releases.
 pub fn json(found: &EventDetails, view: &View) -> Value {

@@ -421,7 +421,7 @@ pub(super) struct ShowArgs {
     #[arg(value_parser = selection::id)]
     pub(super) id: Uuid,
 
-    /// Include the payload
+    /// Include the payload, and the header x-outbox-unset with its defaults
     #[arg(long)]
     pub(super) payload: bool,
 

@@ -114,13 +114,16 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
-    let Some(details) = EventDetails::of(admin(&*store)?, &view, args.id).await? else {
+    let Some(mut details) = EventDetails::of(admin(&*store)?, &view, args.id).await? else {
         return Err(anyhow!(
             "job or event {} not found: it was never committed, or it has been deleted",
             args.id
         )
         .into());
     };
+    if !args.payload {
+        event_output::remove_payload_header(&mut details);
+    }
     let copies = Copies::of(&*store, &view, &details.history).await?;
     store.close().await;
     match args.format {

@@ -40,6 +40,18 @@ fn filters_select_events() {
 }
 
 #[test]
+fn show_hides_the_defaults_of_unset_fields_like_the_payload() {
+    let sandbox = with_events();
+    sandbox.sql(r#"UPDATE outbox_tasks SET headers = '{"x-outbox-unset": "hunter2", "tenant": "acme"}'"#);
+    let id = sandbox.json(&["list"])[0]["id"].as_str().unwrap().to_owned();
+    for format in ["table", "json"] {
+        let hidden = sandbox.run(&["show", &id, "--format", format]).success();
+        assert!(hidden.contains("acme") && !hidden.contains("hunter2"), "{hidden}");
+        assert!(sandbox.run(&["show", &id, "--format", format, "--payload"]).success().contains("hunter2"));
+    }
+}
+
+#[test]
 fn a_misspelt_queue_is_reported_and_its_events_can_be_moved() {
     let sandbox = with_events();
     let why = sandbox.json(&["why"]);
