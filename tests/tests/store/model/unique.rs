@@ -106,11 +106,9 @@ impl Case<'_> {
         let request = |(row, text): (Row, String)| {
             let ([number], headers): ([u32; 1], serde_json::Value) =
                 serde_json::from_str(&text).expect("JSON");
-            assert_eq!(
-                headers["number"],
-                number.to_string(),
-                "the headers of {row:?} belong to another payload"
-            );
+            // A fan-out copy has other headers.
+            let is_match = headers.get("number").is_none_or(|header| *header == number.to_string());
+            assert!(is_match, "the headers of {row:?} belong to another payload");
             Request { row, number }
         };
         rows.zip(self.h.texts(select).await).map(request).collect()
