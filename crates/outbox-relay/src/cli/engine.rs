@@ -3,7 +3,6 @@
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::process::parent_id;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use figment::value::Dict;
@@ -30,7 +29,7 @@ const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Deserialize)]
 struct Request {
     token: String,
-    application: Option<PathBuf>,
+    application: Option<String>,
     config: Dict,
     worker: Option<Worker>,
     /// The queues that only schedules use.
@@ -88,19 +87,19 @@ async fn serve() -> Result<(), Failure> {
 }
 
 fn schedule_source(
-    application: &Path,
+    application: &str,
     settings: &ResolvedConfig,
     schedule_queues: Option<&[String]>,
 ) -> Source {
     let mut queues = settings.queue_names();
-    let source = Source::new(application, queues.clone(), false);
+    let source = Source::of_application(application, queues.clone());
     let Some(schedule_queues) = schedule_queues else { return source };
     queues.retain(|queue| schedule_queues.iter().all(|omitted| omitted != queue));
     // Without any other job queue, nothing would tell the services of one name apart.
     if !queues.iter().any(|queue| settings.job_queues.contains_key(*queue)) {
         return source;
     }
-    source.with_base(Source::new(application, queues, false))
+    source.with_base(Source::of_application(application, queues))
 }
 
 fn on_drained(request: u64, result: anyhow::Result<DrainReport>) {

@@ -54,6 +54,18 @@ impl Entry {
         }
     }
 
+    /// Returns the other application that runs a schedule with this name in another queue, if this process has yet to offer its
+    /// definition. Clients derive the name from a function or a job type, so that is a coincidence, and not an edit.
+    pub(super) fn other_owner<'s>(&self, round: &Round<'_>, stored: &'s StoredSchedule) -> Option<&'s str> {
+        let (owner, definition) = (stored.state.application.as_ref()?, stored.state.definition.as_ref()?);
+        let is_foreign = !self.has_started
+            && round.source?.application.as_ref()? != owner
+            && definition.queue != self.schedule.options.queue;
+        let is_running = stored.is_attended(round.now)
+            && !round.peers_at_start.have_stopped(&self.schedule.name, definition);
+        (is_foreign && is_running).then_some(owner)
+    }
+
     /// Fires the ticks that are due. Returns whether this process's definition is in force.
     pub(super) async fn advance(
         &mut self,

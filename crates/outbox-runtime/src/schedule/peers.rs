@@ -42,6 +42,11 @@ impl Peers {
             && self.with(schedule).all(|(process, other)| process.has_stopped || other != definition)
     }
 
+    /// Works like [`Self::have_left`], but returns `false` while the first process with this definition has yet to write a heartbeat.
+    pub(super) fn have_stopped(&self, schedule: &str, definition: &ScheduleSummary) -> bool {
+        self.with(schedule).any(|(_, other)| other == definition) && self.have_left(schedule, definition)
+    }
+
     /// Returns the definition of the latest process of release 722e7b8.
     pub(super) fn released_definition(&self, schedule: &str) -> Option<&ScheduleSummary> {
         let released = self.with(schedule).filter(|(_, definition)| definition.version.is_none());

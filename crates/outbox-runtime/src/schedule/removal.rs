@@ -19,13 +19,21 @@ pub struct Source {
     id: String,
     /// The id without the queues that only schedules use. It stays the same when such a queue is deleted with its schedule.
     base_id: Option<String>,
+    /// The name that a client's worker has given its engine.
+    pub(super) application: Option<String>,
 }
 
 impl Source {
     /// Processes that run `once` also differ by host. They never run long enough to show that two configurations have one id.
     #[must_use]
     pub fn new<'a>(file: &Path, queues: impl IntoIterator<Item = &'a str>, once: bool) -> Self {
-        Self { id: source_id(file, queues, once), base_id: None }
+        Self { id: source_id(file, queues, once), base_id: None, application: None }
+    }
+
+    /// Identifies a client's worker, whose application's name takes the place of a file.
+    #[must_use]
+    pub fn of_application<'a>(name: &str, queues: impl IntoIterator<Item = &'a str>) -> Self {
+        Self { application: Some(name.to_owned()), ..Self::new(Path::new(name), queues, false) }
     }
 
     /// Also identifies the configuration by `base`, which omits the queues that only schedules use.
@@ -90,7 +98,11 @@ pub(super) async fn record_start(
 ) -> Result<(), Unsaved> {
     let id = source.map(|source| source.id.clone());
     let base = source.and_then(|source| source.base_for(&source.id));
-    if stored.state.removed_at.is_none() && stored.state.source == id && stored.state.source_base == base {
+    let application = source.and_then(|source| source.application.clone());
+    let state = &stored.state;
+    if state.removed_at.is_none()
+        && (&state.source, &state.source_base, &state.application) == (&id, &base, &application)
+    {
         return Ok(());
     }
     let was_removed = stored.is_removed();
@@ -99,6 +111,7 @@ pub(super) async fn record_start(
         stored.state.in_force_since = Some(now);
     }
     (stored.state.source, stored.state.source_base, stored.state.removed_at) = (id, base, None);
+    stored.state.application = application;
     stored.save(store).await?;
     if was_removed {
         info!(schedule = stored.row.name, "restored a removed schedule, without the ticks in between");

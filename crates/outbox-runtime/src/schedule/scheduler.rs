@@ -1,5 +1,6 @@
 //! Fires the schedules of one process. Only the database clock decides which ticks are due.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,10 +37,26 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A failure to fire schedules.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot fire schedule {name:?}: {error}")]
-pub struct ScheduleError {
-    name: String,
-    error: StoreError,
+#[non_exhaustive]
+pub enum ScheduleError {
+    /// The store has failed.
+    #[error("cannot fire schedule {name:?}: {error}")]
+    Failed {
+        /// The schedule's name.
+        name: String,
+        /// The cause.
+        error: StoreError,
+    },
+    /// Starting would stop the schedule of another application. The process must not start.
+    #[error(
+        "the schedule {name:?} belongs to the application {application}; pass another name, or stop that application first"
+    )]
+    Taken {
+        /// The schedule's name.
+        name: String,
+        /// The application that runs it.
+        application: String,
+    },
 }
 
 /// Fires a set of schedules.
@@ -84,10 +101,14 @@ impl Scheduler {
                     }
                     self.poll_interval()
                 }
-                Err(ScheduleError { name, error }) => {
+                Err(error) => {
                     failures = failures.saturating_add(1);
                     if failure_log.is_due_every(WARNING_INTERVAL) {
-                        warn!(schedule = name, %error, "cannot fire a schedule; retrying with backoff");
+                        let (schedule, cause): (_, &dyn Display) = match &error {
+                            ScheduleError::Failed { name, error } => (name, error),
+                            ScheduleError::Taken { name, .. } => (name, &error),
+                        };
+                        warn!(schedule, error = %cause, "cannot fire a schedule; retrying with backoff");
                     }
                     RETRY_BACKOFF.pause(failures, rand::random())
                 }
@@ -164,6 +185,10 @@ impl Scheduler {
         let mut to_confirm = Vec::new();
         for entry in &mut self.entries {
             let name = entry.schedule.name.clone();
+            if let Some(owner) = by_name.get(&name).and_then(|stored| entry.other_owner(&round, stored)) {
+                outcome.first_error = Some(ScheduleError::Taken { name, application: owner.to_owned() });
+                continue;
+            }
             let result = async {
                 let Some(mut stored) = by_name.remove(&name) else {
                     schedules.register_schedule(&name).await?;
@@ -218,7 +243,7 @@ impl Outcome {
             Ok(()) => {}
             Err(Unsaved::Outdated) => self.is_complete = false,
             Err(Unsaved::Failed(error)) => {
-                self.first_error.get_or_insert(ScheduleError { name: name.to_owned(), error });
+                self.first_error.get_or_insert(ScheduleError::Failed { name: name.to_owned(), error });
             }
         }
     }

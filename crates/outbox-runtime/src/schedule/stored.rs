@@ -103,6 +103,8 @@ pub struct State {
     pub(super) source: Option<String>,
     /// That source without the queues that only schedules use.
     pub(super) source_base: Option<String>,
+    /// The application of that source, if it is a client's worker.
+    pub(super) application: Option<String>,
     /// Whether that source runs both with and without the schedule, so that it cannot show a removal.
     pub(super) is_source_ambiguous: bool,
     /// When the source started without the schedule.

@@ -97,6 +97,9 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     // A drain must include the events of due ticks, but a schedule that fails must not hold up other events.
     let fired =
         shutdown.run_until_cancelled(fire_first_ticks(&relay, &mut scheduler, mode)).await.transpose();
+    if let Err(taken @ ScheduleError::Taken { .. }) = fired {
+        return Err(ConfigError::from(taken.to_string()).into());
+    }
     let mut tasks =
         Tasks::start(&relay, if relay.drain_gate.is_some() { Mode::UntilDrain } else { mode }, dispatch);
     if mode == Mode::Forever {
@@ -148,11 +151,14 @@ async fn fire_first_ticks(relay: &Relay, scheduler: &mut Scheduler, mode: Mode) 
     if mode != Mode::Forever {
         return scheduler.fire_due().await;
     }
-    // An older client runs with `once` without telling its engine. The scheduler's task retries and logs a failure.
-    if relay.client_worker.is_some() && !relay.schedules.is_empty() {
-        let _ = timeout(FIRST_TICKS_TIMEOUT, scheduler.fire_due()).await;
+    if relay.client_worker.is_none() || relay.schedules.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    // A client's worker must learn at its start that a schedule is taken. The scheduler's task retries and logs other failures.
+    match timeout(FIRST_TICKS_TIMEOUT, scheduler.fire_due()).await {
+        Ok(Err(taken @ ScheduleError::Taken { .. })) => Err(taken),
+        _ => Ok(()),
+    }
 }
 
 async fn close_sinks(shared: &Shared, deadline: Instant) {

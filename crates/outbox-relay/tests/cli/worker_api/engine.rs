@@ -119,6 +119,45 @@ fn a_failed_start_is_reported_as_one_line_without_secrets() {
 }
 
 #[test]
+fn an_engine_refuses_the_schedule_that_another_application_runs_in_another_queue() {
+    let sandbox = sandbox();
+    let request_of = |application: &str, queue: &str| {
+        let mut request = request();
+        request["application"] = json!(application);
+        request["config"]["workers"]["queues"] = json!([queue]);
+        request["config"]["schedules"] = json!({"cleanup": {"cron": "0 3 * * *", "queue": queue}});
+        request
+    };
+    let start_of = |application, queue| start(sandbox.command(&["engine"]), &request_of(application, queue));
+    let database = rusqlite::Connection::open(sandbox.path("outbox.db")).unwrap();
+    let select = "SELECT state ->> '$.definition.queue' FROM outbox_schedules";
+    let queue_in_force = || database.query_row(select, [], |row| row.get::<_, String>(0)).unwrap();
+    let (first, first_input) = start_of("billing", "invoices");
+    let (edited, edited_input) = start_of("billing", "receipts");
+    assert_eq!(queue_in_force(), "receipts");
+
+    for once in [false, true] {
+        let (mut request, (reader, mut input)) = (request_of("search", "index"), std::io::pipe().unwrap());
+        request["once"] = json!(once);
+        writeln!(input, "{request}").unwrap();
+        let engine = Sandbox::start_command(sandbox.command(&["engine"]).stdin(reader));
+        let reply: Value = serde_json::from_str(&engine.wait_for_output("")).unwrap();
+        let message = r#"the schedule "cleanup" belongs to the application billing; pass another name, or stop that application first"#;
+        assert_eq!(reply["error"], json!({"code": "configuration", "message": message}));
+        assert_eq!(engine.wait_for_exit().0, 78);
+        assert_eq!(queue_in_force(), "receipts");
+    }
+
+    let (renamed, renamed_input) = start_of("accounts", "receipts");
+    drop((first_input, edited_input, renamed_input));
+    for api in [first, edited, renamed] {
+        api.relay.wait_for_exit();
+    }
+    let _search = start_of("search", "index");
+    assert_eq!(queue_in_force(), "index");
+}
+
+#[test]
 fn a_file_that_another_tool_has_migrated_is_switched_to_wal() {
     let sandbox = sandbox();
     let leave_wal = || {
