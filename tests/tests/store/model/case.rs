@@ -75,7 +75,7 @@ impl<'a> Case<'a> {
         if rng.random_bool(if has_jobs { 0.4 } else { 0.25 }) {
             policy.ordering = Ordering::None;
         }
-        if has_jobs && rng.random_bool(0.3) {
+        if has_jobs && rng.random() {
             policy.batch_bytes = SMALL_BATCH_BYTES;
         }
         let is_steady = seed.is_multiple_of(STEADY_SEED_DIVISOR);

@@ -102,7 +102,12 @@ impl JobCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
             0..2 if self.open_acks.is_empty() => self.case.fan_out().await,
-            2..7 if !self.case.has_plain_jobs => self.case.request_unique_jobs().await,
+            2..7 if !self.case.has_plain_jobs => {
+                self.case.request_unique_jobs().await;
+                if self.case.rng.random() {
+                    self.claim(0, 20, false).await;
+                }
+            }
             0..14 => self.case.insert().await,
             14 if self.open_acks.is_empty() => self.case.rewrite_table().await,
             15 if self.case.rng.random() => self.change_key_limit().await,

@@ -65,7 +65,7 @@ impl Case<'_> {
         self.requests.count += 1;
         let number = self.requests.count;
         let is_large = self.policy.batch_bytes == SMALL_BATCH_BYTES && self.rng.random();
-        let padding = " ".repeat(if is_large { self.rng.random_range(1000..3500) } else { 0 });
+        let padding = " ".repeat(if is_large { self.rng.random_range(2000..4000) } else { 0 });
         UNIQUE_JOB_TYPE.clone_into(&mut row.aggregate_type);
         (row.aggregate_id, row.priority) = (format!("{UNIQUE_PREFIX}{}", self.rng.random_range(0..2)), 0);
         row.payload = Payload::Json(format!("[{number}{padding}]").into());
