@@ -1,5 +1,6 @@
 """What the Python client stores and rejects."""
 
+import asyncio
 import enum
 import json
 import math
@@ -9,7 +10,7 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from outbox_client import Snooze, Worker, enqueue, enqueue_job, once
+from outbox_client import Snooze, Worker, enqueue, enqueue_job, once, once_async
 from servers import ROOT
 
 VECTORS = json.loads((ROOT / "tests/vectors/enqueue.json").read_text())
@@ -102,7 +103,7 @@ def test_invalid_arguments_leave_the_transaction_usable(outbox, conn):
         enqueue_job(conn, "mail", "welcome", idempotencyKey="a")
     for event_id in ["", "a\0", "x" * 1025, b"a"]:
         with pytest.raises((TypeError, ValueError), match=r"^event_id: "):
-            once(conn, event_id)
+            once(conn, "billing", event_id)
     assert enqueue_job(conn, "mail", "welcome", schema=outbox.schema)
 
 
@@ -110,7 +111,7 @@ def test_once_stores_strings_unchanged_and_uuids_as_the_relay_formats_them(outbo
     outbox.query('ALTER TABLE processed_events RENAME TO "a ""b"" {target}"')
     event_id = uuid.UUID("0198F0C2-7E1A-7C3E-9D4E-2F1B6A5C8D90")
     ids = [event_id, str(event_id), str(event_id).upper()]
-    assert [once(conn, id_, table='a "b" {target}', schema=outbox.schema) for id_ in ids] == [
+    assert [once(conn, "billing", id_, table='a "b" {target}', schema=outbox.schema) for id_ in ids] == [
         True,
         False,
         True,
@@ -119,8 +120,42 @@ def test_once_stores_strings_unchanged_and_uuids_as_the_relay_formats_them(outbo
 
 def test_once_distinguishes_the_events_of_different_stores(outbox, conn):
     stores = [None, "a", "b", "a"]
-    assert [once(conn, "1", store=store, schema=outbox.schema) for store in stores] == [True] * 3 + [False]
-    assert not once(conn, "b:1", schema=outbox.schema), "webhook-id has this form"
+    assert [once(conn, "billing", "1", store=store, schema=outbox.schema) for store in stores] == [
+        True
+    ] * 3 + [False]
+    assert not once(conn, "billing", "b:1", schema=outbox.schema), "webhook-id has this form"
+
+
+def test_each_consumer_applies_an_event_once(outbox, conn):
+    consumers = ["billing", "Search_v2.eu-1", "x" * 63]
+    assert [once(conn, name, "1", schema=outbox.schema) for name in consumers * 2] == [True] * 3 + [False] * 3
+    assert once(conn, "billing", "1", store="eu", schema=outbox.schema)
+    conn.commit()
+    stored = {key for (key,) in outbox.query("SELECT event_id FROM processed_events")}
+    assert stored == {"billing/eu:1", *(f"{name}/1" for name in consumers)}
+
+
+def test_an_id_that_was_recorded_without_a_name_counts_for_every_consumer(outbox, conn):
+    # Release 0.1.4 wrote these keys.
+    outbox.query("INSERT INTO processed_events (event_id) VALUES ('1'), ('eu:2')")
+    events = [("1", None), ("2", "eu"), ("1", "eu"), ("2", None)]
+    for name in ["billing", "search"]:
+        is_new = [once(conn, name, id_, store=store, schema=outbox.schema) for id_, store in events]
+        assert is_new == [False, False, True, True]
+
+
+def test_once_rejects_a_missing_or_invalid_name_and_a_long_key(outbox, conn):
+    for arguments, options in [(["1"], {}), (["1"], {"store": "eu"}), ([], {"event_id": "1"})]:
+        with pytest.raises(TypeError, match=r'as in once\(conn, "billing", event_id\)'):
+            once(conn, *arguments, **options)
+        with pytest.raises(TypeError, match=r'as in once_async\(conn, "billing", event_id\)'):
+            asyncio.run(once_async(conn, *arguments, **options))
+    for name in ["", "a/b", "a b", "é", "a\n", "x" * 64, None, uuid.uuid4()]:
+        with pytest.raises((TypeError, ValueError), match=r"^consumer: "):
+            once(conn, name, "1")
+    with pytest.raises(ValueError, match=r"^event_id: 1025 bytes including the consumer"):
+        once(conn, "billing", "é" * 507, store="eu")
+    assert once(conn=conn, consumer="billing", event_id="é" * 508, schema=outbox.schema)
 
 
 def test_worker_settings_are_checked_without_revealing_secrets():

@@ -124,7 +124,7 @@ def test_writes_belong_to_the_callers_transaction(create_outbox, engine, open_):
     schema = outbox.schema
     with open_(outbox, autocommit=False) as (conn, transaction):
         for finish, expected in [(transaction.rollback, 0), (transaction.commit, 1)]:
-            assert [once(conn, "a", schema=schema) for _ in range(2)] == [True, False]
+            assert [once(conn, "billing", "a", schema=schema) for _ in range(2)] == [True, False]
             assert enqueue(conn, "Order", "101", b"\0", idempotency_key="a", delay=1, schema=schema)
             assert enqueue(conn, "Order", "101", idempotency_key="a", schema=schema) is None
             assert enqueue_job(conn, "mail", "welcome", {"a": "%s :p0 ?"}, schema=schema)
@@ -134,7 +134,7 @@ def test_writes_belong_to_the_callers_transaction(create_outbox, engine, open_):
     assert outbox.payloads("default") + outbox.payloads("mail") == [b"\0", '{"a":"%s :p0 ?"}']
     with open_(outbox, autocommit=True) as (conn, _):
         with pytest.raises(ValueError, match="autocommit mode"):
-            once(conn, "b", schema=schema)
+            once(conn, "billing", "b", schema=schema)
         assert enqueue_job(conn, "mail", "welcome", schema=schema)
     assert (outbox.count(), outbox.count("processed_events")) == (3, 1)
 
@@ -198,18 +198,18 @@ def test_each_library_waits_for_a_long_write_lock_with_the_documented_setting(sq
 def test_an_explicit_transaction_counts_in_autocommit_mode(outbox):
     with plain(outbox, autocommit=True) as (conn, _):
         conn.execute("BEGIN")
-        assert once(conn, "a", schema=outbox.schema)
+        assert once(conn, "billing", "a", schema=outbox.schema)
     with django_connection(outbox, autocommit=True) as (conn, _), django.db.transaction.atomic():
-        assert once(django.db.connections["default"], "a", schema=outbox.schema)
+        assert once(django.db.connections["default"], "billing", "a", schema=outbox.schema)
     if outbox.is_postgres:
         with psycopg2_cursor(outbox, autocommit=True) as (_, conn), conn:
-            assert once(conn, "c", schema=outbox.schema)
+            assert once(conn, "billing", "c", schema=outbox.schema)
     if sys.version_info >= (3, 12) and not outbox.is_postgres:
         with closing(sqlite3.connect(outbox.path, autocommit=True)) as conn:
             with pytest.raises(ValueError, match="autocommit mode"):
-                once(conn, "b")
+                once(conn, "billing", "b")
             conn.autocommit = False
-            assert once(conn, "b")
+            assert once(conn, "billing", "b")
 
 
 def test_a_session_is_flushed_before_the_event_is_inserted(create_outbox):
@@ -258,7 +258,10 @@ def test_an_async_application_enqueues_deduplicates_and_acks(create_outbox, driv
             try:
                 with pytest.raises(ValueError, match="autocommit mode"):
                     await job.ack_async(autocommit, schema=schema)
-                assert [await once_async(conn, job.id, schema=schema) for _ in range(2)] == [True, False]
+                assert [await once_async(conn, "billing", job.id, schema=schema) for _ in range(2)] == [
+                    True,
+                    False,
+                ]
                 await enqueue_async(conn, "User", "42", job.payload, schema=schema)
                 await job.ack_async(conn, schema=schema)
                 await conn.commit()
@@ -266,7 +269,7 @@ def test_an_async_application_enqueues_deduplicates_and_acks(create_outbox, driv
                 done.set()
 
         with pytest.raises(TypeError, match="ends in _async"):
-            once(conn, "a")
+            once(conn, "billing", "a")
         await enqueue_job_async(conn, "mail", "rolled-back", schema=schema)
         await conn.rollback()
         await enqueue_job_async(conn, "mail", "welcome", b"\0", delay=0.001, max_retries=0, schema=schema)
@@ -299,7 +302,10 @@ def test_an_asyncpg_connection_enqueues_deduplicates_and_acks(create_outbox):
             with pytest.raises(ValueError, match="autocommit mode"):
                 await job.ack_async(conn, schema=schema)
             async with conn.transaction():
-                assert [await once_async(conn, job.id, schema=schema) for _ in range(2)] == [True, False]
+                assert [await once_async(conn, "billing", job.id, schema=schema) for _ in range(2)] == [
+                    True,
+                    False,
+                ]
                 await job.ack_async(conn, schema=schema)
 
         async with asyncpg.create_pool(outbox.url, min_size=1) as pool, pool.acquire() as conn:
@@ -308,7 +314,7 @@ def test_an_asyncpg_connection_enqueues_deduplicates_and_acks(create_outbox):
                 (pool.acquire(), "not a connection yet"),
             ]:
                 with pytest.raises(TypeError, match=message):
-                    await once_async(wrong, "a")
+                    await once_async(wrong, "billing", "a")
             options = {"idempotency_key": "a", "headers": {"a": "b"}, "delay": 0.001, "schema": schema}
             assert await enqueue_job_async(conn, "mail", "welcome", b"\0", **options)
             assert await enqueue_job_async(conn, "mail", "welcome", **options) is None
@@ -335,12 +341,12 @@ def test_a_wrong_kind_of_connection_is_rejected(create_outbox):
             with pytest.raises(TypeError, match=message):
                 enqueue(conn, "Order", "101")
             with pytest.raises(TypeError, match=message):
-                asyncio.run(once_async(conn, "a"))
+                asyncio.run(once_async(conn, "billing", "a"))
     with closing(outbox.connect()) as conn:
         with pytest.raises(TypeError, match="without _async"):
-            asyncio.run(once_async(conn, "a"))
+            asyncio.run(once_async(conn, "billing", "a"))
         with conn.pipeline(), pytest.raises(ValueError, match="pipeline mode"):
-            once(conn, "a")
+            once(conn, "billing", "a")
 
 
 def test_an_async_connection_with_raw_cursors_can_enqueue(create_outbox):

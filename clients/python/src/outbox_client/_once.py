@@ -1,32 +1,68 @@
 """Deduplicates events with the table of the processed-events crate."""
 
+import inspect
+import re
+from collections.abc import Callable
+from functools import wraps
+from typing import Any, TypeVar, cast
 from uuid import UUID
 
 from . import _validate as validate
 from ._drivers import execute, execute_async
 from ._statement import SQLITE_NOW, Parameters, Statement, qualified
 
-_INSERT = "INSERT INTO {target} (event_id, processed_at) VALUES (?, %s) ON CONFLICT (event_id) DO NOTHING"
+F = TypeVar("F", bound=Callable[..., Any])
+
+_MAX_KEY_BYTES = 1024
+_CONSUMER = re.compile(r"[A-Za-z0-9_.-]+")
+
+# A key without a consumer's name counts for every consumer.
+_INSERT = """INSERT INTO {target} (event_id, processed_at) SELECT ?, %s
+    WHERE NOT EXISTS (SELECT 1 FROM {target} WHERE event_id = ?) ON CONFLICT (event_id) DO NOTHING"""
 
 
+def _require_consumer(function: F) -> F:
+    """For a call without the consumer's name, Python's own error would report `event_id` as missing."""
+
+    @wraps(function)
+    def call(*args: object, **options: object) -> Any:
+        if len(args) + len(options.keys() & {"conn", "consumer", "event_id"}) < 3:
+            raise TypeError(
+                "consumer: pass the consumer's name before the event's id, "
+                f'as in {function.__name__}(conn, "billing", event_id)'
+            )
+        return function(*args, **options)
+
+    @wraps(function)
+    async def call_async(*args: object, **options: object) -> Any:
+        return await call(*args, **options)
+
+    return cast(F, call_async if inspect.iscoroutinefunction(function) else call)
+
+
+@_require_consumer
 def once(
     conn: object,
+    consumer: str,
     event_id: str | UUID,
     *,
     store: str | None = None,
     table: str = "processed_events",
     schema: str | None = None,
 ) -> bool:
-    """Records the event's id in the transaction of `conn`, without committing.
+    """Records the event's id for `consumer` in the transaction of `conn`, without committing.
 
-    Returns `True` if the event is new. Apply it in the same transaction.
+    Returns `True` if the event is new to this consumer. Apply it in the same transaction.
+    `consumer` is a name such as "billing". Never change it, because every event is new to another name.
     `store` is the message's `outbox-store` header, if it has one.
     """
-    return execute(conn, _insert_id(event_id, store, table, schema)) == 1
+    return execute(conn, _insert_id(consumer, event_id, store, table, schema)) == 1
 
 
+@_require_consumer
 async def once_async(
     conn: object,
+    consumer: str,
     event_id: str | UUID,
     *,
     store: str | None = None,
@@ -34,13 +70,21 @@ async def once_async(
     schema: str | None = None,
 ) -> bool:
     """Like `once`, for an async connection or session."""
-    return await execute_async(conn, _insert_id(event_id, store, table, schema)) == 1
+    return await execute_async(conn, _insert_id(consumer, event_id, store, table, schema)) == 1
 
 
-def _insert_id(event_id: str | UUID, store: str | None, table: str, schema: str | None) -> Statement:
+def _insert_id(
+    consumer: str, event_id: str | UUID, store: str | None, table: str, schema: str | None
+) -> Statement:
+    name = validate.text("consumer", consumer, 63)
+    if not _CONSUMER.fullmatch(name):
+        raise ValueError('consumer: must consist of ASCII letters, digits and _.-, such as "billing"')
     text = str(event_id) if isinstance(event_id, UUID) else event_id
-    text = validate.text("event_id", text, 1024, lines=True)
-    parameters: Parameters = [text if store is None else f"{validate.text('store', store, 63)}:{text}"]
+    text = validate.text("event_id", text, _MAX_KEY_BYTES, lines=True)
+    unnamed_key = text if store is None else f"{validate.text('store', store, 63)}:{text}"
+    key = f"{name}/{unnamed_key}"
+    validate.limit("event_id", len(key.encode()), _MAX_KEY_BYTES, "bytes including the consumer and store")
+    parameters: Parameters = [key, unnamed_key]
     return Statement(
         qualified(schema, validate.text("table", table, 50)),
         (_INSERT % "now()", parameters),
