@@ -9,7 +9,7 @@ import psycopg
 
 from outbox_client import Job, Outbox, Permanent, Snooze, testing
 
-mode, url, schema, policy = json.loads(sys.argv[1])
+mode, url, schema, policy, delayed = json.loads(sys.argv[1])
 app = Outbox(database=url, schema=schema, engine=os.environ["OUTBOX_BIN"])
 app.queue("mail", **policy)
 
@@ -21,7 +21,7 @@ def act(action: str, job: Job):
         raise Permanent("no such user")
     if action == "fail" or (action == "fail once" and job.attempt == 1):
         raise KeyError(f"attempt {job.attempt} of {job.max_attempts}")
-    results = {"return nothing": None, "return too much": "x" * 1000}
+    results = {"return nothing": None, "return too much": "x" * 65_535}
     return results.get(action, [action, job.attempt, job.max_attempts])
 
 
@@ -31,4 +31,4 @@ if mode == "engine":
     app.run(once=True)
 else:
     with psycopg.connect(url) if schema else sqlite3.connect(url.removeprefix("sqlite://")) as conn:
-        testing.drain(app, conn, delayed=True, raise_errors=False)
+        testing.drain(app, conn, delayed=delayed, raise_errors=False)

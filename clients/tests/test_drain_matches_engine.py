@@ -11,19 +11,25 @@ from processes import TIMEOUT
 
 POLICY = {"max_retries": 1, "retry": {"initial": "1h", "max": "1h"}}
 
-# The jobs to enqueue before each round, as (type, payload, options).
+HOUR = 3600
+
+# The jobs to enqueue before each round, as (type, payload, options). Only the second runs delayed jobs.
 ROUNDS = [
     [
         *(("act", action, {}) for action in ["succeed", "return nothing", "return too much", "snooze"]),
         ("act", "succeed", {"max_retries": 7}),
-        *(("act", f"duplicate {number}", {"unique_key": "a"}) for number in range(2)),
-        ("act", "delayed duplicate", {"unique_key": "a", "delay": 3600}),
+        ("act", "earlier and delayed", {"unique_key": "a", "delay": HOUR}),
+        *(("act", f"duplicate {n}", {"unique_key": "a", "headers": {f"x-{n}": "y"}}) for n in range(3)),
+        ("act", "later and delayed", {"unique_key": "a", "delay": HOUR}),
         ("act", "another key", {"unique_key": "b"}),
         ("other", "another type", {"unique_key": "a"}),
         ("act", "snooze", {"unique_key": "snoozed"}),
+        *(("act", f"burst {number}", {"unique_key": "burst", "delay": HOUR}) for number in range(2)),
     ],
-    [("act", "after the run", {"unique_key": "a"})],
+    [("act", "after the run", {"unique_key": "b"})],
 ]
+# The positions of the first delayed job of each key.
+FIRST_DELAYED = [5, 13]
 
 # TypeScript's drain rejects with a handler's error instead of recording it.
 FAILURES = [
@@ -42,32 +48,52 @@ def test_drain_and_the_engine_leave_the_same_states(outbox, language, node_app):
         program = ["node", node_app / "tests/drain-or-run.js"]
     schema = outbox.schema
 
-    def describe(job, job_ids):
-        result = job.result
-        if isinstance(result, str):
-            result = f"merged into job {job_ids.index(result.removeprefix('merged into '))}"
-        return job.payload, job.state, job.attempts, job.error, result
+    def describe(job_id, job_ids):
+        job = get_job(conn, job_id, schema=schema)
+        [receipt] = outbox.row(job_id, "receipt")
+        if receipt and receipt.startswith("merged into "):
+            receipt = f"merged into job {job_ids.index(receipt.removeprefix('merged into '))}"
+        return job.payload, job.headers, job.state, job.attempts, job.error, receipt
 
-    def states_after_each_round(mode, conn):
+    def states_after_each_round(mode):
         job_ids = []
         for jobs, failures in zip(ROUNDS, FAILURES, strict=True):
-            if mode == "engine" and job_ids:
+            delayed = bool(job_ids)
+            if mode == "engine" and delayed:
                 outbox.run("retry-now", "--queue", "mail", "--yes")
                 # That command leaves snoozed jobs alone.
                 outbox.query(
                     "UPDATE outbox_tasks SET available_at = created_at WHERE last_error LIKE ?", "snoozed%"
                 )
+            if delayed:
+                # Only the first job of each key becomes due, so its duplicates are merged by their delay.
+                hour = "interval '1 hour'" if outbox.is_postgres else HOUR * 1000
+                for index in FIRST_DELAYED:
+                    outbox.query(
+                        f"UPDATE outbox_tasks SET created_at = created_at - {hour}, "
+                        f"available_at = available_at - {hour} WHERE id = ?",
+                        job_ids[index],
+                    )
             for job_type, payload, options in jobs + failures * (language == "python"):
                 job_ids.append(enqueue_job(conn, "mail", job_type, payload, schema=schema, **options))
-            conn.commit()
-            subprocess.run(
-                [*program, json.dumps([mode, outbox.url, schema, POLICY])], check=True, timeout=TIMEOUT
-            )
-            yield [describe(get_job(conn, job_id, schema=schema), job_ids) for job_id in job_ids]
+                conn.commit()
+            settings = json.dumps([mode, outbox.url, schema, POLICY, delayed])
+            subprocess.run([*program, settings], check=True, timeout=TIMEOUT)
+            yield [describe(job_id, job_ids) for job_id in job_ids]
             conn.commit()
 
     with closing(outbox.connect()) as conn:
-        drained = list(states_after_each_round("drain", conn))
+        drained = list(states_after_each_round("drain"))
         testing.reset(conn, schema=schema)
-        assert drained == list(states_after_each_round("engine", conn))
-    assert ("duplicate 1", "completed", 1, None, "merged into job 5") in drained[0]
+        assert drained == list(states_after_each_round("engine"))
+    assert [(payload, state, receipt) for payload, _, state, _, _, receipt in drained[0][5:10]] == [
+        ("duplicate 2", "waiting", None),
+        ("duplicate 2", "completed", '["duplicate 2",1,2]'),
+        ("duplicate 1", "completed", "merged into job 6"),
+        ("duplicate 2", "completed", "merged into job 6"),
+        ("later and delayed", "waiting", None),
+    ]
+    assert [drained[1][index][-1] for index in FIRST_DELAYED] == [
+        '["later and delayed",1,2]',
+        '["burst 1",1,2]',
+    ]

@@ -35,7 +35,7 @@ def test_drain_records_every_outcome_in_the_tests_transaction(create_outbox, eng
     @app.job(queue="mail")
     def first(number: int, job):
         second.enqueue(conn, number + 1)
-        job.ack(conn)
+        job.ack(conn, result={"acked": number})
 
     @app.job(queue="other")
     async def second(number: int):
@@ -55,7 +55,7 @@ def test_drain_records_every_outcome_in_the_tests_transaction(create_outbox, eng
         stored = [(job.key, job.payload) for job in testing.enqueued(conn, schema=schema)]
         assert stored[:3] == [(("Order", "7"), b"\xff"), (("Order", "7"), 1), (None, 0)]
         assert summary(testing.drain(app, conn, raise_errors=False)) == [
-            ("first", "completed", 1, None, None),
+            ("first", "completed", 1, None, {"acked": 1}),
             ("fail", "waiting", 0, None, None),
             ("fail", "failed", 1, "no", None),
             ("fail", "retrying", 1, "KeyError: 1", None),
@@ -99,7 +99,7 @@ def test_drain_async_runs_async_handlers_on_the_tests_loop(create_outbox, driver
         @app.job(queue="mail")
         async def first(number: int, job):
             await second.enqueue_async(conn, number + 1)
-            await job.ack_async(conn)
+            await job.ack_async(conn, result=False)
 
         @app.job(queue="mail")
         def second(number: int):
@@ -110,7 +110,7 @@ def test_drain_async_runs_async_handlers_on_the_tests_loop(create_outbox, driver
             with pytest.raises(RuntimeError, match="await drain_async"):
                 testing.drain(app, conn)
             assert summary(await testing.drain_async(app, conn)) == [
-                ("first", "completed", 1, None, None),
+                ("first", "completed", 1, None, False),
                 ("second", "completed", 1, None, 2),
             ]
             await first.enqueue_async(conn, 1)

@@ -13,12 +13,13 @@ import sys
 import textwrap
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, closing, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import pytest
 import sqlalchemy
+from exceptiongroup import ExceptionGroup
 
 from mock_relay import MockRelay
 from outbox_client import Job, Permanent, Snooze, Worker, WorkerError, _connection, enqueue_job
@@ -107,6 +108,69 @@ def test_middleware_wraps_every_kind_of_handler_and_each_job_is_logged(mock, cap
             worker.use(wrong)
 
 
+@pytest.mark.parametrize("kind", ["plain", "async"])
+def test_a_middleware_that_suppresses_an_exception_does_not_complete_the_job(mock, kind):
+    worker, seen = Worker(mock.url, "mail"), []
+
+    @worker.use
+    @contextmanager
+    def report(job):
+        try:
+            yield
+        except Exception as error:
+            seen.append(type(error))
+
+    worker.use(lambda job: suppress(Exception))
+
+    def plain(job):
+        raise {"fail": KeyError(1), "snooze": Snooze(5), "permanent": Permanent("no")}[job.payload]
+
+    async def asynchronous(job):
+        plain(job)
+
+    worker.handler("run")(plain if kind == "plain" else asynchronous)
+    failed, snoozed, dead = (mock.add_job("run", payload=how) for how in ["fail", "snooze", "permanent"])
+    with running(worker) as wait:
+        wait(lambda: len(mock.answered) == 3)
+    assert {job_id: item["permanent"] for job_id, item in reports(mock, "nack").items()} == {
+        failed: False,
+        dead: True,
+    }
+    assert list(reports(mock, "snooze")) == [snoozed]
+    assert seen == [KeyError, Snooze, Permanent]
+
+
+def test_an_exception_group_of_one_outcome_has_that_outcome(mock):
+    worker, seen = Worker(mock.url, "mail"), []
+    # Each case has a group's members, and the exception that decides the outcome.
+    cases = [
+        ([Permanent("first"), ExceptionGroup("inner", [Permanent("second")])], Permanent),
+        ([Snooze(5), Snooze(60), Snooze(7)], Snooze),
+        ([Permanent("no"), KeyError(1)], ExceptionGroup),
+        ([Permanent("no"), Snooze(5)], ExceptionGroup),
+    ]
+
+    @worker.use
+    @contextmanager
+    def record(job):
+        with pytest.raises(Exception) as raised:  # noqa: PT011
+            yield
+        seen.append(raised.type)
+
+    @worker.handler("run")
+    async def run(job):
+        raise ExceptionGroup("unhandled errors in a TaskGroup", cases[job.payload][0])
+
+    dead, snoozed, *retried = (mock.add_job("run", payload=index) for index in range(len(cases)))
+    with running(worker) as wait:
+        wait(lambda: len(mock.answered) == len(cases))
+    assert seen == [kind for _, kind in cases]
+    nacks = reports(mock, "nack")
+    assert nacks.pop(dead) == {"error": "first", "permanent": True}
+    assert [nacks[job_id]["permanent"] for job_id in retried] == [False, False]
+    assert reports(mock, "snooze") == {snoozed: {"delay_seconds": 60}}
+
+
 def test_only_a_failure_that_makes_a_dead_letter_is_logged_as_an_error(mock, caplog):
     worker = Worker(mock.url, "mail", timeout=3600)
     worker.handler("divide")(lambda job: 1 / 0)
@@ -132,15 +196,21 @@ def test_only_a_failure_that_makes_a_dead_letter_is_logged_as_an_error(mock, cap
     ]
 
 
-def test_a_result_is_stored_whole_or_not_at_all(mock, caplog):
+def test_a_result_is_stored_whole_or_replaced_by_the_cause(mock, caplog):
     worker = Worker(mock.url, "mail", concurrency=10, store_results=True)
-    results = [{"a": [1]}, "é" * 499, None, "é" * 499 + "x", {"s3cret"}, float("nan"), "\ud800"]
+    results = [{"a": [1]}, "é" * 32767, None, "é" * 32767 + "x", {"s3cret"}, float("nan"), "\ud800"]
     worker.handler("echo")(lambda job: results[job.payload])
     jobs = [mock.add_job("echo", payload=index) for index in range(len(results))]
     with running(worker) as wait:
         wait(lambda: len(mock.sent("ack")) == len(jobs))
     stored = [reports(mock, "ack")[job_id].get("result") for job_id in jobs]
-    assert stored == ['{"a":[1]}', f'"{results[1]}"', None, None, None, None, None]
+    assert stored[:3] == ['{"a":[1]}', f'"{results[1]}"', None]
+    assert [receipt.split(";")[0] for receipt in stored[3:]] == [
+        "result not stored: it has 65537 bytes, at most 65536 are allowed",
+        "result not stored: TypeError while encoding a set",
+        "result not stored: ValueError while encoding a float",
+        "result not stored: UnicodeEncodeError while encoding a str",
+    ]
     assert caplog.text.count("cannot store a job's result") == 4
     assert "s3cret" not in caplog.text
 
@@ -154,7 +224,7 @@ def test_an_error_message_includes_causes_and_groups(mock):
         error = RuntimeError("cannot send")
         error.__cause__ = ConnectionRefusedError("port 25")
         error.__cause__.__cause__ = error
-        raise ExceptionGroup("tasks", [KeyError("user"), error])  # noqa: F821
+        raise ExceptionGroup("tasks", [KeyError("user"), error])
 
     mock.add_job("fail")
     with running(worker) as wait:

@@ -4,12 +4,15 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from . import _validate as validate
 from ._app import Outbox
+from ._driver_adapters import Row
 from ._drivers import execute, execute_async
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE
 from ._handler import Handler
-from ._job import Job, Permanent, Snooze
+from ._job import ACK_AUTOCOMMIT_ERROR, Job, Permanent, Snooze
 from ._job_info import SNOOZED, JobInfo, job_info, select_job, select_jobs, stored_headers
-from ._outcome import ACKED_IN_SQL, MAX_TEXT_BYTES, failure
+from ._merge import merge_duplicates
+from ._outcome import ACKED_IN_SQL, failure
+from ._receipt import to_receipt
 from ._session import Session
 from ._statement import SQLITE_NOW, Parameters, Statement, qualified
 
@@ -18,6 +21,8 @@ _MAX_RETRIES = 5
 _RETRY_SECONDS = 10
 
 _MAX_GENERATIONS = 1000
+
+_COMPLETE = "status = 'PUBLISHED', receipt = ?"
 
 
 class Drain:
@@ -38,24 +43,27 @@ class Drain:
         select = select_unfinished(self._schema, self._app._select_queues(queue), delayed=delayed)
         states: dict[str, JobInfo] = {}
         for _ in range(_MAX_GENERATIONS):
-            jobs = [(job_info(row), stored_headers(row)) for row in await self._db.query(select)]
-            jobs = [(job, headers) for job, headers in jobs if job.id not in states]
+            jobs = [(job_info(row), row) for row in await self._db.query(select)]
+            jobs = [(job, row) for job, row in jobs if job.id not in states]
             if not jobs:
                 return list(states.values())
-            for job, headers in jobs:
-                if job.key and job.key[0] == UNIQUE_JOB_TYPE:
-                    # An earlier job of this round may have absorbed it.
-                    if (await self._read(job)).finished_at:
-                        continue
-                    await self._db.execute(_merge_duplicates(job.id, self._schema))
-                states[job.id] = await self._run_one(job, headers)
+            for job, row in jobs:
+                if not job.key or job.key[0] != UNIQUE_JOB_TYPE:
+                    states[job.id] = await self._run_one(row)
+                    continue
+                await merge_duplicates(self._db, job.id, self._schema)
+                # The job may have a newer payload, or an earlier job of this round may have absorbed it.
+                for merged in await self._db.query(select_job(job.id, self._schema)):
+                    if not job_info(merged).finished_at:
+                        states[job.id] = await self._run_one(merged)
         raise RuntimeError(
             f"cannot drain the jobs: after {_MAX_GENERATIONS} rounds, they still enqueue further jobs; "
             "end the chain, or give the next job a delay and drain without delayed=True"
         )
 
-    async def _run_one(self, info: JobInfo, headers: dict[str, str]) -> JobInfo:
-        job = self._job(info, headers)
+    async def _run_one(self, row: Row) -> JobInfo:
+        info = job_info(row)
+        job = self._job(info, stored_headers(row))
         try:
             handler = self._handler(job)
             result = await self._run_job(handler, job)
@@ -72,8 +80,8 @@ class Drain:
             if self._raise_errors:
                 raise
         else:
-            receipt = None if job._control.ack_attempted else _receipt(handler, result)
-            await self._update(job, "status = 'PUBLISHED', receipt = ?", [receipt])
+            receipt = None if job._control.ack_attempted else to_receipt(result, handler.encode_result)
+            await self._update(job, _COMPLETE, [receipt])
         return await self._read(info)
 
     def _job(self, info: JobInfo, headers: dict[str, str]) -> "_DrainedJob":
@@ -135,16 +143,18 @@ class _DrainedJob(Job):
     # This stays false if the handler has a connection of its own, which cannot see the test's rows.
     has_acked_row = False
 
-    def ack(self, conn: object, *, schema: str | None = None) -> None:
-        self.has_acked_row = execute(conn, self._ack(schema)) > 0
+    def ack(self, conn: object, *, result: object = None, schema: str | None = None) -> None:
+        with self._acking():
+            self.has_acked_row = execute(conn, self._ack_statement(result, schema)) > 0
 
-    async def ack_async(self, conn: object, *, schema: str | None = None) -> None:
-        self.has_acked_row = await execute_async(conn, self._ack(schema)) > 0
+    async def ack_async(self, conn: object, *, result: object = None, schema: str | None = None) -> None:
+        with self._acking():
+            self.has_acked_row = await execute_async(conn, self._ack_statement(result, schema)) > 0
 
-    def _ack(self, schema: str | None) -> Statement:
-        with self._acking(schema) as real:
-            schema = self._control.schema if schema is None else schema
-            return _update_job(self.id, schema, "status = 'PUBLISHED'", [], real.autocommit_error)
+    def _ack_statement(self, result: object, schema: str | None) -> Statement:
+        schema = self._control.schema if schema is None else schema
+        receipt = to_receipt(result, self._control.encode_result)
+        return _update_job(self.id, schema, _COMPLETE, [receipt], ACK_AUTOCOMMIT_ERROR)
 
 
 def select_unfinished(schema: str | None, queues: Sequence[str] | None, *, delayed: bool) -> Statement:
@@ -174,28 +184,3 @@ def _update_job(
     values = [*parameters, job_id]
     table = qualified(schema, "outbox_tasks")
     return Statement(table, (update + unlocked, values), (update + "?", values), autocommit_error)
-
-
-def _merge_duplicates(job_id: str, schema: str | None) -> Statement:
-    """As in a claim, only jobs that have never started take part. Those have no `last_error`."""
-    columns = "queue, aggregate_type, aggregate_id, event_type"
-    postgresql, sqlite = (
-        f"""UPDATE {{target}} SET status = 'PUBLISHED', receipt = ?
-        WHERE status = 'PENDING' AND last_error IS NULL AND id <> {id_value}
-            AND ({columns}) = (
-                SELECT {columns} FROM {{target}} WHERE id = {id_value} AND last_error IS NULL)"""
-        for id_value in ("CAST(? AS text)::uuid", "?")
-    )
-    values: Parameters = [f"merged into {job_id}", job_id, job_id]
-    return Statement(qualified(schema, "outbox_tasks"), (postgresql, values), (sqlite, values))
-
-
-def _receipt(handler: Handler, result: object) -> str | None:
-    """Like a worker, this stores nothing if the result is too large or is not JSON."""
-    if result is None or handler.encode_result is None:
-        return None
-    try:
-        text = handler.encode_result(result)
-        return text if len(text.encode()) <= MAX_TEXT_BYTES else None
-    except Exception:
-        return None

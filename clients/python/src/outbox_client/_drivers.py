@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+from ._django_connections import require_no_other_atomic
 from ._driver_adapters import (
     AsyncDriver,
     Asyncpg,
@@ -22,8 +23,13 @@ from ._driver_adapters import (
 from ._statement import Dialect, Statement, supported_dialect
 
 
-def execute(conn: object, statement: Statement) -> int:
-    """Returns the number of rows that the statement changed."""
+def execute(conn: object, statement: Statement, *, may_commit_alone: bool = False) -> int:
+    """Returns the number of rows that the statement changed.
+
+    Set `may_commit_alone` for a statement that is unrelated to the application's own writes.
+    """
+    if not (may_commit_alone or statement.autocommit_error) and is_django(conn):
+        require_no_other_atomic(conn)
     return _run(conn, statement).changed
 
 

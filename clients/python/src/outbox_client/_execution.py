@@ -16,7 +16,8 @@ from . import _django_connections as django
 from ._claimed import ClaimedJob
 from ._handler import Handler, call, call_async
 from ._job import Job, Snooze
-from ._outcome import ACK, ACKED_IN_SQL, INTERRUPTED, MAX_TEXT_BYTES, ack, describe, failure, snooze
+from ._outcome import ACKED_IN_SQL, INTERRUPTED, MAX_ERROR_BYTES, ack, describe, failure, snooze
+from ._receipt import not_stored, to_receipt
 from ._settings import Settings
 
 # A job of an unknown type waits for a deployment to finish until it is this old.
@@ -78,7 +79,7 @@ class Executor:
             timeout = handler.timeout or self._settings.timeout
             if not claimed.start(timeout):
                 return
-            django.clean_up()
+            django.before_job()
             # Threads are reused, but context variables, such as Django's language, must not reach later jobs.
             wait = partial(self._wait, claimed, timeout)
             result = contextvars.copy_context().run(call, handler, job, self._settings.middleware, wait)
@@ -87,7 +88,7 @@ class Executor:
             self._fail(claimed, error)
         else:
             _succeed(claimed, handler, result)
-        django.clean_up()
+        django.after_job()
 
     def _snooze_unknown_type(self, job: ClaimedJob, job_type: str) -> None:
         with self._threads_lock:
@@ -163,26 +164,13 @@ class Executor:
             job.end(INTERRUPTED)
         else:
             note = "; the job is completed anyway if its ack was committed" if job.control.acked else ""
-            job.end(failure(error), lambda: job.log_failure(describe(error)[:MAX_TEXT_BYTES] + note, error))
+            job.end(failure(error), lambda: job.log_failure(describe(error)[:MAX_ERROR_BYTES] + note, error))
 
 
 def _succeed(job: ClaimedJob, handler: Handler, result: object) -> None:
     if job.control.ack_attempted:
         job.end(ACKED_IN_SQL)
         return
-    if result is None or not handler.encode_result:
-        job.end(ACK)
-        return
-    # The work is done, so a result that cannot be stored must not make the job run again.
-    try:
-        text = handler.encode_result(result)
-        size = len(text.encode())
-    except Exception as error:
-        # The exception's message may contain the result.
-        cause = f"{type(error).__name__} while encoding a {type(result).__name__}; return a JSON value"
-    else:
-        if size <= MAX_TEXT_BYTES:
-            job.end(ack(text))
-            return
-        cause = f"it has {size} bytes, at most {MAX_TEXT_BYTES} are allowed; return a reference instead"
-    job.end(ACK, lambda: job.warn("cannot store a job's result", cause))
+    receipt = to_receipt(result, handler.encode_result)
+    loss = not_stored(receipt)
+    job.end(ack(receipt), partial(job.warn, "cannot store a job's result", loss.cause) if loss else None)

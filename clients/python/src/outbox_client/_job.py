@@ -12,7 +12,13 @@ from typing import Any
 from . import _unset_header as unset_header
 from . import _validate as validate
 from ._drivers import execute, execute_async
-from ._statement import Statement, qualified
+from ._receipt import EncodeResult, to_json, to_receipt
+from ._statement import Parameters, Statement, qualified
+
+ACK_AUTOCOMMIT_ERROR = (
+    "so the ack would not commit together with your writes; "
+    "begin a transaction first, or return from the handler without calling ack"
+)
 
 
 class Permanent(Exception):
@@ -51,6 +57,8 @@ class JobControl:
     schema: str | None = None
     # A test's job has no lease, so the database would reject its ack.
     is_test: bool = False
+    # The result of an ack is encoded like the handler's return value.
+    encode_result: EncodeResult = to_json
 
 
 class Job:
@@ -118,38 +126,41 @@ class Job:
             self._control.has_seen_cancellation = True
         return self._control.has_seen_cancellation
 
-    def ack(self, conn: object, *, schema: str | None = None) -> None:
+    def ack(self, conn: object, *, result: object = None, schema: str | None = None) -> None:
         """Acks the job in the transaction of `conn`, so that its writes take effect exactly once.
 
         Commit before the handler returns, or the attempt fails. If the lease is lost, the driver raises an
         error that contains `outbox_lease_lost`, and the database discards the transaction's writes.
-        `schema` defaults to the worker's.
+        `result` becomes the job's result, instead of the return value. `schema` defaults to the worker's.
 
         Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
         idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after
         SQLSTATE 40001.
         """
-        with self._acking(schema) as statement:
+        with self._acking():
             if not self._control.is_test:
-                execute(conn, statement)
+                execute(conn, self._ack_statement(result, schema))
 
-    async def ack_async(self, conn: object, *, schema: str | None = None) -> None:
+    async def ack_async(self, conn: object, *, result: object = None, schema: str | None = None) -> None:
         """Like `ack`, for an async connection or session."""
-        with self._acking(schema) as statement:
+        with self._acking():
             if not self._control.is_test:
-                await execute_async(conn, statement)
+                await execute_async(conn, self._ack_statement(result, schema))
+
+    def _ack_statement(self, result: object, schema: str | None) -> Statement:
+        values: Parameters = [self.token, to_receipt(result, self._control.encode_result)]
+        return Statement(
+            qualified(self._control.schema if schema is None else schema, "outbox_ack"),
+            ("SELECT {target}(?, ?)", values),
+            ("INSERT INTO {target} (token, result) VALUES (?, ?)", values),
+            autocommit_error=ACK_AUTOCOMMIT_ERROR,
+        )
 
     @contextmanager
-    def _acking(self, schema: str | None) -> Iterator[Statement]:
+    def _acking(self) -> Iterator[None]:
         self._control.ack_attempted = self._control.acked = True
         try:
-            yield Statement(
-                qualified(self._control.schema if schema is None else schema, "outbox_ack"),
-                ("SELECT {target}(?)", [self.token]),
-                ("INSERT INTO {target} (token) VALUES (?)", [self.token]),
-                autocommit_error="so the ack would not commit together with your writes; "
-                "begin a transaction first, or return from the handler without calling ack",
-            )
+            yield
         except BaseException:
             self._control.acked = False
             raise

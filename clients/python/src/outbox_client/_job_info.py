@@ -1,14 +1,16 @@
 """Reads the state of jobs on the caller's connection."""
 
 import json
+import re
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
 from ._driver_adapters import Row
-from ._drivers import query, query_async
-from ._event import KEYLESS_JOB_TYPE
+from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE
+from ._receipt import NotStored, not_stored
+from ._session import AsyncSession, BlockingSession, Session, run_blocking
 from ._statement import Parameters, Statement, qualified
 from ._unset_header import application_headers
 
@@ -17,6 +19,10 @@ State = Literal["waiting", "running", "retrying", "completed", "failed", "cancel
 # The relay stores these texts as the `last_error` of a job that has not failed.
 SNOOZED = "snoozed by the worker"
 _CLAIMED = "no answer yet"
+
+# The receipt of a merged job is this text and the id of the job that runs in its place.
+MERGED_INTO = "merged into "
+_MERGE_RECEIPT = re.compile(MERGED_INTO + "([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _TIMES = ("available_at", "created_at", "settled_at")
@@ -31,6 +37,40 @@ _POSTGRESQL_COLUMNS = f"{_COLUMNS}, CAST(payload AS text), payload_bytes, " + ",
 _SQLITE_COLUMNS = f"{_COLUMNS}, payload, NULL, " + ", ".join(
     f"nullif({name}, 9223372036854775807)" for name in _TIMES
 )
+
+
+class _Columns(NamedTuple):
+    id: str
+    queue: str
+    event_type: str | None
+    key_type: str
+    key_id: str
+    headers: str | None
+    status: str
+    is_dead_letter: bool
+    retry_count: int
+    max_retries: int | None
+    priority: int
+    last_error: str | None
+    receipt: str | None
+    payload: str | bytes | None
+    payload_bytes: bytes | None
+    available_at: int | None
+    created_at: int
+    settled_at: int | None
+
+
+class _ResultField:
+    """Raises when a result that was not stored is read, so that the job's other fields remain usable."""
+
+    def __set__(self, job: object, value: object) -> None:
+        vars(job)["result"] = value
+
+    def __get__(self, job: object, _owner: object = None) -> object:
+        value = self if job is None else vars(job)["result"]
+        if isinstance(value, NotStored):
+            raise value.error()
+        return value
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,17 +95,34 @@ class JobInfo:
     # These may contain secrets, which must stay out of logs.
     payload: Any = field(repr=False)
     headers: dict[str, str] = field(repr=False)
-    result: Any = field(repr=False)
+    # Reading this raises ValueError if the result was too large or not JSON.
+    result: Any = field(default=_ResultField(), repr=False, compare=False)
 
 
 def get_job(conn: object, job_id: str | UUID, *, schema: str | None = None) -> JobInfo | None:
-    """Returns the job's state and result, or `None` if the job does not exist or is no longer retained."""
-    return next(map(job_info, query(conn, select_job(job_id, schema))), None)
+    """Returns the job's state and result, or `None` if the job does not exist or is no longer retained.
+
+    A merged unique job has the state and result of the job that runs in its place.
+    """
+    return run_blocking(_get_job(BlockingSession(conn), job_id, schema))
 
 
 async def get_job_async(conn: object, job_id: str | UUID, *, schema: str | None = None) -> JobInfo | None:
     """Like `get_job`, for an async connection or session."""
-    return next(map(job_info, await query_async(conn, select_job(job_id, schema))), None)
+    return await _get_job(AsyncSession(conn), job_id, schema)
+
+
+async def _get_job(db: Session, job_id: str | UUID, schema: str | None) -> JobInfo | None:
+    rows = runs = await db.query(select_job(job_id, schema))
+    if rows and (run_id := _merged_into(_Columns(*rows[0]))):
+        # A job that has started is never merged, so one step is enough.
+        runs = await db.query(select_job(run_id, schema))
+    return job_info(rows[0], runs[0]) if runs else None
+
+
+def _merged_into(job: _Columns) -> str | None:
+    match = _MERGE_RECEIPT.fullmatch(job.receipt or "")
+    return match[1] if match and (job.key_type, job.status) == (UNIQUE_JOB_TYPE, "PUBLISHED") else None
 
 
 def select_job(job_id: str | UUID, schema: str | None) -> Statement:
@@ -87,40 +144,39 @@ def select_jobs(schema: str | None, postgresql: str, sqlite: str, parameters: Pa
     )
 
 
-def job_info(row: Row) -> JobInfo:
-    job_id, queue, event_type, key_type, key_id = row[:5]
-    status, is_dead_letter, retry_count, max_retries, priority, last_error, receipt = row[6:13]
-    payload, payload_bytes, available_at, created_at, settled_at = row[13:]
-    error = None if last_error in (SNOOZED, _CLAIMED) else last_error
+def job_info(row: Row, run_row: Row | None = None) -> JobInfo:
+    """If the job was merged, `run_row` belongs to the job that runs in its place."""
+    job, run = _Columns(*row), _Columns(*(run_row or row))
+    error = None if run.last_error in (SNOOZED, _CLAIMED) else run.last_error
     states: dict[str, State] = {
         "PENDING": "waiting" if error is None else "retrying",
         "PROCESSING": "running",
         "PUBLISHED": "completed",
-        "FAILED": "failed" if is_dead_letter else "cancelled",
+        "FAILED": "failed" if run.is_dead_letter else "cancelled",
     }
-    state = states[status]
+    state = states[run.status]
     return JobInfo(
-        id=job_id,
-        queue=queue,
-        event_type=event_type,
+        id=job.id,
+        queue=job.queue,
+        event_type=job.event_type,
         state=state,
-        attempts=retry_count + (state in ("running", "completed")),
+        attempts=run.retry_count + (state in ("running", "completed")),
         error=error,
-        key=None if key_type == KEYLESS_JOB_TYPE else (key_type, key_id),
-        priority=priority,
-        max_retries=max_retries,
-        run_at=_time(available_at) if status == "PENDING" and available_at else None,
-        created_at=_time(created_at),
-        finished_at=None if settled_at is None else _time(settled_at),
-        payload=_payload(payload) if payload_bytes is None else bytes(payload_bytes),
+        key=None if job.key_type == KEYLESS_JOB_TYPE else (job.key_type, job.key_id),
+        priority=job.priority,
+        max_retries=job.max_retries,
+        run_at=_time(run.available_at) if run.status == "PENDING" and run.available_at else None,
+        created_at=_time(job.created_at),
+        finished_at=None if run.settled_at is None else _time(run.settled_at),
+        payload=_payload(job.payload) if job.payload_bytes is None else bytes(job.payload_bytes),
         headers=application_headers(stored_headers(row)),
-        result=_json_or(receipt, receipt) if state == "completed" and receipt is not None else None,
+        result=_result(run.receipt) if state == "completed" and run.receipt is not None else None,
     )
 
 
 def stored_headers(row: Row) -> dict[str, str]:
     # A plain INSERT can store any JSON value.
-    headers = json.loads(row[5] or "{}")
+    headers = json.loads(_Columns(*row).headers or "{}")
     return headers if isinstance(headers, dict) else {}
 
 
@@ -131,6 +187,10 @@ def _time(milliseconds: int) -> datetime:
 def _payload(stored: str | bytes | None) -> object:
     # As in a worker, text that is not JSON becomes bytes.
     return _json_or(stored, stored.encode()) if isinstance(stored, str) else stored
+
+
+def _result(receipt: str) -> object:
+    return not_stored(receipt) or _json_or(receipt, receipt)
 
 
 def _json_or(text: str, fallback: object) -> object:

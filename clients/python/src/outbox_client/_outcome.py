@@ -1,14 +1,14 @@
 """The outcomes that a worker reports."""
 
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from ._job import Permanent
+from ._job import Permanent, Snooze
 
-# The relay cuts longer results and error messages.
-MAX_TEXT_BYTES = 1000
+# The relay cuts longer error messages.
+MAX_ERROR_BYTES = 1000
 
 # The relay keeps less than this from each end of a text.
 _MAX_END_CHARS = 5000
@@ -24,8 +24,8 @@ class Outcome(NamedTuple):
     reason: str = ""
 
 
-def ack(result: str) -> Outcome:
-    return Outcome("ack", {"result": result})
+def ack(receipt: str | None) -> Outcome:
+    return Outcome("ack", {} if receipt is None else {"result": receipt})
 
 
 def snooze(seconds: float, *, resets_lost_count: bool = False, reason: str | None = None) -> Outcome:
@@ -41,7 +41,7 @@ def failure(error: BaseException) -> Outcome:
     text = text.removeprefix(f"{Permanent.__module__}.Permanent: ")
     if not is_permanent or error.__cause__:
         # The form feed keeps the traceback out of the job's `last_error`.
-        text = f"{text[:MAX_TEXT_BYTES]}\f{''.join(traceback.format_exception(error))}"
+        text = f"{text[:MAX_ERROR_BYTES]}\f{''.join(traceback.format_exception(error))}"
     return nack(text, permanent=is_permanent)
 
 
@@ -56,14 +56,29 @@ def describe(error: BaseException) -> str:
     return text
 
 
+def unwrap_group(error: BaseException) -> BaseException:
+    """Returns the first `Permanent` or the longest `Snooze` of a group that has nothing else, or `error`."""
+    members = [unwrap_group(member) for member in _members(error)]
+    if members and all(isinstance(member, Permanent) for member in members):
+        return members[0]
+    snoozes = [member for member in members if isinstance(member, Snooze)]
+    if snoozes and len(snoozes) == len(members):
+        return max(snoozes, key=lambda each: each.seconds)
+    return error
+
+
+def _members(error: BaseException) -> Sequence[BaseException]:
+    # Python 3.10 has exception groups only as a backport, so there is no class to check.
+    is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
+    return getattr(error, "exceptions", ()) if is_group else ()
+
+
 def _summary(error: BaseException) -> str:
     return "".join(traceback.format_exception_only(error)).strip()
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
-    # Python 3.10 has exception groups only as a backport, so there is no class to check.
-    is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
-    for cause in [*(getattr(error, "exceptions", ()) if is_group else ()), error.__cause__]:
+    for cause in [*_members(error), error.__cause__]:
         if cause is not None:
             yield cause
             yield from _causes(cause)
@@ -76,7 +91,6 @@ def _sendable(text: str) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
-ACK = Outcome("ack", {})
 REQUEUE = snooze(0)
 # The relay recognizes this reason, and records the interrupted run.
 INTERRUPTED = snooze(0, reason="the worker shut down before the job finished")

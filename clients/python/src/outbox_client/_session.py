@@ -20,7 +20,7 @@ class BlockingSession:
         return drivers.dialect(self.conn)
 
     async def execute(self, statement: Statement) -> int:
-        return drivers.execute(self.conn, statement)
+        return drivers.execute(self.conn, statement, may_commit_alone=True)
 
     async def query(self, statement: Statement) -> list[Row]:
         return drivers.query(self.conn, statement)

@@ -1,6 +1,5 @@
 """The public interface of a worker for one queue."""
 
-import json
 import os
 from collections.abc import Callable, Mapping
 from datetime import timedelta
@@ -10,6 +9,7 @@ from . import _validate as validate
 from ._group import WorkerGroup
 from ._handler import Handler, Middleware, check_middleware
 from ._job import Job
+from ._receipt import to_json
 
 H = TypeVar("H", bound=Callable[[Job], object])
 M = TypeVar("M", bound=Middleware)
@@ -51,7 +51,7 @@ class Worker(WorkerGroup):
             raise TypeError("queue: is missing; pass the name of the queue whose jobs the worker runs")
         self._handlers: dict[str, Handler] = {}
         self._middleware: list[Middleware] = []
-        self._encode_result = _to_json if store_results else None
+        self._encode_result = to_json if store_results else None
         super().__init__(
             {validate.text("queue", queue, 128): self._handlers},
             self._middleware,
@@ -94,7 +94,3 @@ class Worker(WorkerGroup):
     def _check_handlers(self) -> None:
         if not self._handlers:
             raise RuntimeError("the worker has no handlers; register one with Worker.handler")
-
-
-def _to_json(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))

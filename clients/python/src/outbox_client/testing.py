@@ -46,7 +46,7 @@ def drain(
     Each job runs at most once per call, in the order of insertion. With `delayed`, jobs also run if they are
     delayed, snoozed or waiting for a retry. A handler's exception is recorded, and then raised unless
     `raise_errors` is false. Ordering keys, priorities, limits and timeouts have no effect, so a dead letter
-    does not block its key. A unique job absorbs its waiting duplicates, which are not returned.
+    does not block its key. Unique jobs are merged as by a relay, and only those that ran are returned.
     """
     with closing(asyncio.new_event_loop()) as loop:
 

@@ -11,6 +11,7 @@ from django.utils.module_loading import autodiscover_modules
 from .._app import encode_result
 from .._handler import Handler
 from .._job import Job, Permanent, Snooze
+from .._outcome import unwrap_group
 from . import _task_api as api
 from ._task_result import Result, django_time, new_result, update
 
@@ -50,10 +51,10 @@ def _run(task: Any, job: Job) -> object:
     context = [api.base.TaskContext(task_result=result)] if task.takes_context else []
     try:
         value = task.call(*context, *result.args, **result.kwargs)
-    except Snooze:
-        raise
-    except Exception as error:
-        if isinstance(error, Permanent) or job.attempt >= job.max_attempts:
+    except Exception as raised:
+        error = unwrap_group(raised)
+        is_final = isinstance(error, Permanent) or job.attempt >= job.max_attempts
+        if is_final and not isinstance(error, Snooze):
             path = f"{type(error).__module__}.{type(error).__qualname__}"
             result.errors.append(
                 api.base.TaskError(exception_class_path=path, traceback=traceback.format_exc())

@@ -10,6 +10,7 @@ from django.utils import timezone
 
 from .._drivers import query
 from .._job_info import JobInfo
+from .._receipt import NotStored
 from .._statement import Statement
 from . import _task_api as api
 
@@ -22,8 +23,6 @@ _STATUSES = {
     "cancelled": api.Status.FAILED,
 }
 
-_NOT_STORED = object()
-
 
 class Result(api.TaskResult):
     __slots__ = ()
@@ -31,11 +30,8 @@ class Result(api.TaskResult):
     @property
     def return_value(self) -> object:
         value = super().return_value
-        if value is _NOT_STORED:
-            raise ValueError(
-                "the task succeeded, but its return value was not stored, because it is not JSON of at most "
-                "990 bytes; save the data in a model, and return its primary key"
-            )
+        if isinstance(value, NotStored):
+            raise value.error()
         return value
 
 
@@ -68,10 +64,17 @@ def stored_result(conn: object, task: Any, job: JobInfo) -> Result:
         errors=[_task_error(text) for text in _errors(conn, job)],
     )
     if job.state == "completed":
-        # The value is wrapped, so that None differs from a result that was not stored.
-        stored = job.result if isinstance(job.result, dict) else {}
-        update(result, _return_value=stored.get("value", _NOT_STORED))
+        update(result, _return_value=_return_value(job))
     return result
+
+
+def _return_value(job: JobInfo) -> object:
+    # Unlike the attribute, this does not raise, which is left to `Result.return_value`.
+    match vars(job)["result"]:
+        # The value is wrapped, so that None differs from a job that was completed without a result.
+        case {"value": value} | (NotStored() as value):
+            return value
+    return NotStored("the job was completed without one")
 
 
 def update(result: Result, **fields: object) -> None:
