@@ -1,4 +1,4 @@
-"""A private PostgreSQL server, and an outbox with its relay."""
+"""Private PostgreSQL and MariaDB servers, and an outbox with its relay."""
 
 import functools
 import os
@@ -50,6 +50,24 @@ def postgres_server():
             finally:
                 server.popen.send_signal(signal.SIGQUIT)
                 server.wait()
+
+
+@contextmanager
+def mariadb_server():
+    """Yields the server's socket, on which the user root needs no password."""
+    with tempfile.TemporaryDirectory() as directory:
+        # A starting server deletes the temporary tables in its tmpdir, even those of another server.
+        options = ["--no-defaults", f"--datadir={directory}/data", f"--tmpdir={directory}"]
+        # Containers often forbid io_uring.
+        options += ["--innodb-use-native-aio=0", "--innodb-log-file-size=32M"]
+        options += ["--innodb-flush-log-at-trx-commit=0", *["--user=root"] * (os.geteuid() == 0)]
+        install = ["mariadb-install-db", *options, "--auth-root-authentication-method=normal"]
+        subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
+        path = f"{directory}/socket"
+        command = ["/usr/sbin/mariadbd", *options, "--skip-networking", f"--socket={path}"]
+        with closing(Process(command)) as server:
+            server.wait_for("ready for connections")
+            yield path
 
 
 def create_database(server, name, template="template1"):

@@ -28,6 +28,7 @@ DATABASES["jobs"] = {"ENGINE": "django.db.backends.postgresql", "PASSWORD": %r, 
 
 TASKS = """
 import django, importlib, pathlib
+from exceptiongroup import ExceptionGroup
 from outbox_client import Permanent
 from outbox_client.django import outbox
 from .models import Order
@@ -51,6 +52,10 @@ async def flaky(context):
 def broken():
     raise Permanent("for good")
 
+@api.task
+def grouped():
+    raise ExceptionGroup("tasks", [Permanent("for good")])
+
 def undeclared():
     pathlib.Path("called").touch()
 """
@@ -73,7 +78,7 @@ for job_type in ["shop.tasks.undeclared", "shop.unused.undeclared"]:
     enqueue_job(connection, "tasks-default", job_type, {"args": [], "kwargs": {}})
 results = [
     note.enqueue("low", repeat=2), note.using(priority=9).enqueue("high", repeat=0),
-    note.enqueue("big", repeat=999), note.using(run_after=tomorrow).enqueue("later"),
+    note.enqueue("big", repeat=30_000), note.using(run_after=tomorrow).enqueue("later"),
     asyncio.run(flaky.aenqueue()), broken.enqueue(),
 ]
 assert {result.status for result in results} == {"READY"}
@@ -85,13 +90,13 @@ import json, pathlib, pytest
 from django.db import connection
 from outbox_client import testing
 from outbox_client.django import outbox
-from shop.tasks import api, note
+from shop.tasks import api, grouped, note
 
 low, high, big, later, flaky, broken = map(api.default_task_backend.get_result, json.load(open("ids")))
 assert (low.return_value, low.args, low.kwargs, low.attempts) == ("lowlow", ["low"], {"repeat": 2}, 1)
 assert low.enqueued_at <= low.finished_at
 assert (high.return_value, high.task.priority) == (None, 9)
-with pytest.raises(ValueError, match="was not stored"):
+with pytest.raises(ValueError, match="was not stored: it has 90012 bytes"):
     big.return_value
 assert later.status == "READY" and later.task.run_after > low.finished_at
 assert flaky.return_value == [2, flaky.id, 0] and flaky.task.queue_name == "slow"
@@ -107,6 +112,13 @@ result = note.enqueue("drained")
 testing.drain(outbox, connection)
 result.refresh()
 assert result.return_value == "drained"
+
+finished = []
+signals = __import__(api.__name__ + ".signals").signals
+signals.task_finished.connect(lambda task_result, **_: finished.append(task_result.status), weak=False)
+grouped.enqueue()
+assert [job.state for job in testing.drain(outbox, connection, raise_errors=False)] == ["failed"]
+assert finished == ["FAILED"]
 """
 
 SINK_SETTINGS = """
@@ -128,6 +140,71 @@ class Tests(TestCase):
         enqueue_job(connection, "other", "ping")
         self.assertEqual([job.state for job in testing.drain(outbox, connection)], ["completed"])
 """
+
+TENANT_SETTINGS = """
+DATABASES["acme"] = DATABASES["default"] | {"NAME": "acme.db"}
+"""
+
+TENANT_TESTS = """
+import pytest
+from django.db import connection, connections, transaction
+from django.test import TestCase, TransactionTestCase
+from outbox_client import enqueue, enqueue_job, testing
+from shop.jobs import Receipt, send_receipt
+from shop.tasks import note
+
+ENQUEUES = [
+    lambda conn: enqueue(conn, "Order", 1),
+    lambda conn: enqueue_job(conn, "mail", "welcome"),
+    lambda conn: send_receipt.enqueue(conn, Receipt(1)),
+    lambda conn: send_receipt.enqueue_many(conn, [Receipt(1)]),
+    lambda conn: note.enqueue("a task"),
+]
+
+class Tests:
+    databases = {"default", "acme"}
+
+    def tearDown(self):
+        # Unlike an enqueue, this is allowed inside another database's transaction.
+        with transaction.atomic(using="acme"):
+            for alias in connections:
+                testing.reset(connections[alias])
+
+    def counts(self):
+        return [len(testing.enqueued(connections[alias])) for alias in ["default", "acme"]]
+
+    def test_an_enqueue_outside_the_tenants_transaction_is_refused(self):
+        with transaction.atomic(using="acme"):
+            for each in ENQUEUES:
+                with pytest.raises(ValueError, match="'default' is in autocommit mode while 'acme' is"):
+                    each(connection)
+            ENQUEUES[0](connections["acme"])
+        assert self.counts() == [0, 1]
+
+    def test_an_enqueue_without_any_transaction_or_in_its_own_is_accepted(self):
+        for each in ENQUEUES:
+            each(connection)
+            with transaction.atomic(using="acme"), transaction.atomic():
+                each(connection)
+        assert self.counts() == [10, 0]
+
+class InTestCase(Tests, TestCase):
+    pass
+
+class Committing(Tests, TransactionTestCase):
+    def test_an_enqueue_on_commit_is_accepted(self):
+        with transaction.atomic(using="acme"):
+            transaction.on_commit(lambda: note.enqueue("a task"), using="acme")
+        assert self.counts() == [1, 0]
+"""
+
+
+def test_a_job_cannot_commit_alone_inside_the_transaction_of_another_database(tmp_path, start):
+    project = Project(tmp_path, start)
+    project.append("mysite/settings.py", TASK_SETTINGS + TENANT_SETTINGS)
+    project.append("shop/tasks.py", TASKS)
+    project.append("shop/test_tenants.py", TENANT_TESTS)
+    assert "Ran 5 tests" in project.manage("test", "shop.test_tenants")
 
 
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
@@ -167,9 +244,7 @@ def test_the_worker_connects_as_django_does_to_a_routed_database(postgres, tmp_p
     assert project.database.query("SELECT name FROM sqlite_master WHERE name LIKE 'outbox%'") == []
     assert "--database" in project.manage("outbox_worker", code=1)
     project.manage("migrate", "--database", "jobs")
-    project.shell("""from django.db import connections
-from shop.orders import *
-send_receipt.enqueue(connections["jobs"], Receipt(Order.objects.create(email="a@example.org").pk))""")
+    project.shell("from shop.orders import place_order; place_order('a@example.org')")
     assert "send_receipt" in project.manage("outbox", "--database", "jobs", "list", "--queue", "mail")
     worker = project.start_worker("--database", "jobs", "--queue", "mail", "--reload")
     worker.wait_until(lambda: database.query("SELECT 1 FROM shop.outbox_tasks WHERE status = 'PUBLISHED'"))

@@ -1,25 +1,30 @@
 """Django's database connections around the jobs of a worker."""
 
+import json
 import sys
+from contextlib import closing
+from urllib.parse import urlsplit
 
+import pymysql
 import pytest
 
 from databases import Database
+from servers import mariadb_server
 
 PROGRAM = """
-import asyncio, sys, threading
-import django
+import asyncio, json, sys, threading
+import django, pymysql
 from asgiref.sync import sync_to_async
 from django.conf import settings
-from django.db import connection, transaction
+from django.db import connection, connections, transaction
 from django.utils import translation
 from outbox_client import Worker
 
-database = {"ENGINE": "django.db.backends." + sys.argv[5], "NAME": sys.argv[3], "USER": "postgres"}
-database |= {"HOST": "127.0.0.1", "PORT": sys.argv[2], "CONN_MAX_AGE": None}
-settings.configure(DATABASES={"default": database})
+pymysql.install_as_MySQLdb()
+url, databases, concurrency = json.loads(sys.argv[1])
+settings.configure(DATABASES={alias: each | {"CONN_MAX_AGE": None} for alias, each in databases.items()})
 django.setup()
-worker = Worker(sys.argv[1], "mail", concurrency=int(sys.argv[4]))
+worker = Worker(url, "mail", concurrency=concurrency)
 
 def query(sql):
     with connection.cursor() as cursor:
@@ -44,6 +49,10 @@ def plain(job):
             transaction.commit()
         elif step == "abandon a generator":
             next(Importer().rows)
+        elif step == "lose the connection":
+            other = connections.create_connection("default")
+            other.cursor().execute("KILL %s", [connection.connection.thread_id()])
+            other.close()
         elif step == "collect garbage":
             __import__("gc").collect()
         else:
@@ -67,6 +76,13 @@ async def hold(job):
     await asynchronous(job)
     print("holding", flush=True)
     await asyncio.Event().wait()
+
+@worker.handler("use")
+def use(job):
+    aliases, open_before = job.payload
+    assert [each.alias for each in connections.all() if each.connection] == open_before
+    for alias in aliases:
+        connections[alias].cursor().execute("SELECT 1")
 
 @worker.handler("language")
 def language(job):
@@ -97,14 +113,45 @@ def insert(name):
     return f"INSERT INTO entries VALUES ('{name}')"
 
 
+class MariaDb:
+    def __init__(self, socket):
+        self._socket = socket
+        self.settings = {"ENGINE": "django.db.backends.mysql", "NAME": "shop", "USER": "root", "HOST": socket}
+        with closing(pymysql.connect(unix_socket=socket, user="root")) as conn:
+            conn.query("CREATE OR REPLACE DATABASE shop")
+
+    def query(self, sql):
+        options = {"unix_socket": self._socket, "user": "root", "database": "shop", "autocommit": True}
+        with closing(pymysql.connect(**options)) as conn, conn.cursor() as cursor:
+            cursor.execute(sql)
+            return list(cursor.fetchall())
+
+
+@pytest.fixture(scope="module")
+def mariadb():
+    with mariadb_server() as socket:
+        yield socket
+
+
 @pytest.fixture
-def start_django(mock, postgres, start, tmp_path):
-    def start_program(concurrency=1, backend="postgresql"):
-        database = Database(tmp_path, postgres if backend == "postgresql" else None)
+def start_django(request, mock, start, tmp_path):
+    def create_database(backend):
+        if backend == "mysql":
+            database = MariaDb(request.getfixturevalue("mariadb"))
+            return database, database.settings
+        database = Database(
+            tmp_path, request.getfixturevalue("postgres") if backend == "postgresql" else None
+        )
+        url = urlsplit(database.url)
+        server = {"NAME": url.path[1:], "USER": url.username, "HOST": url.hostname, "PORT": url.port}
+        location = server if database.is_postgres else {"NAME": str(database.path)}
+        return database, {"ENGINE": f"django.db.backends.{backend}", **location}
+
+    def start_program(concurrency=1, backend="postgresql", aliases=("default",)):
+        database, settings = create_database(backend)
         database.query("CREATE TABLE entries (name text)")
-        name = database.url.rsplit("/", 1)[1] if database.is_postgres else database.path
-        arguments = [mock.url, postgres.rsplit(":", 1)[1], name, str(concurrency), backend]
-        return DjangoWorker(mock, database, start([sys.executable, "-c", PROGRAM, *arguments]))
+        arguments = json.dumps([mock.url, dict.fromkeys(aliases, settings), concurrency])
+        return DjangoWorker(mock, database, start([sys.executable, "-c", PROGRAM, arguments]))
 
     return start_program
 
@@ -155,3 +202,47 @@ def test_without_autocommit_only_uncommitted_writes_fail_a_job(start_django, bac
         assert worker.error_of(job_type, "BEGIN", insert("lost"))
         assert not worker.error_of(job_type, "manual", insert(job_type), "commit", "SELECT * FROM entries")
     assert worker.entries() == ["async", "plain"]
+
+
+def test_on_mysql_any_open_transaction_fails_the_job_and_affects_no_other(start_django):
+    worker = start_django(backend="mysql")
+    for job_type in ["plain", "async"]:
+        for steps in [
+            ("manual", insert("lost")),
+            ("BEGIN", insert("lost")),
+            ("manual", "SELECT * FROM entries"),
+        ]:
+            assert "commit or roll back" in worker.error_of(job_type, *steps)
+        assert worker.error_of(job_type, "BEGIN", insert("lost"), "SELECT missing")
+        assert not worker.error_of(job_type, insert(job_type))
+        assert not worker.error_of(job_type, "manual", insert(job_type), "commit")
+    assert worker.entries() == ["async", "async", "plain", "plain"]
+
+
+def test_on_mysql_the_next_job_has_the_same_session_and_isolation_level(start_django):
+    worker = start_django(backend="mysql")
+    assert not worker.error_of("plain", "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+    level = "SELECT trx_isolation_level FROM information_schema.innodb_trx WHERE trx_mysql_thread_id > 0"
+    assert not worker.error_of("atomic", insert("begun"), f"UPDATE entries SET name = ({level})")
+    assert worker.entries() == ["SERIALIZABLE"]
+
+
+def test_on_mysql_a_connection_that_was_closed_during_a_job_fails_it_only_without_autocommit(start_django):
+    worker = start_django(backend="mysql")
+    assert not worker.error_of("plain", insert("kept"), "lose the connection")
+    assert "commit or roll back" in worker.error_of("plain", "manual", insert("lost"), "lose the connection")
+    assert not worker.error_of("plain", insert("later"))
+    assert worker.entries() == ["kept", "later"]
+
+
+@pytest.mark.parametrize("backend", ["sqlite3", "postgresql", "mysql"])
+def test_a_thread_keeps_only_the_default_connection_and_those_of_its_last_job(start_django, backend):
+    worker = start_django(backend=backend, aliases=["default", "a", "b"])
+    for aliases, open_before in [
+        (["default", "a"], []),
+        (["a"], ["default", "a"]),
+        (["b"], ["default", "a"]),
+        ([], ["default", "b"]),
+        ([], ["default"]),
+    ]:
+        assert not worker.error_of("use", aliases, open_before)

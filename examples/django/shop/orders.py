@@ -1,12 +1,13 @@
-from django.db import connection, transaction
+from django.db import connections, router, transaction
 
 from .jobs import Receipt, send_receipt
 from .models import Order
 
 
-@transaction.atomic
 def place_order(email: str) -> Order:
     """Stores the order and its job in one transaction, so that neither exists without the other."""
-    order = Order.objects.create(email=email)
-    send_receipt.enqueue(connection, Receipt(order_id=order.pk))
+    using = router.db_for_write(Order)
+    with transaction.atomic(using=using):
+        order = Order.objects.create(email=email)
+        send_receipt.enqueue(connections[using], Receipt(order_id=order.pk))
     return order

@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 
 import django
 from django.conf import settings
-from django.db import models, transaction
+from django.db import models, router, transaction
 from uuid6 import uuid7
 
 
@@ -60,10 +60,10 @@ class OutboxTask(models.Model):
         managed = False  # its migrations are the outbox's own
 
 
-def place_order(order_id, total_cents):
+def place_order(using, order_id, total_cents):
     """Inserts the order and tells of it, in the transaction at hand."""
     Order.objects.create(id=order_id, total_cents=total_cents)
-    event = OutboxTask.objects.create(
+    event = OutboxTask.objects.using(using).create(
         aggregate_type="Order",
         aggregate_id=order_id,
         event_type="OrderCreated",
@@ -73,9 +73,10 @@ def place_order(order_id, total_cents):
 
 
 def main(order_id, rollback):
-    with transaction.atomic():
-        print("enqueued", place_order(order_id, 4200))
-        transaction.set_rollback(rollback)
+    using = router.db_for_write(Order)
+    with transaction.atomic(using=using):
+        print("enqueued", place_order(using, order_id, 4200))
+        transaction.set_rollback(rollback, using=using)
     if rollback:
         print("rolled back")
 

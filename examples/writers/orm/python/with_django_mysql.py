@@ -6,7 +6,7 @@ from urllib.parse import unquote, urlsplit
 import django
 import pymysql
 from django.conf import settings
-from django.db import models, transaction
+from django.db import models, router, transaction
 
 # PyMySQL replaces mysqlclient here, because it needs no compiler.
 pymysql.install_as_MySQLdb()
@@ -47,15 +47,16 @@ class OutboxTask(models.Model):
         managed = False
 
 
-@transaction.atomic
 def place_order(order_id, total_cents):
-    Order.objects.create(id=order_id, total_cents=total_cents)
-    OutboxTask.objects.create(
-        aggregate_type="Order",
-        aggregate_id=order_id,
-        event_type="OrderCreated",
-        payload={"total_cents": total_cents},
-    )
+    using = router.db_for_write(Order)
+    with transaction.atomic(using=using):
+        Order.objects.create(id=order_id, total_cents=total_cents)
+        OutboxTask.objects.using(using).create(
+            aggregate_type="Order",
+            aggregate_id=order_id,
+            event_type="OrderCreated",
+            payload={"total_cents": total_cents},
+        )
     # docs: end
 
 
