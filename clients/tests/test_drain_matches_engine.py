@@ -71,6 +71,7 @@ def test_drain_and_the_engine_leave_the_same_states(outbox, language, node_app):
                 for index in FIRST_DELAYED:
                     outbox.query(
                         f"UPDATE outbox_tasks SET created_at = created_at - {hour}, "
+                        f"updated_at = updated_at - {hour}, "
                         f"available_at = available_at - {hour} WHERE id = ?",
                         job_ids[index],
                     )

@@ -67,6 +67,16 @@ def test_drain_merges_only_unique_jobs_that_have_not_started(outbox):
         assert ran == ["snoozed", "first", "other key", "during the run"]
 
 
+def test_in_drain_a_waiting_retry_takes_the_payload_of_a_later_run(outbox):
+    app = Outbox(schema=outbox.schema)
+    divide = app.job(queue="search", type="divide")(lambda number: 6 // number)
+    with closing(outbox.connect()) as conn:
+        for number in [0, 2]:
+            divide.enqueue(conn, number, unique_key=1)
+            testing.drain(app, conn, raise_errors=False)
+        assert [(job.attempts, job.result) for job in testing.drain(app, conn, delayed=True)] == [(2, 3)]
+
+
 class Price(BaseModel):
     cents: int = 0
     currency: str = "EUR"

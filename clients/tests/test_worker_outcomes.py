@@ -26,6 +26,9 @@ def test_each_way_to_end_a_handler_has_its_outcome(outbox, serve, language):
         errors["generator"] = "generator"
     jobs = {job_type: outbox.add_job(job_type) for job_type in ["succeed", "permanent", "snooze", *errors]}
     outbox.query("UPDATE outbox_tasks SET lost_count = 2 WHERE id = ?", jobs["snooze"])
+    # A worker may snooze a job of an unknown type until it is an hour old.
+    day = "interval '1 day'" if outbox.is_postgres else 86_400_000
+    outbox.query(f"UPDATE outbox_tasks SET created_at = created_at - {day} WHERE id = ?", jobs["unknown"])
     worker = serve(outbox, concurrency=3)
     wait_until_done(worker, outbox, jobs["succeed"])
     for job_type, error in errors.items():

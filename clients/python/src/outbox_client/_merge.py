@@ -4,14 +4,17 @@ from ._job_info import MERGED_INTO
 from ._session import Session
 from ._statement import SQLITE_NOW, Parameters, Statement, qualified
 
-# Returns the job and its waiting duplicates, and whether each is part of the job's run. Only jobs that have
-# never started take part, and those have no `last_error`. An infinite time marks a wait for the key.
-_SELECT = """SELECT CAST(other.id AS text), coalesce(nullif(other.available_at, {infinity}) <= {now}
+# Returns the waiting rows of the job's key, and whether each is part of the job's run. Only jobs that have
+# never started are merged, and those have no `last_error`. An infinite time marks a wait for the key. The
+# job's own delay starts at `updated_at`, which leaves out the time before a move or a replay.
+_SELECT = """SELECT CAST(other.id AS text), other.id = job.id OR other.last_error IS NULL AND coalesce(
+        nullif(other.available_at, {infinity}) <= {now}
         OR nullif(other.available_at, {infinity}) - other.created_at - {second}
-            <= coalesce(nullif(job.available_at, {infinity}), job.created_at) - job.created_at, true)
+            <= {greatest}(coalesce(nullif(job.available_at, {infinity}), job.updated_at), job.updated_at)
+                - job.updated_at,
+        true)
     FROM {{target}} AS job JOIN {{target}} AS other USING (queue, aggregate_type, aggregate_id, event_type)
-    WHERE job.id = {id} AND job.status = 'PENDING' AND job.last_error IS NULL
-        AND other.status = 'PENDING' AND other.last_error IS NULL
+    WHERE job.id = {id} AND job.status = 'PENDING' AND job.last_error IS NULL AND other.status = 'PENDING'
     ORDER BY other.seq"""
 _COPY_PAYLOAD = """UPDATE {{target}} SET ({payload}) = (SELECT {payload} FROM {{target}} WHERE id = {id})
     WHERE id = {id}"""
@@ -19,6 +22,7 @@ _COMPLETE = "UPDATE {{target}} SET status = 'PUBLISHED', receipt = ? WHERE id = 
 
 _POSTGRESQL = {
     "id": "CAST(? AS text)::uuid",
+    "greatest": "greatest",
     "infinity": "'infinity'",
     "now": "clock_timestamp()",
     "second": "interval '1 second'",
@@ -26,6 +30,7 @@ _POSTGRESQL = {
 }
 _SQLITE = {
     "id": "?",
+    "greatest": "max",
     "infinity": str(2**63 - 1),
     "now": SQLITE_NOW,
     "second": "1000",
@@ -45,7 +50,7 @@ async def merge_duplicates(db: Session, job_id: str, schema: str | None) -> None
         if is_part_of_run and row_id != job_id:
             await db.execute(statement(_COMPLETE, [MERGED_INTO + job_id, row_id]))
         elif newest_id:
-            # A duplicate that is left out takes the payload too, so that no later run has an older one.
+            # An earlier row that keeps waiting takes the payload too, or it would undo this run.
             await db.execute(statement(_COPY_PAYLOAD, [newest_id, row_id]))
         if is_part_of_run:
             newest_id = newest_id or row_id
