@@ -72,6 +72,7 @@ install_client_packages() {
   hash cc c++ make 2>/dev/null || missing+=(build-essential)
   has_postgres || missing+=(postgresql)
   [ -x /usr/sbin/mariadbd ] || missing+=(mariadb-server-core)
+  command -v mariadb >/dev/null || missing+=(mariadb-client-core)
   command -v openssl >/dev/null || missing+=(openssl)
   [ -e /usr/include/sqlite3.h ] || missing+=(libsqlite3-dev)
   python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)

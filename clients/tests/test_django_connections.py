@@ -118,7 +118,8 @@ class MariaDb:
         self._socket = socket
         self.settings = {"ENGINE": "django.db.backends.mysql", "NAME": "shop", "USER": "root", "HOST": socket}
         with closing(pymysql.connect(unix_socket=socket, user="root")) as conn:
-            conn.query("CREATE OR REPLACE DATABASE shop")
+            conn.query("DROP DATABASE IF EXISTS shop")
+            conn.query("CREATE DATABASE shop")
 
     def query(self, sql):
         options = {"unix_socket": self._socket, "user": "root", "database": "shop", "autocommit": True}
