@@ -1,5 +1,6 @@
 """Gives each job its own Django connections, and cleans them up afterwards, as Django does for a request.
 
+It also keeps an enqueue from committing outside the transaction of another database.
 Nothing here imports Django, or has an effect unless the application has configured it.
 """
 
