@@ -5,11 +5,11 @@ import os
 import signal
 import subprocess
 import sys
-import warnings
 from contextlib import closing
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 
+import pydantic
 import pytest
 
 from outbox_client import Job, Outbox, WorkerError, enqueue_job, get_job, testing
@@ -208,6 +208,7 @@ def test_options_are_stored_and_mistakes_write_nothing(outbox):
     assert (job.queue, job.event_type, job.priority, job.max_retries) == ("mail", "receipt", 1, 3)
 
 
+@pytest.mark.filterwarnings("error")
 def test_an_optional_parameter_gets_the_job_only_by_its_name_or_annotation():
     def by_name(_, job=None):
         return job
@@ -222,17 +223,10 @@ def test_an_optional_parameter_gets_the_job_only_by_its_name_or_annotation():
         return erase_data
 
     app = Outbox()
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        for function in [by_name, by_annotation, by_postponed_annotation, lambda _, required: required]:
-            assert isinstance(app.job(queue="mail")(function)(7), Job)
-    with pytest.warns(
-        RuntimeWarning, match="close_account: the optional parameter erase_data keeps"
-    ) as caught:
-        assert app.job(queue="mail")(close_account)(7) is False
-    assert caught[0].filename == __file__
-    with pytest.warns(RuntimeWarning, match="dry_run"):
-        app.cron("@daily", queue="mail", name="purge")(lambda dry_run=False: dry_run)
+    for function in [by_name, by_annotation, by_postponed_annotation, lambda _, required: required]:
+        assert isinstance(app.job(queue="mail")(function)(7), Job)
+    assert app.job(queue="mail")(close_account)(7) is False
+    app.cron("@daily", queue="mail", name="purge")(lambda dry_run=False: dry_run)
     assert app._handlers["mail"]["purge"].function(Job.for_test()) is False
 
 
@@ -265,6 +259,7 @@ def test_many_jobs_are_stored_like_single_ones_or_not_at_all(outbox):
         for arguments, extra, message in [
             ([1, object()], {}, r"payloads\[1\]: "),
             ("text", {}, "payloads: must be a list"),
+            (pydantic.create_model("User", id=(int, 1))(), {}, "payloads: must be a list"),
             ([1], {"idempotency_key": "a"}, "idempotency_key: is not an option"),
             ([1], {"unique_key": "a"}, "unique_key: is not an option"),
         ]:

@@ -16,10 +16,19 @@ import pydantic
 import pytest
 from typing_extensions import NotRequired
 
-from outbox_client._codec import decode, encode
+from outbox_client._payload_type import PayloadType
 
 OrderId = NewType("OrderId", int)
 NOW = datetime(2027, 1, 5, 9, 0, 0, 123, timezone(timedelta(hours=2)))
+
+
+def encode(value, annotation=object):
+    return PayloadType(annotation).encode(value)[0]
+
+
+def decode(data, annotation):
+    """Decodes like a worker that does not read the header with the unset fields."""
+    return PayloadType(annotation).decode(data, {})
 
 
 class Size(enum.Enum):
@@ -98,7 +107,6 @@ def arrival(value):
     return decode(json.loads(json.dumps(encode(value, type(value)))), type(value))
 
 
-@pytest.mark.filterwarnings("error")
 def test_a_model_arrives_with_the_same_set_fields():
     nested = {"addresses": {"home": [{"city": None}, {"street": "a"}]}}
     for kind, fields in [
@@ -111,7 +119,6 @@ def test_a_model_arrives_with_the_same_set_fields():
     assert encode(Address(city="a")) == {"street": None, "city": "a"}
 
 
-@pytest.mark.filterwarnings("error")
 def test_an_unset_field_is_stored_if_its_default_would_not_restore_the_value():
     class Created(pydantic.BaseModel):
         kind: Literal["created"] = "created"
@@ -125,47 +132,6 @@ def test_an_unset_field_is_stored_if_its_default_would_not_restore_the_value():
     created.tags.append("new")
     assert encode(created, Created) == created.model_dump(mode="json")
     assert arrival(Owner(pet=Dog(name="Rex"))).pet == Dog(name="Rex")
-
-
-def test_the_caller_is_warned_about_a_field_that_would_change():
-    class Office(Address):
-        floor: int = 0
-
-    class Order(pydantic.BaseModel):
-        cents: Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)] = 0
-        note: str = pydantic.Field("", exclude=True)
-        address: Address | None = None
-
-    @dataclass
-    class Price:
-        cents: int
-
-        def __post_init__(self):
-            self.cents *= 100
-
-    for value, name in [
-        (Order(cents=1), "cents"),
-        (Order(note="s3cret"), "note"),
-        (Order(address=Office(floor=3)), "address"),
-        (Price(1), "cents"),
-    ]:
-        with pytest.warns(
-            RuntimeWarning, match=f"^payload.{name}: the handler will receive another"
-        ) as caught:
-            encode(value, type(value))
-        assert [(each.filename, "s3cret" in str(each.message)) for each in caught] == [(__file__, False)]
-
-
-def test_a_derived_field_that_cannot_be_compared_is_no_error():
-    class Array:
-        def __ne__(self, other):
-            raise ValueError("the truth value is ambiguous")
-
-    @dataclass
-    class Series:
-        array: Array = field(init=False, default_factory=Array)
-
-    assert encode(Series(), Series) == {}
 
 
 def test_a_payload_of_another_deployment_or_language_is_accepted():
@@ -196,6 +162,7 @@ def test_an_error_names_the_field_without_its_value():
         ),
         (encode, with_password, Customer, "payload.password: Pydantic would store a mask"),
         (encode, Customer.model_construct(joined=secret), Customer, "payload.joinedOn: Input should be"),
+        (encode, [Cat.model_construct(name="\ud800")], object, "payload[0]: has an unpaired surrogate"),
         (decode, {}, Line, "payload.price: is missing"),
         (decode, {"price": secret}, Line, "payload.price: is not a valid Decimal"),
         (decode, [secret], list[Size], "payload[0]: must be one of"),

@@ -2,15 +2,14 @@
 
 import asyncio
 import json
+import os
 import random
 import threading
-import warnings
 from collections.abc import Sequence
 from contextlib import closing
-from datetime import time, timedelta
+from datetime import timedelta
 from http import HTTPStatus
 from typing import Annotated, Any, Literal
-from zoneinfo import ZoneInfo
 
 import psycopg
 import pydantic
@@ -18,29 +17,9 @@ import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, create_model
 from pydantic_core import MISSING
 
-from outbox_client import Job, Outbox, enqueue_job, testing
+from deployment import HEADER, Deployment
+from outbox_client import Job, Outbox, _tracing, enqueue_job, testing
 from payload_generator import SEEDS, Colour, Generator, describe
-
-pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
-
-HEADER = "x-outbox-unset"
-
-
-class Deployment:
-    def __init__(self, annotation, schema=None):
-        self._app, self._received = Outbox(schema=schema), []
-
-        @self._app.job(queue="mail")
-        def handle(payload: annotation, job):
-            assert HEADER not in job.headers
-            self._received.append(payload)
-
-        self.job = handle
-
-    def receive(self, conn):
-        self._received = []
-        testing.drain(self._app, conn)
-        return self._received
 
 
 @pytest.fixture
@@ -57,7 +36,12 @@ def charge_class(currency):
 Charge, LaterCharge = charge_class("USD"), charge_class("EUR")
 
 
-def test_random_payloads_keep_their_values_and_set_fields_or_enqueue_reports_it(conn):
+def survives_json(annotation, value):
+    adapter = pydantic.TypeAdapter(annotation)
+    return repr(adapter.validate_json(adapter.dump_json(value, by_alias=True))) == repr(value)
+
+
+def test_random_payloads_keep_their_values_and_set_fields_or_are_refused(conn):
     delivered = 0
     for seed in SEEDS:
         annotation, draw = Generator(seed, "first").payload()
@@ -67,20 +51,17 @@ def test_random_payloads_keep_their_values_and_set_fields_or_enqueue_reports_it(
         for worker in [producer, later, later, later]:
             value = draw(rng)
             expected = describe(value)
-            with warnings.catch_warnings(record=True) as caught:
-                warnings.simplefilter("always")
-                try:
-                    producer.job.enqueue(conn, value)
-                except TypeError as error:
-                    if "the handler would receive this" not in str(error):
-                        raise
-                    continue
-            if not caught:
-                assert [describe(each) for each in worker.receive(conn)] == [expected]
-                assert describe(value) == expected
-                delivered += 1
+            try:
+                producer.job.enqueue(conn, value)
+            except (TypeError, ValueError):
+                continue
+            # A default that does not survive JSON is not recorded, so the worker must have the same one.
+            receiver = worker if survives_json(annotation, value) else producer
+            assert [describe(each) for each in receiver.receive(conn)] == [expected]
+            assert describe(value) == expected
+            delivered += 1
             conn.rollback()
-    # A client that warns about everything must not pass.
+    # A client that refuses everything must not pass.
     assert delivered >= 3 * len(SEEDS) - 10
 
 
@@ -194,7 +175,7 @@ def test_a_set_field_stays_set_if_a_new_validator_moves_its_item(conn):
     assert describe(Deployment(later).receive(conn)) == describe([lines[::-1]])
 
 
-def test_common_defaults_and_a_private_lock_cause_no_warning(conn):
+def test_common_defaults_and_a_private_lock_are_accepted(conn):
     class Report(BaseModel, use_enum_values=True):
         tags: Sequence[str] = ()
         colour: Colour = Colour.RED
@@ -265,15 +246,31 @@ def test_the_header_of_another_job_type_is_ignored_and_an_invalid_one_fails_the_
             receive(header)
 
 
-def test_a_long_list_fits_in_the_header_and_an_excess_is_only_a_warning(conn):
+def test_a_header_above_the_limit_of_other_headers_reaches_the_worker(outbox, monkeypatch):
+    monkeypatch.setattr(_tracing, "context_headers", lambda: {"traceparent": "active"})
+    first = charge_class(random.Random(1).randbytes(50_000).hex())
     values = random.Random(1).choices([Charge(cents=1), Charge(cents=1, currency="GBP")], k=1000)
-    Deployment(list[Charge]).job.enqueue(conn, values)
-    assert describe(Deployment(list[LaterCharge]).receive(conn)) == describe([values])
-    large = charge_class(random.Random(1).randbytes(5000).hex())
-    for kind, headers in [(large, {}), (Charge, {f"h{number}": "" for number in range(64)})]:
-        with pytest.warns(RuntimeWarning, match=f"{HEADER} does not fit"):
+    settings = {"schema": outbox.schema, "database": outbox.url, "engine": os.environ["OUTBOX_BIN"]}
+    with closing(outbox.connect()) as conn:
+        Deployment(list[first], outbox.schema).job.enqueue(conn, [first(cents=1)])
+        Deployment(list[Charge], outbox.schema).job.enqueue_many(conn, [values])
+        conn.commit()
+        assert testing.enqueued(conn, schema=outbox.schema)[0].headers == {"traceparent": "active"}
+    worker = Deployment(list[LaterCharge], **settings)
+    worker.app.run(once=True)
+    assert describe(worker.received) == describe([[first(cents=1)], values])
+
+
+def test_a_payload_is_refused_if_its_header_does_not_fit(conn):
+    large = charge_class(random.Random(1).randbytes(1 << 20).hex())
+    for kind, headers, message in [
+        (large, {}, f"payload: .* in the header {HEADER}, at most 1048576"),
+        (Charge, {f"h{number}": "" for number in range(64)}, f"headers: .* no room for {HEADER}"),
+        (Charge, {"other": "x" * 4097}, "header value: 4097 bytes"),
+    ]:
+        with pytest.raises(ValueError, match=message):
             Deployment(kind).job.enqueue(conn, kind(cents=1), headers=headers)
-        assert Deployment(kind).receive(conn) == [kind(cents=1)]
+    assert testing.enqueued(conn) == []
 
 
 def test_the_header_has_no_secrets_excluded_fields_or_payload_data(conn):
@@ -285,38 +282,10 @@ def test_the_header_has_no_secrets_excluded_fields_or_payload_data(conn):
         token: str = Field(default_factory=lambda: "s3cret")
 
     deployment = Deployment(dict[str, Login])
-    with pytest.warns(RuntimeWarning, match=r"\.password: the handler will receive the worker's") as caught:
-        deployment.job.enqueue(conn, {"s3cret": Login()})
+    deployment.job.enqueue(conn, {"s3cret": Login()})
     [(headers,)] = conn.execute("SELECT headers FROM outbox_tasks")
-    assert ("token" in headers, "s3cret" in headers, len(caught)) == (True, False, 1)
+    assert ("token" in headers, "s3cret" in headers) == (True, False)
     assert deployment.receive(conn) == [{"s3cret": Login()}]
-
-
-def test_enqueue_warns_about_what_it_cannot_keep(conn):
-    class Alarm(BaseModel, frozen=True):
-        at: time | None = None
-        note: str = Field("", exclude=True)
-
-    class Session(BaseModel):
-        _user: int = 0
-
-    session, nine = Session(), time(9, tzinfo=ZoneInfo("Europe/Berlin"))
-    Deployment(Session).job.enqueue(conn, session)
-    session._user = 7
-    pair, opaque = (create_model("Odd", value=(Any, default)) for default in [(1, 2), len])
-    for annotation, value, message in [
-        (time, nine, "payload: .* only a fixed UTC offset"),
-        (Alarm, Alarm(at=nine), "payload.at: the handler will receive another value"),
-        (dict[int | str, int], {1: 1}, "payload key: .* JSON keys are strings"),
-        (Session, session, "payload._user: .* private attributes"),
-        (set[Alarm], {Alarm()}, "payload: the unset fields of Alarm"),
-        (Alarm, Alarm(note=""), "payload.note: will arrive unset"),
-        (pair, pair(), "payload.value: .* the worker's default"),
-        (opaque, opaque(), "payload.value: .* the worker's default"),
-    ]:
-        with pytest.warns(RuntimeWarning, match=message) as caught:
-            assert Deployment(annotation).job.enqueue(conn, value)
-        assert [each.filename for each in caught] == [__file__]
 
 
 def test_an_omitted_payload_is_the_handlers_default_and_none_stays_none(conn):
@@ -345,12 +314,52 @@ def test_an_omitted_payload_is_the_handlers_default_and_none_stays_none(conn):
         assert describe(received) == describe([default, None] * 2)
 
 
-def test_an_omitted_payload_without_a_default_is_none_with_a_warning(conn):
-    deployment = Deployment(Any)
-    for call in [deployment.job, lambda: deployment.job.enqueue(conn)]:
-        with pytest.warns(RuntimeWarning, match="handle: the payload is missing"):
-            call()
+def test_a_job_without_a_payload_gets_the_default_only_if_the_annotation_rejects_none(conn):
+    for annotation, default, expected in [
+        (bool, True, True),
+        (Charge, Charge(cents=1), Charge(cents=1)),
+        (int | None, 10, None),
+        (Any, 10, None),
+    ]:
+        app = Outbox()
+
+        @app.job(queue="mail")
+        def handle(value: annotation = default):
+            return repr(value)
+
+        enqueue_job(conn, "mail", "handle")
+        assert [job.result for job in testing.drain(app, conn)] == [repr(expected)]
+
+
+def test_a_default_replaces_neither_an_invalid_payload_nor_a_required_one(conn):
+    app = Outbox()
+
+    @app.job(queue="mail")
+    def purge(dry_run: bool = True): ...
+
+    @app.job(queue="mail")
+    def greet(user: int): ...
+
+    for job_type, payload in [("purge", "no"), ("greet", None)]:
+        enqueue_job(conn, "mail", job_type, payload)
+        with pytest.raises(TypeError, match="payload: expected"):
+            testing.drain(app, conn)
+        conn.rollback()
+
+
+def test_a_default_other_than_none_needs_an_annotation():
+    define = Outbox().job(queue="mail")
+    with pytest.raises(TypeError, match=r"dry_run has a default but no annotation.* write dry_run: bool = "):
+        define(lambda dry_run=True: dry_run)
+    assert define(lambda user=None: user)() is None
+
+
+def test_an_omitted_payload_without_a_default_is_refused(conn):
+    for annotation in [Any, int, int | None]:
+        job = Deployment(annotation).job
+        with pytest.raises(TypeError, match=r"payload is missing; call handle\.enqueue\(conn, payload\)"):
+            job.enqueue(conn)
+        with pytest.raises(TypeError, match=r"payload is missing; call handle\(payload\)"):
+            job()
     Deployment(None).job.enqueue(conn)
-    assert deployment.receive(conn) == [None, None]
-    with pytest.raises(TypeError, match="payload: expected int, got None"):
-        Deployment(int).job.enqueue(conn)
+    assert Deployment(None).receive(conn) == [None]

@@ -3,9 +3,17 @@
 import json
 import os
 import sys
+from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+
+from deployment import Deployment
+from payload_generator import describe
+from stored_jobs import payloads
+
+RELEASED = Path(__file__).with_name("released")
 
 PROGRAM = """
 import importlib, os, sys
@@ -28,7 +36,7 @@ def charge(charges: list[Charge]):
     return [charges[0].currency, sorted(charges[0].model_fields_set)]
 
 @app.job(queue="mail")
-def purge(dry_run=True):
+def purge(dry_run: bool | None = True):
     return [dry_run]
 
 if action == "work":
@@ -49,7 +57,7 @@ def test_jobs_run_across_releases_and_after_a_replay(engine, producer, worker, c
     outbox = create_outbox(engine, schema=None)
 
     def run(release, action, currency):
-        archive = Path(__file__).with_name("released") / f"python-{release}.zip"
+        archive = RELEASED / f"python-{release}.zip"
         environment = os.environ | ({} if release == "current" else {"PYTHONPATH": str(archive)})
         command = [sys.executable, "-c", PROGRAM, action, currency, outbox.url]
         assert start(command, cwd=outbox.directory, env=environment).wait() == 0
@@ -61,8 +69,8 @@ def test_jobs_run_across_releases_and_after_a_replay(engine, producer, worker, c
     run("5e9f2d13", "enqueue", "USD")
     run("d180041f", "enqueue", "USD")
     run(producer, "enqueue-with-omitted", "USD")
-    payloads = outbox.payloads("mail")
-    assert payloads[2:4] == payloads[4:6]
+    stored = outbox.payloads("mail")
+    assert stored[2:4] == stored[4:6]
     whole, partial = ["USD", ["cents", "currency", "kind", "tags"]], ["EUR", ["cents", "kind", "tags"]]
     purges = [[None], [None], [None], [True]]
 
@@ -73,3 +81,31 @@ def test_jobs_run_across_releases_and_after_a_replay(engine, producer, worker, c
     outbox.run("replay", "--queue", "mail", "--since", "1d", "--yes")
     run(worker, "work", "EUR")
     assert (results("charge"), results("purge")) == ([whole, partial, ["USD", ["cents"]]] * 2, purges * 2)
+
+
+def test_the_rows_of_0_1_4_run_with_unchanged_payloads_and_are_still_what_is_stored(outbox):
+    rows = json.loads((RELEASED / "python-477eae71-jobs.json").read_text("utf-8"))
+    sent, later = payloads("USD"), payloads("EUR")
+    assert rows.keys() == sent.keys()
+    for name, (annotation, value) in sent.items():
+        row = rows[name]["payload"], rows[name]["headers"]
+        job_id = outbox.add_job("handle", row[0])
+        outbox.query("UPDATE outbox_tasks SET headers = ? WHERE id = ?", row[1], job_id)
+        with closing(outbox.connect()) as conn:
+            new_id = Deployment(annotation, outbox.schema).job.enqueue(conn, value)
+            assert describe(Deployment(later[name][0], outbox.schema).receive(conn)) == describe([value] * 2)
+            conn.commit()
+        assert outbox.row(new_id, "CAST(payload AS text)") == row[:1]
+
+
+def test_a_waiting_job_runs_although_its_payload_would_be_refused(sqlite):
+    @dataclass
+    class Charge:
+        cents: int
+
+        def __post_init__(self):
+            self.cents *= 100
+
+    sqlite.add_job("handle", '{"cents":4200}')
+    with closing(sqlite.connect()) as conn:
+        assert [each.cents for each in Deployment(Charge).receive(conn)] == [420_000]

@@ -8,59 +8,39 @@ from typing import Any, Literal, get_origin
 
 from ._codec_scalars import loses_time_zone
 from ._payload_tree import descendants, field_names, is_model
-from ._warn import warn_changed
 
 # Pydantic serialises SecretStr and its relatives as this text.
 _MASK = "**********"
 
-_CAUSES = (
-    "of a validator that runs again, an exclusion, a subclass, differing aliases, a missing annotation "
-    "or data that JSON does not keep"
-)
 
-
-def encode(model: Any, path: str, *, arrives_as_model: bool, omits_defaults: bool) -> Any:
-    """Omitted defaults stay unset even in a worker that does not read the header with the unset fields."""
-    unset = _unset_defaults(model) if omits_defaults else {}
-    names = [*type(model).model_fields, *(model.model_extra or ())]
-    results, errors = [], []
-    # With fewer fields, a union can choose another member or none. The whole model is then the better form.
-    for exclude in [unset, None] if unset else [None]:
-        try:
-            data = _dump(model, exclude=exclude)
-        except UnicodeDecodeError as error:
-            error.reason = (
-                f"{path} has a bytes field that is not UTF-8; "
-                'set ser_json_bytes="base64" and val_json_bytes="base64" in the model_config'
-            )
-            raise
-        # A model can become invalid after it was created, and its aliases can differ between the directions.
-        try:
-            decoded = decode(data, type(model), path)
-        except ValueError as error:
-            errors.append(error)
-            continue
-        changed = [name for name in names if getattr(decoded, name, None) != getattr(model, name)]
-        results.append((changed, data, decoded))
-        if not changed:
-            break
-    if not results:
-        raise ValueError(f"{errors[0]}{_alias_fix(model)}")
-    changed, data, decoded = min(results, key=lambda result: len(result[0]))
-    for name in changed:
-        if _MASK in model.model_dump_json(include={name}, warnings=False):
-            raise ValueError(f"{path}.{name}: Pydantic would store a mask instead of the secret; pass an id")
-    if arrives_as_model:
-        for name in names:
-            if not is_same(getattr(model, name), getattr(decoded, name, None)):
-                warn_changed(f"{path}.{name}", _CAUSES)
-        _warn_if_private_state_is_lost(model, decoded, data, path)
+def encode(model: Any, path: str, exclude: dict[Any, Any] | None = None) -> Any:
+    try:
+        data = dump(model, exclude=exclude)
+    except UnicodeDecodeError as error:
+        error.reason = (
+            f"{path} has a bytes field that is not UTF-8; "
+            'set ser_json_bytes="base64" and val_json_bytes="base64" in the model_config'
+        )
+        raise
+    if _MASK.encode() in _to_json(data, path):
+        _refuse_masked_secrets(model, path, exclude)
     return data
 
 
-def _alias_fix(model: Any) -> str:
+def _refuse_masked_secrets(model: Any, path: str, exclude: dict[Any, Any] | None) -> None:
+    for name in [*type(model).model_fields, *(model.model_extra or ())]:
+        selection: Any = {"include": None if model.__pydantic_root_model__ else {name}, "exclude": exclude}
+        if _MASK in repr(dump(model, **selection)) and has_secret(dump(model, mode="python", **selection)):
+            raise ValueError(f"{path}.{name}: Pydantic would store a mask instead of the secret; pass an id")
+
+
+def has_secret(value: object) -> bool:
+    return any(hasattr(each, "get_secret_value") for each in descendants(value))
+
+
+def alias_fix(value: object) -> str | None:
     """Describes the first required field, at any depth, that is not read from the key that stores it."""
-    for each in descendants(model):
+    for each in descendants(value):
         if not is_model(kind := type(each)):
             continue
         reads_names = kind.model_config.get("populate_by_name") or kind.model_config.get("validate_by_name")
@@ -68,38 +48,46 @@ def _alias_fix(model: Any) -> str:
             is_read = key in input_keys(each, key) or (reads_names and key == name)
             if not is_read and kind.model_fields[name].is_required():
                 return (
-                    f"; {kind.__name__}.{name} is stored as {key!r} but read from another key, "
+                    f"{kind.__name__}.{name} is stored as {key!r} but read from another key, "
                     f"so use alias, or add {key!r} to its validation_alias with AliasChoices"
                 )
-    return ""
-
-
-def _warn_if_private_state_is_lost(model: Any, decoded: Any, data: object, path: str) -> None:
-    for name, value in (model.__pydantic_private__ or {}).items():
-        if is_same(value, received := getattr(decoded, name, None)):
-            continue
-        # An object that each instance creates for itself, such as a lock, has no value to lose.
-        has_only_identity = type(value) is type(received) and value.__class__.__eq__ is object.__eq__
-        if not has_only_identity or received is getattr(decode(data, type(model), path), name):
-            warn_changed(f"{path}.{name}", "private attributes are not stored", "make it a field")
+    return None
 
 
 def decode(data: object, kind: Any, path: str) -> Any:
+    return _validate(json.dumps(data), kind, path, quotes_validators=True)
+
+
+def decode_on_trial(data: object, kind: Any, path: str) -> Any:
+    return _validate(_to_json(data, path), kind, path, quotes_validators=False)
+
+
+def _to_json(data: object, path: str) -> bytes:
+    """This takes less than half the time of `json.dumps`."""
+    try:
+        text: bytes = sys.modules["pydantic_core"].to_json(data)
+    except ValueError:
+        raise ValueError(f"{path}: has an unpaired surrogate, which Pydantic cannot read") from None
+    return text
+
+
+def _validate(text: str | bytes, kind: Any, path: str, *, quotes_validators: bool) -> Any:
     try:
         # Unlike model_validate, this also accepts JSON's form of dates and UUIDs for a strict model.
-        return kind.model_validate_json(json.dumps(data))
+        return kind.model_validate_json(text)
     except sys.modules["pydantic_core"].ValidationError as error:
         problem = error.errors()[0]
     # Pydantic's exception shows the input, so it must not become the context of this one.
     location = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in problem["loc"])
-    raise ValueError(f"{path}{location}: {problem['msg']}")
+    is_hidden = not quotes_validators and problem["type"] in ("value_error", "assertion_error")
+    raise ValueError(f"{path}{location}: {'a validator rejects it' if is_hidden else problem['msg']}")
 
 
 def encode_fields(model: Any, keys: list[str]) -> dict[str, Any]:
     """Returns the JSON values of some fields. A field that cannot be serialised is missing."""
     names = field_names(model)
     try:
-        data = _dump(model, include={names[key] for key in keys}) if keys else {}
+        data = dump(model, include={names[key] for key in keys}) if keys else {}
         return {key: data[key] for key in keys if key in data}
     except Exception:
         # Defaults can be any object, and custom serialisers can raise anything.
@@ -140,17 +128,17 @@ def _time_zones(value: object) -> list[object]:
     return [each.tzinfo for each in descendants(value) if loses_time_zone(each)]
 
 
-def _dump(model: Any, **selection: object) -> Any:
+def dump(model: Any, mode: str = "json", **selection: object) -> Any:
     # Pydantic's warnings would show values. Decoding finds the same mistakes.
-    return model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False, **selection)
+    return model.model_dump(mode=mode, by_alias=True, round_trip=True, warnings=False, **selection)
 
 
-def _unset_defaults(value: Any) -> dict[Any, Any]:
+def unset_defaults(value: Any) -> dict[Any, Any]:
     """Returns Pydantic's `exclude` for the unset fields at any depth whose defaults restore their values."""
     excluded: dict[Any, Any] = {}
     if is_model(type(value)):
         if value.__pydantic_root_model__:
-            return _unset_defaults(value.root)
+            return unset_defaults(value.root)
         for name, field in type(value).model_fields.items():
             # A union needs a Literal to choose its member. Another factory may return a new value each time.
             is_constant = field.default_factory in (None, list, dict, set, tuple, frozenset)
@@ -159,7 +147,7 @@ def _unset_defaults(value: Any) -> dict[Any, Any]:
             if getattr(value, name, None) == field.get_default(call_default_factory=True):
                 excluded[name] = True
     for key, item in _children(value):
-        if key not in excluded and (nested := _unset_defaults(item)):
+        if key not in excluded and (nested := unset_defaults(item)):
             excluded[key] = nested
     return excluded
 

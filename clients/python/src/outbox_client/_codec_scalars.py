@@ -45,6 +45,29 @@ SCALARS: dict[type, _Scalar] = {
     timedelta: _Scalar(float, timedelta.total_seconds, lambda seconds: timedelta(seconds=seconds)),
 }
 
+# JSON stores every value of exactly these classes as it is.
+VERBATIM_TYPES = frozenset([NoneType, bool, int, str])
+
+# A time can lose its zone, and a float cannot hold the microseconds of a very long timedelta.
+INEXACT_SCALARS = (time, timedelta)
+
+
+def is_plain_json(value: Any) -> bool:
+    kind = type(value)
+    if kind is dict:
+        for key in value:
+            if type(key) is not str:
+                return False
+        value = value.values()
+    elif kind is not list:
+        return math.isfinite(value) if kind is float else kind in VERBATIM_TYPES
+    # Every untyped value passes through this loop, so it avoids calls.
+    for item in value:
+        kind = type(item)
+        if kind not in VERBATIM_TYPES and not (math.isfinite(item) if kind is float else is_plain_json(item)):
+            return False
+    return True
+
 
 def encode_scalar(value: object, kind: type, path: str) -> object:
     if not _is_instance(value, kind):

@@ -20,11 +20,9 @@ from ._drivers import dialect, dialect_async, execute, execute_async
 from ._enqueue import CommonOptions, SharedOptions
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_all, insert_event, insert_job
 from ._job import Job
-from ._payload_tree import classes
+from ._payload_tree import classes, is_model, without_root
+from ._payload_type import PayloadType
 from ._statement import Statement
-from ._unset_record import record_unset
-from ._unset_restore import decode_with_unset
-from ._warn import warn_caller
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -85,15 +83,17 @@ class JobDefinition(Generic[Payload, Result]):
         """Calls the handler directly. In a unit test, you can omit `job`."""
         is_omitted = payload is _OMITTED
         if is_omitted:
+            self._require_optional_payload("(payload)")
             payload = self._default
-            self._warn_if_payload_is_required()
         leading = [payload] if self._payload else []
         if not self._takes_job:
             return self._function(*leading)
         if job is None and not self._payload:
             job = payload
         if job is None:
-            data = self._encode_default()[0] if is_omitted else codec.encode(payload, self._payload_type)
+            data = (
+                self._encode_default()[0] if is_omitted else codec.encode(payload, self._payload_type.shape)
+            )
             job = Job.for_test(data, queue=self.queue, event_type=self.type)
         return self._function(*leading, job)
 
@@ -114,7 +114,8 @@ class JobDefinition(Generic[Payload, Result]):
         and `headers`.
 
         Returns the job's id, or `None` if a job with the same queue and `idempotency_key` exists.
-        An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable.
+        An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable. So does a
+        payload that the handler would receive with other values.
         """
         if payload is _OMITTED:
             # If the connection is what is missing, the error must not be about the payload.
@@ -166,36 +167,42 @@ class JobDefinition(Generic[Payload, Result]):
         record = unset_header.parse(job._unset_header, self.type)
         if record.get("omitted") and job.payload is None and self._has_default:
             return self(_OMITTED, job)
-        # Another deployment may be able to decode the payload, so a failure is not permanent.
-        return self(decode_with_unset(job.payload, self._payload_type, record), job)
+        payload_type = self._payload_type
+        try:
+            payload = payload_type.decode(job.payload, record)
+        except (TypeError, ValueError):
+            # Another deployment may be able to decode the payload, so a failure is not permanent.
+            if job.payload is not None or not self._has_default:
+                raise
+            # The job has no payload, and the annotation rejects None.
+            payload = _OMITTED
+        return self(payload, job)
 
-    def _warn_if_payload_is_required(self) -> None:
+    def _require_optional_payload(self, call: str) -> None:
         if self._payload is None or self._has_default:
             return
         if signature.resolve_if_possible(self._function, self._payload) is not NoneType:
-            warn_caller(
-                f"{self.type}: the payload is missing, so None is used; "
-                f"pass a payload, or give the parameter {self._payload.name} a default"
+            raise TypeError(
+                f"{self.type}: the payload is missing; call {getattr(self, '__name__', self.type)}{call}, "
+                f"even if the payload is None, or give the parameter {self._payload.name} a default"
             )
-
-    def _encode(self, payload: object, field: str = "payload") -> tuple[Any, unset_header.Record]:
-        data = codec.encode(payload, self._payload_type, field)
-        return data, record_unset(payload, data, self._payload_type, field)
 
     def _encode_default(self) -> tuple[Any, unset_header.Record]:
         """Stores the default like any payload, unless it would arrive as something else."""
         if not self._has_default:
-            return self._encode(None)
+            return None, {}
         with suppress(TypeError, ValueError):
-            data, record = self._encode(self._default)
-            decoded = codec.decode(data, self._payload_type)
+            data, record = self._payload_type.encode(self._default)
+            decoded = self._payload_type.decode(data, record)
             if classes(decoded) == classes(self._default) and is_same(self._default, decoded):
                 return data, record
         return None, {"omitted": True}
 
     def _insert_many(self, payloads: Iterable[Payload], options: BatchOptions) -> tuple[list[str], Statement]:
         validate.known_options(options, BatchOptions.__annotations__)
-        if isinstance(payloads, str | bytes | Mapping):
+        # These are single payloads, although they can be iterated.
+        is_single = isinstance(payloads, str | bytes | bytearray | Mapping)
+        if is_single or is_model(type(without_root(payloads))):
             raise TypeError(f"payloads: must be a list of payloads, not {type(payloads).__name__}")
         inserts = [self._insert(each, options, f"payloads[{index}]") for index, each in enumerate(payloads)]
         return [job_id for job_id, _ in inserts], insert_all([each for _, each in inserts], self._schema())
@@ -207,10 +214,10 @@ class JobDefinition(Generic[Payload, Result]):
         merged: dict[str, Any] = {**self._defaults, **options, "schema": self._schema()}
         key, unique_key = merged.pop("key", None), merged.pop("unique_key", None)
         if payload is _OMITTED:
+            self._require_optional_payload(".enqueue(conn, payload)")
             data, record = self._encode_default()
-            self._warn_if_payload_is_required()
         else:
-            data, record = self._encode(payload, field)
+            data, record = self._payload_type.encode(payload, field)
         merged["headers"] = unset_header.add(merged.get("headers"), record, self.type, field)
         if key is None:
             return insert_job(self.queue, self.type, data, unique_key=unique_key, **merged)
@@ -219,9 +226,9 @@ class JobDefinition(Generic[Payload, Result]):
         return insert_event(*_ordering_key(key), data, queue=self.queue, event_type=self.type, **merged)
 
     @cached_property
-    def _payload_type(self) -> Any:
+    def _payload_type(self) -> PayloadType:
         try:
-            return signature.resolve(self._function, self._payload) if self._payload else None
+            return PayloadType(signature.resolve(self._function, self._payload) if self._payload else None)
         except NameError as error:
             raise TypeError(
                 f"{self.type}: cannot resolve the payload's annotation: {error}; "

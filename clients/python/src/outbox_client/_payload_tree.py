@@ -1,18 +1,26 @@
 """Walks a payload's Python objects together with their JSON values."""
 
 import dataclasses
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from functools import lru_cache
 from itertools import repeat
 from types import NoneType
-from typing import Any
+from typing import Any, TypeVar
+
+_Result = TypeVar("_Result")
 
 # The JSON keys and indexes that lead to a value.
 Location = tuple[str | int, ...]
 
-_LEAF_TYPES = (str, int, float, NoneType, bytes)
+_LEAF_TYPES = frozenset([str, int, float, bool, NoneType, bytes])
 
 
+def cache_by_class(function: Callable[[Any], _Result]) -> Callable[[Any], _Result]:
+    """The cache is bounded, because an application can create classes while it runs."""
+    return lru_cache(maxsize=1024)(function)
+
+
+@cache_by_class
 def is_model(kind: type) -> bool:
     return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate_json")
 
@@ -29,7 +37,7 @@ def field_names(value: Any) -> dict[str, str]:
     return _field_names(value.__class__)
 
 
-@lru_cache(maxsize=1024)
+@cache_by_class
 def _field_names(kind: Any) -> dict[str, str]:
     if is_model(kind):
         fields = kind.model_fields.items()
@@ -44,7 +52,7 @@ def children(value: Any, data: Any = None) -> Iterator[tuple[Any, Any]]:
 
     The key is `None` if it is unknown, as in a set or after a custom serialiser.
     """
-    pairs = () if isinstance(value, _LEAF_TYPES) else _all_children(value, data)
+    pairs = () if isinstance(value, str | bytes) or type(value) in _LEAF_TYPES else _all_children(value, data)
     return (pair for pair in pairs if type(pair[1]) not in _LEAF_TYPES)
 
 
@@ -77,6 +85,25 @@ def classes(value: object) -> set[type]:
 
 def has_model(value: object) -> bool:
     return any(is_model(type(each)) for each in descendants(value))
+
+
+def has_unset_fields(value: Any) -> bool:
+    """Whether a model at any depth has an unset field. This avoids `descendants`, which is much slower."""
+    kind = type(value)
+    items: Iterable[Any]
+    if kind is list:
+        items = value
+    elif is_model(kind):
+        names = _field_names(kind).values()
+        if not value.__pydantic_fields_set__.issuperset(names):
+            return True
+        items = map(value.__dict__.get, names)
+    else:
+        items = (child for _, child in children(value))
+    for item in items:  # noqa: SIM110
+        if type(item) not in _LEAF_TYPES and has_unset_fields(item):
+            return True
+    return False
 
 
 def models(value: Any, data: Any, location: Location = ()) -> dict[Location, Any]:

@@ -8,34 +8,36 @@ from types import SimpleNamespace
 from typing import Any
 
 from ._job import Job
-from ._warn import warn_caller
 
 
 def payload_parameter(function: Callable[..., object]) -> inspect.Parameter | None:
     """Returns the first parameter, unless it receives the job or cannot be passed by position."""
     first = next(iter(_positional(function)), None)
-    return None if first is None or resolve_if_possible(function, first) is Job else first
+    if first is None or resolve_if_possible(function, first) is Job:
+        return None
+    if first.annotation is first.empty and first.default is not first.empty and first.default is not None:
+        # The annotation decides whether a job without a payload gets the default or None.
+        raise TypeError(
+            f"{_name(function)}: the parameter {first.name} has a default but no annotation, so a job "
+            f"without a payload would run with None; write {first.name}: {type(first.default).__name__} = "
+            "..., and add | None if you enqueue None"
+        )
+    return first
 
 
 def takes_job(function: Callable[..., object], leading: list[str]) -> bool:
     """Checks that a handler accepts the `leading` arguments, and returns whether the job follows them."""
-    name = getattr(function, "__name__", "handler")
     if not _accepts(function, [*leading, "job"]):
         if _accepts(function, leading):
             return False
         raise TypeError(
-            f"{name}: must have the parameters ({', '.join(leading)}) or ({', '.join([*leading, 'job'])}); "
+            f"{_name(function)}: must have the parameters ({', '.join(leading)}) or "
+            f"({', '.join([*leading, 'job'])}); "
             "pass several values as the fields of a dataclass, and put the Job after the payload"
         )
     # The last parameter can be *args.
     parameter = _positional(function)[: len(leading) + 1][-1]
-    if parameter.default is parameter.empty or parameter.name == "job" or _is_job(function, parameter):
-        return True
-    warn_caller(
-        f"{name}: the optional parameter {parameter.name} keeps its default, and no longer receives the Job; "
-        "annotate it as Job if it should, or else make it keyword-only"
-    )
-    return False
+    return parameter.default is parameter.empty or parameter.name == "job" or _is_job(function, parameter)
 
 
 def resolve(function: Callable[..., object], parameter: inspect.Parameter) -> Any:
@@ -58,6 +60,10 @@ def _is_job(function: Callable[..., object], parameter: inspect.Parameter) -> bo
         return bool(re.search(r"\bJob\b", str(parameter.annotation)))
     is_union = type(None) in typing.get_args(annotation)
     return Job in (typing.get_args(annotation) if is_union else [annotation])
+
+
+def _name(function: Callable[..., object]) -> str:
+    return getattr(function, "__name__", "handler")
 
 
 def _positional(function: Callable[..., object]) -> list[inspect.Parameter]:

@@ -11,9 +11,8 @@ from collections.abc import Mapping
 from typing import Any, TypedDict
 
 from . import _validate as validate
-from ._warn import warn_caller
 
-NAME = "x-outbox-unset"
+NAME = validate.UNSET_HEADER
 
 
 class Node(TypedDict, total=False):
@@ -43,21 +42,24 @@ def application_headers(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def add(headers: object, record: Record, job_type: str, path: str) -> dict[str, str]:
-    """Returns the headers to store. A record that exceeds their limits causes only a warning."""
+    """Returns the headers to store."""
     given = {} if headers is None else application_headers(validate.headers(headers))
     if not record:
         return given
     text = json.dumps({"type": job_type, **record}, separators=(",", ":"))
     if len(text) > validate.MAX_HEADER_VALUE_BYTES:
         text = base64.b64encode(zlib.compress(text.encode())).decode()
-    try:
-        return validate.headers({**given, NAME: text})
-    except ValueError as error:
-        warn_caller(
-            f"{path}: the handler may receive other values or set fields, because the header {NAME} "
-            f"does not fit ({error}); set the values explicitly, or enqueue less data"
+    if len(text) > validate.MAX_UNSET_HEADER_BYTES:
+        raise ValueError(
+            f"{path}: its unset fields need {len(text)} bytes in the header {NAME}, at most "
+            f"{validate.MAX_UNSET_HEADER_BYTES} are allowed; set those fields, or enqueue less data"
         )
-        return given
+    if len(given) == validate.MAX_HEADERS:
+        raise ValueError(
+            f"headers: {len(given)} headers leave no room for {NAME}, which records the payload's unset "
+            "fields; pass one header fewer, or set those fields"
+        )
+    return {**given, NAME: text}
 
 
 def parse(text: str | None, job_type: str) -> Record:

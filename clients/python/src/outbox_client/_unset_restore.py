@@ -4,11 +4,11 @@ import json
 import logging
 import zlib
 from collections import defaultdict
+from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy
 from typing import Any
 
-from . import _codec as codec
 from . import _codec_pydantic as pydantic
 from . import _payload_tree as tree
 from ._payload_tree import Location
@@ -19,20 +19,23 @@ log = logging.getLogger("outbox_client")
 # These defaults stand for "no value", so a field that no longer accepts one can use its new default.
 _EMPTY_VALUES: tuple[object, ...] = (None, "", [], {})
 
+# Converts JSON values to the payload's type.
+Decode = Callable[[Any], Any]
+
 # Some of the JSON fields of each model.
 _Fields = dict[Location, dict[str, Any]]
 _Models = dict[Location, Any]
 
 
-def decode_with_unset(data: object, annotation: Any, record: Record) -> Any:
+def decode_with_unset(data: object, decode: Decode, record: Record) -> Any:
     if "root" not in record:
-        return codec.decode(data, annotation)
+        return decode(data)
     try:
         unset = UnsetFields(record["root"], data)
         edited = {key for key, _ in unset.checksums().items() - record["checksums"].items()}
     except (AttributeError, KeyError, TypeError, ValueError):
         raise invalid() from None
-    return unset.restore(annotation, edited)
+    return unset.restore(decode, edited)
 
 
 class UnsetFields:
@@ -51,20 +54,20 @@ class UnsetFields:
                 values[key].add(_canonical(value))
         return {key: zlib.crc32("\n".join(sorted(texts)).encode()) for key, texts in values.items()}
 
-    def restore(self, annotation: Any, edited: set[str]) -> Any:
+    def restore(self, decode: Decode, edited: set[str]) -> Any:
         # Pydantic does not validate defaults, so a recorded one is passed in only where that is necessary.
         try:
-            value, data = codec.decode(self._data, annotation), self._data
+            value, data = decode(self._data), self._data
         except (TypeError, ValueError):
             # A field may have lost its default, or a validator may reject the new one.
-            value, data = codec.decode(self._complete_data, annotation), self._complete_data
+            value, data = decode(self._complete_data), self._complete_data
         models = tree.models(value, self._data)
         for location, model in models.items():
             self._omitted[location] = self._with_current_keys(model, location)
         if data is self._data:
             assigned = self._assigned_by_validators(models)
             if changed := self._changed_defaults(models):
-                decoded, data = self._decode_with_accepted(changed, models, annotation)
+                decoded, data = self._decode_with_accepted(changed, models, decode)
                 # With more fields, a union can choose another member.
                 if _classes(decoded_models := tree.models(decoded, self._data)) == _classes(models):
                     value, models = decoded, decoded_models
@@ -119,11 +122,11 @@ class UnsetFields:
                     changed[location][key] = recorded[key]
         return changed
 
-    def _decode_with_accepted(self, changed: _Fields, models: _Models, annotation: Any) -> tuple[Any, Any]:
+    def _decode_with_accepted(self, changed: _Fields, models: _Models, decode: Decode) -> tuple[Any, Any]:
         """Like `_decode_with`, but gives up the empty defaults that the worker's classes reject."""
         # A validator that does not expect None can raise anything.
         with suppress(Exception):
-            return self._decode_with(changed, models, annotation)
+            return self._decode_with(changed, models, decode)
         rejected = set()
         for location, fields in changed.items():
             for key in [key for key in fields if fields[key] in _EMPTY_VALUES]:
@@ -135,19 +138,19 @@ class UnsetFields:
         for field in sorted(rejected):
             log.warning("an unset field rejects its empty default and gets the new one: field=%s", field)
         try:
-            return self._decode_with(changed, models, annotation)
+            return self._decode_with(changed, models, decode)
         except ValueError as error:
             raise ValueError(
                 f"{error}; the job was enqueued with another default, "
                 "so accept that value in the model, or set the field in the stored payload"
             ) from None
 
-    def _decode_with(self, changed: _Fields, models: _Models, annotation: Any) -> tuple[Any, Any]:
+    def _decode_with(self, changed: _Fields, models: _Models, decode: Decode) -> tuple[Any, Any]:
         """Decodes again, so that validators use the producer's values. Returns the result and its input."""
         data = deepcopy(self._data)
         for location, fields in changed.items():
             tree.at(data, location).update(pydantic.as_input(models[location], fields))
-        return codec.decode(data, annotation), data
+        return decode(data), data
 
     def _assign_changed_defaults(self, models: _Models, data: object) -> None:
         """Restores the defaults that decoding has converted or ignored."""

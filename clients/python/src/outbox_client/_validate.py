@@ -7,7 +7,12 @@ from datetime import datetime, timedelta
 from uuid import UUID
 
 DAY = 24 * 60 * 60
+MAX_HEADERS = 64
 MAX_HEADER_VALUE_BYTES = 4096
+
+# This header is part of a job's payload, so it has its own limit. A source reads at most 2 MiB of headers.
+UNSET_HEADER = "x-outbox-unset"
+MAX_UNSET_HEADER_BYTES = 1 << 20
 
 _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
@@ -84,11 +89,13 @@ def timestamp(field: str, value: object) -> float:
 def headers(value: object) -> dict[str, str]:
     if not isinstance(value, Mapping):
         raise TypeError(f"headers: must be a mapping, not {type(value).__name__}")
-    limit("headers", len(value), 64, "headers")
-    return {
-        _header_name(name): text("header value", item, MAX_HEADER_VALUE_BYTES, empty=True)
-        for name, item in value.items()
-    }
+    limit("headers", len(value), MAX_HEADERS, "headers")
+    return {_header_name(name): _header_value(name, item) for name, item in value.items()}
+
+
+def _header_value(name: str, value: object) -> str:
+    max_bytes = MAX_UNSET_HEADER_BYTES if name == UNSET_HEADER else MAX_HEADER_VALUE_BYTES
+    return text("header value", value, max_bytes, empty=True)
 
 
 def _header_name(value: object) -> str:
