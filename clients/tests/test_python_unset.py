@@ -79,8 +79,8 @@ def test_every_way_to_enqueue_keeps_the_unset_fields(outbox):
     with closing(outbox.connect()) as conn:
         job.enqueue_many(conn, values[:2])
         job.enqueue(conn, values[2], key=("Order", 1))
-        job.enqueue(conn, values[3], unique_key=1)
-        job.enqueue(conn, Charge(cents=5, currency="GBP"), unique_key=1, headers={"a": "b"})
+        job.enqueue(conn, Charge(cents=5, currency="GBP"), unique_key=1)
+        job.enqueue(conn, values[3], unique_key=1, headers={"a": "b"})
         assert testing.enqueued(conn, schema=outbox.schema)[-1].headers == {"a": "b"}
         received = Deployment(LaterCharge, outbox.schema).receive(conn)
     assert describe(received) == describe(values * (1 + outbox.is_postgres))
