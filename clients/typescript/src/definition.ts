@@ -1,12 +1,13 @@
 // Typed job definitions, which producers and workers share.
 
 import { type Driver, runStatement, withDriver } from "./drivers.js";
-import { insertEvent, insertJob, insertJobs, JOB_OPTIONS, type JobOptions, storedPayload } from "./event.js";
+import { insertEvent, insertJob, insertJobs, JOB_OPTIONS, type JobOptions } from "./event.js";
 import { UNIQUE_JOB_TYPE, UNKEYED_JOB_TYPE } from "./event.js";
 import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
 import { messageOf } from "./log.js";
-import { andThen, isPromise, type MaybePromise } from "./maybe-promise.js";
-import { checkPayload, checkSchema, parseWith, type StandardSchema } from "./standard-schema.js";
+import { andThen, attempt, type MaybePromise } from "./maybe-promise.js";
+import { encodePayload, type JsonForm, type StoredPayload } from "./payload.js";
+import { checkSchema, encodeWith, parseWith, requireSync, type StandardSchema } from "./standard-schema.js";
 import * as validate from "./validate.js";
 
 export interface DefinitionOptions {
@@ -64,10 +65,10 @@ const MAX_TIMEOUT = 24 * validate.DAY;
 export function defineJob<Input, Payload>(
   options: DefinitionOptions & { schema: StandardSchema<Input, Payload> },
 ): DefinedJob<Input, Payload>;
-/** Defines a job whose payload is checked only by the compiler. */
-export function defineJob<Payload = unknown>(options: DefinitionOptions): DefinedJob<Payload>;
-/** Like the above, for a payload that JSON changes: `defineJob<Order, JsonForm<Order>>(…)`. */
-export function defineJob<Input, Payload>(options: DefinitionOptions): DefinedJob<Input, Payload>;
+/** Defines a job whose payload is checked only by the compiler. Its handler receives the payload's JSON form. */
+export function defineJob<Input = unknown, Payload extends JsonForm<Input> = JsonForm<Input>>(
+  options: DefinitionOptions,
+): DefinedJob<Input, Payload>;
 export function defineJob(options: DefinitionOptions & { schema?: StandardSchema }): DefinedJob {
   validate.options(options, ["queue", "type", "schema", "maxRetries", "priority", "timeout"]);
   const { schema, maxRetries, priority, timeout } = options;
@@ -85,24 +86,22 @@ export function defineJob(options: DefinitionOptions & { schema?: StandardSchema
     return { ...overrides, maxRetries: overrides.maxRetries ?? maxRetries, priority: overrides.priority ?? priority };
   };
 
-  const insert = (payload: unknown, overrides: EnqueueOptions, defaultSchema: string | undefined) => {
-    const { key, uniqueKey, ...rest } = withDefaults(overrides);
-    if (key === undefined) return insertJob(queue, type, payload, { ...rest, uniqueKey }, defaultSchema);
-    if (uniqueKey != null) throw new TypeError("uniqueKey: cannot be combined with key; pass only one of them");
-    return insertEvent(...checkKey(key), payload, { ...rest, queue, eventType: type }, defaultSchema);
-  };
-
-  const check = (driver: Driver, payload: unknown) => {
-    const checked = schema && checkPayload(parse, payload);
-    if (driver.executor || !isPromise(checked)) return checked;
-    checked.catch(() => undefined);
-    throw new TypeError("schema: is async, so it would end after a better-sqlite3 transaction; use a synchronous one");
+  const encode = (driver: Driver, payload: unknown) => {
+    if (!schema) return encodePayload(payload);
+    return driver.executor ? encodeWith(parse, payload) : requireSync(encodeWith(parse, payload));
   };
 
   const enqueue = (conn: Connection, payload: unknown, overrides: EnqueueOptions = {}) =>
     withDriver(conn, (driver) => {
-      const statement = insert(payload, overrides, driver.schema);
-      return andThen(check(driver, payload), () => runStatement(driver, statement));
+      const { key, uniqueKey, ...rest } = withDefaults(overrides);
+      if (key !== undefined && uniqueKey != null) {
+        throw new TypeError("uniqueKey: cannot be combined with key; pass only one of them");
+      }
+      const insert = (stored: StoredPayload) =>
+        key === undefined
+          ? insertJob(queue, type, stored, { ...rest, uniqueKey }, driver.schema)
+          : insertEvent(...checkKey(key), stored, { ...rest, queue, eventType: type }, driver.schema);
+      return andThen(encode(driver, payload), (stored) => runStatement(driver, insert(stored)));
     });
 
   const enqueueMany = (conn: Connection, payloads: readonly unknown[], overrides: EnqueueOptions = {}) =>
@@ -113,30 +112,26 @@ export function defineJob(options: DefinitionOptions & { schema?: StandardSchema
         throw new TypeError(`${name}: would be the same for every job of enqueueMany; call enqueue for each job instead`);
       }
       if (!Array.isArray(payloads)) throw new TypeError(`payloads: must be an array, not ${validate.typeName(payloads)}`);
-      const stored = Array.from(payloads, (payload, index) => atIndex(index, () => storedPayload(payload)));
       const checkedKey = key === undefined ? key : checkKey(key);
-      const statement = insertJobs(checkedKey, stored, { ...rest, queue, eventType: type }, driver.schema);
-      let checked: unknown;
+      const stored: StoredPayload[] = [];
+      let encoded: unknown;
       for (const [index, payload] of payloads.entries()) {
-        checked = andThen(checked, () => atIndex(index, () => check(driver, payload)));
+        encoded = andThen(encoded, () => andThen(atIndex(index, () => encode(driver, payload)), (one) => stored.push(one)));
       }
-      return andThen(checked, () => (stored.length > 0 ? runStatement(driver, statement) : []));
+      return andThen(encoded, () => {
+        const statement = insertJobs(checkedKey, stored, { ...rest, queue, eventType: type }, driver.schema);
+        return stored.length > 0 ? runStatement(driver, statement) : [];
+      });
     });
 
   return Object.freeze({ queue, type, maxRetries, priority, timeout, parse, enqueue, enqueueMany }) as DefinedJob;
 }
 
 /** Adds the position of a payload to the error of a synchronous or asynchronous action. */
-function atIndex<T>(index: number, action: () => T): T {
-  const fail = (cause: unknown): never => {
+function atIndex<T>(index: number, action: () => MaybePromise<T>): MaybePromise<T> {
+  return attempt(action, (cause) => {
     throw new (cause instanceof RangeError ? RangeError : TypeError)(`payloads[${index}]: ${messageOf(cause)}`, { cause });
-  };
-  try {
-    const result = action();
-    return isPromise(result) ? (result.catch(fail) as T) : result;
-  } catch (error) {
-    return fail(error);
-  }
+  });
 }
 
 function checkKey(key: unknown): [string, string] {

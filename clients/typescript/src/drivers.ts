@@ -1,14 +1,12 @@
 // Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
-import type { AsyncConnection, Connection, Executor, PgClient, Row, SqliteDatabase } from "./executor.js";
+import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
 import { detailsOf, withDetails } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import type { Parameter, Statement } from "./statement.js";
 import { runInTransaction } from "./transaction-guard.js";
 import { unsupportedConnection } from "./unsupported.js";
 import * as validate from "./validate.js";
-
-export type { AsyncConnection, Connection, PgClient, SqliteDatabase } from "./executor.js";
 
 /** The common form of all connections. */
 export interface Driver {
@@ -19,7 +17,8 @@ export interface Driver {
   readonly schema?: string | undefined;
   run(sql: string, values: Parameter[]): MaybePromise<number>;
   query(sql: string, values: Parameter[]): MaybePromise<Row[]>;
-  inTransaction(): MaybePromise<boolean>;
+  /** If this is undefined on PostgreSQL, only the server knows. */
+  inTransaction(): boolean | undefined;
 }
 
 export interface SqliteStatement {
@@ -27,59 +26,44 @@ export interface SqliteStatement {
   all(parameters: unknown[]): Row[];
 }
 
-const NO_ACTIVE_TRANSACTION = "25P01";
-
 const TRANSACTION_ENDED = "conn: the transaction has ended, so nothing was written; await this call inside the transaction";
+
+const ENQUEUE_NEEDS_TRANSACTION =
+  "so the event would commit without your writes; begin a transaction first, or pass fromPool(pool) if it needs none";
 
 // Preparing an insert compiles the table's triggers, which takes longer than running it.
 const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
 
-/** Runs the statement that `build` returns. `onError` is called for every error. */
-export function execute<T>(
-  conn: Connection,
-  build: (defaultSchema: string | undefined) => Statement<T>,
-  onError?: () => void,
-): MaybePromise<T> {
-  return withDriver(conn, (driver) => runStatement(driver, build(driver.schema)), onError);
+/** Runs the statement that `build` returns. */
+export function execute<T>(conn: Connection, build: (defaultSchema: string | undefined) => Statement<T>): MaybePromise<T> {
+  return withDriver(conn, (driver) => runStatement(driver, build(driver.schema)));
 }
 
 /** Calls `action` immediately. Unless the connection is synchronous, an error from `action` rejects the promise. */
-export function withDriver<T>(
-  conn: Connection,
-  action: (driver: Driver) => MaybePromise<T>,
-  onError?: () => void,
-): MaybePromise<T> {
-  const fail = (error: unknown): never => {
-    onError?.();
-    throw error;
-  };
-  try {
-    const driver = driverFor(conn);
-    return driver.executor ? new Promise<T>((resolve) => resolve(action(driver))).catch(fail) : action(driver);
-  } catch (error) {
-    return fail(error);
-  }
+export function withDriver<T>(conn: Connection, action: (driver: Driver) => MaybePromise<T>): MaybePromise<T> {
+  const driver = driverFor(conn);
+  return driver.executor ? new Promise<T>((resolve) => resolve(action(driver))) : action(driver);
 }
 
 export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybePromise<T> {
   const { executor, dialect } = driver;
-  const { autocommitError, postgres, sqlite, result } = statement;
+  const { postgres, sqlite, result } = statement;
+  const details = executor ? detailsOf(executor) : {};
+  const autocommitError = statement.autocommitError ?? details.autocommitError;
   const autocommit = () => new Error(`conn: is in autocommit mode, ${autocommitError}`);
-  const { needsGuard, transaction } = executor ? detailsOf(executor) : {};
-  if (executor && needsGuard && (transaction || autocommitError)) {
-    return runInTransaction(executor, transaction, postgres).then((count) => {
-      if (count === null) throw transaction ? new Error(TRANSACTION_ENDED) : autocommit();
+  const inTransaction = driver.inTransaction();
+  if (executor && dialect === "postgres" && inTransaction === undefined && (details.transaction || autocommitError)) {
+    return runInTransaction(executor, postgres).then((count) => {
+      if (count === null) throw details.transaction ? new Error(TRANSACTION_ENDED) : autocommit();
       return result(count);
     });
   }
-  return andThen(!autocommitError || driver.inTransaction(), (mayRun) => {
-    if (!mayRun) throw autocommit();
-    const running = dialect === "postgres" ? driver.run(postgres[0]("true"), postgres[1]) : driver.run(...sqlite);
-    return andThen(running, (count) => {
-      // A missing count would make `once` skip every event.
-      if (Number.isInteger(count)) return result(count);
-      throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
-    });
+  if (autocommitError && !inTransaction) throw autocommit();
+  const running = dialect === "postgres" ? driver.run(postgres[0]("true"), postgres[1]) : driver.run(...sqlite);
+  return andThen(running, (count) => {
+    // A missing count would make `once` skip every event.
+    if (Number.isInteger(count)) return result(count);
+    throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
   });
 }
 
@@ -98,10 +82,19 @@ export function withSchema(conn: AsyncConnection, schema: string): Executor {
   return withDetails(copy, { ...detailsOf(executor), schema: validate.text("schema", schema, 63) });
 }
 
+/** Adapts a pg `Pool`, for calls that need no transaction. Each job or event then commits on its own. */
+export function fromPool(pool: PgPool): Executor {
+  if (typeof pool?.totalCount !== "number") throw new TypeError("pool: must be a pg Pool; pass a client without fromPool");
+  return { ...pgExecutor(pool), inTransaction: false };
+}
+
 export function driverFor(conn: Connection): Driver {
   const shape = (conn ?? {}) as Partial<Record<keyof Executor | keyof PgClient | keyof SqliteDatabase, unknown>>;
   if (typeof shape.query === "function") {
-    if (typeof shape.escapeIdentifier === "function") return executorDriver(pgExecutor(conn as PgClient));
+    if (typeof shape.escapeIdentifier === "function") {
+      const details = { keepsOrder: true, autocommitError: ENQUEUE_NEEDS_TRANSACTION };
+      return executorDriver(withDetails(pgExecutor(conn as PgClient), details));
+    }
     const hasDialect = shape.dialect === "postgres" || shape.dialect === "sqlite";
     if (hasDialect && typeof shape.run === "function") return executorDriver(conn as Executor);
   }
@@ -111,13 +104,12 @@ export function driverFor(conn: Connection): Driver {
   throw unsupportedConnection(conn);
 }
 
-function pgExecutor(client: PgClient): Executor {
-  const executor: Executor = {
+function pgExecutor(client: PgClient | PgPool): Executor {
+  return {
     dialect: "postgres",
     run: async (sql, values) => (await client.query(sql, values)).rowCount ?? 0,
     query: async (sql, values) => ((await client.query(sql, values)) as unknown as { rows: Row[] }).rows,
   };
-  return withDetails(executor, { needsGuard: true });
 }
 
 function executorDriver(executor: Executor): Driver {
@@ -127,7 +119,7 @@ function executorDriver(executor: Executor): Driver {
     schema: detailsOf(executor).schema,
     run: async (sql, values) => executor.run(sql, values),
     query: async (sql, values) => executor.query(sql, values),
-    inTransaction: () => executor.inTransaction ?? (executor.dialect === "postgres" && acceptsSavepoint(executor)),
+    inTransaction: () => executor.inTransaction,
   };
 }
 
@@ -146,19 +138,4 @@ function sqliteDriver(database: SqliteDatabase): Driver {
     query: (sql, values) => prepare(sql, values).all(values),
     inTransaction: () => database.inTransaction,
   };
-}
-
-/** Only the server knows for certain whether a transaction is open. It rejects a savepoint outside one. */
-async function acceptsSavepoint(executor: Executor): Promise<boolean> {
-  try {
-    // Some libraries prepare every query, so each call can have only one statement.
-    await executor.run("SAVEPOINT outbox_client", []);
-    await executor.run("RELEASE outbox_client", []);
-    return true;
-  } catch (error) {
-    // Sequelize has the driver's error in `original`, and other libraries have it in `cause`.
-    const { code, cause, original } = error as { code?: string } & Record<"cause" | "original", { code?: string } | null>;
-    if ([code, cause?.code, original?.code].includes(NO_ACTIVE_TRANSACTION)) return false;
-    throw error;
-  }
 }

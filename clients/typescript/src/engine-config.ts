@@ -1,14 +1,14 @@
 // Builds the configuration of the engine from a worker's options. The engine itself validates the settings in it.
 
-import { existsSync } from "node:fs";
-import { resolve } from "node:path";
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { threadId } from "node:worker_threads";
 
 import { findBinary } from "./engine-binary.js";
-import { stringify } from "./json.js";
-import { messageOf } from "./log.js";
+import { parseObject } from "./json.js";
 import type { EngineSettings } from "./messages.js";
+import { toJson } from "./payload.js";
 import * as validate from "./validate.js";
 
 type Table = Record<string, unknown>;
@@ -45,10 +45,21 @@ export function checkEngineOptions(
   }
   return {
     binary: validate.optionalText("engine", options.engine, 4096),
-    application: validate.optionalText("application", options.application, 4096) ?? process.argv[1] ?? process.cwd(),
+    application: validate.optionalText("application", options.application, 4096) ?? defaultApplication(),
     schema,
     config,
   };
+}
+
+/** The path alone is not enough, because the containers of different services often run the same one. */
+function defaultApplication(): string {
+  const script = process.argv[1] ?? process.cwd();
+  for (let path = script; path !== dirname(path); path = dirname(path)) {
+    const manifest = join(path, "package.json");
+    const { name } = existsSync(manifest) ? parseObject(readFileSync(manifest, "utf8")) : {};
+    if (typeof name === "string") return `${name} (${script})`;
+  }
+  return script;
 }
 
 /** Adds the queues and schedules, and finds the binary. */
@@ -132,12 +143,7 @@ function sqliteUrl(path: string): string {
 }
 
 function copyTable(field: string, value: unknown): Table {
-  validate.plainObject(field, value);
-  try {
-    return JSON.parse(stringify(value)) as Table;
-  } catch (cause) {
-    throw new TypeError(`${field}: cannot be converted to JSON, because ${messageOf(cause)}`, { cause });
-  }
+  return JSON.parse(toJson(field, validate.plainObject(field, value))) as Table;
 }
 
 function setOnce(config: Table, path: string[], value: unknown, source: string): void {

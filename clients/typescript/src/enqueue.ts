@@ -3,6 +3,7 @@
 import { execute } from "./drivers.js";
 import { type EventOptions, insertEvent, insertJob, type JobOptions } from "./event.js";
 import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
+import { encodePayload } from "./payload.js";
 import type { Id } from "./validate.js";
 
 type EventArguments = [aggregateType: string, aggregateId: Id, payload?: unknown, options?: EventOptions];
@@ -17,7 +18,7 @@ export function enqueue(conn: AsyncConnection, ...event: EventArguments): Promis
 /** Inserts an event synchronously, so that you can call it inside `database.transaction`. */
 export function enqueue(conn: SqliteDatabase, ...event: EventArguments): string | null;
 export function enqueue(conn: Connection, ...[aggregateType, aggregateId, payload, options = {}]: EventArguments) {
-  return execute(conn, (schema) => insertEvent(aggregateType, aggregateId, payload, options, schema));
+  return execute(conn, (schema) => insertEvent(aggregateType, aggregateId, encodePayload(payload), options, schema));
 }
 
 /** Like {@link enqueue}, for a job without an ordering key. */
@@ -25,5 +26,5 @@ export function enqueueJob(conn: AsyncConnection, ...job: JobArguments): Promise
 /** Inserts a job synchronously, so that you can call it inside `database.transaction`. */
 export function enqueueJob(conn: SqliteDatabase, ...job: JobArguments): string | null;
 export function enqueueJob(conn: Connection, ...[queue, jobType, payload, options = {}]: JobArguments) {
-  return execute(conn, (schema) => insertJob(queue, jobType, payload, options, schema));
+  return execute(conn, (schema) => insertJob(queue, jobType, encodePayload(payload), options, schema));
 }

@@ -3,7 +3,7 @@
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { types } from "node:util";
 
-import { encodePayload } from "./payload.js";
+import type { StoredPayload } from "./payload.js";
 import { qualified, type SchemaOption, SQLITE_NOW, type Statement } from "./statement.js";
 import { encodeWithContext } from "./tracing.js";
 import * as validate from "./validate.js";
@@ -23,7 +23,7 @@ interface CommonOptions extends SchemaOption {
 }
 
 export interface JobOptions extends CommonOptions {
-  /** When the job starts, it absorbs the waiting jobs with the same queue, type and unique key. */
+  /** When the job starts, it absorbs the waiting jobs with the same queue, type and unique key, and takes the newest payload. */
   uniqueKey?: validate.Id | undefined;
 }
 
@@ -46,8 +46,6 @@ const EVENT_OPTIONS = [...COMMON_OPTIONS, "eventType", "queue", "destination", "
 /** The aggregate type of unique jobs. Their aggregate id is the job's type, a slash and the unique key. */
 export const UNIQUE_JOB_TYPE = "outbox-unique";
 
-const MAX_PAYLOAD_BYTES = 16 << 20;
-
 const MAX_DELAY = 3650 * validate.DAY;
 
 /** The aggregate type of jobs without an ordering key. Each has a random aggregate id. */
@@ -58,7 +56,7 @@ const COLUMNS = `queue, aggregate_type, event_type, content_type, headers, desti
   available_at, id, aggregate_id, payload`;
 
 /** Builds the statement for a job without an ordering key. */
-export function insertJob(queue: string, jobType: string, payload: unknown, options: JobOptions, defaultSchema?: string) {
+export function insertJob(queue: string, jobType: string, payload: StoredPayload, options: JobOptions, defaultSchema?: string) {
   validate.options(options, JOB_OPTIONS);
   const { uniqueKey, ...rest } = options;
   const event = { ...rest, queue: validate.text("queue", queue, 128), eventType: validate.text("jobType", jobType, 255) };
@@ -82,7 +80,7 @@ function uniqueId(jobType: string, uniqueKey: unknown): string {
 export function insertEvent(
   aggregateType: string,
   aggregateId: validate.Id,
-  payload: unknown,
+  payload: StoredPayload,
   options: EventOptions,
   defaultSchema?: string,
 ): Statement<string | null> {
@@ -90,21 +88,20 @@ export function insertEvent(
   const key = validate.optionalText("idempotencyKey", options.idempotencyKey, 1024);
   const id = key === null ? randomId() : uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
   values.push(id, validate.id("aggregateId", aggregateId));
-  const stored = storedPayload(payload);
   const row = `${postgres}, $10::text::uuid, $11::text, $12::text::json, $13::bytea`;
-  const payloadColumns = Buffer.isBuffer(stored) ? [null, stored] : [stored, null];
+  const payloadColumns = Buffer.isBuffer(payload) ? [null, payload] : [payload, null];
   return {
     // A conflict target would need the SELECT privilege.
     postgres: [(condition) => `${row} WHERE ${condition} ON CONFLICT DO NOTHING`, [...values, ...payloadColumns]],
-    sqlite: [`${sqlite}, ?, ?, ? WHERE true ON CONFLICT (id) DO NOTHING`, [...values, stored]],
+    sqlite: [`${sqlite}, ?, ?, ? WHERE true ON CONFLICT (id) DO NOTHING`, [...values, payload]],
     result: (changedRows) => (changedRows > 0 ? id : null),
   };
 }
 
-/** Builds one statement that inserts a job for each result of `storedPayload`, in order. */
+/** Builds one statement that inserts a job for each payload, in order. */
 export function insertJobs(
   key: [aggregateType: string, aggregateId: string] | undefined,
-  payloads: (string | Buffer | null)[],
+  payloads: StoredPayload[],
   options: EventOptions,
   defaultSchema?: string,
 ): Statement<string[]> {
@@ -136,12 +133,6 @@ export function insertJobs(
     ],
     result: () => rows.map(([id]) => id),
   };
-}
-
-export function storedPayload(payload: unknown): string | Buffer | null {
-  const stored = encodePayload(payload);
-  validate.limit("payload", Buffer.byteLength(stored ?? ""), MAX_PAYLOAD_BYTES);
-  return stored;
 }
 
 /** Returns each database's statement up to the column `id`, and the parameters of that part. */

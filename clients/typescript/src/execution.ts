@@ -6,9 +6,11 @@ import type { Connection } from "./executor.js";
 import { failure } from "./failure.js";
 import type { Flags } from "./flags.js";
 import type { Handlers } from "./handlers.js";
-import type { Job } from "./job.js";
+import type { AckOptions, Job } from "./job.js";
 import type { Log } from "./log.js";
+import { attempt } from "./maybe-promise.js";
 import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE, snooze } from "./messages.js";
+import { encodeResult } from "./result.js";
 import { qualified, type Statement } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -38,7 +40,10 @@ export class Execution {
   }
 
   async run(handlers: Handlers, log: Log, logUnknownType: Log): Promise<Outcome> {
-    const [job, startedAt] = [this.#createJob(), performance.now()];
+    const toReceipt = (result: unknown) =>
+      encodeResult(result, (cause) => log("warn", "cannot store a job's result", { id, type, cause }));
+    const job: Job = this.#createJob(toReceipt);
+    const startedAt = performance.now();
     const { id, queue, eventType: type, attempt } = job;
     const fields = () => ({ id, queue, type, attempt, seconds: Math.round(performance.now() - startedAt) / 1000 });
     const isNew = Date.now() - job.createdAt.getTime() < MAX_UNKNOWN_TYPE_AGE_MS;
@@ -48,13 +53,12 @@ export class Execution {
       return snooze(UNKNOWN_TYPE_SNOOZE_SECONDS, `no handler for job type "${type}"`);
     }
     try {
-      const onResultDropped = (cause: string) => log("warn", "cannot store a job's result", { id, type, cause });
-      const result = await handlers.call(job, onResultDropped, () => this.#mayHaveStoppedEarly);
+      const result = await handlers.call(job, () => this.#mayHaveStoppedEarly);
       if (this.#mayHaveStoppedEarly) return REQUEUE;
       log("info", "job done", fields());
       // Only the database knows whether the ack was committed. If it was, the nack has no effect.
       if (this.#ackAttempted) return { ...nack(ACK_NOT_COMMITTED), warning: ACK_NOT_COMMITTED };
-      return result === undefined ? ACK : { action: "ack", fields: { result } };
+      return result == null ? ACK : { action: "ack", fields: { result: toReceipt(result) } };
     } catch (error) {
       // Any other error during a shutdown may come from the application closing what the handler uses.
       const isDeliberate = error instanceof Snooze || error instanceof Permanent;
@@ -76,7 +80,7 @@ export class Execution {
     return cancellation === "advisory" ? this.#hasReadCancelled || !!this.#controller : cancellation === "final";
   }
 
-  #createJob(): Job {
+  #createJob(toReceipt: (result: unknown) => string | null): Job {
     const { claimed, flags } = this;
     const { token, payload, payload_base64: binary } = claimed;
     const readCancelled = () => (this.#hasReadCancelled = flags.cancellation !== undefined);
@@ -85,13 +89,17 @@ export class Execution {
       if (this.#abortReason) this.#controller.abort(this.#abortReason);
       return this.#controller.signal;
     };
-    const ack = (conn: Connection, options = {}) => {
+    const ack = (conn: Connection, options: AckOptions = {}) => {
       this.#ackAttempted = flags.isAcked = true;
-      return execute(
-        conn,
-        (defaultSchema) => ackStatement(token, options, defaultSchema ?? this.schema),
-        () => (flags.isAcked = false),
-      );
+      const build = (defaultSchema: string | undefined) => {
+        validate.options(options, ["result", "schema"]);
+        return ackStatement(token, toReceipt(options.result), options.schema ?? defaultSchema ?? this.schema);
+      };
+      const onError = (error: unknown) => {
+        flags.isAcked = false;
+        throw error;
+      };
+      return attempt(() => execute(conn, build), onError);
     };
     return {
       id: claimed.id,
@@ -117,12 +125,11 @@ export class Execution {
   }
 }
 
-function ackStatement(token: string, options: { schema?: string }, defaultSchema: string | undefined): Statement<void> {
-  validate.options(options, ["schema"]);
-  const target = qualified(options.schema ?? defaultSchema, "outbox_ack");
+function ackStatement(token: string, receipt: string | null, schema: string | undefined): Statement<void> {
+  const target = qualified(schema, "outbox_ack");
   return {
-    postgres: [(condition) => `SELECT 1 FROM ${target}($1::text) WHERE ${condition}`, [token]],
-    sqlite: [`INSERT INTO ${target} (token) VALUES (?)`, [token]],
+    postgres: [(condition) => `SELECT 1 FROM ${target}($1::text, $2::text) WHERE ${condition}`, [token, receipt]],
+    sqlite: [`INSERT INTO ${target} (token, result) VALUES (?, ?)`, [token, receipt]],
     autocommitError:
       "so the ack would not commit together with your writes; " +
       "begin a transaction first, or return from the handler without calling ack",

@@ -14,7 +14,7 @@ export interface Executor {
   readonly dialect: "postgres" | "sqlite";
   /**
    * Whether the statements run in an open transaction, which `once` and `job.ack` need. If you omit it, the client
-   * tests for a transaction with a savepoint on PostgreSQL, and assumes that there is none on SQLite.
+   * tests for a transaction in SQL on PostgreSQL, and assumes that there is none on SQLite.
    */
   readonly inTransaction?: boolean | undefined;
   /** Resolves to the number of rows that the statement changed. */
@@ -30,9 +30,11 @@ export const DETAILS = Symbol.for("outbox-client.executorDetails");
 export interface Details {
   schema?: string;
   /** The library runs statements in the order of the calls, even after the end of their transaction. */
-  needsGuard?: boolean;
+  keepsOrder?: boolean;
   /** The library's transaction object, if the executor belongs to one. */
   transaction?: object | undefined;
+  /** If set, even an enqueue needs a transaction, and this explains why. */
+  autocommitError?: string;
 }
 
 export function withDetails(executor: Executor, details: Details): Executor {
@@ -47,6 +49,11 @@ export function detailsOf(executor: Executor): Details {
 export interface PgClient {
   query(text: string, values?: unknown[]): Promise<{ rowCount: number | null }>;
   escapeIdentifier(name: string): string;
+}
+
+/** A `Pool` of pg. */
+export interface PgPool extends Pick<PgClient, "query"> {
+  readonly totalCount: number;
 }
 
 /** A `Database` of better-sqlite3. */

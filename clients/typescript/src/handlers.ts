@@ -3,14 +3,8 @@
 import { types } from "node:util";
 
 import type { Job, Middleware } from "./job.js";
-import { stringify } from "./json.js";
-import { messageOf } from "./log.js";
 import { callMiddleware } from "./middleware.js";
 import { inJobSpan } from "./tracing.js";
-import * as validate from "./validate.js";
-
-/** The relay would cut a longer result, which would then be invalid JSON. */
-const MAX_RESULT_BYTES = 1000;
 
 /** The key under which a `Worker` of either build has its `Handlers`. */
 export const HANDLERS = Symbol.for("outbox-client.handlers");
@@ -67,16 +61,12 @@ export class Handlers {
     return new Map(handlers.flatMap(([jobType, { timeout }]) => (timeout === undefined ? [] : [[jobType, timeout]])));
   }
 
-  /**
-   * Replaces the job's payload with its validated form, and runs the middleware and the handler.
-   *
-   * @returns The JSON to store as the result. If it cannot be stored, the job still succeeds, because its work is done.
-   */
-  call(job: Job, onResultDropped?: (cause: string) => void, isCancelled = () => false): Promise<string | undefined> {
-    return inJobSpan(job, () => this.#call(job, onResultDropped), isCancelled);
+  /** Replaces the job's payload with its validated form, runs the middleware and the handler, and returns the result to store. */
+  call(job: Job, isCancelled = () => false): Promise<unknown> {
+    return inJobSpan(job, () => this.#call(job), isCancelled);
   }
 
-  async #call(job: Job, onResultDropped?: (cause: string) => void): Promise<string | undefined> {
+  async #call(job: Job): Promise<unknown> {
     const handler = this.#byQueue.get(job.queue)?.get(job.eventType);
     // Another version of the worker may be able to run the job, so neither this error nor one of `parse` is permanent.
     if (!handler) {
@@ -85,21 +75,15 @@ export class Handlers {
     }
     if (handler.parse) Object.assign(job, { payload: await handler.parse(job.payload) });
     const result = await this.#callFrom(0, handler, job);
-    if (!handler.storesResult || result == null) return undefined;
-    try {
-      const json = stringify(result);
-      validate.limit("result", Buffer.byteLength(json), MAX_RESULT_BYTES);
-      return json;
-    } catch (error) {
-      onResultDropped?.(messageOf(error));
-      return undefined;
-    }
+    return handler.storesResult ? result : undefined;
   }
 
   async #callFrom(index: number, handler: Handler, job: Job): Promise<unknown> {
     const middleware = this.#middleware[index];
-    if (!middleware) return notGenerator("handler", await handler.run.call(undefined, job as Job<never>));
-    return notGenerator("middleware", await callMiddleware(middleware, job, () => this.#callFrom(index + 1, handler, job)));
+    if (middleware) return callMiddleware(middleware, job, () => this.#callFrom(index + 1, handler, job));
+    const result: unknown = await handler.run.call(undefined, job as Job<never>);
+    if (!types.isGeneratorObject(result)) return result;
+    throw new TypeError("the handler is a generator, so its code did not run; use a plain or async function");
   }
 }
 
@@ -107,9 +91,4 @@ export function handlersOf(worker: unknown): Handlers {
   const handlers = (worker as { [HANDLERS]?: Handlers } | undefined)?.[HANDLERS];
   if (!handlers) throw new TypeError("worker: must be a Worker");
   return handlers;
-}
-
-function notGenerator(role: string, result: unknown): unknown {
-  if (!types.isGeneratorObject(result)) return result;
-  throw new TypeError(`the ${role} is a generator, so its code did not run; use a plain or async function`);
 }

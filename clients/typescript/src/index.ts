@@ -1,9 +1,9 @@
 export { type DefinedJob, defineJob, type EnqueueOptions, type JobDefinition } from "./definition.js";
-export { withSchema } from "./drivers.js";
+export { fromPool, withSchema } from "./drivers.js";
 export { enqueue, enqueueJob } from "./enqueue.js";
 export { Permanent, Snooze, WorkerError } from "./errors.js";
 export type { EventOptions, JobOptions } from "./event.js";
-export type { Executor, PgClient, SqliteDatabase } from "./executor.js";
+export type { Executor, PgClient, PgPool, SqliteDatabase } from "./executor.js";
 export { getJob, type JobInfo } from "./job-info.js";
 export type { Job, Middleware } from "./job.js";
 export { migrate, migrationSql } from "./migrations.js";

@@ -1,11 +1,12 @@
 // Reads the state of jobs on the caller's connection.
 
 import { type Driver, withDriver } from "./drivers.js";
+import { UNIQUE_JOB_TYPE } from "./event.js";
 import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
-import { parse } from "./json.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import { decodePayload } from "./payload.js";
-import { type Parameter, qualified, type SchemaOption } from "./statement.js";
+import { withResult } from "./result.js";
+import { DIALECTS, qualified, type SchemaOption } from "./statement.js";
 import * as validate from "./validate.js";
 
 /** The stored state of a job. Later releases may add properties. */
@@ -26,7 +27,7 @@ export interface JobInfo {
   readonly attempts: number;
   /** The error of the latest failed attempt. */
   readonly error: string | null;
-  /** What the handler returned, or `null` if nothing is stored. */
+  /** What the handler returned, or `null` for nothing. Reading it throws if the result was too large or not JSON. */
   readonly result: unknown;
   /** When a delayed, snoozed or retrying job becomes ready. */
   readonly runAt: Date | null;
@@ -34,12 +35,8 @@ export interface JobInfo {
   readonly finishedAt: Date | null;
 }
 
-/** A WHERE clause for each database, and its parameters. */
-export interface Condition {
-  postgres: string;
-  sqlite: string;
-  values: Parameter[];
-}
+/** Selects one job, or those that match a condition in SQL. */
+type Filter = { id: string } | { where: string };
 
 type Texts<Name extends string, Nullable extends string> = Record<Name, string> & Record<Nullable, string | null>;
 
@@ -51,6 +48,9 @@ type JobRow = Texts<
 /** The relay stores these texts as the `last_error` of a job that has not failed. */
 export const SNOOZED = "snoozed by the worker";
 const CLAIMED = "no answer yet";
+
+/** The receipt of a merged job is this text, followed by the id of the job that has absorbed it. */
+export const MERGED = "merged into ";
 
 // Libraries can be set up to convert values and to rename columns, so every column is text and has a one-word name.
 const COLUMNS = `CAST(id AS text) AS id, queue, event_type AS type, aggregate_type AS keytype, aggregate_id AS keyid,
@@ -67,11 +67,14 @@ const DIALECT_COLUMNS = {
   sqlite: [
     "CASE typeof(payload) WHEN 'text' THEN payload END AS json",
     "CASE typeof(payload) WHEN 'blob' THEN hex(payload) END AS hex",
-    ...TIMES.map(([alias, time]) => `CAST(nullif(${time}, 9223372036854775807) AS text) AS ${alias}`),
+    ...TIMES.map(([alias, time]) => `CAST(nullif(${time}, ${DIALECTS.sqlite.never}) AS text) AS ${alias}`),
   ].join(", "),
 };
 
-/** Returns the job's state and result, or `null` if the job does not exist or is no longer retained. */
+/**
+ * Returns the job's state and result, or `null` if the job does not exist or is no longer retained. A merged unique job
+ * has the state and result of the job that has absorbed it.
+ */
 export function getJob(conn: AsyncConnection, id: string, options?: SchemaOption): Promise<JobInfo | null>;
 /** Reads the job synchronously. */
 export function getJob(conn: SqliteDatabase, id: string, options?: SchemaOption): JobInfo | null;
@@ -81,27 +84,36 @@ export function getJob(conn: Connection, id: string, options: SchemaOption = {})
     if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(validate.text("id", id, 1024))) {
       throw new RangeError("id: is not a UUID; pass the id that enqueue returned");
     }
-    return andThen(selectJobs(driver, options.schema ?? driver.schema, hasId(id)), ([job]) => job ?? null);
+    const select = (jobId: string) => selectRows(driver, options.schema ?? driver.schema, { id: jobId });
+    return andThen(select(id), ([row]) => {
+      if (!row) return null;
+      const isMerged = row.keytype === UNIQUE_JOB_TYPE && row.status === "PUBLISHED";
+      if (!isMerged || !row.receipt?.startsWith(MERGED)) return toJobInfo(row);
+      // A job that has started is never merged, so one step is enough.
+      return andThen(select(row.receipt.slice(MERGED.length)), ([run]) => (run ? toJobInfo(row, run) : null));
+    });
   });
 }
 
-export function hasId(id: string): Condition {
-  return { postgres: "id = $1::text::uuid", sqlite: "id = ?", values: [id] };
-}
-
 /** Returns the matching jobs, oldest first. */
-export function selectJobs(driver: Driver, schema: string | undefined, where: Condition): MaybePromise<JobInfo[]> {
-  const { dialect } = driver;
-  const sql = `SELECT ${COLUMNS}, ${DIALECT_COLUMNS[dialect]}
-    FROM ${qualified(schema, "outbox_tasks")} WHERE ${where[dialect]} ORDER BY seq`;
-  return andThen(driver.query(sql, where.values), (rows) => (rows as JobRow[]).map(toJobInfo));
+export function selectJobs(driver: Driver, schema: string | undefined, filter: Filter): MaybePromise<JobInfo[]> {
+  return andThen(selectRows(driver, schema, filter), (rows) => rows.map((row) => toJobInfo(row)));
 }
 
-function toJobInfo(row: JobRow): JobInfo {
-  const error = row.error === SNOOZED || row.error === CLAIMED ? null : row.error;
-  const state = stateOf(row, error);
+function selectRows(driver: Driver, schema: string | undefined, filter: Filter): MaybePromise<JobRow[]> {
+  const { dialect } = driver;
+  const [where, values] = "id" in filter ? [`id = ${DIALECTS[dialect].id}`, [filter.id]] : [filter.where, []];
+  const sql = `SELECT ${COLUMNS}, ${DIALECT_COLUMNS[dialect]}
+    FROM ${qualified(schema, "outbox_tasks")} WHERE ${where} ORDER BY seq`;
+  return driver.query(sql, values) as MaybePromise<JobRow[]>;
+}
+
+/** Takes what was enqueued from `row`, and the progress from `run`. */
+function toJobInfo(row: JobRow, run = row): JobInfo {
+  const error = run.error === SNOOZED || run.error === CLAIMED ? null : run.error;
+  const state = stateOf(run, error);
   const time = (milliseconds: string | null) => (milliseconds === null ? null : new Date(Number(milliseconds)));
-  return {
+  const job = {
     id: row.id,
     queue: row.queue,
     eventType: row.type,
@@ -112,26 +124,17 @@ function toJobInfo(row: JobRow): JobInfo {
     headers: (JSON.parse(row.headers ?? "null") as JobInfo["headers"] | null) ?? {},
     priority: Number(row.priority),
     maxRetries: row.retries === null ? null : Number(row.retries),
-    attempts: Number(row.failures) + (state === "running" || state === "completed" ? 1 : 0),
+    attempts: Number(run.failures) + (state === "running" || state === "completed" ? 1 : 0),
     error,
-    result: state === "completed" && row.receipt !== null ? decodeResult(row.receipt) : null,
-    runAt: row.status === "PENDING" ? time(row.due) : null,
+    runAt: run.status === "PENDING" ? time(run.due) : null,
     createdAt: new Date(Number(row.created)),
-    finishedAt: time(row.settled),
+    finishedAt: time(run.settled),
   };
+  return withResult(job, state === "completed" ? run.receipt : null);
 }
 
 function stateOf({ status, failed }: JobRow, error: string | null): JobInfo["state"] {
   if (status === "PENDING") return error === null ? "waiting" : "retrying";
   if (status === "FAILED") return failed === null ? "cancelled" : "failed";
   return status === "PROCESSING" ? "running" : "completed";
-}
-
-function decodeResult(receipt: string): unknown {
-  try {
-    return parse(receipt);
-  } catch {
-    // Other workers can store plain text.
-    return receipt;
-  }
 }

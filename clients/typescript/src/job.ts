@@ -3,7 +3,13 @@
 import { randomUUID } from "node:crypto";
 
 import type { AsyncConnection, SqliteDatabase } from "./executor.js";
+import type { SchemaOption } from "./statement.js";
 import * as validate from "./validate.js";
+
+export interface AckOptions extends SchemaOption {
+  /** The job's result. What the handler returns after an ack is not stored. */
+  result?: unknown;
+}
 
 /** One run of a job. Only the schema of a job definition checks that the payload has the type `Payload`. */
 export interface Job<Payload = unknown> {
@@ -37,12 +43,12 @@ export interface Job<Payload = unknown> {
    * Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
    * idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after SQLSTATE 40001.
    */
-  ack(conn: AsyncConnection, options?: { schema?: string | undefined }): Promise<void>;
+  ack(conn: AsyncConnection, options?: AckOptions): Promise<void>;
   /** Acks the job synchronously, so that you can call it inside `database.transaction`. */
-  ack(conn: SqliteDatabase, options?: { schema?: string | undefined }): void;
+  ack(conn: SqliteDatabase, options?: AckOptions): void;
 }
 
-/** Wraps every handler. Return the result of `next`, and let its errors through, because they decide the outcome. */
+/** Wraps every handler. It must call `next`. It can replace the handler's result or error, but cannot remove the error. */
 export type Middleware = (job: Job, next: () => Promise<unknown>) => unknown;
 
 /** Returns a job to pass to a handler in a unit test. Unless you replace `ack`, it does nothing. */

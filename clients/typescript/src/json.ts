@@ -2,10 +2,12 @@
 // JSON.stringify and JSON.parse as strings with a random prefix.
 
 import { randomUUID } from "node:crypto";
+import { types } from "node:util";
 
 import { typeName } from "./validate.js";
 
-const JSON_TYPES = new Set(["Object", "Array", "String", "Number", "Boolean", "Null"]);
+/** `isPlain` stops at this depth, which also ends a cycle. */
+const MAX_PLAIN_DEPTH = 64;
 
 /** Matches escapes and quotes, which tell where strings are, and integers that may be outside the safe range. */
 const LONG_INTEGER_OR_QUOTE = /\\.|"|(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g;
@@ -13,35 +15,63 @@ const LONG_INTEGER_OR_QUOTE = /\\.|"|(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g;
 /** Matches all JSON that has such an integer. It must not match a job's token, because every response has one. */
 const LONG_NUMBER_AT_START_OF_VALUE = /(?:^|[:,[])\s*-?\d{16}/;
 
-/**
- * Like `JSON.stringify`, but writes a bigint as an integer, and throws for values such as NaN or a `Map`. `onLoss`
- * receives a description of each other value that is dropped or loses its content.
- */
-export function stringify(payload: unknown, onLoss?: (description: string) => void): string {
+/** JSON cannot represent a value. The message names only its type. */
+export class UnsupportedValue extends TypeError {}
+
+/** Like `JSON.stringify`, but writes a bigint as an integer, and throws for values that would lose their content. */
+export function stringify(payload: unknown): string {
+  // A replacer makes JSON.stringify several times slower.
+  if (isPlain(payload, 0)) return JSON.stringify(payload);
   const prefix = randomUUID();
-  const text = JSON.stringify(payload, function (this: Record<string, unknown>, key, value: unknown) {
+  const text = JSON.stringify(payload, function (this: Record<string, unknown>, key, converted: unknown) {
     const original = this[key];
+    const value = types.isNumberObject(converted) ? Number(converted) : converted;
     if (typeof original === "bigint") return `${prefix}${original}`;
     if (typeof value === "bigint") return `${prefix}${value}`;
-    if (original instanceof Date && value === null) throw new TypeError("it contains an invalid Date");
-    if (typeof value === "number") {
-      if (!Number.isFinite(value)) throw new TypeError(`it contains ${value}`);
-      if (Object.is(value, -0)) return `${prefix}-0.0`;
-      // The exponent keeps a worker from reading this number as a bigint.
-      if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return `${prefix}${value.toExponential()}`;
-    } else if (typeof value === "object" && /^(Map|Set|Promise|ArrayBuffer)$/.test(typeName(value))) {
-      throw new TypeError(`it contains a value of type ${typeName(value)}`);
-    } else if (value === undefined) {
-      if (Array.isArray(this)) onLoss?.("undefined in an array");
-    } else if (typeof value !== "string" && !JSON_TYPES.has(typeName(value))) {
-      onLoss?.(`a value of type ${typeName(value)}`);
-    } else if (Buffer.isBuffer(original)) {
-      onLoss?.("a nested Buffer");
-    }
-    return value;
+    if (value === null && types.isDate(original)) throw new UnsupportedValue("it contains an invalid Date");
+    if (typeof value === "object" && value !== null) checkObject(value);
+    if (typeof value !== "number") return value;
+    if (!Number.isFinite(value)) throw new UnsupportedValue("it contains NaN or an infinite number");
+    if (Object.is(value, -0)) return `${prefix}-0.0`;
+    // The exponent keeps a worker from reading this number as a bigint.
+    return Math.abs(value) > Number.MAX_SAFE_INTEGER ? `${prefix}${value.toExponential()}` : value;
   }) as string | undefined;
-  if (text === undefined) throw new TypeError(`it is of type ${typeName(payload)}`);
+  if (text === undefined) throw new UnsupportedValue(`it is of type ${typeName(payload)}`);
   return text.replace(new RegExp(`"${prefix}([^"]*)"`, "g"), "$1");
+}
+
+/** Returns whether the replacer of `stringify` would neither change nor reject any part of the value. */
+function isPlain(value: unknown, depth: number): boolean {
+  if (typeof value === "string" || typeof value === "boolean" || value === null) return true;
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER && !Object.is(value, -0);
+  if (typeof value !== "object" || depth === MAX_PLAIN_DEPTH) return value === undefined && depth > 0;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if ("toJSON" in value) return prototype === Date.prototype && !Number.isNaN(Number(value));
+  if (Array.isArray(value)) return value.every((item) => isPlain(item, depth + 1));
+  for (const key in value) if (!isPlain(value[key as keyof object], depth + 1)) return false;
+  return prototype === Object.prototype;
+}
+
+function checkObject(value: object): void {
+  const type = typeName(value);
+  if (type === "Array" || type === "String" || type === "Boolean") return;
+  if (type !== "Object") throw new UnsupportedValue(`it contains a value of type ${type}`);
+  if (isPlainObject(value) || Object.keys(value).length > 0) return;
+  throw new UnsupportedValue(`it contains an instance of ${value.constructor?.name || "a class"} without enumerable properties`);
+}
+
+/** Returns false for an instance of a class. It also accepts the objects of another realm, such as Jest's sandbox. */
+export function isPlainObject(value: object): boolean {
+  return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) === null;
+}
+
+/** Parses a stored text. Other writers can store one that is not JSON, which `convert` receives instead. */
+export function parseOr(text: string, convert: (text: string) => unknown): unknown {
+  try {
+    return parse(text);
+  } catch {
+    return convert(text);
+  }
 }
 
 /** Like `JSON.parse`, but returns a bigint for an integer that a number cannot hold exactly. */
@@ -68,4 +98,13 @@ export function parse(text: string): unknown {
     }
   }
   return root.value;
+}
+
+/** Returns an empty object for any text that is not a JSON object. */
+export function parseObject(text: string): Record<string, unknown> {
+  try {
+    return text.trimStart().startsWith("{") ? (JSON.parse(text) as Record<string, unknown>) : {};
+  } catch {
+    return {};
+  }
 }

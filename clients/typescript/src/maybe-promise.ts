@@ -11,3 +11,13 @@ export function isPromise<T>(value: MaybePromise<T>): value is Promise<T> {
 export function andThen<T, U>(value: MaybePromise<T>, next: (value: T) => MaybePromise<U>): MaybePromise<U> {
   return isPromise(value) ? value.then(next) : next(value);
 }
+
+/** Like `try` and `catch`, for an action that may return a promise. */
+export function attempt<T>(action: () => MaybePromise<T>, onError: (error: unknown) => T): MaybePromise<T> {
+  try {
+    const result = action();
+    return isPromise(result) ? result.then(undefined, onError) : result;
+  } catch (error) {
+    return onError(error);
+  }
+}

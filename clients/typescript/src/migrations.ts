@@ -1,6 +1,7 @@
 // Creates and upgrades the outbox tables, without the `outbox` binary.
 
-import { type Connection, driverFor } from "./drivers.js";
+import { driverFor } from "./drivers.js";
+import type { Connection } from "./executor.js";
 import { SCRIPTS } from "./packaged-sql.js";
 import { qualified } from "./statement.js";
 import * as validate from "./validate.js";
@@ -33,7 +34,7 @@ export async function migrate(conn: Connection, options: { schema?: string | und
     return;
   }
   const createMigrationsTable = migrationSql("sqlite", { ...options, after: MAX_VERSION });
-  const ownsTransaction = !(await db.inTransaction());
+  const ownsTransaction = !db.inTransaction();
   if (ownsTransaction) {
     try {
       await db.query("PRAGMA journal_mode = WAL", []);

@@ -7,31 +7,46 @@ import * as validate from "./validate.js";
 
 interface OnceOptions {
   /** The message's `outbox-store` header, if it has one. Events of different databases can have the same id. */
-  store?: string | undefined;
+  store?: string | null | undefined;
   /** The default is `processed_events`. */
   table?: string | undefined;
   /** The table's PostgreSQL schema. The default is that of `withSchema`, and then the `search_path`. */
   schema?: string | undefined;
 }
 
+type OnceArguments = [consumer: string, eventId: validate.Id, options?: OnceOptions];
+
+const USAGE = 'call once(conn, "billing", eventId, options), where "billing" is a name that your consumer never changes';
+
 /**
- * Records the event's id in the transaction of `conn`, without committing.
+ * Records the event's id for this consumer in the transaction of `conn`, without committing.
  *
- * @returns `true` if the event is new. Apply it in the same transaction.
+ * @returns `true` if the event is new to the consumer. Apply it in the same transaction.
  */
-export function once(conn: AsyncConnection, eventId: validate.Id, options?: OnceOptions): Promise<boolean>;
+export function once(conn: AsyncConnection, ...event: OnceArguments): Promise<boolean>;
 /** Records the event's id synchronously, so that you can call it inside `database.transaction`. */
-export function once(conn: SqliteDatabase, eventId: validate.Id, options?: OnceOptions): boolean;
-export function once(conn: Connection, eventId: validate.Id, options: OnceOptions = {}) {
+export function once(conn: SqliteDatabase, ...event: OnceArguments): boolean;
+export function once(conn: Connection, ...[consumer, eventId, options = {}]: OnceArguments) {
   return execute(conn, (defaultSchema) => {
+    if (eventId == null || validate.typeName(eventId) === "Object") {
+      throw new TypeError(`once: needs a consumer's name and an event's id; ${USAGE}`);
+    }
+    if (typeof consumer !== "string" || !/^[\w.-]{1,63}$/.test(consumer)) {
+      throw new TypeError(`consumer: must have 1 to 63 of the characters A-Za-z0-9_.-; ${USAGE}`);
+    }
     validate.options(options, ["store", "table", "schema"]);
     const table = qualified(options.schema ?? defaultSchema, validate.text("table", options.table ?? "processed_events", 50));
-    const insert = (row: string) => `INSERT INTO ${table} (event_id, processed_at) ${row} ON CONFLICT (event_id) DO NOTHING`;
-    const id = validate.id("eventId", eventId, { lines: true });
-    const parameters = [options.store === undefined ? id : `${validate.text("store", options.store, 63)}:${id}`];
+    const store = options.store == null ? "" : `${validate.text("store", options.store, 63)}:`;
+    const id = store + validate.id("eventId", eventId, { lines: true });
+    const key = `${consumer}/${id}`;
+    validate.limit("eventId", Buffer.byteLength(key), validate.MAX_ID_BYTES, "bytes with the names of the consumer and store");
+    // A row without a consumer's name counts for every consumer.
+    const insert = (row: string, idValue: string, condition: string) => `INSERT INTO ${table} (event_id, processed_at)
+      SELECT ${row} WHERE ${condition} AND NOT EXISTS (SELECT 1 FROM ${table} WHERE event_id = ${idValue})
+      ON CONFLICT (event_id) DO NOTHING`;
     return {
-      postgres: [(condition) => insert(`SELECT $1, now() WHERE ${condition}`), parameters],
-      sqlite: [insert(`VALUES (?, ${SQLITE_NOW})`), parameters],
+      postgres: [(condition) => insert("$1::text, now()", "$2::text", condition), [key, id]],
+      sqlite: [insert(`?, ${SQLITE_NOW}`, "?", "true"), [key, id]],
       autocommitError: "so the event would count as processed even if applying it failed; begin a transaction first",
       result: (changedRows) => changedRows === 1,
     };

@@ -45,7 +45,7 @@ export interface WorkerConfig extends WorkerOptions {
   metrics?: string | undefined;
   /** The path of the `outbox` binary. The default is the installed engine package, and then `PATH`. */
   engine?: string | undefined;
-  /** A name by which the engine detects that you have removed a schedule. The default is the main script's path. */
+  /** Identifies the service that owns the schedules. The default is the main script's package name and path. */
   application?: string | undefined;
 }
 

@@ -2,61 +2,58 @@
 
 import { types } from "node:util";
 
-import { parse, stringify } from "./json.js";
+import { parseOr, stringify } from "./json.js";
+import { messageOf } from "./log.js";
+import * as validate from "./validate.js";
 
 /** What a handler receives for a payload of the type `T`, if its definition has no schema. */
-export type JsonForm<T> = T extends Uint8Array ? Buffer : T extends void ? null : JsonValue<T>;
+export type JsonForm<T> = unknown extends T ? T : T extends Uint8Array ? Buffer : T extends void ? null : JsonValue<T>;
 
-type JsonValue<T> = T extends bigint
-  ? number | bigint
-  : T extends { toJSON(): infer Json }
-    ? Json
-    : T extends readonly unknown[]
-      ? { [Index in keyof T]: JsonElement<T[Index]> }
-      : T extends string | number | boolean
-        ? T
+type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
+
+/** JSON leaves out a property with such a value, and has `null` for such an item of an array. */
+type Omitted = undefined | symbol | ((...values: never[]) => unknown);
+
+// Without the first test, the compiler would expand a recursive JSON type forever.
+type JsonValue<T> = T extends Json ? T : T extends { toJSON(): infer Converted } ? JsonShape<Converted> : JsonShape<T>;
+
+type JsonShape<T> = T extends Json | undefined
+  ? T
+  : T extends bigint
+    ? number | bigint
+    : T extends Omitted
+      ? undefined
+      : T extends readonly unknown[]
+        ? { [Index in keyof T]: JsonItem<JsonValue<T[Index]>> }
         : T extends object
-          ? { [Key in keyof T as T[Key] extends (...values: never[]) => unknown ? never : Key]: JsonValue<T[Key]> }
+          ? { [Key in keyof T as JsonKey<Key, T[Key]>]: JsonValue<T[Key]> }
           : T;
 
-type JsonElement<T> = T extends undefined ? null : JsonValue<T>;
+type JsonKey<Key, Value> = Key extends symbol ? never : unknown extends Value ? Key : [Value] extends [Omitted] ? never : Key;
 
-const reportedLosses = new Set<string>();
+type JsonItem<T> = T extends undefined ? null : T;
 
-export function encodePayload(payload: unknown): string | Buffer | null {
+/** JSON text, binary data, or no payload. */
+export type StoredPayload = string | Buffer | null;
+
+const MAX_PAYLOAD_BYTES = 16 << 20;
+
+export function encodePayload(payload: unknown): StoredPayload {
   if (payload == null) return null;
-  if (types.isUint8Array(payload)) return Buffer.from(payload);
-  try {
-    const losses = new Set<string>();
-    const json = stringify(payload, (description) => losses.add(description));
-    losses.forEach(warnOfLoss);
-    return json;
-  } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new TypeError(`payload: cannot be serialised to JSON: ${reason}; convert the value first`, { cause });
-  }
+  const stored = types.isUint8Array(payload) ? Buffer.from(payload) : toJson("payload", payload);
+  validate.limit("payload", Buffer.byteLength(stored), MAX_PAYLOAD_BYTES);
+  return stored;
 }
 
-/** An error would stop programs that work because their handlers do not read the value. */
-function warnOfLoss(description: string): void {
-  if (reportedLosses.has(description)) return;
-  reportedLosses.add(description);
-  const message = `outbox-client: a payload contains ${description}, which JSON cannot represent; convert the value first`;
-  process.emitWarning(message, { code: "OUTBOX_PAYLOAD_CHANGED" });
+export function toJson(field: string, value: unknown): string {
+  try {
+    return stringify(value);
+  } catch (cause) {
+    throw new TypeError(`${field}: cannot be serialised to JSON: ${messageOf(cause)}; convert the value first`, { cause });
+  }
 }
 
 /** Returns what a handler receives: the parsed JSON, or a `Buffer` if the payload is not JSON. */
-export function decodePayload(stored: string | Buffer | null): unknown {
-  if (typeof stored !== "string") return stored;
-  try {
-    return parse(stored);
-  } catch {
-    // SQLite accepts any text.
-    return Buffer.from(stored);
-  }
-}
-
-/** Returns what a handler receives if this payload is enqueued. */
-export function asReceived(payload: unknown): unknown {
-  return decodePayload(encodePayload(payload));
+export function decodePayload(stored: StoredPayload): unknown {
+  return typeof stored === "string" ? parseOr(stored, (text) => Buffer.from(text)) : stored;
 }

@@ -3,7 +3,7 @@
 import type { JobDefinition } from "./definition.js";
 import { messageOf } from "./log.js";
 import { encodePayload } from "./payload.js";
-import { checkPayload } from "./standard-schema.js";
+import { encodeWith } from "./standard-schema.js";
 import * as validate from "./validate.js";
 
 export interface ScheduleOptions<Input = unknown> {
@@ -41,11 +41,11 @@ export class Schedules {
     return [...this.tables.values()].some((table) => table.queue === queue && table.type === jobType);
   }
 
-  /** Otherwise, an invalid payload would go unnoticed until the first run. A schema can be async. */
-  async checkPayloads(): Promise<void> {
+  /** Validates the payloads before their first run, and removes the keys that a schema drops. A schema can be async. */
+  async applySchemas(): Promise<void> {
     for (const { name, payload, definition } of this.#payloads) {
       try {
-        await checkPayload(definition.parse, payload);
+        this.tables.set(name, { ...this.tables.get(name), payload: await encodeWith(definition.parse, payload) });
       } catch (cause) {
         throw new TypeError(`schedule "${name}": ${messageOf(cause)}`, { cause });
       }

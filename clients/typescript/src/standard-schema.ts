@@ -2,8 +2,9 @@
 
 import { isDeepStrictEqual } from "node:util";
 
-import { andThen, isPromise, type MaybePromise } from "./maybe-promise.js";
-import { asReceived } from "./payload.js";
+import { andThen, attempt, isPromise, type MaybePromise } from "./maybe-promise.js";
+import { decodePayload, encodePayload, type StoredPayload } from "./payload.js";
+import { withoutUnusedKeys } from "./unused-keys.js";
 
 interface Issue {
   readonly message: string;
@@ -45,19 +46,25 @@ export function parseWith<Output>(schema: StandardSchema<unknown, Output>, paylo
   });
 }
 
-/** Validates a new payload in the form that its handler will receive. */
-export function checkPayload(parse: (payload: unknown) => unknown, payload: unknown): unknown {
-  const received = asReceived(payload);
-  const fail = (error: unknown): never => {
-    const needsHint = error instanceof InvalidPayload && !isDeepStrictEqual(received, payload);
+/** Validates a new payload in the form that its handler will receive, and encodes it without the keys that `parse` drops. */
+export function encodeWith(parse: (payload: unknown) => unknown, payload: unknown): MaybePromise<StoredPayload> {
+  const stored = encodePayload(payload);
+  const addHint = (error: unknown): never => {
+    const needsHint = error instanceof InvalidPayload && !isDeepStrictEqual(decodePayload(stored), payload);
     throw needsHint ? new TypeError(error.message + JSON_FORM_HINT) : error;
   };
-  try {
-    const result = parse(received);
-    return isPromise(result) ? result.then(undefined, fail) : result;
-  } catch (error) {
-    return fail(error);
-  }
+  const parsed = attempt(() => parse(decodePayload(stored)), addHint);
+  // If a transform throws, Zod returns a promise even for a synchronous schema.
+  const validate = isPromise(parsed) ? parse : (input: unknown) => requireSync(parse(input));
+  return andThen<unknown, StoredPayload>(parsed, (output) =>
+    typeof stored === "string" ? withoutUnusedKeys(stored, output, validate) : stored,
+  );
+}
+
+export function requireSync<T>(validated: MaybePromise<T>): T {
+  if (!isPromise(validated)) return validated;
+  validated.then(undefined, () => undefined);
+  throw new TypeError("schema: is async, so it would end after a better-sqlite3 transaction; use a synchronous one");
 }
 
 function describe({ message, path = [] }: Issue): string {

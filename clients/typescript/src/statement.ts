@@ -20,6 +20,12 @@ export interface SchemaOption {
 
 export const SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
 
+/** The expressions that differ between the databases. `never` is the time of a job that waits for its key. */
+export const DIALECTS = {
+  postgres: { now: "clock_timestamp()", never: "'infinity'", millisecond: "interval '1 millisecond'", id: "$1::text::uuid" },
+  sqlite: { now: SQLITE_NOW, never: "9223372036854775807", millisecond: "1", id: "?" },
+};
+
 export function qualified(schema: string | undefined, name: string): string {
   const names = schema == null ? [name] : [validate.text("schema", schema, 63), name];
   return names.map((part) => `"${part.replaceAll('"', '""')}"`).join(".");

@@ -1,7 +1,7 @@
 // Keeps a write on PostgreSQL from committing on its own. Some libraries still run the statements of a transaction that
 // has ended. A test before the write is not enough, because another task can send the ROLLBACK between the two.
 
-import type { Executor } from "./executor.js";
+import { detailsOf, type Executor } from "./executor.js";
 import type { Statement } from "./statement.js";
 
 /** Identifies a transaction on its connection. */
@@ -16,21 +16,20 @@ const IS_MARKED = `current_setting('outbox.transaction', true) = ${START_TIME}`;
 const startTimes = new WeakMap<object, string>();
 
 /**
- * Runs the statement only in an open transaction, which must be `transaction` if that is given.
+ * Runs the statement only in an open transaction, which must be the executor's own if it has one.
  *
  * @returns The number of changed rows, or `null` if the statement did not run.
  */
-export async function runInTransaction(
-  executor: Executor,
-  transaction: object | undefined,
-  [sql, values]: Statement<unknown>["postgres"],
-): Promise<number | null> {
+export async function runInTransaction(executor: Executor, [sql, values]: Statement<unknown>["postgres"]): Promise<number | null> {
+  const { transaction, keepsOrder } = detailsOf(executor);
   const startTime = transaction && startTimes.get(transaction);
   const condition = startTime ? `${START_TIME} = '${startTime}'` : IS_MARKED;
   const write = sql(condition).replace(/^INSERT.*/s, "$& RETURNING 1");
-  // The write is queued without waiting for the mark, so that a call that is not awaited still precedes the COMMIT.
+  const marked = startTime ? undefined : executor.query(MARK, []);
+  // If possible, the write is queued at once, so that a call that is not awaited still precedes the COMMIT.
+  if (!keepsOrder) await marked;
   const [, [row]] = await Promise.all([
-    startTime ? undefined : executor.query(MARK, []),
+    marked,
     executor.query(
       `WITH written AS (${write})
       SELECT count(*)::text AS changed, CASE WHEN ${condition} THEN ${START_TIME} END AS started FROM written`,

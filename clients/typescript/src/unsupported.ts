@@ -22,7 +22,8 @@ export function unsupportedConnection(conn: unknown): TypeError {
   const shape = Object(conn) as Shape;
   if (conn instanceof Promise) return new TypeError("conn: is a promise; await it, and pass the connection");
   if ("totalCount" in shape) {
-    return new TypeError("conn: is a pool, which would not use your transaction; pass the client from pool.connect()");
+    const fix = "pass the client from pool.connect(), or fromPool(pool) if you need no transaction";
+    return new TypeError(`conn: is a pool, which would not use your transaction; ${fix}`);
   }
   for (const [library, { adapter, path, matches }] of Object.entries(LIBRARIES)) {
     if (matches(shape)) {

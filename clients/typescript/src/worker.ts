@@ -7,6 +7,7 @@ import type { Job, Middleware } from "./job.js";
 import { createLog, type Log, logFatal } from "./log.js";
 import type { Settings } from "./messages.js";
 import { checkConfig, type CheckedConfig, OPTIONS, type WorkerConfig, type WorkerOptions } from "./options.js";
+import type { JsonForm } from "./payload.js";
 import { processPermit } from "./poison.js";
 import { type ScheduleOptions, Schedules } from "./schedule.js";
 import { Session } from "./session.js";
@@ -52,7 +53,7 @@ export class Worker {
   }
 
   /** Registers a function or async function for the jobs of this type in the worker's `queue`. */
-  handler<Payload = unknown>(jobType: string, handler: (job: Job<Payload>) => unknown): this {
+  handler<Payload = unknown>(jobType: string, handler: (job: Job<JsonForm<Payload>>) => unknown): this {
     const { queue, storeResults } = this.#config;
     if (queue === null) throw new Error("queue: is missing; pass this option, or use Worker.handle with a definition");
     this.#handlers.add(queue, validate.text("jobType", jobType, 255), { run: handler, storesResult: storeResults });
@@ -99,7 +100,7 @@ export class Worker {
     this.#stopped = new Promise((resolve) => (onStopped = resolve));
     const releaseSignals = (options.handleSignals ?? true) ? handleSignals(() => void this.stop(), this.#log) : undefined;
     try {
-      await this.#schedules.checkPayloads();
+      await this.#schedules.applySchemas();
       this.#session = new Session(this.#settings(once), this.#handlers, this.#log);
       if (this.#isStopping) this.#session.stop();
       await this.#session.finished();

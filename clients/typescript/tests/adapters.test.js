@@ -9,9 +9,10 @@ import { after, test } from "node:test";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 
 import { drizzle } from "drizzle-orm/better-sqlite3";
-import { defineJob, enqueue, enqueueJob, getJob, migrate, once, withSchema, Worker } from "outbox-client";
+import { defineJob, enqueue, enqueueJob, fromPool, getJob, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { drain, enqueued, reset } from "outbox-client/testing";
+import pg from "pg";
 
 import { connect } from "./database.js";
 import { POSTGRES, SQLITE } from "./libraries.js";
@@ -34,7 +35,8 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     // Some libraries convert a string that looks like a time.
     const [time, headers, runAt] = ["2030-01-02T03:04:05.678Z", { tenant: "é" }, new Date(Date.now() + 3_600_000)];
     const write = async (conn) => {
-      assert.deepEqual([await once(conn, name, { schema }), await once(conn, name, { schema })], [true, false]);
+      assert.deepEqual([await once(conn, "billing", name, { schema }), await once(conn, "billing", name, { schema })], [true, false]);
+      assert.equal(await once(conn, "search", name, { schema }), true);
       const options = { headers, idempotencyKey: "a", priority: 3, maxRetries: 2, runAt, schema };
       assert.ok(await enqueueJob(conn, "mail", "json", json, options));
       assert.equal(await enqueueJob(conn, "mail", "json", json, options), null);
@@ -69,7 +71,7 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
       (conn) => job.enqueue(conn, {}, { schema }),
       (conn) => job.enqueueMany(conn, [{}], { schema }),
       (conn) => enqueue(conn, "Order", 7, {}, { schema }),
-      (conn) => once(conn, `late ${name}`, { schema }),
+      (conn) => once(conn, "billing", `late ${name}`, { schema }),
     ];
     for (const end of [() => undefined, () => Promise.reject(rollback)]) {
       let ended;
@@ -85,14 +87,14 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     const write = async (tx, index) => {
       await getJob(adapt(tx), randomUUID(), { schema });
       if (index === 0) throw rollback;
-      await (index % 2 ? enqueueJob(adapt(tx), "mail", "a", {}, { schema }) : once(adapt(tx), `race ${name}`, { schema }));
+      await (index % 2 ? enqueueJob(adapt(tx), "mail", "a", {}, { schema }) : once(adapt(tx), "billing", `race ${name}`, { schema }));
     };
     const writeAll = (tx) => Promise.all([0, 1, 2, 3].map((index) => (calls[index] = write(tx, index))));
     await fails(() => transaction(writeAll), rollback);
     // postgres.js never settles the queries that were queued behind its ROLLBACK.
     if (!name.includes("postgres.js")) await Promise.allSettled(calls);
     assert.deepEqual(await enqueued(adapt(db), { schema }), []);
-    assert.ok(await transaction(async (tx) => once(adapt(tx), `race ${name}`, { schema })));
+    assert.ok(await transaction(async (tx) => once(adapt(tx), "billing", `race ${name}`, { schema })));
   });
 
   test(`${name}: a rollback does not overtake a write that the driver has received`, { skip: isPostgres }, async () => {
@@ -118,7 +120,7 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
       const ids = [await job.enqueue(conn, 1), await job.enqueue(conn, 2, { key: ["Order", 7] })];
       ids.push(...(await job.enqueueMany(conn, [3])), await enqueueJob(conn, "mail", "a"), await enqueue(conn, "Order", 7));
       assert.deepEqual((await enqueued(conn)).map(({ id }) => id), ids);
-      assert.ok(await once(conn, `schema ${name}`));
+      assert.ok(await once(conn, "billing", `schema ${name}`));
       await drain(new Worker({ database: url }).handle(job, String), conn);
       assert.equal((await getJob(conn, ids[0])).state, "completed");
       return conn;
@@ -131,7 +133,8 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     const double = defineJob({ queue: "math", type: "double" });
     const worker = new Worker({ database: url }).handle(double, (job) => job.payload * 2);
     await transaction(async (tx) => {
-      const id = await double.enqueue(adapt(tx), 21, { schema });
+      await double.enqueue(adapt(tx), 1, { uniqueKey: 1, schema });
+      const id = await double.enqueue(adapt(tx), 21, { uniqueKey: 1, schema });
       await drain(worker, adapt(tx), { schema });
       assert.equal((await getJob(adapt(tx), id, { schema })).result, 42);
     });
@@ -145,8 +148,8 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
       return { conn: adapt(tx) };
     });
     assert.throws(() => adapt({}), new RegExp(`${adapt.name} cannot use it`));
-    await fails(() => once(ended.conn, "ended", { schema }), /autocommit mode|transaction/i);
-    await fails(() => once(adapt(db), "outside", { schema }), /autocommit mode/);
+    await fails(() => once(ended.conn, "billing", "ended", { schema }), /autocommit mode|transaction/i);
+    await fails(() => once(adapt(db), "billing", "outside", { schema }), /autocommit mode/);
     await fails(
       () => enqueueJob(adapt(db), "mail", "a", "s3cret", { schema: "missing" }),
       (error) => /missing/.test(error.message) && !/s3cret/.test(error.stack),
@@ -179,16 +182,77 @@ for (const name of isPostgres ? ["Drizzle with pg", "Drizzle with postgres.js", 
   });
 }
 
-test("after a raw driver's rollback, once fails, and an enqueue commits on its own", async (t) => {
+test("after a raw driver's rollback, once fails", async (t) => {
   const { conn, query, close } = await connect(url);
   t.after(close);
   await query("BEGIN");
   // With pg, this ROLLBACK is sent before the server has responded to the call.
-  await Promise.all([once(conn, "raw", { schema }), query("ROLLBACK")]);
-  await fails(() => once(conn, "raw", { schema }), /autocommit mode/);
-  assert.ok(await getJob(conn, await enqueueJob(conn, "mail", "a", {}, { schema }), { schema }));
+  await Promise.all([once(conn, "billing", "raw", { schema }), query("ROLLBACK")]);
+  await fails(() => once(conn, "billing", "raw", { schema }), /autocommit mode/);
   await query("BEGIN");
-  assert.ok(await once(conn, "raw", { schema }));
+  assert.ok(await once(conn, "billing", "raw", { schema }));
+  await query("ROLLBACK");
+});
+
+test("with a pg client, no enqueue survives the rollback that overtakes it", { skip: !isPostgres }, async (t) => {
+  const { conn, query, close } = await connect(url);
+  t.after(close);
+  await reset(conn, { schema });
+  const job = defineJob({ queue: "mail", type: "late" });
+  const writes = [
+    () => enqueue(conn, "Order", 7, {}, { schema }),
+    () => enqueueJob(conn, "mail", "a", {}, { schema }),
+    () => job.enqueue(withSchema(conn, schema), {}),
+    () => job.enqueueMany(conn, [{}], { schema }),
+  ];
+  await query("BEGIN");
+  const tasks = writes.map((write) => query("SELECT 1").then(write));
+  const refusals = tasks.map((task) => assert.rejects(task, /autocommit mode, so the event would commit .*fromPool\(pool\)/));
+  await Promise.all([query("ROLLBACK"), ...refusals]);
+  assert.deepEqual(await enqueued(conn, { schema }), []);
+  await query("BEGIN");
+  await Promise.all([...writes.map((write) => write()), query("COMMIT")]);
+  assert.equal((await enqueued(conn, { schema })).length, writes.length);
+});
+
+test("a pg client needs only the INSERT privilege to enqueue", { skip: !isPostgres }, async (t) => {
+  const { conn, query, close } = await connect(url);
+  t.after(close);
+  const [role, quoted] = [pg.escapeIdentifier(randomUUID()), pg.escapeIdentifier(schema)];
+  await query(`BEGIN; CREATE ROLE ${role}; GRANT USAGE ON SCHEMA ${quoted} TO ${role};
+    GRANT INSERT ON ${quoted}.outbox_tasks TO ${role}; SET LOCAL ROLE ${role}`);
+  const write = () => enqueueJob(conn, "mail", "a", {}, { idempotencyKey: role, schema });
+  assert.deepEqual([typeof (await write()), await write()], ["string", null]);
+  await query("ROLLBACK");
+});
+
+test("fromPool enqueues without a transaction, and refuses what needs one", { skip: !isPostgres }, async (t) => {
+  const pool = new pg.Pool({ connectionString: url });
+  t.after(() => pool.end());
+  const conn = withSchema(fromPool(pool), schema);
+  assert.equal((await getJob(conn, await enqueueJob(conn, "mail", "a"))).state, "waiting");
+  await fails(() => once(conn, "billing", "pooled"), /autocommit mode/);
+  assert.throws(() => enqueueJob(pool, "mail", "a"), /is a pool.*fromPool\(pool\)/);
+  assert.throws(() => fromPool(new pg.Client(url)), /pool: must be a pg Pool/);
+});
+
+test("an executor that runs one statement at a time is tested for a transaction", { skip: !isPostgres }, async (t) => {
+  const { conn, query, close } = await connect(url);
+  t.after(close);
+  let running = 0;
+  const execute = async (sql, values) => {
+    assert.equal(running++, 0);
+    return conn.query(sql, values).finally(() => running--);
+  };
+  const executor = {
+    dialect: "postgres",
+    run: async (sql, values) => (await execute(sql, values)).rowCount,
+    query: async (sql, values) => (await execute(sql, values)).rows,
+  };
+  const record = () => once(withSchema(executor, schema), "billing", "own executor");
+  await fails(record, /autocommit mode/);
+  await query("BEGIN");
+  assert.deepEqual([await record(), await record()], [true, false]);
   await query("ROLLBACK");
 });
 
@@ -244,13 +308,14 @@ test("a job acks in the transaction of each library, and only there", async (con
     const { db, adapt, transaction } = libraries[job.headers.library];
     const check = async () => {
       await fails(() => job.ack(adapt(db), { schema }), /autocommit mode/);
-      const ack = async (tx) => job.ack(adapt(tx), { schema });
+      const ack = async (tx) => job.ack(adapt(tx), { result: { booked: 7 }, schema });
       let ended;
       await fails(() => transaction((tx) => ack((ended = tx)).then(() => Promise.reject(rollback))), rollback);
       await fails(() => ack(ended), /transaction/i);
       assert.equal((await getJob(adapt(db), job.id, { schema })).state, "running");
       await transaction(ack);
-      assert.equal((await getJob(adapt(db), job.id, { schema })).state, "completed");
+      const { state, result } = await getJob(adapt(db), job.id, { schema });
+      assert.deepEqual([state, result], ["completed", { booked: 7 }]);
     };
     finished.set(job.id, await check().catch((error) => error));
   });
@@ -276,7 +341,7 @@ test("Drizzle with better-sqlite3 writes nothing after its transaction has ended
 
 test("an executor must return a count, and on SQLite must declare its transaction", async () => {
   const executor = { dialect: "sqlite", run: async () => undefined, query: async () => [] };
-  await fails(() => once(executor, "a"), /autocommit mode/);
-  await fails(() => once({ ...executor, inTransaction: true }, "a"), /run did not return a count/);
-  await fails(() => once({ ...executor, dialect: "mysql" }, "a"), /is not supported/);
+  await fails(() => once(executor, "billing", "a"), /autocommit mode/);
+  await fails(() => once({ ...executor, inTransaction: true }, "billing", "a"), /run did not return a count/);
+  await fails(() => once({ ...executor, dialect: "mysql" }, "billing", "a"), /is not supported/);
 });

@@ -1,5 +1,10 @@
-/** Returns a driver's connection, with functions that work on both databases. It loads only that driver. */
-export async function connect(url) {
+import { fromPool } from "outbox-client";
+
+/**
+ * Returns a driver's connection, with functions that work on both databases. It loads only that driver.
+ * With `pooled`, enqueueing needs no transaction. The pool has one session, so settings and transactions still apply.
+ */
+export async function connect(url, { pooled = false } = {}) {
   if (url.startsWith("sqlite://")) {
     const { default: Database } = await import("better-sqlite3");
     const conn = new Database(url.slice("sqlite://".length), { timeout: 30_000 });
@@ -7,7 +12,8 @@ export async function connect(url) {
     return { conn, isPostgres: false, query, close: () => conn.close() };
   }
   const { default: pg } = await import("pg");
-  const conn = new pg.Client(url);
-  await conn.connect();
-  return { conn, isPostgres: true, query: async (sql) => (await conn.query(sql)).rows, close: () => conn.end() };
+  const session = pooled ? new pg.Pool({ connectionString: url, max: 1, idleTimeoutMillis: 0 }) : new pg.Client(url);
+  if (!pooled) await session.connect();
+  const query = async (sql) => (await session.query(sql)).rows;
+  return { conn: pooled ? fromPool(session) : session, isPostgres: true, query, close: () => session.end() };
 }

@@ -124,6 +124,13 @@ test("drain runs due jobs and their successors once", async () => {
   assert.deepEqual(await enqueued(conn, { schema }), []);
 });
 
+test("drain stores the result of an ack, as a worker does", async () => {
+  const job = define("acked");
+  const worker = new Worker({ database }).handle(job, ({ ack, payload }) => ack(conn, payload).then(() => "ignored"));
+  await job.enqueueMany(conn, [{ result: 7 }, {}], { schema });
+  assert.deepEqual(summary(await drain(worker, conn, { schema })), ["acked completed 7", "acked completed null"]);
+});
+
 test("drain reports failures, cycles and unknown queues", async () => {
   const [broken, cycle] = [define("broken"), define("cycle", { queue: "cycles" })];
   const worker = new Worker({ database })
@@ -136,7 +143,6 @@ test("drain reports failures, cycles and unknown queues", async () => {
 });
 
 test("getJob reports what a real worker recorded", async (context) => {
-  await query("COMMIT");
   const outcomes = {
     completed: [() => ({ total: 2n ** 63n }), { attempts: 1, result: { total: 2n ** 63n }, error: null, runAt: null }],
     retrying: [() => Promise.reject(new Error("down")), { attempts: 1, error: "Error: down", finishedAt: null }],
@@ -149,6 +155,7 @@ test("getJob reports what a real worker recorded", async (context) => {
     worker.handle(define(state), handler);
     ids[state] = await define(state).enqueue(conn, null, { schema });
   }
+  await query("COMMIT");
   const running = worker.run({ handleSignals: false });
   context.after(() => (worker.stop(), running));
   for (const [state, [, expected]] of Object.entries(outcomes)) {

@@ -13,7 +13,7 @@ const worker = new Worker({ database, schema, engine: process.env.OUTBOX_BIN, qu
 function act({ payload: action, attempt, maxAttempts }) {
   if (action === "snooze") throw new Snooze(3600);
   if (action === "return nothing") return undefined;
-  return action === "return too much" ? "x".repeat(1000) : [action, attempt, maxAttempts];
+  return action === "return too much" ? "x".repeat(65_536) : [action, attempt, maxAttempts];
 }
 
 for (const type of ["act", "other"]) worker.handle(defineJob({ queue: "mail", type }), act);

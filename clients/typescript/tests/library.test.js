@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
-import process, { env } from "node:process";
+import { env } from "node:process";
 import { after, afterEach, beforeEach, test } from "node:test";
 
 import { enqueue, enqueueJob, getJob, once, Snooze, Worker } from "outbox-client";
@@ -69,8 +69,8 @@ test("a time that has passed makes the event ready, and integer ids become text"
   await enqueue(conn, "Order", 2n ** 64n, {}, { runAt: new Date(Date.now() - 10), schema });
   const rows = await select("aggregate_id, available_at");
   assert.deepEqual(rows.flatMap(Object.values), ["101", null, "18446744073709551616", null]);
-  assert.deepEqual([await once(conn, 7, { schema }), await once(conn, "7", { schema })], [true, false]);
-  assert.deepEqual([await once(conn, 7, { schema, store: "a" }), await once(conn, "a:7", { schema })], [true, false]);
+  assert.deepEqual([await once(conn, "billing", 7, { schema }), await once(conn, "billing", "7", { schema })], [true, false]);
+  assert.deepEqual([await once(conn, "billing", 7, { schema, store: "a" }), await once(conn, "billing", "a:7", { schema })], [true, false]);
 });
 
 test("jobs have no shared ordering key", async () => {
@@ -82,22 +82,40 @@ test("jobs have no shared ordering key", async () => {
 
 test("a rollback undoes enqueue and once", async () => {
   await enqueue(conn, "Order", "101", {}, { schema });
-  assert.deepEqual([await once(conn, "a", { schema }), await once(conn, "a", { schema })], [true, false]);
-  assert.equal(await once(conn, "A", { schema }), true);
+  assert.deepEqual([await once(conn, "billing", "a", { schema }), await once(conn, "billing", "a", { schema })], [true, false]);
+  assert.equal(await once(conn, "billing", "A", { schema }), true);
   await query("ROLLBACK; BEGIN");
   assert.deepEqual(await select("id"), []);
-  assert.equal(await once(conn, "a", { schema }), true);
+  assert.equal(await once(conn, "billing", "a", { schema }), true);
+});
+
+test("each consumer applies an event once", async () => {
+  const results = [];
+  for (const consumer of ["billing", "search", "billing"]) results.push(await once(conn, consumer, "a", { store: null, schema }));
+  await once(conn, "A-z_0.9", 7, { store: "eu", schema });
+  assert.deepEqual(results, [true, true, false]);
+  const rows = await query(`SELECT event_id FROM ${table("processed_events")}`);
+  assert.deepEqual(rows.map((row) => row.event_id).sort(), ["A-z_0.9/eu:7", "billing/a", "search/a"]);
+});
+
+test("once without a valid consumer shows the call, and records nothing", async () => {
+  const calls = [["a"], [7], ["a", {}], ["a", { store: "eu", schema }], ["a", undefined]];
+  calls.push(...["", "a/b", "é", "a\n", "a".repeat(64), 7, null].map((consumer) => [consumer, "a", { schema }]));
+  for (const call of calls) await fails(() => once(conn, ...call), /TypeError: .*once\(conn, "billing", eventId, options\)/);
+  await fails(() => once(conn, "billing", "x".repeat(1014), { store: "eu", schema }), /eventId: 1025 bytes with the names/);
+  assert.deepEqual(await query(`SELECT event_id FROM ${table("processed_events")}`), []);
+  assert.ok(await once(conn, "billing", "x".repeat(1016), { schema }));
 });
 
 test("once needs a transaction", async () => {
   await query("ROLLBACK");
-  await fails(() => once(conn, "a", { schema }), /autocommit mode.*begin a transaction/);
+  await fails(() => once(conn, "billing", "a", { schema }), /autocommit mode.*begin a transaction/);
   await query("BEGIN");
-  assert.equal(await once(conn, "a", { schema }), true);
+  assert.equal(await once(conn, "billing", "a", { schema }), true);
 });
 
 test("calls are synchronous only with better-sqlite3", async () => {
-  const results = [once(conn, "a", { schema })];
+  const results = [once(conn, "billing", "a", { schema })];
   await results[0];
   results.push(enqueueJob(conn, "mail", "welcome", {}, { schema }));
   for (const result of results) assert.equal(result instanceof Promise, isPostgres);
@@ -112,16 +130,17 @@ test("values that JSON would alter are rejected", async () => {
   }
 });
 
-test("other values that JSON cannot represent cause one warning each", async (t) => {
-  const { mock } = t.mock.method(process, "emitWarning", () => {});
-  const warnings = async (payload) => {
-    mock.resetCalls();
-    await enqueue(conn, "Order", "101", payload, { schema });
-    return mock.calls.length;
-  };
-  assert.equal(await warnings({ a: undefined, b: [null, new Date(), 1n, true, -0], c: new (class {})() }), 0);
-  for (const value of [undefined, String, Symbol(), /a/, new Error("a"), Buffer.from("a"), new Float32Array(1)]) {
-    assert.deepEqual([await warnings([value]), await warnings([value])], [1, 0], String(value));
+test("a refused value is named by its type, at any depth", async () => {
+  class Money {
+    #cents = "s3cret";
+    toString() {
+      return this.#cents;
+    }
+  }
+  const deep = Array.from({ length: 100 }).reduce((inner) => [inner], new Error("s3cret"));
+  for (const [payload, type] of [[{ error: new Error("s3cret") }, "Error"], [deep, "Error"], [[new Money()], "Money"]]) {
+    const isRight = ({ message }) => message.includes(type) && !message.includes("s3cret");
+    await fails(() => enqueue(conn, "Order", "101", payload, { schema }), isRight);
   }
 });
 
@@ -152,14 +171,14 @@ test("invalid arguments are rejected, and the transaction stays usable", async (
   await fails(() => enqueueJob(conn, undefined, "welcome"), /queue: must be a string/);
   await fails(() => enqueueJob(conn, "mail", "welcome", {}, { runAt: new Date(), delay: 1 }), /runAt: cannot be/);
   for (const id of [0.5, 2 ** 53, NaN, undefined]) await fails(() => enqueue(conn, "Order", id), /aggregateId: must be/);
-  for (const id of ["", "a\0", "x".repeat(1025), Buffer.from("a")]) await fails(() => once(conn, id), /eventId: /);
+  for (const id of ["", "a\0", "x".repeat(1025), Buffer.from("a")]) await fails(() => once(conn, "billing", id), /eventId: /);
   assert.deepEqual(await select("id"), []);
 });
 
 test("a wrong kind of connection is rejected", () => {
   assert.throws(() => enqueue(new pg.Pool(), "Order", "101"), /is a pool/);
-  assert.throws(() => once(Promise.resolve(conn), "a"), /is a promise/);
-  assert.throws(() => once(undefined, "a"), /is not supported/);
+  assert.throws(() => once(Promise.resolve(conn), "billing", "a"), /is a promise/);
+  assert.throws(() => once(undefined, "billing", "a"), /is not supported/);
 });
 
 test("worker settings are checked without revealing secrets", async () => {

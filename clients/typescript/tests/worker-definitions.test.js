@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
-import { env, nextTick } from "node:process";
+import { env } from "node:process";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -16,7 +16,7 @@ import { createWorker, until } from "./worker-support.js";
 
 const database = env.DATABASE_URL;
 const schema = env.OUTBOX_SCHEMA || undefined;
-const { conn, isPostgres, query, close } = await connect(database);
+const { conn, isPostgres, query, close } = await connect(database, { pooled: true });
 if (schema) await query(`SET search_path = ${pg.escapeIdentifier(schema)}`);
 const commonjs = createRequire(import.meta.resolve("outbox-client"))("./cjs/index.js");
 const inState = (id, state) =>
@@ -47,9 +47,7 @@ test("one worker runs the definitions of several queues through its middleware",
   const errorOf = async (id, state = "retrying") => (await inState(await id, state)).error;
 
   assert.deepEqual(await resultOf(add.enqueue(conn, { to: "41" })), [41, 420]);
-  assert.equal(await resultOf(echo.enqueue(conn, "é".repeat(499))), "é".repeat(499));
-  assert.equal(await resultOf(echo.enqueue(conn, "é".repeat(500))), null);
-  assert.match((await logged(/cannot store a job's result/)).cause, /1002 bytes/);
+  assert.equal(await resultOf(echo.enqueue(conn, "é")), "é");
   assert.equal(await resultOf(enqueueJob(conn, "plain", "secret", {})), null);
   assert.equal(await errorOf(slow.enqueue(conn, {})), "timed out after 0.2s");
   assert.equal(await errorOf(reject.enqueue(conn, {}), "failed"), "no such user");
@@ -67,7 +65,42 @@ test("one worker runs the definitions of several queues through its middleware",
   worker.stop();
   await running;
   const done = log.filter(({ level }) => level === "info").map(({ message, queue }) => `${message} ${queue}`);
-  assert.deepEqual(done, ["job done math", "job done text", "job done text", "job done plain"]);
+  assert.deepEqual(done, ["job done math", "job done text", "job done plain"]);
+});
+
+test("a result is stored whole, or reading it throws", async (t) => {
+  const cycle = { s3cret: [] };
+  cycle.s3cret.push(cycle);
+  const largest = `${"é".repeat(16_383)}${"\\".repeat(16_384)}`;
+  const results = [
+    [largest],
+    ["result not stored: a handler's own text"],
+    [`${largest}a`, /it has 65537 bytes, at most 65536/],
+    [{ error: new Error("s3cret") }, /a value of type Error/],
+    [cycle, /a cycle/],
+    [{ toJSON: () => assert.fail("s3cret") }, /toJSON/],
+  ];
+  const [returning, acking] = ["return", "ack"].map((type) => defineJob({ queue: "results", type }));
+  const indexes = [...results.keys()];
+  const ids = [...(await returning.enqueueMany(conn, indexes)), ...(await acking.enqueueMany(conn, indexes))];
+  const other = await connect(database);
+  t.after(other.close);
+  const { worker, log } = createWorker(t, { database, schema });
+  const ack = async (job) => {
+    await other.query("BEGIN");
+    await job.ack(other.conn, { result: results[job.payload][0] });
+    await other.query("COMMIT");
+  };
+  worker.handle(returning, (job) => results[job.payload][0]).handle(acking, ack);
+  await worker.run({ once: true, handleSignals: false });
+  for (const id of ids) {
+    const job = await getJob(conn, id);
+    const [result, cause] = results[job.payload];
+    assert.equal({ ...job }.state, "completed");
+    if (!cause) assert.equal(job.result, result);
+    else rejects(() => job.result, new RegExp(`result not stored: .*${cause.source}`));
+  }
+  assert.equal(log.filter(({ message }) => message === "cannot store a job's result").length, 8);
 });
 
 test("an ack in a transaction uses the worker's schema", async (t) => {
@@ -98,8 +131,9 @@ test("schedules fire, and only a declared policy replaces the stored one", async
   const queues = { ticks: { policy: { max_retries: 17 } } };
   const enqueue = () => tick.enqueue(conn, { full: false });
   assert.deepEqual(await firstJob({ queues }, enqueue), [18, { full: false }]);
-  const schedule = (worker) => worker.schedule(tick, "* * * * * *", { payload: { full: true } });
+  const schedule = (worker) => worker.schedule(tick, "* * * * * *", { payload: { full: true, dropped: "s3cret" } });
   assert.deepEqual(await firstJob({}, schedule), [18, { full: true }]);
+  assert.doesNotMatch(JSON.stringify(await query("SELECT payload FROM outbox_tasks WHERE queue = 'ticks'")), /s3cret/);
   assert.equal((await firstJob({ queues: { ticks: { policy: {} } } }, enqueue))[0], 18);
   await assert.rejects(
     firstJob({}, (worker) => worker.schedule(tick, "0 0 * * *")),
@@ -122,7 +156,23 @@ test("a dead letter blocks its key until reset deletes it", async (t) => {
   };
   assert.deepEqual(await runOnce("broken", "blocked"), ["broken"]);
   await reset(conn, { schema });
+  assert.deepEqual(await query("SELECT queue FROM outbox_blocked_keys"), []);
   assert.deepEqual(await runOnce("next"), ["next"]);
+});
+
+test("reset deletes the claim of a running job", async (t) => {
+  const step = defineJob({ queue: "claims", type: "step" });
+  await step.enqueue(conn, {}, { key: ["Order", 7] });
+  const claims = [];
+  const { worker, run } = createWorker(t, { database, schema });
+  worker.handle(step, async () => {
+    worker.stop();
+    claims.push((await query("SELECT queue FROM outbox_claims")).length);
+    await reset(conn);
+    claims.push((await query("SELECT queue FROM outbox_claims")).length);
+  });
+  await run();
+  assert.deepEqual(claims, [1, 0]);
 });
 
 test("more outcomes than fit into one request are all recorded", async (t) => {
@@ -270,36 +320,44 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
   await assert.rejects(createWorker(t, { database: ":memory:" }).worker.handle(job, String).run(), /database: .*in-memory/);
 });
 
-test("the handler decides a job unless its middleware observes the promise of next", async (t) => {
-  const ignoring = [
-    (next) => void next(),
-    (next) => sleep(1).then(() => void next().then(String)),
-    (next) => new Promise((resolve) => next().then(resolve)),
-    (next) => new Promise((resolve) => next().finally(() => resolve("handler"))),
-    async (next) => void next().then(String).finally(String),
-    (next) => (next(), sleep(20)),
+test("only the handler's success completes a job, whatever its middleware does", async (t) => {
+  const lateCalls = [];
+  const notCalled = "Error: a middleware returned without calling next(); call it, or throw Snooze to postpone the job";
+  // Each middleware has the job's outcome after a handler that succeeds, and after one that fails.
+  const styles = [
+    [(next) => next(), "handler", "Error: broken"],
+    [(next) => void next(), "handler", "Error: broken"],
+    [(next) => (next(), sleep(20)), "handler", "Error: broken"],
+    [(next) => void next().catch(String), "handler", "Error: broken"],
+    [(next) => next().catch(() => "own"), "handler", "Error: broken"],
+    [(next) => Promise.race([next(), "own"]), "own", "Error: broken"],
+    [(next) => next().catch(next), "handler", "second run"],
+    [(next) => next().catch(() => Promise.reject(new Permanent("own"))), "handler", "own"],
+    [() => Promise.reject(new Snooze(3600)), "waiting", "waiting"],
+    [() => "own", notCalled, notCalled],
+    [(next) => void lateCalls.push(next), notCalled, notCalled],
   ];
-  const deciding = [
-    (next) => Promise.race([next(), "own"]),
-    (next) => new Promise((resolve) => (next().then(resolve), nextTick(resolve, "own"))),
-    (next) => next().catch(() => "own"),
-    (next) => (next().catch(String), "own"),
-    () => "own",
-  ];
-  const styles = [...ignoring, ...deciding];
   const job = defineJob({ queue: "styles", type: "style", maxRetries: 0 });
-  const failing = await job.enqueueMany(conn, styles.map((_, style) => ({ style })));
-  const succeeding = await job.enqueueMany(conn, ignoring.map((_, style) => ({ style, result: "handler" })));
+  const ids = await job.enqueueMany(conn, styles.flatMap((_, style) => [{ style, fails: false }, { style, fails: true }]));
+  const started = new Set();
   await createWorker(t, { database, schema })
-    .worker.use(({ payload }, next) => styles[payload.style](next))
-    .handle(job, ({ payload }) => sleep(1).then(() => payload.result ?? assert.fail("broken")))
+    .worker.use(({ payload }, next) => styles[payload.style][0](next))
+    .handle(job, async ({ id, payload }) => {
+      if (started.has(id)) return "second run";
+      started.add(id);
+      await sleep(1);
+      if (payload.fails) throw new Error("broken");
+      return "handler";
+    })
     .run({ once: true, handleSignals: false });
   const outcomes = [];
-  for (const id of [...failing, ...succeeding]) {
-    const { result, state } = await getJob(conn, id);
-    outcomes.push(result ?? state);
+  for (const id of ids) {
+    const { result, error, state } = await getJob(conn, id);
+    outcomes.push(result ?? error ?? state);
   }
-  assert.deepEqual(outcomes, [...ignoring.map(() => "failed"), ...deciding.map(() => "own"), ...ignoring.map(() => "handler")]);
+  assert.deepEqual(outcomes, styles.flatMap(([, ...expected]) => expected));
+  for (const next of lateCalls) await assert.rejects(next(), /after its middleware had returned/);
+  assert.ok(!started.has(ids.at(-1)));
 });
 
 test("a schedule that is deleted with its queue counts as removed", async (t) => {

@@ -233,6 +233,26 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
     assert.equal(await outputOf(t, source, { env: { ...env, NODE_OPTIONS: `--require "${preload}"` } }), "preloaded\n");
   });
 
+  test("refuses the schedule of another service, even if both run the same path", async (t) => {
+    const site = await createSite(t);
+    const directory = mkdtempSync(join(dirname(fileURLToPath(import.meta.url)), "service-"));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const script = join(directory, "dist/worker.mjs");
+    mkdirSync(dirname(script));
+    writeFileSync(script, `
+      import { defineJob, Worker } from "outbox-client";
+      const cleanup = defineJob({ queue: process.argv[2], type: "cleanup" });
+      const worker = new Worker({ ...${JSON.stringify(site.config)}, onLog() {} }).schedule(cleanup, "* * * * * *");
+      await worker.handle(cleanup, () => console.log("ran")).run().catch((error) => console.log(String(error)));`);
+    const startService = async (name) => {
+      writeFileSync(join(directory, "package.json"), JSON.stringify({ name }));
+      return until(watch(t, spawn(process.execPath, [script, name], { stdio: ["ignore", "pipe", "inherit"] })).output);
+    };
+    assert.match(await startService("billing"), /^ran/);
+    const refusal = /^WorkerError: .*the schedule "cleanup" belongs to the application billing .*; pass another name/;
+    assert.match(await startService("search"), refusal);
+  });
+
   test("comes from PATH if the packaged one cannot run, and the errors give a remedy that exists", async (t) => {
     const site = await createSite(t);
     const cwd = mkdtempSync(join(tmpdir(), "outbox-"));
@@ -271,7 +291,10 @@ async function outputOf(t, source, overrides) {
 
 function startProgram(t, source, overrides) {
   const options = { cwd: dirname(fileURLToPath(import.meta.url)), stdio: ["ignore", "pipe", "inherit"], ...overrides };
-  const child = spawn(process.execPath, ["--input-type=module", "--eval", source], options);
+  return watch(t, spawn(process.execPath, ["--input-type=module", "--eval", source], options));
+}
+
+function watch(t, child) {
   t.after(() => child.kill("SIGKILL"));
   let text = "";
   child.stdout.on("data", (data) => (text += data));

@@ -54,7 +54,7 @@ function fromPostgres(tx: DrizzlePostgres): Executor {
     async run(sql, values) {
       const result = await execute(sql, values);
       const count = Array.isArray(result) ? result.count : result.rowCount;
-      // The count is null after a statement such as SAVEPOINT. An unknown driver has none, which the caller rejects.
+      // The count is null after a statement such as DO. An unknown driver has none, which the caller rejects.
       return count === null ? 0 : count;
     },
     async query(sql, values) {
@@ -62,7 +62,7 @@ function fromPostgres(tx: DrizzlePostgres): Executor {
       return Array.isArray(result) ? result : result.rows;
     },
   };
-  return withDetails(executor, { needsGuard: true, transaction: "rollback" in tx ? tx : undefined });
+  return withDetails(executor, { keepsOrder: true, transaction: "rollback" in tx ? tx : undefined });
 }
 
 /** better-sqlite3 ends a transaction at the callback's first `await`, and later statements would commit on their own. */

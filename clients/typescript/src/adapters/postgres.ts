@@ -15,5 +15,5 @@ export function fromPostgres(tx: PostgresTransaction): Executor {
     run: async (sql, values) => (await tx.unsafe(sql, values as never[])).count ?? 0,
     query: async (sql, values) => [...(await tx.unsafe(sql, values as never[]))] as Row[],
   };
-  return withDetails(executor, { needsGuard: true, transaction: "savepoint" in tx ? tx : undefined });
+  return withDetails(executor, { keepsOrder: true, transaction: "savepoint" in tx ? tx : undefined });
 }

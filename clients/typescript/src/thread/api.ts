@@ -6,6 +6,7 @@ import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 
 import { WorkerError } from "../errors.js";
+import { parseObject } from "../json.js";
 import type { ClaimedJob, Endpoint } from "../messages.js";
 
 export const REQUEST_TIMEOUT_MS = 10_000;
@@ -123,12 +124,8 @@ export class Api {
       const { message, code } = error as NodeJS.ErrnoException;
       throw new Unavailable(describe(`failed: ${message || code}${this.#token ? "" : `; ${MISSING_TOKEN_FIX}`}`));
     });
-    let body: Body = {};
-    try {
-      body = (JSON.parse(response) as Body | null) ?? {};
-    } catch {
-      // The response is from a proxy or another service. Its status is reported below.
-    }
+    // A response from a proxy or another service may not be JSON. Its status is reported below.
+    const body: Body = parseObject(response);
     const result = status === 200 ? pick(body) : undefined;
     if (result !== undefined) {
       this.#hasReachedRelay = true;

@@ -4,6 +4,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { createInterface } from "node:readline";
 
+import { parseObject } from "../json.js";
 import type { Level, Log } from "../log.js";
 import type { Endpoint, EngineSettings } from "../messages.js";
 import { SIGNALS } from "../signals.js";
@@ -126,12 +127,4 @@ function forward(line: string, log: Log): void {
   // A panic or an error of the dynamic linker is plain text.
   const { level = "warn", message = line, ...fields } = parseObject(line);
   log(LEVELS[String(level).toLowerCase()] ?? "info", String(message), { ...fields, source: "engine" });
-}
-
-function parseObject(line: string): Record<string, unknown> {
-  try {
-    return line.startsWith("{") ? (JSON.parse(line) as Record<string, unknown>) : {};
-  } catch {
-    return {};
-  }
 }

@@ -7,7 +7,7 @@ import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { PostgresJsDatabase } from "drizzle-orm/postgres-js";
 import type { Knex } from "knex";
 import type { Kysely } from "kysely";
-import { defineJob, enqueue, getJob, type Job, type JobDefinition, type JobInfo, type JsonForm, migrate, once, withSchema, Worker } from "outbox-client";
+import { defineJob, enqueue, fromPool, getJob, type Job, type JobDefinition, type JobInfo, type JsonForm, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { fromKnex } from "outbox-client/knex";
 import { fromKysely } from "outbox-client/kysely";
@@ -15,13 +15,13 @@ import { fromPostgres } from "outbox-client/postgres";
 import { fromPrisma } from "outbox-client/prisma";
 import { fromSequelize } from "outbox-client/sequelize";
 import { drain } from "outbox-client/testing";
-import type { PoolClient } from "pg";
+import type { Pool, PoolClient } from "pg";
 import type { Sql } from "postgres";
 import type { Sequelize } from "sequelize";
 import * as v from "valibot";
 import { z } from "zod";
 
-declare const job: Job, client: PoolClient, database: Database;
+declare const job: Job, pool: Pool, client: PoolClient, database: Database;
 declare const drizzlePg: NodePgDatabase, drizzlePostgres: PostgresJsDatabase, drizzleSqlite: BetterSQLite3Database;
 declare const prisma: PrismaClient, knex: Knex, kysely: Kysely<{ a: { b: 1 } }>, sequelize: Sequelize, sql: Sql;
 
@@ -34,7 +34,7 @@ export const shutDown = (): void => worker.stop();
 export const mockWorker: Pick<Worker, "stop"> = { stop() {} };
 export const mockDefinition: JobDefinition<number> = { queue: "a", type: "b", parse: Number, enqueue: () => null as never };
 drizzleSqlite.transaction((tx) => receipt.enqueue(fromDrizzle(tx), { id: "1" }) satisfies string | null);
-prisma.$transaction((tx) => once(fromPrisma(tx), "a") satisfies Promise<boolean>);
+prisma.$transaction((tx) => once(fromPrisma(tx), "billing", "a") satisfies Promise<boolean>);
 knex.transaction((tx) => enqueue(fromKnex(tx), "Order", 7, {}, { runAt: new Date() }));
 kysely.transaction().execute((tx) => count.enqueue(fromKysely(tx), 1, { key: ["Order", 7] }));
 sequelize.transaction((tx) => getJob(fromSequelize(tx), "a") satisfies Promise<JobInfo | null>);
@@ -42,6 +42,16 @@ sql.begin((tx) => job.ack(fromPostgres(tx)));
 [client, database, fromDrizzle(drizzlePg), fromDrizzle(drizzleSqlite)].map((conn) => migrate(conn));
 [fromPrisma(prisma), fromKnex(knex), fromKysely(kysely), fromSequelize(sequelize), fromPostgres(sql)].map((conn) => migrate(conn));
 
+count.enqueue(fromPool(pool), 1) satisfies Promise<string | null>;
+job.ack(client, { result: { booked: 7 } });
+once(database, "billing", "a", { store: null }) satisfies boolean;
+
+// @ts-expect-error A client is not a pool.
+fromPool(client);
+// @ts-expect-error The consumer's name is missing.
+once(client, "a");
+// @ts-expect-error The consumer's name is missing.
+once(client, "a", { store: "eu" });
 // @ts-expect-error The transaction needs its adapter.
 drizzlePg.transaction((tx) => receipt.enqueue(tx, { id: "1" }));
 // @ts-expect-error This is the adapter of another library.
@@ -64,9 +74,35 @@ count.enqueueMany(database, [1, 2]) satisfies string[];
 count.enqueueMany(client, [1, 2], { uniqueKey: 1 });
 
 type Order = { at: Date; cents: bigint; lines: { due?: Date }[]; pair: [Date, undefined]; state: "new" | null };
-const order = defineJob<Order, JsonForm<Order>>({ queue: "mail", type: "order" });
+const order = defineJob<Order>({ queue: "mail", type: "order" });
+defineJob<Order, JsonForm<Order>>({ queue: "mail", type: "order" }) satisfies typeof order;
 order.enqueue(client, { at: new Date(), cents: 1n, lines: [], pair: [new Date(), undefined], state: null });
 type Received = { at: string; cents: number | bigint; lines: { due?: string }[]; pair: [string, null]; state: "new" | null };
 worker.handle(order, ({ payload }) => payload satisfies Received);
 // @ts-expect-error A Date arrives as a string.
 worker.handle(order, ({ payload }) => payload.at.getTime());
+// @ts-expect-error A Date arrives as a string.
+worker.handler<Order>("order", ({ payload }) => payload.at.getTime());
+// @ts-expect-error A Date arrives as a string.
+worker.handler("order", (job: Job<Order>) => job);
+// @ts-expect-error The handler's type must be a JSON form.
+defineJob<Order, Order>({ queue: "mail", type: "order" });
+
+type Json = string | number | boolean | null | Json[] | { [key: string]: Json };
+type UserId = string & { brand: "user" };
+interface Tree {
+  id: UserId;
+  children: Tree[];
+  note?: string;
+  extra: Record<string, unknown>;
+  free: unknown;
+}
+const define = <Input,>() => defineJob<Input>({ queue: "mail", type: "a" });
+worker.handle(define<Json>(), ({ payload }) => payload satisfies Json);
+worker.handle(define<Tree>(), ({ payload }) => payload satisfies Tree);
+worker.handle(define<any>(), ({ payload }) => payload.anything);
+worker.handle(define<void>(), ({ payload }) => payload satisfies null);
+worker.handle(define<{ a: string } | undefined>(), ({ payload }) => payload satisfies { a: string } | null);
+worker.handler("tree", (job: Job<Tree>) => job);
+worker.handler("order", (job: Job<Received>) => job);
+worker.handler<Tree>("tree", (job: Job<Tree>) => job);
