@@ -3,7 +3,7 @@
 import { type Driver, runStatement, withDriver } from "./drivers.js";
 import { insertEvent, insertJob, insertJobs, JOB_OPTIONS, type JobOptions } from "./event.js";
 import { UNIQUE_JOB_TYPE, UNKEYED_JOB_TYPE } from "./event.js";
-import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
+import type { Connection, DatabaseCall } from "./executor.js";
 import { messageOf } from "./log.js";
 import { andThen, attempt, type MaybePromise } from "./maybe-promise.js";
 import { encodePayload, type JsonForm, type StoredPayload } from "./payload.js";
@@ -33,30 +33,22 @@ type EnqueueManyOptions = Omit<EnqueueOptions, "idempotencyKey" | "uniqueKey">;
 export interface JobDefinition<Input = unknown, Payload = Input> extends Readonly<DefinitionOptions> {
   /** Validates a stored payload, and returns the schema's output. */
   readonly parse: (payload: unknown) => MaybePromise<Payload>;
-  readonly enqueue: {
-    /**
-     * Validates the payload and inserts a job in the transaction of `conn`, without committing.
-     *
-     * @returns The job's id, or `null` if a job with the same queue and `idempotencyKey` exists.
-     */
-    (conn: AsyncConnection, payload: Input, options?: EnqueueOptions): Promise<string | null>;
-    /** Inserts a job synchronously, so that you can call it inside `database.transaction`. */
-    (conn: SqliteDatabase, payload: Input, options?: EnqueueOptions): string | null;
-  };
+  /**
+   * Validates the payload and inserts a job in the transaction of `conn`, without committing.
+   *
+   * @returns The job's id, or `null` if a job with the same queue and `idempotencyKey` exists.
+   */
+  readonly enqueue: DatabaseCall<[payload: Input, options?: EnqueueOptions], string | null>;
 }
 
 /** What `defineJob` returns. `JobDefinition` gains no members, because applications may implement it, as in a mock. */
 export interface DefinedJob<Input = unknown, Payload = Input> extends JobDefinition<Input, Payload> {
-  readonly enqueueMany: {
-    /**
-     * Validates all payloads, and then inserts a job for each with one statement. The options apply to every job.
-     *
-     * @returns The jobs' ids, in the order of the payloads.
-     */
-    (conn: AsyncConnection, payloads: readonly Input[], options?: EnqueueManyOptions): Promise<string[]>;
-    /** Inserts the jobs synchronously, so that you can call it inside `database.transaction`. */
-    (conn: SqliteDatabase, payloads: readonly Input[], options?: EnqueueManyOptions): string[];
-  };
+  /**
+   * Validates all payloads, and then inserts a job for each with one statement. The options apply to every job.
+   *
+   * @returns The jobs' ids, in the order of the payloads.
+   */
+  readonly enqueueMany: DatabaseCall<[payloads: readonly Input[], options?: EnqueueManyOptions], string[]>;
 }
 
 const MAX_TIMEOUT = 24 * validate.DAY;

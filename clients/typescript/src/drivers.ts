@@ -1,7 +1,7 @@
 // Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
-import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
-import { detailsOf, withDetails } from "./executor.js";
+import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase, SqliteStatement } from "./executor.js";
+import { detailsOf, postgresExecutor, withDetails } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import type { Parameter, Statement } from "./statement.js";
 import { runInTransaction } from "./transaction-guard.js";
@@ -19,11 +19,6 @@ export interface Driver {
   query(sql: string, values: Parameter[]): MaybePromise<Row[]>;
   /** If this is undefined on PostgreSQL, only the server knows. */
   inTransaction(): boolean | undefined;
-}
-
-export interface SqliteStatement {
-  run(parameters: unknown[]): { changes: number };
-  all(parameters: unknown[]): Row[];
 }
 
 const TRANSACTION_ENDED = "conn: the transaction has ended, so nothing was written; await this call inside the transaction";
@@ -85,15 +80,15 @@ export function withSchema(conn: AsyncConnection, schema: string): Executor {
 /** Adapts a pg `Pool`, for calls that need no transaction. Each job or event then commits on its own. */
 export function fromPool(pool: PgPool): Executor {
   if (typeof pool?.totalCount !== "number") throw new TypeError("pool: must be a pg Pool; pass a client without fromPool");
-  return { ...pgExecutor(pool), inTransaction: false };
+  return { ...postgresExecutor((sql, values) => pool.query(sql, values)), inTransaction: false };
 }
 
 export function driverFor(conn: Connection): Driver {
   const shape = (conn ?? {}) as Partial<Record<keyof Executor | keyof PgClient | keyof SqliteDatabase, unknown>>;
   if (typeof shape.query === "function") {
     if (typeof shape.escapeIdentifier === "function") {
-      const details = { keepsOrder: true, autocommitError: ENQUEUE_NEEDS_TRANSACTION };
-      return executorDriver(withDetails(pgExecutor(conn as PgClient), details));
+      const executor = postgresExecutor((sql, values) => (conn as PgClient).query(sql, values));
+      return executorDriver(withDetails(executor, { keepsOrder: true, autocommitError: ENQUEUE_NEEDS_TRANSACTION }));
     }
     const hasDialect = shape.dialect === "postgres" || shape.dialect === "sqlite";
     if (hasDialect && typeof shape.run === "function") return executorDriver(conn as Executor);
@@ -102,14 +97,6 @@ export function driverFor(conn: Connection): Driver {
     return sqliteDriver(conn as SqliteDatabase);
   }
   throw unsupportedConnection(conn);
-}
-
-function pgExecutor(client: PgClient | PgPool): Executor {
-  return {
-    dialect: "postgres",
-    run: async (sql, values) => (await client.query(sql, values)).rowCount ?? 0,
-    query: async (sql, values) => ((await client.query(sql, values)) as unknown as { rows: Row[] }).rows,
-  };
 }
 
 function executorDriver(executor: Executor): Driver {

@@ -9,14 +9,12 @@ import { findBinary } from "./engine-binary.js";
 import { parseObject } from "./json.js";
 import type { EngineSettings } from "./messages.js";
 import { toJson } from "./payload.js";
+import { shared } from "./shared.js";
 import * as validate from "./validate.js";
 
 type Table = Record<string, unknown>;
 
 const IN_MEMORY_URL = "sqlite::memory:";
-
-/** The count is global, because an application can load both the ES module and the CommonJS build. */
-const WORKER_COUNT = Symbol.for("outbox-client.workerCount");
 
 export interface EngineOptions {
   binary: string | null;
@@ -86,8 +84,7 @@ export function engineSettings(
 
 /** Each worker of a process needs its own heartbeat. The first one needs no suffix in its name. */
 function nextInstance(): string | undefined {
-  const counts = globalThis as { [WORKER_COUNT]?: number };
-  const number = (counts[WORKER_COUNT] = (counts[WORKER_COUNT] ?? 0) + 1);
+  const number = ++shared("workers", { count: 0 }).count;
   if (threadId > 0) return `${threadId}.${number}`;
   return number > 1 ? String(number) : undefined;
 }

@@ -45,6 +45,21 @@ export function detailsOf(executor: Executor): Details {
   return (executor as { [DETAILS]?: Details })[DETAILS] ?? {};
 }
 
+/** Creates the executor of a library that returns the rows and the count together. Statements such as DO have no count. */
+export function postgresExecutor(execute: (sql: string, values: Parameter[]) => PromiseLike<unknown>): Executor {
+  const resultOf = async (sql: string, values: Parameter[]) => {
+    // postgres.js returns an array with `count`, and pg returns an object.
+    const result = (await execute(sql, values)) as (Row[] & { count: number | null }) | { rows: Row[]; rowCount: number | null };
+    return Array.isArray(result) ? { rows: [...result], rowCount: result.count } : result;
+  };
+  return {
+    dialect: "postgres",
+    // The count of an unknown driver stays undefined, which the caller rejects.
+    run: (sql, values) => resultOf(sql, values).then(({ rowCount }) => (rowCount === null ? 0 : rowCount)),
+    query: (sql, values) => resultOf(sql, values).then(({ rows }) => rows),
+  };
+}
+
 /** A `Client` or `PoolClient` of pg. A `Pool` does not match, because it would not use your transaction. */
 export interface PgClient {
   query(text: string, values?: unknown[]): Promise<{ rowCount: number | null }>;
@@ -59,9 +74,20 @@ export interface PgPool extends Pick<PgClient, "query"> {
 /** A `Database` of better-sqlite3. */
 export interface SqliteDatabase {
   readonly inTransaction: boolean;
-  prepare(sql: string): { run(parameters: unknown[]): { changes: number } };
+  prepare(sql: string): Pick<SqliteStatement, "run">;
+}
+
+export interface SqliteStatement {
+  run(parameters: unknown[]): { changes: number };
+  all(parameters: unknown[]): Row[];
 }
 
 export type AsyncConnection = PgClient | Executor;
 
 export type Connection = AsyncConnection | SqliteDatabase;
+
+/** A function that takes a connection. It is synchronous with better-sqlite3, so that you can call it inside `database.transaction`. */
+export interface DatabaseCall<Arguments extends unknown[], Result> {
+  (conn: AsyncConnection, ...values: Arguments): Promise<Result>;
+  (conn: SqliteDatabase, ...values: Arguments): Result;
+}

@@ -4,7 +4,7 @@ import { types } from "node:util";
 
 import type { Job, Middleware } from "./job.js";
 import { callMiddleware } from "./middleware.js";
-import { inJobSpan } from "./tracing.js";
+import { tracing } from "./tracing.js";
 
 /** The key under which a `Worker` of either build has its `Handlers`. */
 export const HANDLERS = Symbol.for("outbox-client.handlers");
@@ -63,7 +63,7 @@ export class Handlers {
 
   /** Replaces the job's payload with its validated form, runs the middleware and the handler, and returns the result to store. */
   call(job: Job, isCancelled = () => false): Promise<unknown> {
-    return inJobSpan(job, () => this.#call(job), isCancelled);
+    return tracing.hooks?.inJobSpan(job, () => this.#call(job), isCancelled) ?? this.#call(job);
   }
 
   async #call(job: Job): Promise<unknown> {

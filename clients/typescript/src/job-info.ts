@@ -2,7 +2,7 @@
 
 import { type Driver, withDriver } from "./drivers.js";
 import { UNIQUE_JOB_TYPE } from "./event.js";
-import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
+import type { Connection, DatabaseCall } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import { decodePayload } from "./payload.js";
 import { withResult } from "./result.js";
@@ -75,10 +75,7 @@ const DIALECT_COLUMNS = {
  * Returns the job's state and result, or `null` if the job does not exist or is no longer retained. A merged unique job
  * has the state and result of the job that has absorbed it.
  */
-export function getJob(conn: AsyncConnection, id: string, options?: SchemaOption): Promise<JobInfo | null>;
-/** Reads the job synchronously. */
-export function getJob(conn: SqliteDatabase, id: string, options?: SchemaOption): JobInfo | null;
-export function getJob(conn: Connection, id: string, options: SchemaOption = {}) {
+export const getJob = ((conn: Connection, id: string, options: SchemaOption = {}) => {
   return withDriver(conn, (driver) => {
     validate.options(options, ["schema"]);
     if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(validate.text("id", id, 1024))) {
@@ -93,7 +90,7 @@ export function getJob(conn: Connection, id: string, options: SchemaOption = {})
       return andThen(select(row.receipt.slice(MERGED.length)), ([run]) => (run ? toJobInfo(row, run) : null));
     });
   });
-}
+}) as DatabaseCall<[id: string, options?: SchemaOption], JobInfo | null>;
 
 /** Returns the matching jobs, oldest first. */
 export function selectJobs(driver: Driver, schema: string | undefined, filter: Filter): MaybePromise<JobInfo[]> {

@@ -2,7 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 
-import type { AsyncConnection, SqliteDatabase } from "./executor.js";
+import type { DatabaseCall } from "./executor.js";
 import type { SchemaOption } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -43,9 +43,7 @@ export interface Job<Payload = unknown> {
    * Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
    * idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after SQLSTATE 40001.
    */
-  ack(conn: AsyncConnection, options?: AckOptions): Promise<void>;
-  /** Acks the job synchronously, so that you can call it inside `database.transaction`. */
-  ack(conn: SqliteDatabase, options?: AckOptions): void;
+  ack: DatabaseCall<[options?: AckOptions], void>;
 }
 
 /** Wraps every handler. It must call `next`. It can replace the handler's result or error, but cannot remove the error. */

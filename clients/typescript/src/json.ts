@@ -65,15 +65,6 @@ export function isPlainObject(value: object): boolean {
   return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) === null;
 }
 
-/** Parses a stored text. Other writers can store one that is not JSON, which `convert` receives instead. */
-export function parseOr(text: string, convert: (text: string) => unknown): unknown {
-  try {
-    return parse(text);
-  } catch {
-    return convert(text);
-  }
-}
-
 /** Like `JSON.parse`, but returns a bigint for an integer that a number cannot hold exactly. */
 export function parse(text: string): unknown {
   if (!LONG_NUMBER_AT_START_OF_VALUE.test(text)) return JSON.parse(text);

@@ -3,7 +3,7 @@
 import { driverFor } from "./drivers.js";
 import type { Connection } from "./executor.js";
 import { SCRIPTS } from "./packaged-sql.js";
-import { qualified } from "./statement.js";
+import { qualified, type SchemaOption } from "./statement.js";
 import * as validate from "./validate.js";
 
 const MAX_VERSION = 2 ** 31 - 1;
@@ -25,7 +25,7 @@ const DEFAULT_SCHEMA = `SELECT nspname::text AS name FROM pg_catalog.pg_namespac
  * If `conn` has a transaction, you must commit it. Otherwise the migrations commit together, and a SQLite file is
  * switched to WAL mode. `schema` is for PostgreSQL. By default, the tables are where the `search_path` finds them.
  */
-export async function migrate(conn: Connection, options: { schema?: string | undefined } = {}): Promise<void> {
+export async function migrate(conn: Connection, options: SchemaOption = {}): Promise<void> {
   validate.options(options, ["schema"]);
   const db = driverFor(conn);
   if (db.dialect === "postgres") {

@@ -1,7 +1,7 @@
 // Deduplicates events with the table of the processed-events crate.
 
 import { execute } from "./drivers.js";
-import type { AsyncConnection, Connection, SqliteDatabase } from "./executor.js";
+import type { Connection, DatabaseCall } from "./executor.js";
 import { qualified, SQLITE_NOW } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -23,10 +23,7 @@ const USAGE = 'call once(conn, "billing", eventId, options), where "billing" is 
  *
  * @returns `true` if the event is new to the consumer. Apply it in the same transaction.
  */
-export function once(conn: AsyncConnection, ...event: OnceArguments): Promise<boolean>;
-/** Records the event's id synchronously, so that you can call it inside `database.transaction`. */
-export function once(conn: SqliteDatabase, ...event: OnceArguments): boolean;
-export function once(conn: Connection, ...[consumer, eventId, options = {}]: OnceArguments) {
+export const once = ((conn: Connection, ...[consumer, eventId, options = {}]: OnceArguments) => {
   return execute(conn, (defaultSchema) => {
     if (eventId == null || validate.typeName(eventId) === "Object") {
       throw new TypeError(`once: needs a consumer's name and an event's id; ${USAGE}`);
@@ -51,4 +48,4 @@ export function once(conn: Connection, ...[consumer, eventId, options = {}]: Onc
       result: (changedRows) => changedRows === 1,
     };
   });
-}
+}) as DatabaseCall<OnceArguments, boolean>;

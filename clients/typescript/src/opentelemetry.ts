@@ -7,7 +7,7 @@ import * as api from "@opentelemetry/api";
 import { Snooze } from "./errors.js";
 import { isError } from "./failure.js";
 import type { Job } from "./job.js";
-import { setTracing } from "./tracing.js";
+import { tracing } from "./tracing.js";
 
 const TRACEPARENT = /^(?!ff)([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
 
@@ -18,7 +18,7 @@ const TRACEPARENT = /^(?!ff)([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f
  * of the global tracer provider, as a child of its job's context.
  */
 export function instrument(): void {
-  setTracing({ contextHeaders, inJobSpan });
+  tracing.hooks = { contextHeaders, inJobSpan };
 }
 
 function contextHeaders(): Record<string, string> {

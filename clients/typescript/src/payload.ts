@@ -2,8 +2,9 @@
 
 import { types } from "node:util";
 
-import { parseOr, stringify } from "./json.js";
+import { parse, stringify } from "./json.js";
 import { messageOf } from "./log.js";
+import { attempt } from "./maybe-promise.js";
 import * as validate from "./validate.js";
 
 /** What a handler receives for a payload of the type `T`, if its definition has no schema. */
@@ -55,5 +56,6 @@ export function toJson(field: string, value: unknown): string {
 
 /** Returns what a handler receives: the parsed JSON, or a `Buffer` if the payload is not JSON. */
 export function decodePayload(stored: StoredPayload): unknown {
-  return typeof stored === "string" ? parseOr(stored, (text) => Buffer.from(text)) : stored;
+  // SQLite accepts any text.
+  return typeof stored === "string" ? attempt(() => parse(stored), () => Buffer.from(stored)) : stored;
 }

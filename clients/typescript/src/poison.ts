@@ -3,15 +3,13 @@
 
 import type { Flags } from "./flags.js";
 import type { ClaimedJob } from "./messages.js";
+import { shared } from "./shared.js";
 
 const SUSPECT_LOST_COUNT = 2;
 
-const PERMIT = Symbol.for("outbox-client.suspectPermit");
-
 /** Returns the permit that all workers share, including those of the package's other build. */
 export function processPermit(): Int32Array {
-  const shared = globalThis as { [PERMIT]?: Int32Array };
-  return (shared[PERMIT] ??= new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)));
+  return shared("suspectPermit", new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)));
 }
 
 /** Returns whether the job may run now. A suspect takes the permit. */

@@ -1,6 +1,7 @@
 // Converts a job's result to the receipt that is stored with the job, and back.
 
-import { parseOr, stringify, UnsupportedValue } from "./json.js";
+import { parse, stringify, UnsupportedValue } from "./json.js";
+import { attempt } from "./maybe-promise.js";
 
 const MAX_RESULT_BYTES = 65_536;
 
@@ -26,7 +27,8 @@ export function encodeResult(result: unknown, onNotStored?: (cause: string) => v
 
 /** Adds the property `result`. If that was not stored, only reading it throws, so the job can still be copied or logged. */
 export function withResult<T extends object>(job: T, receipt: string | null): T & { result: unknown } {
-  if (!receipt?.startsWith(NOT_STORED)) return { ...job, result: receipt === null ? null : parseOr(receipt, String) };
+  // Other workers can store plain text.
+  if (!receipt?.startsWith(NOT_STORED)) return { ...job, result: attempt(() => parse(receipt ?? "null"), () => receipt) };
   const get = () => {
     throw new Error(`${receipt}; return a small JSON value from the handler, such as the id of a row`);
   };

@@ -5,6 +5,7 @@ import { constants } from "node:os";
 
 import { afterCleanUp } from "./clean-up.js";
 import type { Log } from "./log.js";
+import { shared } from "./shared.js";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
@@ -16,12 +17,10 @@ export const SIGNALS = [...STOP_SIGNALS, RESTART_SIGNAL] as const;
 /** npm and other launchers forward a signal that the process also gets directly, so one Ctrl-C can arrive twice. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 500;
 
-const LISTENERS = Symbol.for("outbox-client.signalListeners");
-
 /** Returns the function to call just before `run` settles. */
 export function handleSignals(stop: () => void, log: Log): () => void {
   // The listeners of the workers, of either build, that are still running or whose callers are cleaning up.
-  const workers = ((globalThis as { [LISTENERS]?: Set<unknown> })[LISTENERS] ??= new Set());
+  const workers = shared("signalListeners", new Set<unknown>());
   let window: NodeJS.Timeout | undefined;
   let hasWindowClosed = false;
   /** The signal that would have ended the process if it had no worker. */

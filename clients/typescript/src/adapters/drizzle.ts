@@ -1,8 +1,6 @@
 // The adapter for Drizzle ORM.
 
-import type { SqliteStatement } from "../drivers.js";
-import { type Executor, type Row, type SqliteDatabase, withDetails } from "../executor.js";
-import type { Parameter } from "../statement.js";
+import { type Executor, postgresExecutor, type SqliteDatabase, type SqliteStatement, withDetails } from "../executor.js";
 import { checkLibrary } from "../unsupported.js";
 
 interface DrizzlePostgres {
@@ -14,9 +12,6 @@ interface DrizzleSqlite {
   run(query: never): { changes: number };
   selectDistinct: unknown;
 }
-
-/** postgres.js returns an array with `count`, and pg returns an object. */
-type Result = (Row[] & { count: number | null }) | { rows: Row[]; rowCount: number | null };
 
 // The statement cache belongs to the object that `fromDrizzle` returns, so each database keeps the same one.
 const guarded = new WeakMap<SqliteDatabase, SqliteDatabase>();
@@ -40,28 +35,15 @@ export function fromDrizzle(tx: DrizzlePostgres | DrizzleSqlite): Executor | Sql
 }
 
 function fromPostgres(tx: DrizzlePostgres): Executor {
-  const execute = async (sql: string, params: Parameter[]) => {
+  const executor = postgresExecutor(async (sql, params) => {
     try {
       // This is the part of Drizzle's `SQL` class that `execute` uses, so that this package need not import Drizzle.
-      return (await tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never)) as Result;
+      return await tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never);
     } catch (error) {
       // Drizzle's own error has the payload in its message, and not the reason for the failure.
       throw error instanceof Error && "params" in error && error.cause ? (error.cause as Error) : error;
     }
-  };
-  const executor: Executor = {
-    dialect: "postgres",
-    async run(sql, values) {
-      const result = await execute(sql, values);
-      const count = Array.isArray(result) ? result.count : result.rowCount;
-      // The count is null after a statement such as DO. An unknown driver has none, which the caller rejects.
-      return count === null ? 0 : count;
-    },
-    async query(sql, values) {
-      const result = await execute(sql, values);
-      return Array.isArray(result) ? result : result.rows;
-    },
-  };
+  });
   return withDetails(executor, { keepsOrder: true, transaction: "rollback" in tx ? tx : undefined });
 }
 

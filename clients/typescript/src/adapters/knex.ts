@@ -1,6 +1,6 @@
 // The adapter for Knex.
 
-import type { Executor, Row } from "../executor.js";
+import { type Executor, postgresExecutor, type Row } from "../executor.js";
 import type { Parameter } from "../statement.js";
 import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
 import { convertPlaceholders } from "./placeholders.js";
@@ -34,16 +34,8 @@ export function fromKnex(tx: KnexTransaction): Executor {
   }
   if (tx.client.dialect !== "postgresql") throw unsupportedDatabase("Knex");
   const escape = (text: string) => text.replaceAll("?", "\\?");
-  const execute = (sql: string, values: Parameter[]) => {
-    const converted = values.length > 0 ? convertPlaceholders(sql, () => "?", escape) : escape(sql);
-    return raw(tx, converted, values) as Promise<{ rows: Row[]; rowCount: number | null }>;
-  };
-  return {
-    dialect: "postgres",
-    inTransaction,
-    run: async (sql, values) => (await execute(sql, values)).rowCount ?? 0,
-    query: async (sql, values) => (await execute(sql, values)).rows,
-  };
+  const convert = (sql: string, values: Parameter[]) => (values.length > 0 ? convertPlaceholders(sql, () => "?", escape) : escape(sql));
+  return { ...postgresExecutor((sql, values) => raw(tx, convert(sql, values), values)), inTransaction };
 }
 
 async function raw(tx: KnexTransaction, sql: string, values: Parameter[]): Promise<unknown> {

@@ -1,6 +1,6 @@
 // The adapter for postgres.js.
 
-import { type Executor, type Row, withDetails } from "../executor.js";
+import { type Executor, postgresExecutor, withDetails } from "../executor.js";
 import { checkLibrary } from "../unsupported.js";
 
 interface PostgresTransaction {
@@ -10,10 +10,6 @@ interface PostgresTransaction {
 /** Adapts the argument of `sql.begin`, a reserved connection, or the `sql` instance. */
 export function fromPostgres(tx: PostgresTransaction): Executor {
   checkLibrary("postgres.js", tx);
-  const executor: Executor = {
-    dialect: "postgres",
-    run: async (sql, values) => (await tx.unsafe(sql, values as never[])).count ?? 0,
-    query: async (sql, values) => [...(await tx.unsafe(sql, values as never[]))] as Row[],
-  };
+  const executor = postgresExecutor((sql, values) => tx.unsafe(sql, values as never[]));
   return withDetails(executor, { keepsOrder: true, transaction: "savepoint" in tx ? tx : undefined });
 }
