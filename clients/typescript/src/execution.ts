@@ -65,7 +65,8 @@ export class Execution {
       if (isDeliberate ? this.#mayHaveStoppedEarly : this.flags.cancellation) return REQUEUE;
       if (error instanceof Snooze) {
         log("info", "job snoozed", fields());
-        return { ...snooze(error.seconds, error.reason), resetsLostCount: true };
+        // The handler has shown that the job does not crash this process.
+        return snooze(error.seconds, error.reason, { resetsLostCount: true });
       }
       const isFinal = error instanceof Permanent || attempt >= job.maxAttempts;
       const note = this.flags.isAcked && { note: "the job is completed anyway if its ack was committed" };

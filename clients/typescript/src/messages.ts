@@ -69,9 +69,6 @@ export interface ClaimedJob {
 export interface Outcome {
   action: "ack" | "nack" | "snooze";
   fields?: object;
-  /** True for a snooze that the handler has requested, which shows that the job did not crash this process. */
-  resetsLostCount?: boolean;
-  reason?: string;
   /** The cause of a failure that is certain, and logged, only if the relay accepts the report. */
   warning?: string;
 }
@@ -92,8 +89,9 @@ export type FromThread =
 /** The relay keeps less than this from each end of a text. */
 const MAX_END_CHARS = 5000;
 
-export function snooze(seconds: number, reason = ""): Outcome {
-  return { action: "snooze", fields: { delay_seconds: seconds }, reason: sendable(reason) };
+export function snooze(seconds: number, reason = "", { resetsLostCount = false } = {}): Outcome {
+  const extras = { ...(resetsLostCount && { reset_lost_count: true }), ...(reason && { reason: sendable(reason) }) };
+  return { action: "snooze", fields: { delay_seconds: seconds, ...extras } };
 }
 
 export function nack(error: string, permanent = false): Outcome {

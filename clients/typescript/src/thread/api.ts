@@ -49,7 +49,6 @@ export class Api {
   readonly #options: http.RequestOptions;
   readonly #pathPrefix: string;
   #hasReachedRelay = false;
-  #acceptsClaimInAck = true;
 
   constructor({ url, token }: Endpoint) {
     this.#url = url.replace(/\/+$/, "");
@@ -75,30 +74,14 @@ export class Api {
     return { jobs: dropPayloads(jobs), response, requestedAt, isHeldBack };
   }
 
-  /** Sends items that are already JSON, and returns the status of each. */
-  async report(action: string, items: string[], timeoutMs: number): Promise<string[]> {
-    const pick = ({ results }: Body) => (results?.length === items.length ? results : undefined);
-    const [results] = await this.#post(`/v1/jobs/${action}`, `{"jobs":[${items.join()}]}`, timeoutMs, pick);
-    return results.map((result) => result.status);
-  }
-
-  /** Like `report`, but also returns the jobs of the claim, if there are any. */
-  async ackAndClaim(items: string[], claim: object, timeoutMs: number): Promise<[string[], Claimed?]> {
-    if (this.#acceptsClaimInAck) {
-      const request = `{"jobs":[${items.join()}],"claim":${JSON.stringify(claim)}}`;
-      const pick = ({ results, jobs = [] }: Body) => (results?.length === items.length ? { results, jobs } : undefined);
-      const requestedAt = performance.now();
-      try {
-        const [{ results, jobs }, response] = await this.#post("/v1/jobs/ack", request, timeoutMs, pick);
-        const statuses = results.map((result) => result.status);
-        return jobs.length > 0 ? [statuses, { jobs: dropPayloads(jobs), response, requestedAt }] : [statuses];
-      } catch (error) {
-        // An older relay rejects the field. Any other cause of a rejection also fails the next request.
-        if (!(error instanceof WorkerError)) throw error;
-        this.#acceptsClaimInAck = false;
-      }
-    }
-    return [await this.report("ack", items, timeoutMs)];
+  /** Sends items that are already JSON, and returns the status of each. An ack with a `claim` can also return jobs. */
+  async report(action: string, items: string[], timeoutMs: number, claim?: object): Promise<[string[], Claimed?]> {
+    const request = `{"jobs":[${items.join()}]${claim ? `,"claim":${JSON.stringify(claim)}` : ""}}`;
+    const pick = ({ results, jobs = [] }: Body) => (results?.length === items.length ? { results, jobs } : undefined);
+    const requestedAt = performance.now();
+    const [{ results, jobs }, response] = await this.#post(`/v1/jobs/${action}`, request, timeoutMs, pick);
+    const statuses = results.map((result) => result.status);
+    return jobs.length > 0 ? [statuses, { jobs: dropPayloads(jobs), response, requestedAt }] : [statuses];
   }
 
   /** Returns whether the relay's process responds. The path has no route, so the database is not involved. */

@@ -11,10 +11,10 @@ export class Completion {
   /** The result of the drain, if that is the latest change. */
   #drain: { error: string | undefined } | undefined;
 
-  /** `requestDrain` returns false if the relay cannot drain. */
+  /** A shared relay has no `requestDrain`. */
   constructor(
     private readonly queueCount: number,
-    private readonly requestDrain: (request: number) => boolean,
+    private readonly requestDrain: ((request: number) => void) | undefined,
     private readonly onChange: () => void,
     private readonly onDone: (error: string | undefined) => void,
   ) {}
@@ -35,7 +35,8 @@ export class Completion {
       if (changes !== this.#changes) return false;
       this.#emptyQueues.add(queue);
       const isIdle = this.#heldJobs === 0 && this.#emptyQueues.size === this.queueCount;
-      if (isIdle && (this.#drain || !this.requestDrain(changes))) this.onDone(this.#drain?.error);
+      if (isIdle && (this.#drain || !this.requestDrain)) this.onDone(this.#drain?.error);
+      else if (isIdle) this.requestDrain?.(changes);
       return true;
     };
   }

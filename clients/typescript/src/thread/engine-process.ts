@@ -27,7 +27,6 @@ export type OnDrained = (request: number, error: string | undefined) => void;
 interface Reply {
   protocol?: unknown;
   url?: unknown;
-  drains?: unknown;
   drained?: unknown;
   error?: { message?: string } | null;
 }
@@ -42,7 +41,6 @@ export class EngineProcess {
   /** Ctrl-C or a supervisor can reach a new engine before it has begun to ignore signals. */
   wasInterrupted = false;
   loggedLines = 0;
-  #canDrain = false;
   readonly #child: ChildProcessWithoutNullStreams;
 
   constructor({ binary, application, worker, config, scheduleQueues, once }: EngineSettings, log: Log, onDrained: OnDrained) {
@@ -79,10 +77,9 @@ export class EngineProcess {
     });
   }
 
-  /** Returns false if the engine is too old. The caller repeats its request, so one that is not ready can ignore it. */
-  requestDrain(request: number): boolean {
-    if (this.#canDrain) this.#send({ drain: request });
-    return this.#canDrain || !this.endpoint;
+  /** The caller repeats its request, so an engine that is not ready can ignore it. */
+  requestDrain(request: number): void {
+    if (this.endpoint) this.#send({ drain: request });
   }
 
   kill(cause: string): void {
@@ -103,10 +100,9 @@ export class EngineProcess {
     this.#child.stdin.write(`${JSON.stringify(message)}\n`);
   }
 
-  #readGreeting(binary: string, { protocol, url, drains, error }: Reply, token: string): void {
+  #readGreeting(binary: string, { protocol, url, error }: Reply, token: string): void {
     if (protocol === PROTOCOL && typeof url === "string") {
       this.endpoint = { url, token };
-      this.#canDrain = drains === true;
       this.settled.set();
     } else {
       const mismatch = `${binary} does not use version ${PROTOCOL} of the engine protocol; ${WRONG_BINARY_FIX}`;

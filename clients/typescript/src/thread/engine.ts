@@ -53,8 +53,8 @@ export class Engine {
     throw this.#error ?? new Unavailable("the engine is restarting");
   }
 
-  requestDrain(request: number): boolean {
-    return this.#process?.requestDrain(request) ?? false;
+  requestDrain(request: number): void {
+    this.#process?.requestDrain(request);
   }
 
   /** Kills the engine if it has not exited within the timeout. */

@@ -215,18 +215,10 @@ export class Lease {
     }
   }
 
-  #report({ action, fields, resetsLostCount, reason }: Outcome, isRetry: boolean, mayRefill: boolean): Promise<string> {
+  #report({ action, fields }: Outcome, isRetry: boolean, mayRefill: boolean): Promise<string> {
     const { reporter } = this.context;
     const item = { token: this.job.token, ...fields };
-    if (mayRefill) return reporter.ackAndRefill(item, this.owner);
-    const resets = resetsLostCount && this.job.lost_count > 0;
-    if (!resets && !reason) return reporter.report(action, item, isRetry);
-    const extras = { ...(resets && { reset_lost_count: true }), ...(reason && { reason }) };
-    return reporter.report(action, { ...item, ...extras }, true).catch((error: unknown) => {
-      // An older relay rejects these fields. Any other cause of a rejection also fails the next request.
-      if (error instanceof Unavailable) throw error;
-      return reporter.report(action, item, true);
-    });
+    return mayRefill ? reporter.ackAndRefill(item, this.owner) : reporter.report(action, item, isRetry);
   }
 
   #log(message: string, cause: string, level: Level = "warn"): void {

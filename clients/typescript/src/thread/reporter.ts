@@ -44,7 +44,7 @@ export class Reporter {
    */
   async report(action: string, item: object, alone: boolean, timeoutMs = REQUEST_TIMEOUT_MS): Promise<string> {
     const json = JSON.stringify(item);
-    if (alone) return (await this.api().report(action, [json], timeoutMs))[0] as string;
+    if (alone) return (await this.api().report(action, [json], timeoutMs))[0][0] as string;
     return this.#add(action, json, timeoutMs);
   }
 
@@ -78,11 +78,9 @@ export class Reporter {
   }
 
   async #send(action: string, { items, timeoutMs, owner, freedSlots }: Batch): Promise<string[]> {
-    const claim = owner?.claimForAck(freedSlots);
-    if (!owner || !claim) return this.api().report(action, items, timeoutMs);
-    const [statuses, claimed] = await this.api().ackAndClaim(items, claim, timeoutMs);
+    const [statuses, claimed] = await this.api().report(action, items, timeoutMs, owner?.claimForAck(freedSlots));
     // The new jobs take the slots before the acked jobs release them, so the claim loop never sees those slots free.
-    if (claimed) owner.start(claimed).catch(this.fail);
+    if (claimed) owner?.start(claimed).catch(this.fail);
     return statuses;
   }
 }

@@ -54,7 +54,7 @@ export class Runner {
     const api = () => (relay instanceof Engine ? relay.api() : relay);
     this.#relay = relay;
     const wakeQueues = () => this.#queues.forEach((queue) => queue.wake());
-    const requestDrain = (request: number) => relay instanceof Engine && relay.requestDrain(request);
+    const requestDrain = relay instanceof Engine ? (request: number) => relay.requestDrain(request) : undefined;
     const onDone = (error?: string) => (error === undefined ? stopping.set() : fail(new WorkerError(error)));
     const completion = settings.once ? new Completion(settings.queues.length, requestDrain, wakeQueues, onDone) : undefined;
     // A running job may outlast an outage for as long as it has its lease.
