@@ -1,7 +1,7 @@
 // Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
-import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase, SqliteStatement } from "./executor.js";
-import { detailsOf, postgresExecutor, withDetails } from "./executor.js";
+import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
+import { detailsOf, postgresExecutor, type SqliteStatement, withDetails } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import type { Parameter, Statement } from "./statement.js";
 import { runInTransaction } from "./transaction-guard.js";
@@ -48,7 +48,7 @@ export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybeP
   const autocommit = () => new Error(`conn: is in autocommit mode, ${autocommitError}`);
   const inTransaction = driver.inTransaction();
   if (executor && dialect === "postgres" && inTransaction === undefined && (details.transaction || autocommitError)) {
-    return runInTransaction(executor, postgres).then((count) => {
+    return runInTransaction(executor, statement).then((count) => {
       if (count === null) throw details.transaction ? new Error(TRANSACTION_ENDED) : autocommit();
       return result(count);
     });

@@ -23,7 +23,7 @@ interface CommonOptions extends SchemaOption {
 }
 
 export interface JobOptions extends CommonOptions {
-  /** When the job starts, it absorbs the waiting jobs with the same queue, type and unique key, and takes the newest payload. */
+  /** When the job starts, it absorbs the waiting jobs with its queue, type and unique key, and takes the newest payload. */
   uniqueKey?: validate.Id | undefined;
 }
 

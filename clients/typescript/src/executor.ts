@@ -45,11 +45,13 @@ export function detailsOf(executor: Executor): Details {
   return (executor as { [DETAILS]?: Details })[DETAILS] ?? {};
 }
 
+/** postgres.js returns an array with `count`, and pg returns an object. */
+type PostgresResult = (Row[] & { count: number | null }) | { rows: Row[]; rowCount: number | null };
+
 /** Creates the executor of a library that returns the rows and the count together. Statements such as DO have no count. */
 export function postgresExecutor(execute: (sql: string, values: Parameter[]) => PromiseLike<unknown>): Executor {
   const resultOf = async (sql: string, values: Parameter[]) => {
-    // postgres.js returns an array with `count`, and pg returns an object.
-    const result = (await execute(sql, values)) as (Row[] & { count: number | null }) | { rows: Row[]; rowCount: number | null };
+    const result = (await execute(sql, values)) as PostgresResult;
     return Array.isArray(result) ? { rows: [...result], rowCount: result.count } : result;
   };
   return {
@@ -86,7 +88,7 @@ export type AsyncConnection = PgClient | Executor;
 
 export type Connection = AsyncConnection | SqliteDatabase;
 
-/** A function that takes a connection. It is synchronous with better-sqlite3, so that you can call it inside `database.transaction`. */
+/** With better-sqlite3, such a function is synchronous, so that you can call it inside `database.transaction`. */
 export interface DatabaseCall<Arguments extends unknown[], Result> {
   (conn: AsyncConnection, ...values: Arguments): Promise<Result>;
   (conn: SqliteDatabase, ...values: Arguments): Result;

@@ -61,7 +61,7 @@ export class Handlers {
     return new Map(handlers.flatMap(([jobType, { timeout }]) => (timeout === undefined ? [] : [[jobType, timeout]])));
   }
 
-  /** Replaces the job's payload with its validated form, runs the middleware and the handler, and returns the result to store. */
+  /** Gives the job its validated payload, runs the middleware and the handler, and returns the result to store. */
   call(job: Job, isCancelled = () => false): Promise<unknown> {
     return tracing.hooks?.inJobSpan(job, () => this.#call(job), isCancelled) ?? this.#call(job);
   }

@@ -57,7 +57,7 @@ function checkObject(value: object): void {
   if (type === "Array" || type === "String" || type === "Boolean") return;
   if (type !== "Object") throw new UnsupportedValue(`it contains a value of type ${type}`);
   if (isPlainObject(value) || Object.keys(value).length > 0) return;
-  throw new UnsupportedValue(`it contains an instance of ${value.constructor?.name || "a class"} without enumerable properties`);
+  throw new UnsupportedValue(`it contains an instance of ${value.constructor?.name} without enumerable properties`);
 }
 
 /** Returns false for an instance of a class. It also accepts the objects of another realm, such as Jest's sandbox. */

@@ -20,7 +20,8 @@ const startTimes = new WeakMap<object, string>();
  *
  * @returns The number of changed rows, or `null` if the statement did not run.
  */
-export async function runInTransaction(executor: Executor, [sql, values]: Statement<unknown>["postgres"]): Promise<number | null> {
+export async function runInTransaction(executor: Executor, statement: Statement<unknown>): Promise<number | null> {
+  const [sql, values] = statement.postgres;
   const { transaction, keepsOrder } = detailsOf(executor);
   const startTime = transaction && startTimes.get(transaction);
   const condition = startTime ? `${START_TIME} = '${startTime}'` : IS_MARKED;

@@ -34,8 +34,9 @@ export function fromKnex(tx: KnexTransaction): Executor {
   }
   if (tx.client.dialect !== "postgresql") throw unsupportedDatabase("Knex");
   const escape = (text: string) => text.replaceAll("?", "\\?");
-  const convert = (sql: string, values: Parameter[]) => (values.length > 0 ? convertPlaceholders(sql, () => "?", escape) : escape(sql));
-  return { ...postgresExecutor((sql, values) => raw(tx, convert(sql, values), values)), inTransaction };
+  const execute = (sql: string, values: Parameter[]) =>
+    raw(tx, values.length > 0 ? convertPlaceholders(sql, () => "?", escape) : escape(sql), values);
+  return { ...postgresExecutor(execute), inTransaction };
 }
 
 async function raw(tx: KnexTransaction, sql: string, values: Parameter[]): Promise<unknown> {
