@@ -16,7 +16,7 @@ export function encodeResult(result: unknown, onNotStored?: (cause: string) => v
     const json = stringify(result);
     const size = Buffer.byteLength(json);
     if (size <= MAX_RESULT_BYTES) return json;
-    cause = `it has ${size} bytes, at most ${MAX_RESULT_BYTES} are allowed`;
+    cause = `it has ${size} bytes, but at most ${MAX_RESULT_BYTES} are allowed`;
   } catch (error) {
     // The message of any other error may contain the result.
     cause = error instanceof UnsupportedValue ? error.message : "it contains a cycle, or a toJSON method or getter that throws";

@@ -75,7 +75,7 @@ test("a result is stored whole, or reading it throws", async (t) => {
   const results = [
     [largest],
     ["result not stored: a handler's own text"],
-    [`${largest}a`, /it has 65537 bytes, at most 65536/],
+    [`${largest}a`, /it has 65537 bytes, but at most 65536/],
     [{ error: new Error("s3cret") }, /a value of type Error/],
     [cycle, /a cycle/],
     [{ toJSON: () => assert.fail("s3cret") }, /toJSON/],
