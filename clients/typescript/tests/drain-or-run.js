@@ -7,13 +7,13 @@ import { drain } from "outbox-client/testing";
 
 import { connect } from "./database.js";
 
-const [mode, database, schema, policy] = JSON.parse(process.argv[2]);
+const [mode, database, schema, policy, delayed] = JSON.parse(process.argv[2]);
 const worker = new Worker({ database, schema, engine: process.env.OUTBOX_BIN, queues: { mail: { policy } } });
 
 function act({ payload: action, attempt, maxAttempts }) {
   if (action === "snooze") throw new Snooze(3600);
   if (action === "return nothing") return undefined;
-  return action === "return too much" ? "x".repeat(65_536) : [action, attempt, maxAttempts];
+  return action === "return too much" ? "x".repeat(65_535) : [action, attempt, maxAttempts];
 }
 
 for (const type of ["act", "other"]) worker.handle(defineJob({ queue: "mail", type }), act);
@@ -21,6 +21,6 @@ if (mode === "engine") {
   await worker.run({ once: true });
 } else {
   const { conn, close } = await connect(database);
-  await drain(worker, conn, { delayed: true });
+  await drain(worker, conn, { delayed });
   await close();
 }
