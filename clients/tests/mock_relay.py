@@ -39,8 +39,8 @@ class MockRelay:
         self.may_return_jobs_with_ack.set()
         # For each request that reports outcomes, its field `claim` or None.
         self.report_claims = []
-        # An older relay rejects that field, and a current one may return no jobs although it has some.
-        self.rejects_claim_in_ack = self.ignores_claim_in_ack = False
+        # A relay may ignore that field although it has jobs.
+        self.ignores_claim_in_ack = False
         # A queue that gets a new job for each one that is claimed.
         self.endless_queue = None
         # By queue, the largest number of jobs that were claimed and not yet reported.
@@ -149,10 +149,6 @@ class _Handler(BaseHTTPRequestHandler):
             return
         if action not in ("claim", "heartbeat"):
             relay.report_claims.append(body.get("claim"))
-        if "claim" in body and relay.rejects_claim_in_ack:
-            error = {"code": "invalid_request", "message": "unknown field `claim`"}
-            self._respond(400, json.dumps({"error": error}))
-            return
         items = [body] if action == "claim" else body["jobs"]
         responses = [relay.next_response(action, item) for item in items]
         failure = next((response for response in responses if not isinstance(response, str)), None)

@@ -73,6 +73,9 @@ from shop.tasks import *
 with contextlib.suppress(KeyError), transaction.atomic():
     note.enqueue("rolled back")
     raise KeyError
+with contextlib.suppress(TypeError, ValueError):
+    note.enqueue({1: "a", "1": "b"})
+    raise AssertionError("a value would be lost")
 tomorrow = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
 for job_type in ["shop.tasks.undeclared", "shop.unused.undeclared"]:
     enqueue_job(connection, "tasks-default", job_type, {"args": [], "kwargs": {}})

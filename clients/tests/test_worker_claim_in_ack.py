@@ -131,17 +131,6 @@ def test_a_repeated_ack_claims_nothing(mock, start_worker, response):
     assert requested_jobs(mock) == [1, 1, 0, 1]
 
 
-def test_an_older_relay_gets_the_field_only_once(mock, start_worker):
-    mock.rejects_claim_in_ack = True
-    for _ in range(3):
-        mock.add_job("succeed")
-    worker = start_worker(mock.url)
-    wait_for_requests(worker, mock, "ack", 3)
-    assert worker.stop() == 0
-    assert requested_jobs(mock) == [1, 0, 0, 0]
-    assert "cannot" not in worker.output
-
-
 @pytest.mark.parametrize("is_ignored", [False, True], ids=["acks_return_jobs", "acks_return_none"])
 def test_once_stops_only_after_an_ordinary_claim_is_empty(mock, start_worker, is_ignored):
     mock.ignores_claim_in_ack = is_ignored

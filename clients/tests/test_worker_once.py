@@ -81,12 +81,3 @@ def test_once_runs_a_due_tick_or_fails(create_outbox, start_worker, statement, c
     assert worker.wait() == code
     assert ("WorkerError: cannot fire schedule" in worker.output) == bool(code)
     assert outbox.count("outbox_tasks WHERE status = 'PUBLISHED'") == runs
-
-
-def test_once_ends_with_an_engine_that_cannot_drain(sqlite, start_worker, tmp_path):
-    engine, job_id = tmp_path / "engine", sqlite.add_job("succeed")
-    engine.write_text('#!/bin/sh\n"$OUTBOX_BIN" engine | sed -u s/drain/other/\n')
-    engine.chmod(0o755)
-    worker = start_worker(None, database=sqlite, once=True, engine=str(engine))
-    assert worker.wait() == 0
-    wait_until_done(worker, sqlite, job_id)

@@ -167,12 +167,12 @@ def test_a_report_tries_only_one_dead_connection(mock, start_worker, release):
     assert mock.dropped.count("ack") <= 1
 
 
-def test_a_snooze_is_repeated_without_the_fields_that_an_older_relay_rejects(mock, start_worker):
-    mock.responses["snooze"] = [503, 400, "ok"]
-    plain = {"token": f"{mock.add_job('snooze', lost_count=1)}.1", "delay_seconds": 3600}
+def test_a_handlers_snooze_has_its_reason_and_resets_the_lost_count(mock, start_worker):
+    mock.responses["snooze"] = [503, "ok"]
+    item = {"token": f"{mock.add_job('snooze', lost_count=1)}.1", "delay_seconds": 3600}
     worker = start_worker(mock.url)
-    resetting = plain | {"reset_lost_count": True, "reason": "the mail server is down"}
-    assert wait_for_requests(worker, mock, "snooze", 3) == [resetting, resetting, plain]
+    item |= {"reset_lost_count": True, "reason": "the mail server is down"}
+    assert wait_for_requests(worker, mock, "snooze", 2) == [item, item]
     assert worker.stop() == 0
 
 

@@ -48,16 +48,10 @@ class Api(Connection):
         self, items: Sequence[Mapping[str, object]], claim: Mapping[str, object]
     ) -> tuple[dict[str, str], list[dict[str, Any]]]:
         """Returns the status of each token, and the claimed jobs."""
-        if self._relay.accepts_claim_in_ack:
-            acks = json.dumps({"jobs": items})
-            body = f'{acks[:-1]}, "claim": {json.dumps(claim)}}}'
-            try:
-                response = self._post("/v1/jobs/ack", body, REQUEST_TIMEOUT, "results", retry_body=acks)
-                return _statuses(response), response.get("jobs", [])
-            except WorkerError:
-                # An older relay rejects the field. Any other rejection also fails the next request.
-                self._relay.accepts_claim_in_ack = False
-        return self.report("ack", items), []
+        acks = json.dumps({"jobs": items})
+        body = f'{acks[:-1]}, "claim": {json.dumps(claim)}}}'
+        response = self._post("/v1/jobs/ack", body, REQUEST_TIMEOUT, "results", retry_body=acks)
+        return _statuses(response), response.get("jobs", [])
 
     def _post(self, path: str, body: str, timeout: float, key: str, retry_body: str = "") -> dict[str, Any]:
         """Returns the response, which has a list under `key`."""

@@ -10,7 +10,7 @@ from ._slots import Slots
 class Completion:
     """Jobs write events and fan-out creates jobs, so the worker ends after a drain that no job has followed.
 
-    `request_drain` returns false if the relay cannot drain. Requests are numbered by `Slots.changes`.
+    `request_drain` returns false for a shared relay. Requests are numbered by `Slots.changes`.
     """
 
     def __init__(

@@ -57,7 +57,6 @@ class Relay:
     def __init__(self, address: Address | None, token: str | None) -> None:
         self.address, self.token = address, None if token is None else token.strip()
         self.has_accepted_a_request = False
-        self.accepts_claim_in_ack = True
         self.headers = {"Content-Type": "application/json"}
         if self.token is not None:
             if not isinstance(self.token, str) or not re.fullmatch(r"[ -~]+", self.token):

@@ -66,9 +66,10 @@ class Engine:
         finally:
             self._stopped.set()
 
-    def request_drain(self, request: int) -> bool:
-        """Returns false if the engine is too old. Repeat the request, because a restart discards it."""
-        return self._served is not None and self._served.request_drain(request)
+    def request_drain(self, request: int) -> None:
+        """Repeat the request, because a restart discards it."""
+        if self._served:
+            self._served.request_drain(request)
 
     def stop(self, timeout: float) -> None:
         """Kills the engine if it has not exited within the timeout."""

@@ -38,7 +38,6 @@ class EngineProcess:
         self._stdin = cast(IO[bytes], self._popen.stdin)
         self._response = b""
         self.last_log_line = ""
-        self._can_drain = False
         self._has_responded = threading.Event()
         self._logger = threading.Thread(target=self._forward_log, daemon=True)
         threading.Thread(target=self._exchange, args=[request, on_drained], daemon=True).start()
@@ -58,7 +57,6 @@ class EngineProcess:
             if "error" in response:
                 raise WorkerError(f"cannot start the engine: {response['error']['message']}")
             if response["protocol"] == PROTOCOL:
-                self._can_drain = response.get("drains") is True
                 return Address(response["url"])
         # Without a response, only the exit code shows the cause.
         self.stop(0 if self._response else _OUTPUT_TIMEOUT)
@@ -68,10 +66,8 @@ class EngineProcess:
             )
         raise WorkerError(f"cannot start the engine: {self.describe_exit()}")
 
-    def request_drain(self, request: int) -> bool:
-        if self._can_drain:
-            self._send(json.dumps({"drain": request}))
-        return self._can_drain
+    def request_drain(self, request: int) -> None:
+        self._send(json.dumps({"drain": request}))
 
     def describe_exit(self) -> str:
         self._wait_for_log()

@@ -84,7 +84,7 @@ class Reporter:
                 statuses, claimed = self._api.ack_and_claim(items, claim)
                 successors = claimer.create_jobs(claimed, requested_at)
             else:
-                statuses = self._send(action, items)
+                statuses = self._api.report(action, items)
         except Unavailable as error:
             for job in batch.keys() - self._warned:
                 job.warn("cannot record a job's outcome; retrying", error)
@@ -103,17 +103,6 @@ class Reporter:
         self._slots.record(settled, successors)
         if claimer and successors:
             claimer.start_without_blocking(successors)
-
-    def _send(self, action: str, items: list[dict[str, object]]) -> dict[str, str]:
-        try:
-            return self._api.report(action, items)
-        except WorkerError:
-            # An older relay rejects these fields. Any other cause of a rejection also fails the next request.
-            newer = ("reason", "reset_lost_count")
-            plain = [{name: value for name, value in item.items() if name not in newer} for item in items]
-            if plain == items:
-                raise
-        return self._api.report(action, plain)
 
 
 def _batches(jobs: list[ClaimedJob]) -> Iterator[tuple[str, _Batch]]:

@@ -45,9 +45,13 @@ class Runner:
     def run(self, loop: asyncio.AbstractEventLoop) -> None:
         slots = Slots(self._settings.handlers)
         engine: Engine | None = None
-        completion = Completion(
-            slots, lambda request: engine is not None and engine.request_drain(request), self.stop, self._fail
-        )
+
+        def request_drain(request: int) -> bool:
+            if engine:
+                engine.request_drain(request)
+            return engine is not None
+
+        completion = Completion(slots, request_drain, self.stop, self._fail)
         try:
             if self._engine_options:
                 engine = Engine(

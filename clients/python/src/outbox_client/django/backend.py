@@ -10,6 +10,7 @@ from django.core import checks
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils import timezone
 
+from .. import _codec as codec
 from .._enqueue import enqueue_job
 from .._job_info import get_job
 from . import _task_api as api
@@ -65,7 +66,8 @@ class OutboxBackend(api.BaseTaskBackend):
             connections[self._database],
             TASK_QUEUE_PREFIX + task.queue_name,
             task.module_path,
-            {"args": result.args, "kwargs": result.kwargs},
+            # Django accepts the keys 1 and "1" in one dict, of which only one would arrive.
+            codec.encode({"args": result.args, "kwargs": result.kwargs}),
             priority=int(task.priority),
             run_at=timezone.make_aware(task.run_after) if is_naive else task.run_after,
         )
