@@ -26,7 +26,7 @@ install_previous_release() {
 # each such NAME, and an upgrade step in the changelog's newest section has `NAME`.
 require_upgrade_step() {
   local steps names name
-  steps=$(awk '/^## / { section++ } /^##+ / { heading = $0 } section == 1 && heading == "### Upgrade steps"' CHANGELOG.md)
+  steps=$(awk '/^## / { section++ } /^###? / { heading = $0 } section == 1 && heading == "### Upgrade steps"' CHANGELOG.md)
   names=$(grep -oP 'upgrade step: \K\S+' <<<"$2") || die "$1 names no upgrade step: add the comment \"upgrade step: NAME\""
   while read -r name; do
     [[ $steps == *"\`$name\`"* ]] || die "$1 has no upgrade step: describe \`$name\` under \"Upgrade steps\" in the newest section of CHANGELOG.md"
