@@ -46,15 +46,10 @@ impl Table {
 }
 
 /// Validates an event that is about to be inserted. With the `opentelemetry` feature, first adds the `traceparent` header.
-pub(crate) fn prepare(mut event: NewEvent) -> Result<NewEvent, EnqueueError> {
+pub(crate) fn prepare(event: NewEvent) -> Result<NewEvent, EnqueueError> {
     #[cfg(feature = "opentelemetry")]
-    {
-        event = event.traced();
-    }
+    let event = event.traced();
     event.validate()?;
-    if let Identity::Generated(id) = &mut event.identity {
-        id.record_enqueue();
-    }
     Ok(event)
 }
 
@@ -63,25 +58,13 @@ pub(crate) fn prepare_all(events: impl IntoIterator<Item = NewEvent>) -> Result<
     events.into_iter().map(prepare).collect()
 }
 
-/// Fails if a row with the event's id could be a different event, which makes "duplicate" a wrong result.
-pub(crate) fn reject_ambiguous_id(event: &NewEvent) -> Result<(), EnqueueError> {
-    match event.generated_id() {
-        Some(id) if id.is_ambiguous() => Err(EnqueueError::AmbiguousId { id: id.value }),
-        _ => Ok(()),
-    }
-}
-
-pub(crate) fn outcome(event: &NewEvent, is_inserted: bool) -> Result<Enqueued, EnqueueError> {
-    if is_inserted {
-        return Ok(Enqueued::Inserted(event.row_id()));
-    }
-    reject_ambiguous_id(event)?;
-    Ok(Enqueued::Duplicate(event.row_id()))
+pub(crate) fn outcome(event: &NewEvent, is_inserted: bool) -> Enqueued {
+    if is_inserted { Enqueued::Inserted(event.event_id()) } else { Enqueued::Duplicate(event.event_id()) }
 }
 
 /// Returns `true` if the caller chose any event's id or key, in which case the inserted ids must be read back.
 pub(crate) fn has_chosen_ids(events: &[NewEvent]) -> bool {
-    events.iter().any(|event| event.generated_id().is_none())
+    events.iter().any(|event| !matches!(event.identity, Identity::Generated(_)))
 }
 
 /// Returns each event's outcome, given the number of inserted rows.
@@ -90,22 +73,16 @@ pub(crate) fn outcomes_by_count(events: &[NewEvent], inserted: u64) -> Result<Ve
     if inserted != 0 && inserted != expected {
         return Err(EnqueueError::PartlyInserted { inserted, expected });
     }
-    events.iter().map(|event| outcome(event, inserted != 0)).collect()
+    Ok(events.iter().map(|event| outcome(event, inserted != 0)).collect())
 }
 
 /// Returns each event's outcome, given the inserted ids. If several events share an id, all but the first are
 /// duplicates.
-pub(crate) fn outcomes_by_id(
-    events: &[NewEvent],
-    mut inserted: HashSet<Uuid>,
-) -> Result<Vec<Enqueued>, EnqueueError> {
-    events.iter().map(|event| outcome(event, inserted.remove(&event.row_id()))).collect()
+pub(crate) fn outcomes_by_id(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> Vec<Enqueued> {
+    events.iter().map(|event| outcome(event, inserted.remove(&event.event_id()))).collect()
 }
 
 /// Splits the events into consecutive chunks, one per statement.
-///
-/// A generated id that was enqueued before gets its own statement, whose row count shows whether it is a duplicate.
-/// Reading back the ids instead would need the `SELECT` privilege.
 pub(crate) fn chunks(events: &[NewEvent]) -> impl Iterator<Item = &[NewEvent]> {
     let mut rest = events;
     std::iter::from_fn(move || {
@@ -116,10 +93,6 @@ pub(crate) fn chunks(events: &[NewEvent]) -> impl Iterator<Item = &[NewEvent]> {
 }
 
 fn chunk_length(events: &[NewEvent]) -> usize {
-    let is_repeat = |event: &NewEvent| event.generated_id().is_some_and(|id| id.is_repeat);
-    if events.first().is_some_and(is_repeat) {
-        return 1;
-    }
     let mut bytes = 0;
     events
         .iter()
@@ -127,7 +100,7 @@ fn chunk_length(events: &[NewEvent]) -> usize {
         .take_while(|event| {
             let has_room = bytes < CHUNK_BYTES_THRESHOLD;
             bytes += event.payload_bytes();
-            has_room && !is_repeat(event)
+            has_room
         })
         .count()
 }
@@ -138,12 +111,14 @@ mod tests {
 
     #[test]
     fn chunks_are_bounded_and_complete() {
-        let event = |bytes: usize| NewEvent::new("Order", "1").bytes(vec![0; bytes]);
+        let events = |count, bytes| -> Vec<_> {
+            (0..count).map(|_| NewEvent::new("Order", "1").bytes(vec![0; bytes])).collect()
+        };
         let lengths = |events: &[NewEvent]| chunks(events).map(<[_]>::len).collect::<Vec<_>>();
 
         assert_eq!(lengths(&[]), [0_usize; 0]);
-        assert_eq!(lengths(&vec![event(0); 2001]), [1000, 1000, 1]);
+        assert_eq!(lengths(&events(2001, 0)), [1000, 1000, 1]);
         // Two 16 MiB payloads fill a chunk.
-        assert_eq!(lengths(&vec![event(16 << 20); 5]), [2, 2, 1]);
+        assert_eq!(lengths(&events(5, 16 << 20)), [2, 2, 1]);
     }
 }

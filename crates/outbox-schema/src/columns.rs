@@ -48,7 +48,7 @@ pub(crate) struct Columns<'a> {
 impl<'a> Fields<'a> {
     pub(crate) fn of(event: &'a NewEvent) -> Self {
         Self {
-            id: event.row_id(),
+            id: event.event_id(),
             queue: &event.queue,
             aggregate_type: &event.aggregate_type,
             aggregate_id: &event.aggregate_id,

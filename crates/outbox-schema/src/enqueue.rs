@@ -94,7 +94,7 @@ impl Outbox {
     ) -> Result<Enqueued, EnqueueError> {
         let event = batch::prepare(event)?;
         let inserted = insert(connection.engine(), &self.table, std::slice::from_ref(&event)).await?;
-        batch::outcome(&event, inserted == 1)
+        Ok(batch::outcome(&event, inserted == 1))
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -141,7 +141,7 @@ pub async fn enqueue<C: Connection + ?Sized>(
 /// Inserts several events in order and returns their outcomes in the same order.
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
-/// 1,000 events or 32 MiB of payload. An unchanged clone of an event that was already enqueued can need its own statement.
+/// 1,000 events or 32 MiB of payload.
 /// On SQLite, batches keep up to 10 statements in the connection's statement cache. On MySQL, a statement has at most
 /// 1 MiB of values or a single event, and only the statements for a single event are cached.
 ///
@@ -177,16 +177,18 @@ async fn insert_chosen_ids(
 ) -> Result<Vec<Enqueued>, EnqueueError> {
     match engine {
         #[cfg(feature = "postgres")]
-        Engine::Postgres(connection) => {
-            batch::outcomes_by_id(events, crate::postgres::insert_returning(connection, table, events).await?)
-        }
+        Engine::Postgres(connection) => Ok(batch::outcomes_by_id(
+            events,
+            crate::postgres::insert_returning(connection, table, events).await?,
+        )),
         #[cfg(feature = "mysql")]
         Engine::MySql(connection) => {
             batch::outcomes_by_count(events, crate::mysql::insert(connection, table, events).await?)
         }
         #[cfg(feature = "_sqlite")]
-        Engine::Sqlite(connection) => {
-            batch::outcomes_by_id(events, crate::sqlite::insert_returning(connection, table, events).await?)
-        }
+        Engine::Sqlite(connection) => Ok(batch::outcomes_by_id(
+            events,
+            crate::sqlite::insert_returning(connection, table, events).await?,
+        )),
     }
 }

@@ -45,17 +45,6 @@ pub enum EnqueueError {
     #[cfg(feature = "_rusqlite")]
     #[error("database operation failed: {0}")]
     Rusqlite(#[from] rusqlite::Error),
-    /// An event was changed after it had been [cloned](crate::NewEvent#clones) and its id had been read, and both
-    /// versions were enqueued. On MySQL, this applies even if the first was rolled back.
-    #[error(
-        "cannot enqueue two different events with the id {id}: an event was changed after clone() and event_id(); \
-         change a clone instead of the original, or set an id with id()"
-    )]
-    #[non_exhaustive]
-    AmbiguousId {
-        /// The id that both events have.
-        id: uuid::Uuid,
-    },
     /// The database skipped some events of a batch, although none had an explicit id or an idempotency key.
     #[error(
         "only {inserted} of {expected} events were inserted, because the others conflict with rows in outbox_tasks; \

@@ -8,41 +8,32 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::EnqueueError;
-use crate::generated_id::GeneratedId;
 
 /// A builder for an event to insert into the outbox.
 ///
 /// Limits are checked by [`validate`](Self::validate), which `enqueue` calls for you. The `Debug` output
 /// omits the payload and header values. To read a field, for example in a test, call its `get_` method.
 ///
-/// # Clones
+/// # Templates and retries
 ///
-/// An unchanged clone has the same id, so you can retry with it. A clone gets a new id when you first change
-/// anything but its trace headers, so you can also use an event as a template:
+/// An event gets its id when you create it. Use a closure as a template, so that each event has its own id. If a retry
+/// must not enqueue the event twice, choose the [`id`](Self::id) before the first attempt.
 ///
 /// ```
-/// let template = outbox_schema::NewEvent::new("Order", "101").header("tenant", "acme");
-/// let paid = template.clone().event_type("OrderPaid");
-/// assert_ne!(paid.event_id(), template.event_id());
-/// assert_eq!(paid.clone().event_id(), paid.event_id());
+/// let template = || outbox_schema::NewEvent::new("Order", "101").header("tenant", "acme");
+/// let (paid, shipped) = (template().event_type("OrderPaid"), template().event_type("OrderShipped"));
+/// assert_ne!(paid.event_id(), shipped.event_id());
 /// ```
 ///
-/// An original that you change after cloning it gets a new id too, unless you have called
-/// [`event_id`](Self::event_id). It then keeps its id, and enqueueing both it and an earlier, unchanged clone fails
-/// with [`EnqueueError::AmbiguousId`].
+/// An event cannot be cloned, because the clone would be dropped as a duplicate:
 ///
-/// An [`id`](Self::id) or [`idempotency_key`](Self::idempotency_key) that you set is never replaced, so set none
-/// on a template. Leave the fields that vary unset too, because a clone that gets the template's value is unchanged.
-///
-/// If you change a [keyless](Self::keyless) event that is or has a clone, it gets a new random aggregate id. Setting
-/// its id or idempotency key counts as a change.
-#[derive(Clone)]
+/// ```compile_fail,E0599
+/// let clone = outbox_schema::NewEvent::new("Order", "101").clone();
+/// ```
 pub struct NewEvent {
     pub(crate) identity: Identity,
     pub(crate) aggregate_type: String,
     pub(crate) aggregate_id: String,
-    /// The source of `aggregate_id`, unless the caller chose an aggregate or a unique key.
-    pub(crate) generated_aggregate_id: Option<GeneratedId>,
     pub(crate) event_type: Option<String>,
     pub(crate) payload: Payload,
     pub(crate) content_type: Option<String>,
@@ -55,14 +46,12 @@ pub struct NewEvent {
     pub(crate) unique_key: Option<String>,
 }
 
-#[derive(Clone, PartialEq)]
 pub(crate) enum Identity {
-    Generated(GeneratedId),
+    Generated(Uuid),
     Explicit(Uuid),
     Key(String),
 }
 
-#[derive(Clone)]
 pub(crate) enum Payload {
     /// JSON serialised by this crate, which needs no syntax check.
     Json(String),
@@ -80,10 +69,9 @@ impl NewEvent {
     #[must_use]
     pub fn new(aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
         Self {
-            identity: Identity::Generated(GeneratedId::new(Uuid::now_v7)),
+            identity: Identity::Generated(Uuid::now_v7()),
             aggregate_type: aggregate_type.into(),
             aggregate_id: aggregate_id.into(),
-            generated_aggregate_id: None,
             event_type: None,
             payload: Payload::Tombstone,
             content_type: None,
@@ -101,7 +89,7 @@ impl NewEvent {
     /// is reported as a duplicate.
     #[must_use]
     pub fn id(self, id: Uuid) -> Self {
-        self.set(|event| &mut event.identity, Identity::Explicit(id))
+        Self { identity: Identity::Explicit(id), ..self }
     }
 
     /// Derives the event's id from the queue and `key`, replacing any explicit id.
@@ -111,13 +99,13 @@ impl NewEvent {
     /// same id. See [`idempotent_id`] and the [crate documentation](crate).
     #[must_use]
     pub fn idempotency_key(self, key: impl Into<String>) -> Self {
-        self.set(|event| &mut event.identity, Identity::Key(key.into()))
+        Self { identity: Identity::Key(key.into()), ..self }
     }
 
     /// Sets the event type, such as `OrderCreated`.
     #[must_use]
     pub fn event_type(self, event_type: impl Into<String>) -> Self {
-        self.set(|event| &mut event.event_type, Some(event_type.into())).with_unique_aggregate()
+        Self { event_type: Some(event_type.into()), ..self }.with_unique_aggregate()
     }
 
     /// Sets the payload to `value`, serialised as JSON.
@@ -126,39 +114,33 @@ impl NewEvent {
     /// Returns [`EnqueueError::Serialize`] if serialisation fails.
     pub fn json(self, value: &(impl Serialize + ?Sized)) -> Result<Self, EnqueueError> {
         let text = serde_json::to_string(value).map_err(EnqueueError::Serialize)?;
-        Ok(self.set(|event| &mut event.payload, Payload::Json(text)))
+        Ok(Self { payload: Payload::Json(text), ..self })
     }
 
     /// Sets the payload to JSON text, which is delivered byte for byte. [`validate`](Self::validate) checks
     /// its syntax.
     #[must_use]
     pub fn json_text(self, text: impl Into<String>) -> Self {
-        self.set(|event| &mut event.payload, Payload::JsonText(text.into()))
+        Self { payload: Payload::JsonText(text.into()), ..self }
     }
 
     /// Sets a binary payload. Use [`content_type`](Self::content_type) to declare its format.
     #[must_use]
     pub fn bytes(self, bytes: impl Into<Vec<u8>>) -> Self {
-        self.set(|event| &mut event.payload, Payload::Bytes(bytes.into()))
+        Self { payload: Payload::Bytes(bytes.into()), ..self }
     }
 
     /// Sets the payload's media type. The default is `application/json` for JSON and
     /// `application/octet-stream` for bytes.
     #[must_use]
     pub fn content_type(self, content_type: impl Into<String>) -> Self {
-        self.set(|event| &mut event.content_type, Some(content_type.into()))
+        Self { content_type: Some(content_type.into()), ..self }
     }
 
     /// Adds a header to deliver with the event, replacing any header with the same name.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
-        // A retry is the same event, even if it runs in another span.
-        let is_trace_header =
-            ["traceparent", "tracestate"].iter().any(|header| name.eq_ignore_ascii_case(header));
-        if !is_trace_header && self.get_header(&name) != Some(&value) {
-            self.record_change();
-        }
         match self.headers.iter_mut().find(|(existing, _)| *existing == name) {
             Some((_, existing)) => *existing = value,
             None => self.headers.push((name, value)),
@@ -178,14 +160,14 @@ impl NewEvent {
     /// Sets the topic, routing key, stream or subject, overriding the queue's destination template.
     #[must_use]
     pub fn destination(self, destination: impl Into<String>) -> Self {
-        self.set(|event| &mut event.destination, Some(destination.into()))
+        Self { destination: Some(destination.into()), ..self }
     }
 
     /// Sets the queue name. The default is `default`. At least one relay must be configured to serve the
     /// queue.
     #[must_use]
     pub fn queue(self, queue: impl Into<String>) -> Self {
-        self.set(|event| &mut event.queue, queue.into())
+        Self { queue: queue.into(), ..self }
     }
 
     /// Delays delivery until `delay` after the insert, measured by the database's clock.
@@ -197,66 +179,31 @@ impl NewEvent {
     /// The resolution is 1 µs on PostgreSQL. SQLite rounds up to 1 ms, and MySQL to 1 s.
     #[must_use]
     pub fn delay(self, delay: Duration) -> Self {
-        self.set(|event| &mut event.delay, (!delay.is_zero()).then_some(delay))
+        Self { delay: (!delay.is_zero()).then_some(delay), ..self }
     }
 
     /// Sets how many retries are allowed before the event becomes a dead letter, overriding the queue's
     /// setting. With 0, the event gets a single attempt.
     #[must_use]
     pub fn max_retries(self, max_retries: u32) -> Self {
-        self.set(|event| &mut event.max_retries, Some(max_retries))
+        Self { max_retries: Some(max_retries), ..self }
     }
 
     /// Sets the priority. Events with a priority above 0 are delivered first, highest first. Only queues with
     /// `ordering = "none"` use priorities.
     #[must_use]
     pub fn priority(self, priority: i16) -> Self {
-        self.set(|event| &mut event.priority, priority)
+        Self { priority, ..self }
     }
 
-    /// Returns the id that the event will be inserted with. On a [clone](Self#clones), call this after your changes.
+    /// Returns the id that the event will be inserted with.
     ///
     /// A tenant's event is [delivered with another id](crate::Enqueued::id).
     #[must_use]
     pub fn event_id(&self) -> Uuid {
-        if let Some(id) = self.generated_id() {
-            id.record_read();
-        }
-        self.row_id()
-    }
-
-    /// Returns the id without promising it to the caller.
-    pub(crate) fn row_id(&self) -> Uuid {
         match &self.identity {
-            Identity::Generated(id) => id.value,
-            Identity::Explicit(id) => *id,
+            Identity::Generated(id) | Identity::Explicit(id) => *id,
             Identity::Key(key) => idempotent_id(&self.queue, key),
-        }
-    }
-
-    pub(crate) fn generated_id(&self) -> Option<&GeneratedId> {
-        match &self.identity {
-            Identity::Generated(id) => Some(id),
-            Identity::Explicit(_) | Identity::Key(_) => None,
-        }
-    }
-
-    /// Sets a field. Setters must use this, so that a changed clone gets its own id.
-    pub(crate) fn set<T: PartialEq>(mut self, field: fn(&mut Self) -> &mut T, value: T) -> Self {
-        if *field(&mut self) != value {
-            self.record_change();
-        }
-        *field(&mut self) = value;
-        self
-    }
-
-    fn record_change(&mut self) {
-        if let Identity::Generated(id) = &mut self.identity {
-            id.record_change();
-        }
-        // Jobs with the same aggregate id would wait for each other's retries.
-        if let Some(id) = self.generated_aggregate_id.as_mut().and_then(GeneratedId::record_change) {
-            self.aggregate_id = id.to_string();
         }
     }
 }
@@ -271,17 +218,11 @@ impl Payload {
     }
 }
 
-impl PartialEq for Payload {
-    fn eq(&self, other: &Self) -> bool {
-        (self.json(), self.bytes()) == (other.json(), other.bytes())
-    }
-}
-
 impl fmt::Debug for NewEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let header_names: Vec<&str> = self.headers.iter().map(|(name, _)| name.as_str()).collect();
         f.debug_struct("NewEvent")
-            .field("id", &self.row_id())
+            .field("id", &self.event_id())
             .field("queue", &self.queue)
             .field("aggregate_type", &self.aggregate_type)
             .field("aggregate_id", &self.aggregate_id)

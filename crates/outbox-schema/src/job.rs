@@ -3,7 +3,6 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::generated_id::GeneratedId;
 use crate::{EnqueueError, NewEvent};
 
 /// The `aggregate_type` of a job that has no ordering key.
@@ -63,29 +62,25 @@ impl NewEvent {
     /// [`new`](Self::new).
     #[must_use]
     pub fn keyless() -> Self {
-        let id = GeneratedId::new(Uuid::new_v4);
-        let event = Self::new(KEYLESS_JOB_TYPE, id.value);
-        Self { generated_aggregate_id: Some(id), ..event }
+        Self::new(KEYLESS_JOB_TYPE, Uuid::new_v4())
     }
 
     /// Sets the aggregate, such as `("Account", "7")`. The two values form the ordering key.
     ///
     /// In a queue with `ordering = "key"`, jobs with the same key run one at a time, in insertion order.
     #[must_use]
-    pub fn aggregate(mut self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
-        self.generated_aggregate_id = None;
-        self.set(|event| &mut event.aggregate_type, aggregate_type.into())
-            .set(|event| &mut event.aggregate_id, aggregate_id.into())
+    pub fn aggregate(self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
+        Self { aggregate_type: aggregate_type.into(), aggregate_id: aggregate_id.into(), ..self }
     }
 
     /// Makes the job unique: when it starts, the waiting jobs with the same queue, type and `key` are merged into it.
     ///
-    /// Unlike an idempotency key, this never drops a request that arrives during a run. Add a [`delay`](Self::delay) to
-    /// collect a burst into one run. A unique job needs a type, and cannot have an ordering key, an idempotency key or
-    /// a priority.
+    /// The run gets the newest payload. Unlike an idempotency key, this never drops a request that arrives during a run.
+    /// To collect a burst into one run, give its requests the same [`delay`](Self::delay). A request with a longer delay
+    /// runs separately. A unique job needs a type, and cannot have an ordering key, an idempotency key or a priority.
     #[must_use]
     pub fn unique_key(self, key: impl Into<String>) -> Self {
-        self.set(|event| &mut event.unique_key, Some(key.into())).with_unique_aggregate()
+        Self { unique_key: Some(key.into()), ..self }.with_unique_aggregate()
     }
 
     /// Derives a unique job's aggregate. An ordering key stays, so that validation can report the conflict.

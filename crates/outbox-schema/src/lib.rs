@@ -89,7 +89,6 @@ mod enqueue;
 mod enqueued;
 mod error;
 mod event;
-mod generated_id;
 mod getters;
 mod job;
 mod limits;

@@ -48,7 +48,7 @@ impl NewEvent {
 }
 
 fn check(event: &NewEvent) -> Result<(), EnqueueError> {
-    if event.row_id().is_nil() {
+    if event.event_id().is_nil() {
         return Err(invalid("id", "must not be the nil UUID, which usually means that the id was never set"));
     }
     check_unique_key(event)?;

@@ -5,7 +5,7 @@
 use sqlx::query_builder::Separated;
 use sqlx::{MySql, MySqlConnection, QueryBuilder};
 
-use crate::batch::{self, Table};
+use crate::batch::Table;
 use crate::{EnqueueError, NewEvent};
 
 const INSERT: &str = include_str!("sql/mysql_insert.sql");
@@ -16,14 +16,12 @@ const MAX_STATEMENT_BYTES: usize = 1 << 20;
 /// An upper bound for a row's id and numbers, and for the types and lengths of its parameters.
 const ROW_OVERHEAD_BYTES: usize = 200;
 
-/// Inserts one of the [`batch::chunks`] and returns the number of new rows, which includes repeated ids.
+/// Inserts one of the [`chunks`](crate::batch::chunks) and returns the number of new rows, which includes repeated ids.
 pub(crate) async fn insert(
     connection: &mut MySqlConnection,
     table: &Table,
     events: &[NewEvent],
 ) -> Result<u64, EnqueueError> {
-    // The table accepts any id, and the relay would silently drop the second of two events that share one.
-    events.iter().try_for_each(batch::reject_ambiguous_id)?;
     let rows: Vec<_> = events.iter().map(Row::of).collect();
     let (mut rest, mut inserted) = (rows.as_slice(), 0);
     while !rest.is_empty() {
@@ -81,7 +79,7 @@ impl<'a> Row<'a> {
 
     fn bind(&self, mut values: Separated<'_, MySql, &str>) {
         let event = self.event;
-        values.push_bind(event.row_id().to_string().into_bytes());
+        values.push_bind(event.event_id().to_string().into_bytes());
         for text in self.texts() {
             values.push_bind(text.map(str::as_bytes));
         }

@@ -67,7 +67,7 @@ impl Outbox {
     pub fn enqueue(&self, connection: &Connection, event: NewEvent) -> Result<Enqueued, EnqueueError> {
         let event = batch::prepare(event)?;
         let inserted = insert(connection, &self.table, std::slice::from_ref(&event))?;
-        batch::outcome(&event, inserted == 1)
+        Ok(batch::outcome(&event, inserted == 1))
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -84,7 +84,7 @@ impl Outbox {
         for chunk in batch::chunks(&events) {
             if batch::has_chosen_ids(chunk) {
                 let inserted = insert_returning(connection, &self.table, chunk)?;
-                enqueued.extend(batch::outcomes_by_id(chunk, inserted)?);
+                enqueued.extend(batch::outcomes_by_id(chunk, inserted));
             } else {
                 let inserted = insert(connection, &self.table, chunk)?;
                 enqueued.extend(batch::outcomes_by_count(chunk, inserted)?);
@@ -106,7 +106,7 @@ pub fn enqueue(connection: &Connection, event: NewEvent) -> Result<Enqueued, Enq
 /// Inserts several events in order and returns their outcomes in the same order.
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
-/// 1,000 events or 32 MiB of payload. An unchanged clone of an event that was already enqueued can need its own statement.
+/// 1,000 events or 32 MiB of payload.
 ///
 /// # Errors
 /// Returns the same errors as [`enqueue`]. Outside a transaction, a batch that needs several statements may

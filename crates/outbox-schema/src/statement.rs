@@ -33,7 +33,6 @@ const SQLITE_ROW: &str = include_str!("sql/sqlite_text_row.sql");
 /// The SQL text and the number of text parameters can change between releases. They do not depend on the
 /// event, so your driver can cache the prepared statement. The `Debug` output omits the payload and header
 /// values.
-#[derive(Clone)]
 pub struct EnqueueStatement {
     event: NewEvent,
     template: String,
@@ -49,7 +48,7 @@ impl EnqueueStatement {
     /// Returns the PostgreSQL statement that enqueues `event`. The role needs only `INSERT` on `outbox_tasks`.
     ///
     /// # Errors
-    /// Returns an error if the event fails [validation](NewEvent::validate) or has an [ambiguous id](EnqueueError::AmbiguousId).
+    /// Returns an error if the event fails [validation](NewEvent::validate).
     pub fn postgres(event: NewEvent) -> Result<Self, EnqueueError> {
         Self::new(event, POSTGRES_INSERT.to_owned(), NewEvent::delay_us)
     }
@@ -57,7 +56,7 @@ impl EnqueueStatement {
     /// Returns the SQLite statement that enqueues `event`.
     ///
     /// # Errors
-    /// Returns an error if the event fails [validation](NewEvent::validate) or has an [ambiguous id](EnqueueError::AmbiguousId).
+    /// Returns an error if the event fails [validation](NewEvent::validate).
     pub fn sqlite(event: NewEvent) -> Result<Self, EnqueueError> {
         Self::new(event, SQLITE_INSERT.replace("{rows}", SQLITE_ROW.trim_end()), NewEvent::delay_ms)
     }
@@ -68,12 +67,10 @@ impl EnqueueStatement {
         delay: fn(&NewEvent) -> Option<i64>,
     ) -> Result<Self, EnqueueError> {
         let event = batch::prepare(event)?;
-        // `outcome` cannot fail, so this check cannot wait for the row count.
-        batch::reject_ambiguous_id(&event)?;
         Ok(Self {
             sql: Table::default().render(&template),
             template,
-            id: event.row_id().to_string(),
+            id: event.event_id().to_string(),
             headers: event.headers_json(),
             max_retries: event.max_retries.map(|retries| retries.to_string()),
             priority: event.priority.to_string(),
@@ -130,8 +127,7 @@ impl EnqueueStatement {
     /// Returns the outcome, given the number of rows that the statement affected.
     #[must_use]
     pub fn outcome(&self, rows_affected: u64) -> Enqueued {
-        let id = self.event.row_id();
-        if rows_affected == 1 { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
+        batch::outcome(&self.event, rows_affected == 1)
     }
 }
 

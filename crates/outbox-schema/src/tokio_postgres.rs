@@ -58,7 +58,7 @@ impl Outbox {
     ) -> Result<Enqueued, EnqueueError> {
         let event = batch::prepare(event)?;
         let inserted = insert(client, &self.table, std::slice::from_ref(&event)).await?;
-        batch::outcome(&event, inserted == 1)
+        Ok(batch::outcome(&event, inserted == 1))
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -75,7 +75,7 @@ impl Outbox {
         for chunk in batch::chunks(&events) {
             if batch::has_chosen_ids(chunk) {
                 let inserted = insert_returning(client, &self.table, chunk).await?;
-                enqueued.extend(batch::outcomes_by_id(chunk, inserted)?);
+                enqueued.extend(batch::outcomes_by_id(chunk, inserted));
             } else {
                 let inserted = insert(client, &self.table, chunk).await?;
                 enqueued.extend(batch::outcomes_by_count(chunk, inserted)?);
@@ -107,7 +107,7 @@ pub async fn enqueue<C: GenericClient + Sync + ?Sized>(
 /// Inserts several events in order and returns their outcomes in the same order.
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
-/// 1,000 events or 32 MiB of payload. An unchanged clone of an event that was already enqueued can need its own statement.
+/// 1,000 events or 32 MiB of payload.
 ///
 /// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids. The
 /// PostgreSQL role then needs `SELECT (id)` in addition to `INSERT`.

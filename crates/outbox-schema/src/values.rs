@@ -63,7 +63,7 @@ pub(crate) fn values(events: &[NewEvent]) -> impl Iterator<Item = Value<'_>> {
 
 fn row(event: &NewEvent) -> [Value<'_>; PARAMETERS_PER_ROW] {
     [
-        Value::Text(Some(event.row_id().to_string().into())),
+        Value::Text(Some(event.event_id().to_string().into())),
         Value::text(Some(&event.queue)),
         Value::text(Some(&event.aggregate_type)),
         Value::text(Some(&event.aggregate_id)),

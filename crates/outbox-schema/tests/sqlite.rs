@@ -130,10 +130,6 @@ async fn a_large_batch_preserves_order_and_reports_duplicates() {
     events.insert(1, keyed("new"));
     events.insert(2, keyed("old"));
     events.insert(3, keyed("new"));
-    let mut tx = connection.begin().await.unwrap();
-    let enqueued = enqueue_all(&mut tx, events.clone()).await.unwrap();
-    tx.commit().await.unwrap();
-
     let expected: Vec<Enqueued> = events
         .iter()
         .enumerate()
@@ -142,7 +138,9 @@ async fn a_large_batch_preserves_order_and_reports_duplicates() {
             _ => Enqueued::Inserted(event.event_id()),
         })
         .collect();
-    assert_eq!(enqueued, expected);
+    let mut tx = connection.begin().await.unwrap();
+    assert_eq!(enqueue_all(&mut tx, events).await.unwrap(), expected);
+    tx.commit().await.unwrap();
     let stored: Vec<String> = sqlx::query_scalar("SELECT id FROM outbox_tasks ORDER BY seq")
         .fetch_all(&mut connection)
         .await
@@ -205,12 +203,17 @@ async fn a_statement_stores_the_same_row_as_enqueue() {
     const ROW: &str = "SELECT json_array(id, queue, aggregate_type, aggregate_id, event_type, quote(payload),
         content_type, headers, destination, max_retries, priority, round((available_at - created_at) / 3.6e6))
         FROM outbox_tasks";
-    let event = || NewEvent::new("Order", "007");
-    let full = event().queue("q").event_type("Paid").json_text("1.50").content_type("a/b").destination("d");
-    let full = full.header("a", "1").max_retries(3).priority(-4).delay(Duration::from_secs(3600));
-    for event in [full, event(), event().bytes([0, 0xff]), event().bytes([])] {
+    let plain = || NewEvent::new("Order", "007").id(uuid::Uuid::from_u128(1));
+    let full = || {
+        let event =
+            plain().queue("q").event_type("Paid").json_text("1.50").content_type("a/b").destination("d");
+        event.header("a", "1").max_retries(3).priority(-4).delay(Duration::from_secs(3600))
+    };
+    let events: [&dyn Fn() -> NewEvent; 4] =
+        [&full, &plain, &|| plain().bytes([0, 0xff]), &|| plain().bytes([])];
+    for event in events {
         let (mut built_in, mut other) = (database().await, database().await);
-        let statement = EnqueueStatement::sqlite(event.clone()).unwrap().in_schema("main").unwrap();
+        let statement = EnqueueStatement::sqlite(event()).unwrap().in_schema("main").unwrap();
         assert!(statement.sql().contains(r#"INTO "main".outbox_tasks"#), "{statement:?}");
         // The second round is a duplicate.
         for _ in 0..2 {
@@ -219,7 +222,7 @@ async fn a_statement_stores_the_same_row_as_enqueue() {
                 query = query.bind(text);
             }
             let result = query.bind(statement.binary_parameter()).execute(&mut other).await.unwrap();
-            let expected = enqueue(&mut built_in, event.clone()).await.unwrap();
+            let expected = enqueue(&mut built_in, event()).await.unwrap();
             assert_eq!(statement.outcome(result.rows_affected()), expected);
         }
         let row = || sqlx::query_scalar::<_, String>(ROW);

@@ -137,26 +137,51 @@ async fn sql_derives_the_same_id_from_an_idempotency_key() {
 }
 
 #[tokio::test]
+async fn a_batch_fails_if_the_database_skips_unknown_rows() {
+    let mut db = database(shared(), "public").await;
+    let order = || NewEvent::new("Order", "101");
+    let batch = [order(), order()];
+    enqueue(&mut db.producer, order().id(batch[0].event_id())).await.unwrap();
+    let error = enqueue_all(&mut db.producer, batch).await.unwrap_err();
+    assert!(error.to_string().starts_with("only 1 of 2 events were inserted"), "{error}");
+}
+
+/// sqlx caches statements by their text, and the two have parameters of different types.
+#[tokio::test]
+async fn a_statement_and_enqueue_can_share_a_connection() {
+    let mut db = database(shared(), "public").await;
+    let order = || NewEvent::new("Order", "101").max_retries(1);
+    enqueue(&mut db.producer, order()).await.unwrap();
+    let statement = outbox_schema::EnqueueStatement::postgres(order()).unwrap();
+    let query = sqlx::query(AssertSqlSafe(statement.sql().to_owned()));
+    let query = statement.text_parameters().fold(query, sqlx::query::Query::bind);
+    let result = query.bind(statement.binary_parameter()).execute(&mut db.producer).await.unwrap();
+    assert!(!statement.outcome(result.rows_affected()).is_duplicate());
+}
+
+#[tokio::test]
 async fn a_batch_preserves_order_and_reports_duplicates() {
     let mut db = database(shared(), "public").await;
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
     enqueue(&mut db.producer, keyed("old")).await.unwrap();
     let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
+    let expected: Vec<_> = plain.iter().map(|event| Enqueued::Inserted(event.event_id())).collect();
     // The INSERT privilege is sufficient for a batch without idempotency keys.
-    let inserted = enqueue_all(&mut db.producer, plain.clone()).await.unwrap();
-    assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
+    assert_eq!(enqueue_all(&mut db.producer, plain).await.unwrap(), expected);
 
-    let events = [keyed("new"), keyed("old"), keyed("new"), NewEvent::new("Order", "last")];
-    let error = enqueue_all(&mut db.producer, events.clone()).await.unwrap_err();
+    let events = || [keyed("new"), keyed("old"), keyed("new"), NewEvent::new("Order", "last")];
+    let error = enqueue_all(&mut db.producer, events()).await.unwrap_err();
     assert!(error.to_string().contains("permission denied"), "{error}");
     let producer: Vec<String> =
         sqlx::query_scalar("SELECT current_user::text").fetch_all(&mut db.producer).await.unwrap();
     let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {}", producer[0]);
     sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
-    let enqueued = enqueue_all(&mut db.producer, events.clone()).await.unwrap();
+    let batch = events();
+    let ids = batch.each_ref().map(NewEvent::event_id);
+    let enqueued = enqueue_all(&mut db.producer, batch).await.unwrap();
     let duplicates: Vec<bool> = enqueued.iter().map(|one| one.is_duplicate()).collect();
     assert_eq!(duplicates, [false, true, true, false]);
-    assert!(enqueued.iter().zip(&events).all(|(one, event)| one.id() == event.event_id()));
+    assert!(enqueued.iter().map(|one| one.id()).eq(ids));
 
     let mut in_order = vec!["keyed".to_owned()];
     in_order.extend((0..2500).map(|n| n.to_string()));

@@ -100,10 +100,6 @@ fn a_batch_preserves_order_and_reports_duplicates() {
     events.insert(1, keyed("new"));
     events.insert(2, keyed("old"));
     events.insert(3, keyed("new"));
-    let tx = connection.transaction().unwrap();
-    let enqueued = enqueue_all(&tx, events.clone()).unwrap();
-    tx.commit().unwrap();
-
     let expected: Vec<Enqueued> = (0..)
         .zip(&events)
         .map(|(position, event)| match position {
@@ -111,7 +107,9 @@ fn a_batch_preserves_order_and_reports_duplicates() {
             _ => Enqueued::Inserted(event.event_id()),
         })
         .collect();
-    assert_eq!(enqueued, expected);
+    let tx = connection.transaction().unwrap();
+    assert_eq!(enqueue_all(&tx, events).unwrap(), expected);
+    tx.commit().unwrap();
     let mut in_order = vec![keyed("old").event_id().to_string()];
     in_order.extend(expected.iter().filter(|one| !one.is_duplicate()).map(|one| one.id().to_string()));
     assert_eq!(column(&connection, "SELECT id FROM outbox_tasks ORDER BY seq"), in_order);

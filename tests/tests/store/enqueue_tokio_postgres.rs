@@ -97,21 +97,23 @@ async fn a_batch_preserves_order_and_reports_duplicates() {
     let client = client(&mut db).await;
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
     let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
+    let expected: Vec<_> = plain.iter().map(|event| Enqueued::Inserted(event.event_id())).collect();
     // The INSERT privilege is sufficient for a batch without idempotency keys.
-    let inserted = enqueue_all(&client, plain.clone()).await.unwrap();
-    assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
+    assert_eq!(enqueue_all(&client, plain).await.unwrap(), expected);
 
-    let events = [keyed("new"), NewEvent::new("Order", "last"), keyed("new")];
-    let error = enqueue_all(&client, events.clone()).await.unwrap_err();
+    let events = || [keyed("new"), NewEvent::new("Order", "last"), keyed("new")];
+    let error = enqueue_all(&client, events()).await.unwrap_err();
     assert!(matches!(error, EnqueueError::TokioPostgres(_)));
     assert!(error.to_string().contains("permission denied"), "{error}");
     let role: String = client.query_one("SELECT current_user::text", &[]).await.unwrap().get(0);
     let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {role}");
     sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
-    let enqueued = enqueue_all(&client, events.clone()).await.unwrap();
+    let batch = events();
+    let ids = batch.each_ref().map(NewEvent::event_id);
+    let enqueued = enqueue_all(&client, batch).await.unwrap();
     let duplicates: Vec<bool> = enqueued.iter().map(|one| one.is_duplicate()).collect();
     assert_eq!(duplicates, [false, false, true]);
-    assert!(enqueued.iter().zip(&events).all(|(one, event)| one.id() == event.event_id()));
+    assert!(enqueued.iter().map(|one| one.id()).eq(ids));
 
     let mut in_order: Vec<String> = (0..2500).map(|n| n.to_string()).collect();
     in_order.extend(["keyed".to_owned(), "last".to_owned()]);

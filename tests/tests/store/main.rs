@@ -10,7 +10,6 @@ mod busy_keys;
 mod claim_loop;
 mod claim_table;
 mod clock_steps;
-mod cloned_events;
 mod connections;
 mod contention;
 mod contract;

@@ -14,28 +14,30 @@ async fn check_round_trip<DB: Database<Connection: Connection>>(pool: &Pool<DB>)
     create_tables(pool).await?;
     // Only PostgreSQL's script can skip migrations. SQLite's failure must leave no connection in a transaction.
     assert_eq!(create_tables(pool).await.is_ok(), DB::NAME == "PostgreSQL");
-    let written = vec![
-        NewEvent::new("Order", "101")
-            .event_type("OrderPaid")
-            .queue("orders")
-            .idempotency_key("shop:101")
-            .json_text("[1,  2]")
-            .content_type("text/json")
-            .header("tenant", "ü")
-            .destination("paid")
-            .max_retries(3)
-            .priority(-2)
-            .delay(HOUR),
-        NewEvent::keyless().event_type("search/index").unique_key("a/b").bytes([0, 255]),
-        NewEvent::new("Order", "102"),
-    ];
-    assert_eq!(written[0].get_idempotency_key(), Some("shop:101"));
+    let written = || {
+        vec![
+            NewEvent::new("Order", "101")
+                .event_type("OrderPaid")
+                .queue("orders")
+                .idempotency_key("shop:101")
+                .json_text("[1,  2]")
+                .content_type("text/json")
+                .header("tenant", "ü")
+                .destination("paid")
+                .max_retries(3)
+                .priority(-2)
+                .delay(HOUR),
+            NewEvent::keyless().event_type("search/index").unique_key("a/b").bytes([0, 255]),
+            NewEvent::new("Order", "102"),
+        ]
+    };
+    assert_eq!(written()[0].get_idempotency_key(), Some("shop:101"));
     let mut tx = pool.begin().await?;
-    enqueue_all(&mut *tx, written.clone()).await?;
+    enqueue_all(&mut *tx, written()).await?;
     assert!(enqueued(pool).await?.is_empty());
     tx.commit().await?;
 
-    for events in [written, enqueued(pool).await?] {
+    for events in [written(), enqueued(pool).await?] {
         let [paid, job, tombstone] = &events[..] else { panic!("{events:?}") };
         assert_eq!(paid.event_id(), idempotent_id("orders", "shop:101"));
         assert_eq!(

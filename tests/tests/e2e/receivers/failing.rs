@@ -40,7 +40,9 @@ async fn one_destinations_errors_pause_only_that_destination() -> Result<()> {
         fixture.until(SNOOZED, 100, HANG_TIMEOUT).await.with_context(|| relay.log())?;
         let requests = receiver.count(is_broken);
         fixture
-            .enqueue([events_for("broken", 110).split_off(100), events_for("healthy", 1)].concat())
+            .enqueue(
+                events_for("broken", 110).into_iter().skip(100).chain(events_for("healthy", 1)).collect(),
+            )
             .await?;
         fixture.until(PUBLISHED, 1, HANG_TIMEOUT).await.with_context(|| relay.log())?;
         fixture.until(&format!("{SNOOZED} AND retry_count = 0"), 110, HANG_TIMEOUT).await?;
@@ -116,7 +118,7 @@ async fn a_poison_events_attempts_add_up_across_processes() -> Result<()> {
 async fn an_event_that_failed_before_uses_no_attempts_while_other_keys_fail_too() -> Result<()> {
     let receiver = rejecting_bad_keys(500).await?;
     let mut fixture = fixture(Engine::Postgres, &receiver, QUICK_RETRY, "").await?;
-    fixture.enqueue(["bad1", "bad2"].map(|key| NewEvent::new("Order", key)).to_vec()).await?;
+    fixture.enqueue(["bad1", "bad2"].map(|key| NewEvent::new("Order", key)).into()).await?;
     fixture.execute("UPDATE outbox_tasks SET retry_count = 1 WHERE aggregate_id = 'bad1'").await?;
     let _relay = fixture.relay("relay")?;
     receiver.wait_for(3, |request| request.key == "bad1")?;

@@ -26,8 +26,14 @@ enum Driver {
 
 impl Driver {
     /// Enqueues the first event by itself and the others as a batch, and ends the transaction with the statement `end`.
-    async fn enqueue(self, file: &Path, events: &[NewEvent], end: &'static str) -> Result<Vec<Enqueued>> {
-        let (first, batch) = (events[0].clone(), events[1..].to_vec());
+    async fn enqueue(
+        self,
+        file: &Path,
+        events: impl IntoIterator<Item = NewEvent>,
+        end: &'static str,
+    ) -> Result<Vec<Enqueued>> {
+        let mut batch: Vec<_> = events.into_iter().collect();
+        let first = batch.remove(0);
         let mut outcomes = Vec::new();
         match self {
             Self::Sqlx => {
@@ -65,23 +71,29 @@ async fn committed_events_of_both_drivers_arrive_unchanged_and_in_order() -> Res
         let mut expected = Vec::new();
         for driver in [Driver::Sqlx, Driver::Rusqlite] {
             let event = || NewEvent::new("Order", "Zoë");
-            driver.enqueue(&file, &[event(), event(), event()], "ROLLBACK").await?;
+            driver.enqueue(&file, [event(), event(), event()], "ROLLBACK").await?;
             let json = |text: &str| (event().json_text(text), Some(text.as_bytes().to_vec()), JSON);
             let binary = |bytes: &[u8]| (event().bytes(bytes), Some(bytes.to_vec()), BINARY);
-            let described = event().event_type("Paid").destination("payments").header("tenant", "Åcme");
-            let cases = [
-                (described.bytes(*b"a,b").content_type("text/csv"), Some(b"a,b".to_vec()), Some("text/csv")),
-                json(odd_json),
-                json(&long_json),
-                json("7"),
-                binary(b"{}"),
-                binary(b""),
-                binary(&b"\0\xff".repeat(20_000)),
-                (event(), None, None),
-            ];
-            let events: Vec<_> = cases.iter().map(|(event, ..)| event.clone()).collect();
-            driver.enqueue(&file, &events, "COMMIT").await?;
-            expected.extend(cases);
+            let described = || event().event_type("Paid").destination("payments").header("tenant", "Åcme");
+            let cases = || {
+                [
+                    (
+                        described().bytes(*b"a,b").content_type("text/csv"),
+                        Some(b"a,b".to_vec()),
+                        Some("text/csv"),
+                    ),
+                    json(odd_json),
+                    json(&long_json),
+                    json("7"),
+                    binary(b"{}"),
+                    binary(b""),
+                    binary(&b"\0\xff".repeat(20_000)),
+                    (event(), None, None),
+                ]
+            };
+            let outcomes = driver.enqueue(&file, cases().map(|(event, ..)| event), "COMMIT").await?;
+            let sent = cases().into_iter().zip(outcomes);
+            expected.extend(sent.map(|((event, body, kind), outcome)| (event.id(outcome.id()), body, kind)));
         }
         setup.store.outbox(&["run", "--once"])?;
 
@@ -127,13 +139,16 @@ async fn text_that_is_not_json_arrives_as_plain_text_unless_it_has_a_content_typ
 async fn a_repeated_key_is_reported_while_its_row_exists_and_is_always_delivered_once() -> Result<()> {
     let setup = Setup::new(Engine::Sqlite, SOURCE).await?;
     let file = setup.create(SOURCE, "delete")?;
-    let events = ["paid", "paid", "sent", "sent"].map(|key| NewEvent::new("Order", "1").idempotency_key(key));
-    let (paid, sent) = (events[0].event_id(), events[2].event_id());
+    let event = |key| NewEvent::new("Order", "1").idempotency_key(key);
+    let (paid, sent) = (event("paid").event_id(), event("sent").event_id());
     // The second round repeats events whose rows the relay has deleted.
     for driver in [Driver::Sqlx, Driver::Rusqlite] {
         let outcomes = [paid, sent].map(|id| [Enqueued::Inserted(id), Enqueued::Duplicate(id)]);
-        assert_eq!(driver.enqueue(&file, &events, "COMMIT").await?, outcomes.concat());
-        assert_eq!(driver.enqueue(&file, &events[..1], "COMMIT").await?, [Enqueued::Duplicate(paid)]);
+        assert_eq!(
+            driver.enqueue(&file, ["paid", "paid", "sent", "sent"].map(event), "COMMIT").await?,
+            outcomes.concat()
+        );
+        assert_eq!(driver.enqueue(&file, [event("paid")], "COMMIT").await?, [Enqueued::Duplicate(paid)]);
         setup.store.outbox(&["run", "--once"])?;
         assert_eq!(setup.sink.delivered().iter().map(|each| each.id).collect::<Vec<_>>(), [paid, sent]);
         ensure!(is_empty(&file));
@@ -151,7 +166,7 @@ async fn jobs_from_the_library_and_the_views_run_merge_and_wait_as_in_a_store() 
             let job = |name: &str| NewEvent::keyless().queue("mail").event_type("send").bytes(name);
             let jobs =
                 [job("library").priority(3).max_retries(2), job("unique").unique_key("a"), job("later").delay(DAY)];
-            driver.enqueue(&file, &jobs, "COMMIT").await?;
+            driver.enqueue(&file, jobs, "COMMIT").await?;
         }
         let views = "INSERT INTO outbox_enqueue_job (queue, type, payload, priority, max_retries) VALUES ('mail', 'send', 'view', 3, 2);
                      INSERT INTO outbox_enqueue_job (queue, type, payload, available_at)

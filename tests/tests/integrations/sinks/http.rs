@@ -190,7 +190,7 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Postgres, relay_config(&receiver, "orders", "")).await?;
     let good = |key: usize| order(&format!("good{key}"), key);
     fixture.enqueue((0..50).map(good).collect()).await?;
-    fixture.enqueue(["k400", "k413", "k422"].map(|key| order(key, 0)).to_vec()).await?;
+    fixture.enqueue(["k400", "k413", "k422"].map(|key| order(key, 0)).into()).await?;
     for (key, headers) in [("crlf", r#"{"tenant": "a\r\nhost: evil"}"#), ("name", r#"{"te nant": "a"}"#)] {
         fixture
             .execute(&format!(

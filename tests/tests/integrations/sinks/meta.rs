@@ -32,7 +32,7 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    async fn deliver(&self) -> Result<(Fixture, Vec<NewEvent>)> {
+    async fn deliver(&self) -> Result<(Fixture, Vec<Uuid>)> {
         let Self { sink, destination, envelope } = self;
         let config = format!(
             "[queues.default]\nsink = \"broker\"\ndestination = \"{destination}\"\n\
@@ -40,25 +40,25 @@ impl Case<'_> {
         );
         let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
         let events = events();
-        fixture.enqueue(events.clone()).await?;
+        let ids = events.iter().map(NewEvent::event_id).collect();
+        fixture.enqueue(events).await?;
         fixture.outbox(&["run", "--once"])?;
-        Ok((fixture, events))
+        Ok((fixture, ids))
     }
 
     async fn compare(
         &self,
-        (mut fixture, events): (Fixture, Vec<NewEvent>),
+        (mut fixture, ids): (Fixture, Vec<Uuid>),
         metas: Vec<Result<EventMeta, MetaError>>,
     ) -> Result<()> {
         let metas: Vec<EventMeta> = metas.into_iter().collect::<Result<_, _>>()?;
-        ensure!(metas.len() == events.len(), "{} of {} events arrived", metas.len(), events.len());
+        ensure!(metas.len() == ids.len(), "{} of {} events arrived", metas.len(), ids.len());
         let is_cloudevent = self.envelope != "raw";
-        for (event, (event_type, content_type)) in events.iter().zip([
+        for (id, (event_type, content_type)) in ids.into_iter().zip([
             (Some("Order placed"), Some("application/json")),
             (None, Some("application/octet-stream")),
             (Some("OrderDeleted"), None),
         ]) {
-            let id = event.event_id();
             let meta = metas.iter().find(|meta| meta.id == id).context("an event is missing")?;
             let of_row = |column: &str| format!("SELECT {column} FROM outbox_tasks WHERE id = '{id}'");
             ensure!(meta.seq == fixture.number(&of_row("seq")).await?, "{meta:?}");

@@ -22,8 +22,8 @@ pub(crate) async fn run(broker: &dyn Broker, destination: &str, rejected: NewEve
     );
     let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
     let other = NewEvent::new("Order", "other").json_text("{}");
-    let good = || [10; 3].map(event).to_vec();
-    fixture.enqueue([good(), vec![rejected], good(), vec![other]].concat()).await?;
+    let good = || [10; 3].map(event);
+    fixture.enqueue(good().into_iter().chain([rejected]).chain(good()).chain([other]).collect()).await?;
     let received = async || -> Result<Vec<String>> {
         let messages = broker.consume(destination).await?.into_iter();
         let of_key = messages.filter(|message| message.headers["outbox-aggregate-id"] == "ordered");

@@ -8,5 +8,3 @@ mod consumer;
 mod contract;
 mod delivery;
 mod producer;
-#[path = "../../../store/cloned_events/property.rs"]
-mod property;

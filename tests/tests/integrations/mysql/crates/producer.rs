@@ -1,6 +1,6 @@
 //! Tests the rows that `outbox-schema` writes to a source.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,28 +8,12 @@ use outbox_schema::{
     EnqueueError, Enqueued, MAX_DELAY, MAX_PAYLOAD_BYTES, NewEvent, Outbox, enqueue, enqueue_all,
 };
 use outbox_tests::mysql::{Flavor, MySql, execute, number, shared};
-use outbox_tests::seed;
 use sqlx::mysql::MySqlRow;
 use sqlx::{Connection, MySqlConnection, Row};
 
 use super::client::UNUSUAL_SESSION;
-use super::property::{self, Driver};
 
 const TABLES: &str = include_str!("../../../../../migrations/mysql/0001_source.sql");
-
-impl Driver for MySqlConnection {
-    async fn execute(&mut self, sql: &'static str) {
-        execute(self, sql).await.unwrap();
-    }
-
-    async fn enqueue_all(&mut self, events: Vec<NewEvent>) -> Result<Vec<Enqueued>, EnqueueError> {
-        enqueue_all(self, events).await
-    }
-
-    async fn enqueue(&mut self, event: NewEvent, _: bool) -> Result<Enqueued, EnqueueError> {
-        enqueue(self, event).await
-    }
-}
 
 /// Creates a source. Returns a connection as `root`, and one whose user can only insert events.
 async fn source(server: &MySql) -> Result<(MySqlConnection, MySqlConnection)> {
@@ -73,33 +57,23 @@ fn order() -> NewEvent {
     NewEvent::new("Order", "101")
 }
 
-#[tokio::test]
-async fn the_rows_equal_the_reported_insertions() -> Result<()> {
-    let (mut admin, mut producer) = source(shared()).await?;
-    let reported = property::run(&mut producer, true).await;
-    let rows = property::rows(&stored(&mut admin).await?);
-    assert!(rows == reported, "OUTBOX_TEST_SEED={}", seed());
-    // The relay keeps only the first row with an id, so a later one must be the same event, unless a key chose the id.
-    let mut contents = HashMap::new();
-    for (id, content) in rows.iter().filter(|(id, _)| id.get_version_num() == 7) {
-        assert_eq!(*contents.entry(id).or_insert(content), content, "OUTBOX_TEST_SEED={}", seed());
-    }
-    Ok(())
+/// Describes the stored fields, except for the id and the delay.
+fn content(event: &NewEvent) -> String {
+    let headers: Vec<_> = event.get_headers().collect();
+    let key = (event.get_queue(), event.get_aggregate_type(), event.get_aggregate_id());
+    let message =
+        (event.get_event_type(), event.get_payload(), event.get_content_type(), event.get_destination());
+    format!("{key:?} {message:?} {headers:?} {:?}", (event.get_max_retries(), event.get_priority()))
 }
 
 #[tokio::test]
-async fn a_repeated_key_is_inserted_and_an_ambiguous_id_is_rejected() -> Result<()> {
+async fn a_repeated_key_is_inserted() -> Result<()> {
     let (mut admin, mut producer) = source(shared()).await?;
-    let keyed = order().idempotency_key("paid");
-    let inserted = Enqueued::Inserted(outbox_schema::idempotent_id("default", "paid"));
-    assert_eq!(enqueue_all(&mut producer, [keyed.clone(), keyed.clone()]).await?, [inserted; 2]);
-    assert_eq!(enqueue(&mut producer, keyed).await?, inserted);
-
-    let original = order();
-    let (_, clone) = (original.event_id(), original.clone());
-    let result = enqueue_all(&mut producer, [clone, original.priority(1)]).await;
-    assert!(matches!(result, Err(EnqueueError::AmbiguousId { .. })), "{result:?}");
-    assert_eq!(number(&mut admin, "SELECT count(*) FROM outbox_tasks").await?, 3);
+    let keyed = || order().idempotency_key("paid");
+    let id = outbox_schema::idempotent_id("default", "paid");
+    assert_eq!(enqueue_all(&mut producer, [keyed(), keyed()]).await?, [Enqueued::Inserted(id); 2]);
+    assert_eq!(enqueue(&mut producer, keyed()).await?, Enqueued::Inserted(id));
+    assert!(stored(&mut admin).await?.iter().map(NewEvent::event_id).eq([id; 3]));
     Ok(())
 }
 
@@ -111,24 +85,30 @@ async fn values_are_stored_unchanged_in_any_session() -> Result<()> {
         execute(&mut producer, "SET sql_mode = CONCAT(@@sql_mode, ',EMPTY_STRING_IS_NULL')").await?;
     }
     let text = r#"é 📦 \ ' " ? "#;
-    let events = [
-        NewEvent::new(text, text)
-            .queue(text)
-            .event_type(text)
-            .destination(text)
-            .header("a", text)
-            .json(text)?,
-        NewEvent::new("t".repeat(255), "📦".repeat(256)).priority(i16::MIN).max_retries(i32::MAX.try_into()?),
-        order().bytes([0, 0xff, 0x80]).content_type(text),
-        order().bytes([]),
-    ];
-    enqueue_all(&mut producer, events.clone()).await?;
+    let events = || {
+        [
+            NewEvent::new(text, text)
+                .queue(text)
+                .event_type(text)
+                .destination(text)
+                .header("a", text)
+                .json(text)
+                .unwrap(),
+            NewEvent::new("t".repeat(255), "📦".repeat(256))
+                .priority(i16::MIN)
+                .max_retries(i32::MAX.unsigned_abs()),
+            order().bytes([0, 0xff, 0x80]).content_type(text),
+            order().bytes([]),
+        ]
+    };
+    enqueue_all(&mut producer, events()).await?;
     // Each column's cached parameter must also accept a value after NULL, and the reverse.
-    for event in events.iter().rev().chain(&events) {
-        enqueue(&mut producer, event.clone()).await?;
+    for event in events().into_iter().rev().chain(events()) {
+        enqueue(&mut producer, event).await?;
     }
-    let expected: Vec<_> = events.iter().chain(events.iter().rev()).chain(&events).cloned().collect();
-    assert_eq!(property::rows(&stored(&mut admin).await?), property::rows(&expected));
+    let expected = events().into_iter().chain(events().into_iter().rev()).chain(events());
+    let found: Vec<_> = stored(&mut admin).await?.iter().map(content).collect();
+    assert_eq!(found, expected.map(|event| content(&event)).collect::<Vec<_>>());
     Ok(())
 }
 

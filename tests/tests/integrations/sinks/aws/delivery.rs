@@ -83,8 +83,9 @@ async fn the_readers_restore_awkward_events() -> Result<()> {
         let config = relay_config(&cloud, &destination, "")
             .replace("type =", &format!("envelope = \"{envelope}\"\ntype ="));
         let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
-        let events = awkward_events();
-        fixture.enqueue(events.iter().map(|(event, _)| event.clone()).collect()).await?;
+        let (events, payloads): (Vec<_>, Vec<_>) = awkward_events().into_iter().unzip();
+        let ids: Vec<_> = events.iter().map(NewEvent::event_id).collect();
+        fixture.enqueue(events).await?;
         assert_eq!(fixture.outbox(&["run", "--once"])?.matches("packed into").count(), 1);
         cloud.gateway.take_calls()?;
 
@@ -97,8 +98,7 @@ async fn the_readers_restore_awkward_events() -> Result<()> {
             };
             found.insert(meta.id, (meta, payload));
         }
-        for (event, expected) in &events {
-            let id = event.event_id();
+        for (id, expected) in ids.into_iter().zip(&payloads) {
             let (meta, payload) =
                 found.get(&id).with_context(|| format!("{destination}: {id} is missing"))?;
             ensure!(payload == expected, "{destination}: the payload of {meta:?} differs");
