@@ -14,7 +14,7 @@ use outbox_store::jobs::JobToken;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::ack::{AckError, Connection};
+use crate::ack::{AckError, Transaction};
 
 /// One run of a job, with its decoded arguments. The `Debug` output omits the arguments and headers.
 pub struct Job<T> {
@@ -69,7 +69,7 @@ impl Run {
         self.ack_attempted.load(Ordering::Acquire)
     }
 
-    /// Must precede the SQL, because outside a transaction the ack commits before the driver returns.
+    /// Precedes the SQL, so that a heartbeat during the ack does not cancel the job.
     fn begin_ack(&self) {
         self.ack_attempted.store(true, Ordering::Release);
         self.control.set_acked(true);
@@ -158,7 +158,7 @@ impl<T> Job<T> {
     /// Call it last and commit promptly. Heartbeats continue, but their result is ignored, so they no longer
     /// cancel the job. After this call, only the commit completes the job. Without a commit, the attempt
     /// fails even if the handler returns `Ok`. After the commit, the job is complete even if the handler
-    /// returns an error. Outside a transaction, the ack commits at once, and the first such call logs a warning.
+    /// returns an error.
     ///
     /// The transaction must be on the worker's database. On PostgreSQL, the ack uses the schema of the
     /// worker's store, and your role needs `EXECUTE` on the function `outbox_ack`. On SQLite, use
@@ -166,11 +166,11 @@ impl<T> Job<T> {
     ///
     /// # Errors
     ///
-    /// Fails if the [lease is lost](AckError::is_lease_lost) or the statement fails. Under REPEATABLE READ or
-    /// SERIALIZABLE, a heartbeat before the ack causes a serialization failure, so retry the transaction.
+    /// Fails if the [lease is lost](AckError::is_lease_lost), the transaction has been rolled back, or the statement fails.
+    /// Under REPEATABLE READ or SERIALIZABLE, a heartbeat before the ack causes a serialization failure, so retry the transaction.
     /// Acking first avoids that failure, but can deadlock with a transaction that enqueues the job's
     /// idempotency key again, because that enqueue waits for your commit.
-    pub async fn ack<C: Connection + ?Sized>(&self, transaction: &mut C) -> Result<(), AckError> {
+    pub async fn ack<C: Transaction + ?Sized>(&self, transaction: &mut C) -> Result<(), AckError> {
         let Some(run) = &self.run else { return Ok(()) };
         run.begin_ack();
         run.end_ack(transaction.execute_ack(run.quoted_schema.as_deref(), &self.token).await)
@@ -183,9 +183,9 @@ impl<T> Job<T> {
     ///
     /// # Errors
     ///
-    /// Fails if the [lease is lost](AckError::is_lease_lost) or the statement fails.
+    /// Fails if the [lease is lost](AckError::is_lease_lost), the transaction has been rolled back, or the statement fails.
     #[cfg(feature = "_rusqlite")]
-    pub fn ack_blocking(&self, transaction: &rusqlite::Connection) -> Result<(), AckError> {
+    pub fn ack_blocking(&self, transaction: &rusqlite::Transaction<'_>) -> Result<(), AckError> {
         let Some(run) = &self.run else { return Ok(()) };
         run.begin_ack();
         run.end_ack(crate::ack::with_rusqlite::execute(transaction, &self.token))

@@ -8,6 +8,8 @@
 //! # async fn example(url: &str, pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
 //! use outbox_schema::{NewEvent, enqueue};
 //! use outbox_worker::{Job, JobArgs, JobError, Queue, Worker};
+//! use tokio::signal::ctrl_c;
+//! use tokio::signal::unix::{SignalKind, signal};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! struct Book {
@@ -35,11 +37,15 @@
 //! enqueue(&mut tx, NewEvent::job(&Book { account: 7, cents: 500 })?.aggregate("Account", "7")).await?;
 //! tx.commit().await?;
 //!
+//! let mut sigterm = signal(SignalKind::terminate())?;
+//! let shutdown = async {
+//!     tokio::select! { _ = sigterm.recv() => {}, _ = ctrl_c() => {} }
+//! };
 //! Worker::connect(url)
 //!     .await?
 //!     .state(pool)
 //!     .queue(Queue::new("ledger").concurrency(20).handle(book))
-//!     .run(tokio::signal::ctrl_c())
+//!     .run(shutdown)
 //!     .await?;
 //! # Ok(())
 //! # }
@@ -51,7 +57,8 @@
 //! |---|---|---|
 //! | `Ok(())` | It is complete. | no |
 //! | An error, a panic or a [timeout](Queue::timeout) | It is retried with backoff. | yes |
-//! | An unknown type or an undecodable payload | It is retried, because a newer worker may succeed. | yes |
+//! | An unknown type, in the job's first hour | It is snoozed, because a newer worker may have its handler. | no |
+//! | An unknown type after that, or an undecodable payload | It is retried, because a newer worker may succeed. | yes |
 //! | [`JobError::retry_after`] | It is retried after your delay. | yes |
 //! | [`JobError::permanent`], or the last attempt fails | It becomes a dead letter. | yes |
 //! | [`JobError::snooze`] | It runs again after your delay. | no |
@@ -96,7 +103,7 @@ mod trace;
 mod worker;
 mod worker_error;
 
-pub use ack::{AckError, Connection};
+pub use ack::{AckError, Transaction};
 pub use job::Job;
 pub use job_error::JobError;
 pub use outbox_schema::JobArgs;

@@ -120,7 +120,7 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
 
     /// Runs jobs until `shutdown` completes, and then shuts down gracefully.
     ///
-    /// `shutdown` can be any future, such as `tokio::signal::ctrl_c()`. When it completes, the worker stops
+    /// `shutdown` can be any future, such as one that waits for SIGTERM or Ctrl-C. When it completes, the worker stops
     /// claiming and waits for running jobs. After the [grace period](Self::grace), the remaining jobs are
     /// [cancelled](crate::Job::cancelled). Those that do not finish are requeued, which does not count as an attempt.
     /// Dropping the returned future starts the same shutdown in the background.

@@ -5,6 +5,8 @@ mod ledger;
 
 use anyhow::{Context, Result, bail};
 use outbox_worker::{Queue, Worker};
+use tokio::signal::ctrl_c;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::database::Pool;
 
@@ -25,7 +27,13 @@ async fn main() -> Result<()> {
             let cents = cents.parse().context("CENTS must be a whole number")?;
             ledger::pay(&database::open(&url).await?, account, cents).await?;
         }
-        ["work"] => worker(&url, database::open(&url).await?).await?.run(tokio::signal::ctrl_c()).await?,
+        ["work"] => {
+            let mut sigterm = signal(SignalKind::terminate())?;
+            let shutdown = async {
+                tokio::select! { _ = sigterm.recv() => {}, _ = ctrl_c() => {} }
+            };
+            worker(&url, database::open(&url).await?).await?.run(shutdown).await?;
+        }
         _ => bail!("usage: jobs [pay ACCOUNT CENTS | work]"),
     }
     Ok(())

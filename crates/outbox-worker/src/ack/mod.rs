@@ -1,4 +1,4 @@
-//! Acks a job on the application's own connection, with one module per driver.
+//! Acks a job in the application's own transaction, with one module per driver.
 
 #[cfg(feature = "_rusqlite")]
 pub(crate) mod with_rusqlite;
@@ -9,13 +9,21 @@ mod with_tokio_postgres;
 
 use std::error::Error;
 
-/// A transaction or connection of sqlx or tokio-postgres on which [`Job::ack`](crate::Job::ack) can run.
+/// A transaction of sqlx or tokio-postgres in which [`Job::ack`](crate::Job::ack) can run.
+///
+/// A connection is not accepted, because it would complete the job even if your writes then fail:
+///
+/// ```compile_fail,E0277
+/// async fn run(job: outbox_worker::Job<()>, connection: &mut sqlx::PgConnection) {
+///     let _ = job.ack(connection).await;
+/// }
+/// ```
 ///
 /// This trait is sealed. It is implemented for each driver whose Cargo feature is enabled.
 #[diagnostic::on_unimplemented(
-    note = "pass a transaction, and enable its driver's feature of outbox-worker; with rusqlite, call `ack_blocking`"
+    note = "pass the transaction itself, as `&mut tx`, and enable its driver's feature of outbox-worker; with rusqlite, call `ack_blocking`"
 )]
-pub trait Connection: sealed::Sealed {}
+pub trait Transaction: sealed::Sealed {}
 
 mod sealed {
     pub trait Sealed: Send {
@@ -42,6 +50,13 @@ impl AckError {
     #[must_use]
     pub fn is_lease_lost(&self) -> bool {
         self.is_lease_lost
+    }
+
+    /// SQLite can end a transaction after an error. The ack would then commit without the handler's writes.
+    #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
+    fn transaction_ended() -> Self {
+        let source = "the database has already rolled back this transaction; begin a new one".into();
+        Self { is_lease_lost: false, source }
     }
 }
 

@@ -1,39 +1,35 @@
 //! Acks a job through sqlx.
 
 use super::sealed::Sealed;
-use super::{AckError, Connection, LEASE_LOST};
+use super::{AckError, LEASE_LOST, Transaction};
 
-macro_rules! connections {
-    ($execute:ident: $($connection:ty),+) => {$(
-        impl Connection for $connection {}
-        impl Sealed for $connection {
-            async fn execute_ack(&mut self, schema: Option<&str>, token: &str) -> Result<(), AckError> {
-                $execute(self, schema, token).await.map_err(ack_error)
-            }
+#[cfg(feature = "postgres")]
+impl Transaction for sqlx::PgTransaction<'_> {}
+#[cfg(feature = "postgres")]
+impl Sealed for sqlx::PgTransaction<'_> {
+    async fn execute_ack(&mut self, schema: Option<&str>, token: &str) -> Result<(), AckError> {
+        let statement = sqlx::AssertSqlSafe(super::postgres_statement(schema));
+        sqlx::query(statement).bind(token).execute(&mut **self).await.map(drop).map_err(ack_error)
+    }
+}
+
+#[cfg(feature = "_sqlite")]
+impl Transaction for sqlx::SqliteTransaction<'_> {}
+#[cfg(feature = "_sqlite")]
+impl Sealed for sqlx::SqliteTransaction<'_> {
+    async fn execute_ack(&mut self, _: Option<&str>, token: &str) -> Result<(), AckError> {
+        // sqlx does not notice that SQLite has ended a transaction, but SQLite rejects a `BEGIN` while one is open.
+        if sqlx::query("BEGIN").execute(&mut **self).await.is_ok() {
+            sqlx::query("ROLLBACK").execute(&mut **self).await.map_err(ack_error)?;
+            return Err(AckError::transaction_ended());
         }
-    )+};
-}
-
-#[cfg(feature = "postgres")]
-connections!(postgres: sqlx::PgConnection, sqlx::PgTransaction<'_>, sqlx::pool::PoolConnection<sqlx::Postgres>);
-#[cfg(feature = "_sqlite")]
-connections!(sqlite: sqlx::SqliteConnection, sqlx::SqliteTransaction<'_>, sqlx::pool::PoolConnection<sqlx::Sqlite>);
-
-#[cfg(feature = "postgres")]
-async fn postgres(
-    connection: &mut sqlx::PgConnection,
-    schema: Option<&str>,
-    token: &str,
-) -> sqlx::Result<()> {
-    processed_events::autocommit::check_postgres(connection, "ack").await?;
-    let statement = sqlx::AssertSqlSafe(super::postgres_statement(schema));
-    sqlx::query(statement).bind(token).execute(connection).await.map(drop)
-}
-
-#[cfg(feature = "_sqlite")]
-async fn sqlite(connection: &mut sqlx::SqliteConnection, _: Option<&str>, token: &str) -> sqlx::Result<()> {
-    processed_events::autocommit::check_sqlite(connection, "ack").await?;
-    sqlx::query(super::SQLITE_STATEMENT).bind(token).execute(connection).await.map(drop)
+        sqlx::query(super::SQLITE_STATEMENT)
+            .bind(token)
+            .execute(&mut **self)
+            .await
+            .map(drop)
+            .map_err(ack_error)
+    }
 }
 
 fn ack_error(error: sqlx::Error) -> AckError {

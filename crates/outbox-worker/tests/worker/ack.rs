@@ -5,7 +5,6 @@ use std::sync::Arc;
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_schema::Outbox;
 use outbox_worker::{AckError, Job, JobError, Store, Worker};
-use tracing::instrument::WithSubscriber;
 
 use crate::fixture::{Db, Step, on_each_engine, queue, step, with_pool};
 
@@ -116,16 +115,26 @@ async fn the_ack_uses_the_schema_of_the_store() {
     assert_eq!(db.texts("SELECT step FROM effects ORDER BY step").await, ["sqlx", "tokio-postgres"]);
 }
 
-/// The warning is logged once per process, so no other test in this binary may ack outside a transaction.
 #[tokio::test]
-async fn an_ack_outside_a_transaction_completes_the_job_with_a_warning() {
-    let (db, log) = (Db::postgres().await, tempfile::NamedTempFile::new().unwrap());
-    db.enqueue([step(log.path().to_str().unwrap())]).await;
+async fn an_ack_is_refused_after_sqlite_has_rolled_back_the_transaction() {
+    const CONFLICT: &str = "INSERT OR ROLLBACK INTO effects VALUES (NULL)";
+    let db = Db::sqlite().await;
+    db.harness.sql("CREATE TABLE effects (step TEXT NOT NULL)").await;
+    db.enqueue(["sqlx", "rusqlite"].map(step)).await;
     let queue = queue().handle(async |job: Job<Step>, db: Db| {
-        let logger = tracing_subscriber::fmt().with_writer(std::fs::File::create(&job.args.0)?).finish();
-        Ok(with_pool!(db, pool => job.ack(&mut pool.acquire().await?).with_subscriber(logger).await)?)
+        if job.args.0 == "rusqlite" {
+            let mut connection = rusqlite::Connection::open(db.url.trim_start_matches("sqlite://"))?;
+            let tx = connection.transaction()?;
+            tx.execute(CONFLICT, []).unwrap_err();
+            return Ok(job.ack_blocking(&tx)?);
+        }
+        with_pool!(db, pool => {
+            let mut tx = pool.begin().await?;
+            sqlx::query(CONFLICT).execute(&mut *tx).await.unwrap_err();
+            Ok(job.ack(&mut tx).await?)
+        })
     });
     db.worker().await.queue(queue).run_once().await.unwrap();
-    assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
-    assert!(std::fs::read_to_string(&log).unwrap().contains("outside a transaction"));
+    let refused = "PENDING 1 cannot ack the job: the database has already rolled back this transaction; begin a new one";
+    assert_eq!(db.jobs().await, [refused; 2]);
 }

@@ -37,10 +37,6 @@ async fn each_result_is_recorded(db: Db) {
         (step("reason"), "PENDING 0 snoozed by the worker"),
         (step("lines"), "PENDING 1 outer\ndetail: inner"),
         (step("panic"), "PENDING 1 the handler panicked: on purpose"),
-        (
-            step("ok").event_type("new"),
-            r#"PENDING 1 no handler for job type "new"; this worker handles ["step"]"#,
-        ),
         (NewEvent::keyless().queue("work"), r#"PENDING 1 the job has no type; this worker handles ["step"]"#),
         (step("ok").delay(HOUR), "PENDING 0"),
         (step("ok"), "PUBLISHED 0"),
@@ -54,6 +50,17 @@ async fn each_result_is_recorded(db: Db) {
     assert_eq!(reset, ["snoozed by the worker"; 2]);
     let reasons = db.texts("SELECT reason FROM outbox_snoozes WHERE reason IS NOT NULL").await;
     assert_eq!(reasons, ["the server is down"]);
+}
+
+#[tokio::test]
+async fn a_job_of_an_unknown_type_is_snoozed_for_its_first_hour() {
+    let db = Db::sqlite().await;
+    db.enqueue(["59", "61"].map(|minutes| step("ok").event_type(minutes).max_retries(0))).await;
+    db.harness.sql("UPDATE outbox_tasks SET created_at = created_at - event_type * 60000").await;
+    db.worker().await.queue(queue().handle(obey)).run_once().await.unwrap();
+    let failed = r#"FAILED 1 no handler for job type "61"; this worker handles ["step"]"#;
+    assert_eq!(db.jobs().await, ["PENDING 0 snoozed by the worker", failed]);
+    assert_eq!(db.texts("SELECT reason FROM outbox_snoozes").await, [r#"no handler for job type "59""#]);
 }
 
 async fn a_handler_receives_the_row(db: Db) {
@@ -86,6 +93,25 @@ async fn a_timeout_cancels_the_job_and_fails_the_attempt() {
     });
     db.worker().await.queue(queue).run_once().await.unwrap();
     assert_eq!(db.jobs().await, ["PENDING 1 timed out after 50ms"]);
+}
+
+#[tokio::test]
+async fn floats_arrive_unchanged() {
+    #[derive(serde::Serialize, Deserialize, PartialEq)]
+    struct Sevenths(Vec<f64>);
+    impl JobArgs for Sevenths {
+        const TYPE: &str = "sevenths";
+        const QUEUE: &str = "work";
+    }
+    let sevenths = || Sevenths((0..10_000).map(|n| f64::from(n) / 7.0).collect());
+    let db = Db::sqlite().await;
+    db.enqueue([NewEvent::job(&sevenths()).unwrap()]).await;
+    let queue = queue().handle(move |job: Job<Sevenths>, _| async move {
+        assert!(job.args == sevenths(), "a float has changed");
+        Ok(())
+    });
+    db.worker().await.queue(queue).run_once().await.unwrap();
+    assert_eq!(db.jobs().await, ["PUBLISHED 0"]);
 }
 
 #[tokio::test]
@@ -136,6 +162,6 @@ async fn a_handler_can_be_tested_without_a_database() {
     assert!(run("error").await.unwrap_err().source().unwrap().is::<std::num::ParseIntError>());
     let snooze = run("snooze").await.unwrap_err();
     assert_eq!((snooze.is_snooze(), snooze.delay()), (true, Some(HOUR)));
-    let without_tables = rusqlite::Connection::open_in_memory().unwrap();
-    Job::for_test(Step(String::new())).ack_blocking(&without_tables).unwrap();
+    let mut without_tables = rusqlite::Connection::open_in_memory().unwrap();
+    Job::for_test(Step(String::new())).ack_blocking(&without_tables.transaction().unwrap()).unwrap();
 }
