@@ -1,16 +1,28 @@
 //! Abstracts over sqlx's connection and transaction types.
 
+use crate::ProcessedError;
 use crate::table::Table;
-use crate::{ProcessedError, autocommit};
 
-/// A sqlx transaction, connection or pooled connection that can mark events as processed.
-///
-/// Pass the transaction that applies the event. If you pass a connection with no open transaction, the event
-/// is marked as processed immediately. If the consumer then crashes before applying the event, the event is
-/// lost. The first such call in a process logs a warning.
+/// A sqlx transaction, connection or pooled connection that can create and purge the tables.
 ///
 /// This trait is sealed. It is implemented for each database whose Cargo feature is enabled.
 pub trait Connection: sealed::Sealed {}
+
+/// The sqlx transaction that applies an event.
+///
+/// A connection is not accepted. It would commit the event's id at once, so a failure of your handler would lose the event.
+///
+/// ```compile_fail,E0277
+/// async fn apply(connection: &mut sqlx::PgConnection) {
+///     let _ = processed_events::once(connection, "billing", "1").await;
+/// }
+/// ```
+///
+/// This trait is sealed. It is implemented for each database whose Cargo feature is enabled.
+#[diagnostic::on_unimplemented(
+    note = "pass the `sqlx::Transaction` itself, as `&mut tx` instead of `&mut *tx`"
+)]
+pub trait Transaction: Connection {}
 
 pub(crate) mod sealed {
     pub trait Sealed: Send {
@@ -42,15 +54,22 @@ impl Handle<'_> {
         }
     }
 
-    pub(crate) async fn warn_if_autocommit(self, function: &str) -> Result<(), sqlx::Error> {
-        match self {
+    /// Fails if the database has ended the transaction, which sqlx does not notice. The next write would commit by itself.
+    #[cfg_attr(
+        not(any(feature = "mysql", feature = "_sqlite")),
+        expect(clippy::unused_async, reason = "PostgreSQL needs no statement")
+    )]
+    pub(crate) async fn require_transaction(self) -> Result<(), ProcessedError> {
+        let has_ended = match self {
+            // PostgreSQL rejects all statements of a failed transaction.
             #[cfg(feature = "postgres")]
-            Self::Postgres(connection) => autocommit::check_postgres(connection, function).await,
+            Self::Postgres(_) => false,
             #[cfg(feature = "mysql")]
-            Self::MySql(connection) => autocommit::check_mysql(connection, function).await,
+            Self::MySql(connection) => crate::mysql::is_autocommit(connection).await?,
             #[cfg(feature = "_sqlite")]
-            Self::Sqlite(connection) => autocommit::check_sqlite(connection, function).await,
-        }
+            Self::Sqlite(connection) => crate::sqlite::is_autocommit(connection).await?,
+        };
+        if has_ended { Err(ProcessedError::transaction_ended()) } else { Ok(()) }
     }
 }
 
@@ -65,6 +84,7 @@ macro_rules! connections {
                 }
             }
             impl Connection for sqlx::Transaction<'_, $database> {}
+            impl Transaction for sqlx::Transaction<'_, $database> {}
             impl Sealed for sqlx::Transaction<'_, $database> {
                 fn handle(&mut self) -> Handle<'_> {
                     Handle::$engine(self)

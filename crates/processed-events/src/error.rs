@@ -5,7 +5,7 @@ use std::error::Error;
 /// An error from an operation on a consumer's tables.
 ///
 /// After `TryAgain` or `Database`, a PostgreSQL or MySQL transaction must be rolled back. The other variants are
-/// returned before anything is changed, so they leave the transaction usable.
+/// returned before anything is changed, so they leave an open transaction usable.
 ///
 /// Driver errors convert into `TryAgain` or `Database` through `From`. You can therefore use this error type
 /// for your own statements and for the commit, where serialisation failures can also occur.
@@ -49,6 +49,12 @@ impl ProcessedError {
     #[must_use]
     pub fn is_try_again(&self) -> bool {
         matches!(self, Self::TryAgain(_))
+    }
+
+    #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite", feature = "_rusqlite"))]
+    pub(crate) fn transaction_ended() -> Self {
+        let reason = "the database has already rolled back this transaction; begin a new one".to_owned();
+        Self::Invalid { field: "tx", reason }
     }
 
     #[cfg(any(

@@ -3,7 +3,7 @@
 use crate::table::{Table, named_table};
 
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
-use crate::{Connection, ProcessedError, connection::sealed::Handle, validate::validate_key};
+use crate::{Connection, ProcessedError, Transaction, connection::sealed::Handle, validate::validate_key};
 
 /// Whether an event arrived in order relative to other events of its aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,15 +29,21 @@ impl Arrival {
 
 /// Detects out-of-order events, using a table that stores the highest `seq` seen for each aggregate.
 ///
-/// The default table is `processed_seqs`. Use a separate table for each combination of consumer and queue, because
+/// Create it with [`for_consumer`](Self::for_consumer). Use a separate table for each combination of consumer and queue, because
 /// events are not ordered across queues. Every database has its own sequence, so if you consume from several, give each
 /// a `store.name` and pass [`EventMeta::qualified_aggregate_type`](crate::EventMeta::qualified_aggregate_type).
+///
+/// There is no default table, because a second consumer would find every event in it out of order:
+///
+/// ```compile_fail,E0599
+/// let guard = processed_events::SeqGuard::default();
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeqGuard {
     table: Table,
 }
 
-named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
+named_table!(SeqGuard);
 
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 impl SeqGuard {
@@ -66,17 +72,17 @@ impl SeqGuard {
     /// # Errors
     /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
     /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES),
-    /// and [`ProcessedError::Invalid`] if either contains NUL. Database errors are the same as for
+    /// and [`ProcessedError::Invalid`] if either contains NUL. Errors of the transaction are the same as for
     /// [`ProcessedEvents::once`](crate::ProcessedEvents::once).
-    pub async fn advance<C: Connection + ?Sized>(
+    pub async fn advance<T: Transaction + ?Sized>(
         &self,
-        tx: &mut C,
+        tx: &mut T,
         aggregate_type: &str,
         aggregate_id: &str,
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
         let key = validate_key(aggregate_type, aggregate_id)?;
-        tx.handle().warn_if_autocommit("advance").await?;
+        tx.handle().require_transaction().await?;
         let last = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => {

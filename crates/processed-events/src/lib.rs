@@ -10,7 +10,7 @@
 //!
 //! let event_id = "01980000-0000-7000-8000-000000000001";
 //! let mut tx = pool.begin().await?;
-//! if once(&mut tx, event_id).await?.is_first() {
+//! if once(&mut tx, "billing", event_id).await?.is_first() {
 //!     sqlx::query("UPDATE balances SET cents = cents + 4200 WHERE account = 'a'").execute(&mut *tx).await?;
 //! }
 //! tx.commit().await?;
@@ -19,12 +19,11 @@
 //! # }
 //! ```
 //!
+//! `billing` is the consumer's name. Consumers with different names can share a table, and each applies every event.
+//!
 //! * [`ProcessedEvents`] creates and purges the table of processed ids.
 //! * [`EventMeta`] parses the metadata that the relay sends with each event.
 //! * [`SeqGuard`] detects events that arrive out of order.
-//!
-//! Outside a transaction, the id commits at once, so the event is lost if your handler then fails. The first such call
-//! in a process logs a warning through `tracing`.
 //!
 //! # Features
 //!
@@ -46,15 +45,6 @@
 //! application must use one of these versions. Dropping a version of a driver is a breaking change for this
 //! crate.
 
-#[cfg(any(
-    feature = "postgres",
-    feature = "mysql",
-    feature = "_sqlite",
-    feature = "tokio-postgres",
-    feature = "_rusqlite"
-))]
-#[doc(hidden)]
-pub mod autocommit;
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 mod connection;
 mod error;
@@ -90,7 +80,7 @@ pub mod tokio_postgres;
 mod validate;
 
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
-pub use connection::Connection;
+pub use connection::{Connection, Transaction};
 pub use error::ProcessedError;
 pub use guard::{Arrival, SeqGuard};
 pub use mark::{EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_KEY_BYTES, MAX_PURGE_BATCH, Outcome};

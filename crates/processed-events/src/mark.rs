@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-/// Maximum length of an event id, in bytes.
+/// Maximum length of a stored id, in bytes. It consists of the consumer's name, a slash and the event's id.
 pub const MAX_EVENT_ID_BYTES: usize = 1024;
 
 /// Maximum combined length of the aggregate type and id, in bytes. This covers the limits of `outbox-schema`, a store's
@@ -45,7 +45,7 @@ impl Outcome {
 
 /// A type that can be used as an event id.
 ///
-/// Strings are stored unchanged. UUIDs are stored in lowercase with hyphens, as the relay formats them.
+/// Strings are used unchanged. UUIDs are written in lowercase with hyphens, as the relay formats them.
 pub trait EventId {
     /// Returns the text to store for this id.
     fn as_text(&self) -> Cow<'_, str>;

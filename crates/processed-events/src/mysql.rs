@@ -66,6 +66,12 @@ pub(crate) async fn migrate(connection: &mut MySqlConnection, table: &Table) -> 
 
 /// Inserts `id` and returns `true` if it was new. A rejected duplicate does not abort the transaction.
 pub(crate) async fn once(connection: &mut MySqlConnection, table: &Table, id: &str) -> sqlx::Result<bool> {
+    // A row without a consumer's name counts for every consumer.
+    let unnamed = id.split_once('/').map(|(_, event_id)| event_id.as_bytes());
+    let find = sqlx::query(AssertSqlSafe(table.render_mysql(sql::FIND))).bind(unnamed);
+    if find.fetch_optional(&mut *connection).await?.is_some() {
+        return Ok(false);
+    }
     let query = sqlx::query(AssertSqlSafe(table.render_mysql(sql::ONCE))).bind(id.as_bytes());
     Ok(!failed_with(ER_DUP_ENTRY, query.execute(connection).await)?)
 }

@@ -7,15 +7,12 @@ use std::{collections::HashSet, time::Duration};
 
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 use crate::{
-    Connection, EventId, Outcome, ProcessedError,
+    Connection, EventId, Outcome, ProcessedError, Transaction,
     connection::sealed::Handle,
-    validate::{Batch, validate_id, validate_purge},
+    validate::{Batch, stored_id, validate_purge},
 };
 
-/// A handle to the table in which a consumer records the ids of processed events.
-///
-/// Give each consumer its own table. With a shared table, one consumer would skip events that another has
-/// processed.
+/// A handle to the table in which consumers record the ids of processed events.
 ///
 /// The default table is `processed_events`, which the free functions [`once`](crate::once()) and
 /// [`first_of`](crate::first_of()) also use.
@@ -24,7 +21,7 @@ pub struct ProcessedEvents {
     pub(crate) table: Table,
 }
 
-named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
+named_table!(ProcessedEvents);
 
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
 impl ProcessedEvents {
@@ -53,13 +50,14 @@ impl ProcessedEvents {
     ///
     /// # Errors
     /// Returns the same errors as [`once`](crate::once()).
-    pub async fn once<C: Connection + ?Sized>(
+    pub async fn once<T: Transaction + ?Sized>(
         &self,
-        tx: &mut C,
+        tx: &mut T,
+        consumer: &str,
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
-        let id = validate_id(&event_id)?;
-        tx.handle().warn_if_autocommit("once").await?;
+        let id = stored_id(consumer, &event_id)?;
+        tx.handle().require_transaction().await?;
         let inserted = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => crate::postgres::once(connection, &self.table, &id).await?,
@@ -75,13 +73,14 @@ impl ProcessedEvents {
     ///
     /// # Errors
     /// Returns the same errors as [`first_of`](crate::first_of()).
-    pub async fn first_of<C: Connection + ?Sized, I: EventId>(
+    pub async fn first_of<T: Transaction + ?Sized, I: EventId>(
         &self,
-        tx: &mut C,
+        tx: &mut T,
+        consumer: &str,
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
-        let batch = Batch::new(event_ids)?;
-        tx.handle().warn_if_autocommit("first_of").await?;
+        let batch = Batch::new(consumer, event_ids)?;
+        tx.handle().require_transaction().await?;
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
             match tx.handle() {
@@ -153,8 +152,10 @@ impl ProcessedEvents {
 
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// If this returns [`Outcome::First`], apply the event in the same transaction and commit. Outside a transaction,
-/// the event is lost if your handler fails, and the first such call logs a warning.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+///
+/// `consumer` names your consumer, with 1 to 63 of the characters `A-Za-z0-9_.-`. Never change it, or redelivered events
+/// are applied again. The stored id is `NAME/ID`. A row with only the `ID` counts for every consumer.
 ///
 /// If another open transaction has marked the same event, this call waits until that transaction ends. The
 /// result is [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back. On
@@ -165,27 +166,29 @@ impl ProcessedEvents {
 /// causes are:
 ///
 /// * Under REPEATABLE READ or SERIALIZABLE, another transaction marked the event and committed after this one
-///   took its snapshot. MySQL returns [`Outcome::Duplicate`] instead.
+///   took its snapshot. MySQL returns [`Outcome::Duplicate`] instead, unless MariaDB has `innodb_snapshot_isolation`.
 /// * Two transactions deadlocked by marking the same events in different orders, or `lock_timeout` expired.
 /// * On MySQL, several transactions waited for one that rolled back, or `innodb_lock_wait_timeout` expired.
 /// * The SQLite database stayed locked for longer than `busy_timeout`.
 /// * A deferred SQLite transaction read the database, and another connection has written to it since.
 ///
-/// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
-/// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
+/// Returns [`ProcessedError::Invalid`] if the name is invalid, or if the id is empty or contains NUL.
+/// It also does so if MySQL or SQLite has rolled back the transaction after an earlier error.
+/// Returns [`ProcessedError::TooLarge`] if the stored id exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
 /// [`ProcessedError::Database`].
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
-pub async fn once<C: Connection + ?Sized>(
-    tx: &mut C,
+pub async fn once<T: Transaction + ?Sized>(
+    tx: &mut T,
+    consumer: &str,
     event_id: impl EventId,
 ) -> Result<Outcome, ProcessedError> {
-    ProcessedEvents::default().once(tx, event_id).await
+    ProcessedEvents::default().once(tx, consumer, event_id).await
 }
 
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
 /// Returns one outcome per id, in input order. If an id occurs more than once, each later occurrence is
-/// reported as a duplicate. Each statement inserts up to 1,000 ids, or one id on MySQL.
+/// reported as a duplicate. Each statement inserts up to 1,000 ids. MySQL needs two statements per id.
 ///
 /// The ids are inserted in sorted order, which prevents deadlocks on this table as long as each transaction
 /// marks only one batch.
@@ -193,9 +196,10 @@ pub async fn once<C: Connection + ?Sized>(
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
-pub async fn first_of<C: Connection + ?Sized, I: EventId>(
-    tx: &mut C,
+pub async fn first_of<T: Transaction + ?Sized, I: EventId>(
+    tx: &mut T,
+    consumer: &str,
     event_ids: impl IntoIterator<Item = I>,
 ) -> Result<Vec<Outcome>, ProcessedError> {
-    ProcessedEvents::default().first_of(tx, event_ids).await
+    ProcessedEvents::default().first_of(tx, consumer, event_ids).await
 }

@@ -7,7 +7,7 @@
 //!
 //! let event_id = "01980000-0000-7000-8000-000000000001";
 //! let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-//! if once(&tx, event_id)?.is_first() {
+//! if once(&tx, "billing", event_id)?.is_first() {
 //!     tx.execute("UPDATE balances SET cents = cents + 4200 WHERE account = 'a'", [])?;
 //! }
 //! tx.commit()?;
@@ -18,12 +18,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use rusqlite::{Connection, params, params_from_iter};
+use rusqlite::{Connection, Transaction, params, params_from_iter};
 
 use crate::statements::sqlite as sql;
 use crate::table::{Table, named_table};
-use crate::validate::{Batch, validate_id, validate_key, validate_purge};
-use crate::{Arrival, Engine, EventId, Outcome, ProcessedError, autocommit};
+use crate::validate::{Batch, stored_id, validate_key, validate_purge};
+use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
 
 /// A handle to a consumer's table of processed ids. This is the rusqlite version of
 /// [`crate::ProcessedEvents`].
@@ -32,7 +32,7 @@ pub struct ProcessedEvents {
     table: Table,
 }
 
-named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
+named_table!(ProcessedEvents);
 
 impl ProcessedEvents {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
@@ -47,10 +47,15 @@ impl ProcessedEvents {
     ///
     /// # Errors
     /// Returns the same errors as [`once`].
-    pub fn once(&self, tx: &Connection, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
-        let id = validate_id(&event_id)?;
-        autocommit::check_rusqlite(tx, "once");
-        let inserted = tx.prepare_cached(&self.table.render(sql::ONCE))?.execute([&*id])?;
+    pub fn once(
+        &self,
+        tx: &Transaction<'_>,
+        consumer: &str,
+        event_id: impl EventId,
+    ) -> Result<Outcome, ProcessedError> {
+        let id = stored_id(consumer, &event_id)?;
+        require_transaction(tx)?;
+        let inserted = tx.prepare_cached(&self.table.render(sql::ONCE))?.execute([id])?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
     }
 
@@ -60,11 +65,12 @@ impl ProcessedEvents {
     /// Returns the same errors as [`first_of`].
     pub fn first_of<I: EventId>(
         &self,
-        tx: &Connection,
+        tx: &Transaction<'_>,
+        consumer: &str,
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
-        let batch = Batch::new(event_ids)?;
-        autocommit::check_rusqlite(tx, "first_of");
+        let batch = Batch::new(consumer, event_ids)?;
+        require_transaction(tx)?;
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
             let mut statement = tx.prepare(&self.table.render(&sql::first_of(ids.len())))?;
@@ -111,7 +117,7 @@ pub struct SeqGuard {
     table: Table,
 }
 
-named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
+named_table!(SeqGuard);
 
 impl SeqGuard {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
@@ -128,16 +134,16 @@ impl SeqGuard {
     /// # Errors
     /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
     /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES), and [`ProcessedError::Invalid`] if either contains NUL.
-    /// Database errors are the same as for [`once`].
+    /// Errors of the transaction are the same as for [`once`].
     pub fn advance(
         &self,
-        tx: &Connection,
+        tx: &Transaction<'_>,
         aggregate_type: &str,
         aggregate_id: &str,
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
         validate_key(aggregate_type, aggregate_id)?;
-        autocommit::check_rusqlite(tx, "advance");
+        require_transaction(tx)?;
         let mut advance = tx.prepare_cached(&self.table.render(sql::ADVANCE))?;
         if advance.execute(params![aggregate_type, aggregate_id, seq])? == 1 {
             return Ok(Arrival::InOrder);
@@ -148,13 +154,28 @@ impl SeqGuard {
     }
 }
 
+/// Fails if SQLite has rolled back the transaction, because the next write would commit by itself.
+fn require_transaction(tx: &Transaction<'_>) -> Result<(), ProcessedError> {
+    if tx.is_autocommit() { Err(ProcessedError::transaction_ended()) } else { Ok(()) }
+}
+
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// If this returns [`Outcome::First`], apply the event in the same transaction and commit. Outside a transaction,
-/// the event is lost if your handler fails, and the first such call logs a warning.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+///
+/// `consumer` names your consumer, with 1 to 63 of the characters `A-Za-z0-9_.-`. Never change it, or redelivered events
+/// are applied again. The stored id is `NAME/ID`. A row with only the `ID` counts for every consumer.
 ///
 /// Start the transaction with `TransactionBehavior::Immediate`. The transaction then waits up to
 /// `busy_timeout` for other writers, including one that is processing the same event.
+///
+/// A connection is not accepted, because it would commit the id at once:
+///
+/// ```compile_fail,E0308
+/// fn apply(connection: &rusqlite::Connection) {
+///     let _ = processed_events::rusqlite::once(connection, "billing", "1");
+/// }
+/// ```
 ///
 /// # Errors
 /// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
@@ -163,11 +184,12 @@ impl SeqGuard {
 /// * The SQLite database stayed locked for longer than `busy_timeout`.
 /// * A deferred SQLite transaction read the database, and another connection has written to it since.
 ///
-/// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
-/// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
+/// Returns [`ProcessedError::Invalid`] if the name is invalid, or if the id is empty or contains NUL.
+/// It also does so if SQLite has rolled back the transaction after an earlier error.
+/// Returns [`ProcessedError::TooLarge`] if the stored id exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
 /// [`ProcessedError::Database`].
-pub fn once(tx: &Connection, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
-    ProcessedEvents::default().once(tx, event_id)
+pub fn once(tx: &Transaction<'_>, consumer: &str, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
+    ProcessedEvents::default().once(tx, consumer, event_id)
 }
 
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
@@ -178,8 +200,9 @@ pub fn once(tx: &Connection, event_id: impl EventId) -> Result<Outcome, Processe
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
 pub fn first_of<I: EventId>(
-    tx: &Connection,
+    tx: &Transaction<'_>,
+    consumer: &str,
     event_ids: impl IntoIterator<Item = I>,
 ) -> Result<Vec<Outcome>, ProcessedError> {
-    ProcessedEvents::default().first_of(tx, event_ids)
+    ProcessedEvents::default().first_of(tx, consumer, event_ids)
 }

@@ -2,11 +2,20 @@
 
 use std::collections::HashSet;
 
-use sqlx::{AssertSqlSafe, SqliteConnection};
+use sqlx::{AssertSqlSafe, Executor, SqliteConnection};
 
 use crate::Engine;
 use crate::statements::sqlite as sql;
 use crate::table::Table;
+
+/// Returns `true` if the next statement would commit by itself. SQLite rejects a `BEGIN` in an open transaction.
+pub(crate) async fn is_autocommit(connection: &mut SqliteConnection) -> Result<bool, sqlx::Error> {
+    match connection.execute("BEGIN").await {
+        Ok(_) => connection.execute("ROLLBACK").await.map(|_| true),
+        Err(sqlx::Error::Database(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
 
 pub(crate) async fn migrate(connection: &mut SqliteConnection, table: &Table) -> Result<(), sqlx::Error> {
     sqlx::raw_sql(AssertSqlSafe(table.migration(Engine::Sqlite))).execute(connection).await?;

@@ -7,7 +7,6 @@ pub(crate) const SQLITE_ONCE: &str = include_str!("sql/sqlite_once.sql");
 pub(crate) mod postgres {
     pub(crate) use super::POSTGRES_ONCE as ONCE;
 
-    pub(crate) const IS_AUTOCOMMIT: &str = include_str!("sql/postgres_is_autocommit.sql");
     pub(crate) const FIRST_OF: &str = include_str!("sql/postgres_first_of.sql");
     pub(crate) const PURGE: &str = include_str!("sql/postgres_purge.sql");
     pub(crate) const ADVANCE: &str = include_str!("sql/postgres_advance.sql");
@@ -23,16 +22,16 @@ pub(crate) mod sqlite {
     pub(crate) const LAST_SEEN: &str = include_str!("sql/sqlite_last_seen.sql");
 
     const FIRST_OF: &str = include_str!("sql/sqlite_first_of.sql");
-    const ROW: &str = include_str!("sql/sqlite_row.sql");
 
     pub(crate) fn first_of(rows: usize) -> String {
-        FIRST_OF.replace("{rows}", &vec![ROW.trim_end(); rows].join(",\n"))
+        FIRST_OF.replace("{rows}", &vec!["(?)"; rows].join(","))
     }
 }
 
 #[cfg(feature = "mysql")]
 pub(crate) mod mysql {
     pub(crate) const IS_SUITABLE: &str = include_str!("sql/mysql_is_suitable.sql");
+    pub(crate) const FIND: &str = include_str!("sql/mysql_find.sql");
     pub(crate) const ONCE: &str = include_str!("sql/mysql_once.sql");
     pub(crate) const EXPIRED: &str = include_str!("sql/mysql_expired.sql");
     pub(crate) const PURGE: &str = include_str!("sql/mysql_purge.sql");

@@ -52,15 +52,33 @@ pub(crate) struct Table {
     migrations: &'static Migrations,
 }
 
-/// Implements `Default`, `in_table`, `in_schema` and `sql` for a driver's table handle.
+/// Implements the constructors and `sql` for a driver's table handle.
 macro_rules! named_table {
-    ($type:ident, $default:literal, $migrations:ident) => {
-        impl Default for $type {
+    (ProcessedEvents) => {
+        named_table!(ProcessedEvents, PROCESSED_EVENTS);
+
+        impl Default for ProcessedEvents {
             fn default() -> Self {
-                Self { table: $crate::table::Table::new_unchecked($default, &$crate::table::$migrations) }
+                Self { table: $crate::table::Table::processed_events() }
             }
         }
+    };
+    (SeqGuard) => {
+        named_table!(SeqGuard, PROCESSED_SEQS);
 
+        impl SeqGuard {
+            /// Returns a handle to the consumer's own table, such as `billing_seqs` for the consumer `billing`.
+            ///
+            /// # Errors
+            /// Returns [`ProcessedError::Invalid`](crate::ProcessedError::Invalid) unless the name consists of the characters
+            /// `A-Za-z0-9_.-`. For a name of more than 45 characters, choose a table with [`Self::in_table`].
+            pub fn for_consumer(consumer: &str) -> Result<Self, $crate::ProcessedError> {
+                $crate::validate::validate_consumer(consumer)?;
+                Self::in_table(&format!("{consumer}_seqs"))
+            }
+        }
+    };
+    ($type:ident, $migrations:ident) => {
         impl $type {
             /// Returns a handle to the table named `table`. PostgreSQL looks it up in the `search_path`.
             ///
@@ -101,9 +119,8 @@ macro_rules! named_table {
 pub(crate) use named_table;
 
 impl Table {
-    /// Creates a `Table` without validating `name`. Use this only for the built-in default names.
-    pub(crate) fn new_unchecked(name: &str, migrations: &'static Migrations) -> Self {
-        Self { schema: None, name: name.to_owned(), migrations }
+    pub(crate) fn processed_events() -> Self {
+        Self { schema: None, name: "processed_events".to_owned(), migrations: &PROCESSED_EVENTS }
     }
 
     pub(crate) fn new(

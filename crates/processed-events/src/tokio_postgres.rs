@@ -6,7 +6,7 @@
 //!
 //! let event_id = "01980000-0000-7000-8000-000000000001";
 //! let tx = client.transaction().await?;
-//! if once(&tx, event_id).await?.is_first() {
+//! if once(&tx, "billing", event_id).await?.is_first() {
 //!     tx.execute("UPDATE balances SET cents = cents + 4200 WHERE account = 'a'", &[]).await?;
 //! }
 //! tx.commit().await?;
@@ -17,14 +17,13 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use tokio_postgres::GenericClient;
 use tokio_postgres::types::Type;
+use tokio_postgres::{GenericClient, Transaction};
 
-use crate::autocommit::check_tokio_postgres;
 use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::{Table, named_table};
-use crate::validate::{Batch, validate_id, validate_key, validate_purge};
+use crate::validate::{Batch, stored_id, validate_key, validate_purge};
 use crate::{Arrival, EventId, Outcome, ProcessedError};
 
 /// A handle to a consumer's table of processed ids. This is the tokio-postgres version of
@@ -34,7 +33,7 @@ pub struct ProcessedEvents {
     table: Table,
 }
 
-named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
+named_table!(ProcessedEvents);
 
 impl ProcessedEvents {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
@@ -51,12 +50,14 @@ impl ProcessedEvents {
     /// Returns the same errors as [`once`].
     pub async fn once(
         &self,
-        tx: &(impl GenericClient + Sync),
+        tx: &Transaction<'_>,
+        consumer: &str,
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
-        let id = validate_id(&event_id)?;
+        let id = stored_id(consumer, &event_id)?;
         let statement = self.table.render(sql::ONCE);
-        let inserted = check_tokio_postgres(tx, "once", tx.execute_typed(&statement, &[(&id, Type::TEXT)]))
+        let inserted = tx
+            .execute_typed(&statement, &[(&id, Type::TEXT)])
             .await
             .map_err(|error| explain(error, &self.table))?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
@@ -68,16 +69,15 @@ impl ProcessedEvents {
     /// Returns the same errors as [`first_of`].
     pub async fn first_of<I: EventId>(
         &self,
-        tx: &(impl GenericClient + Sync),
+        tx: &Transaction<'_>,
+        consumer: &str,
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
-        let batch = Batch::new(event_ids)?;
+        let batch = Batch::new(consumer, event_ids)?;
         let statement = self.table.render(sql::FIRST_OF);
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
-            let rows =
-                check_tokio_postgres(tx, "first_of", tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]))
-                    .await;
+            let rows = tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]).await;
             for row in rows.map_err(|error| explain(error, &self.table))? {
                 inserted.insert(row.try_get(0)?);
             }
@@ -124,7 +124,7 @@ pub struct SeqGuard {
     table: Table,
 }
 
-named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
+named_table!(SeqGuard);
 
 impl SeqGuard {
     /// Creates the table if it does not exist. Several consumers can call this concurrently.
@@ -144,7 +144,7 @@ impl SeqGuard {
     /// Database errors are the same as for [`once`].
     pub async fn advance(
         &self,
-        tx: &(impl GenericClient + Sync),
+        tx: &Transaction<'_>,
         aggregate_type: &str,
         aggregate_id: &str,
         seq: i64,
@@ -153,7 +153,7 @@ impl SeqGuard {
         let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
             [(&aggregate_type, Type::TEXT), (&aggregate_id, Type::TEXT), (&seq, Type::INT8)];
         let statement = self.table.render(sql::ADVANCE);
-        if check_tokio_postgres(tx, "advance", tx.execute_typed(&statement, &parameters)).await? == 1 {
+        if tx.execute_typed(&statement, &parameters).await? == 1 {
             return Ok(Arrival::InOrder);
         }
         let row = tx.query_typed_one(&self.table.render(sql::LAST_SEEN), &parameters[..2]).await?;
@@ -170,11 +170,21 @@ async fn migrate(client: &(impl GenericClient + Sync), table: &Table) -> Result<
 
 /// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// If this returns [`Outcome::First`], apply the event in the same transaction and commit. Outside a transaction,
-/// the event is lost if your handler fails, and the first such call logs a warning.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+///
+/// `consumer` names your consumer, with 1 to 63 of the characters `A-Za-z0-9_.-`. Never change it, or redelivered events
+/// are applied again. The stored id is `NAME/ID`. A row with only the `ID` counts for every consumer.
 ///
 /// If another open transaction has marked the same event, this call waits until that transaction ends. The
 /// result is [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back.
+///
+/// A connection is not accepted, because it would commit the id at once:
+///
+/// ```compile_fail,E0308
+/// async fn apply(client: &tokio_postgres::Client) {
+///     let _ = processed_events::tokio_postgres::once(client, "billing", "1").await;
+/// }
+/// ```
 ///
 /// # Errors
 /// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
@@ -184,14 +194,15 @@ async fn migrate(client: &(impl GenericClient + Sync), table: &Table) -> Result<
 ///   took its snapshot.
 /// * Two transactions deadlocked by marking the same events in different orders, or `lock_timeout` expired.
 ///
-/// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
-/// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
+/// Returns [`ProcessedError::Invalid`] if the name is invalid, or if the id is empty or contains NUL.
+/// Returns [`ProcessedError::TooLarge`] if the stored id exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
 /// [`ProcessedError::Database`].
 pub async fn once(
-    tx: &(impl GenericClient + Sync),
+    tx: &Transaction<'_>,
+    consumer: &str,
     event_id: impl EventId,
 ) -> Result<Outcome, ProcessedError> {
-    ProcessedEvents::default().once(tx, event_id).await
+    ProcessedEvents::default().once(tx, consumer, event_id).await
 }
 
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
@@ -205,8 +216,9 @@ pub async fn once(
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
 pub async fn first_of<I: EventId>(
-    tx: &(impl GenericClient + Sync),
+    tx: &Transaction<'_>,
+    consumer: &str,
     event_ids: impl IntoIterator<Item = I>,
 ) -> Result<Vec<Outcome>, ProcessedError> {
-    ProcessedEvents::default().first_of(tx, event_ids).await
+    ProcessedEvents::default().first_of(tx, consumer, event_ids).await
 }

@@ -11,6 +11,7 @@ use processed_events::{EventMeta, MAX_EVENT_ID_BYTES, MetaError, ProcessedEvents
 use crate::Pool;
 
 pub(crate) const QUEUE: &str = "inbox";
+const CONSUMER: &str = "balances";
 const ID_RETENTION: Duration = Duration::from_hours(30 * 24);
 
 /// Commits a message to the database. `envelope` has the rest of the message, such as its headers.
@@ -23,7 +24,7 @@ pub(crate) async fn store(
     let mut tx = pool.begin().await?;
     match id_and_job(meta, body) {
         Ok((id, job)) => {
-            if once(&mut tx, id).await?.is_first() {
+            if once(&mut tx, CONSUMER, id).await?.is_first() {
                 enqueue(&mut tx, job).await?;
             }
         }
@@ -46,7 +47,8 @@ pub(crate) async fn store(
 fn id_and_job(meta: Result<EventMeta, MetaError>, body: &[u8]) -> Result<(String, NewEvent)> {
     let meta = meta?;
     let id = meta.qualified_id();
-    ensure!(id.len() <= MAX_EVENT_ID_BYTES, "event {}: the store's name is too long", meta.id);
+    let stored_id = format!("{CONSUMER}/{id}");
+    ensure!(stored_id.len() <= MAX_EVENT_ID_BYTES, "event {}: the store's name is too long", meta.id);
     ensure!(meta.aggregate_type != UNIQUE_JOB_TYPE, "event {}: jobs with its key would be merged", meta.id);
     let job = NewEvent::new(&meta.aggregate_type, &meta.aggregate_id)
         .queue(QUEUE)

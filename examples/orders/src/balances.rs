@@ -44,7 +44,7 @@ impl Balances {
         let mut tx = self.database.begin().await?;
         on_engine!(&mut tx, Tx, tx => {
             let outcome = match &self.processed {
-                Some(processed) => processed.once(tx, event.meta.qualified_id()).await?,
+                Some(processed) => processed.once(tx, "balances", event.meta.qualified_id()).await?,
                 None => Outcome::First,
             };
             let statement = match outcome {

@@ -1,7 +1,8 @@
 //! Diesel with PostgreSQL.
 
 // docs: begin
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use diesel::connection::{AnsiTransactionManager, TransactionManager};
 use diesel::sql_types::{Binary, Nullable, Text};
 use diesel::{PgConnection, RunQueryDsl, sql_query};
 use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
@@ -19,8 +20,10 @@ pub fn enqueue(tx: &mut PgConnection, event: NewEvent) -> Result<Enqueued> {
 }
 
 /// Marks an event as processed. Call this inside `connection.transaction(|tx| ...)`.
-pub fn once(tx: &mut PgConnection, event_id: &str) -> Result<Outcome> {
-    let statement = ProcessedEvents::default().once_statement(Engine::Postgres, event_id)?;
+pub fn once(tx: &mut PgConnection, consumer: &str, event_id: &str) -> Result<Outcome> {
+    let depth = AnsiTransactionManager::transaction_manager_status_mut(tx).transaction_depth()?;
+    ensure!(depth.is_some(), "once needs a transaction, or a failure would lose the event");
+    let statement = ProcessedEvents::default().once_statement(Engine::Postgres, consumer, event_id)?;
     let rows = sql_query(statement.sql()).bind::<Text, _>(statement.parameter()).execute(tx)?;
     Ok(statement.outcome(rows as u64))
 }

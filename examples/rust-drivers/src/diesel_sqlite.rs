@@ -1,6 +1,7 @@
 //! Diesel with SQLite.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use diesel::connection::{AnsiTransactionManager, TransactionManager};
 use diesel::sql_types::{Binary, Nullable, Text};
 use diesel::{RunQueryDsl, SqliteConnection, sql_query};
 use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
@@ -18,8 +19,10 @@ pub fn enqueue(tx: &mut SqliteConnection, event: NewEvent) -> Result<Enqueued> {
 }
 
 /// Marks an event as processed. Call this inside `connection.immediate_transaction(|tx| ...)`.
-pub fn once(tx: &mut SqliteConnection, event_id: &str) -> Result<Outcome> {
-    let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, event_id)?;
+pub fn once(tx: &mut SqliteConnection, consumer: &str, event_id: &str) -> Result<Outcome> {
+    let depth = AnsiTransactionManager::transaction_manager_status_mut(tx).transaction_depth()?;
+    ensure!(depth.is_some(), "once needs a transaction, or a failure would lose the event");
+    let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, consumer, event_id)?;
     let rows = sql_query(statement.sql()).bind::<Text, _>(statement.parameter()).execute(tx)?;
     Ok(statement.outcome(rows as u64))
 }

@@ -18,7 +18,7 @@ pub async fn place_order(pool: &PgPool, order_id: &str) -> Result<()> {
 /// The consumer commits the event's id and its effect together.
 pub async fn count_order(pool: &PgPool, event_id: &str) -> Result<()> {
     let mut tx = pool.begin().await?;
-    if once(&mut tx, event_id).await?.is_first() {
+    if once(&mut tx, "totals", event_id).await?.is_first() {
         sqlx::query("UPDATE totals SET orders = orders + 1").execute(&mut *tx).await?;
     }
     Ok(tx.commit().await?)

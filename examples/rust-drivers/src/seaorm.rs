@@ -17,8 +17,8 @@ pub async fn enqueue(tx: &DatabaseTransaction, event: NewEvent) -> Result<Enqueu
 }
 
 /// Marks an event as processed in the caller's transaction.
-pub async fn once(tx: &DatabaseTransaction, event_id: &str) -> Result<Outcome> {
-    let statement = ProcessedEvents::default().once_statement(engine(tx)?, event_id)?;
+pub async fn once(tx: &DatabaseTransaction, consumer: &str, event_id: &str) -> Result<Outcome> {
+    let statement = ProcessedEvents::default().once_statement(engine(tx)?, consumer, event_id)?;
     Ok(statement.outcome(execute(tx, statement.sql(), vec![statement.parameter().into()]).await?))
 }
 

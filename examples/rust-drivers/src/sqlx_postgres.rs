@@ -18,8 +18,8 @@ pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, event: NewEvent) -> Res
 }
 
 /// Marks an event as processed in the caller's transaction.
-pub async fn once(tx: &mut Transaction<'_, Postgres>, event_id: &str) -> Result<Outcome> {
-    let statement = ProcessedEvents::default().once_statement(Engine::Postgres, event_id)?;
+pub async fn once(tx: &mut Transaction<'_, Postgres>, consumer: &str, event_id: &str) -> Result<Outcome> {
+    let statement = ProcessedEvents::default().once_statement(Engine::Postgres, consumer, event_id)?;
     let result = sqlx::query(statement.sql()).bind(statement.parameter()).execute(&mut **tx).await?;
     Ok(statement.outcome(result.rows_affected()))
 }

@@ -17,8 +17,8 @@ pub async fn enqueue(tx: &mut Transaction<'_, Sqlite>, event: NewEvent) -> Resul
 }
 
 /// Marks an event as processed in the caller's transaction.
-pub async fn once(tx: &mut Transaction<'_, Sqlite>, event_id: &str) -> Result<Outcome> {
-    let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, event_id)?;
+pub async fn once(tx: &mut Transaction<'_, Sqlite>, consumer: &str, event_id: &str) -> Result<Outcome> {
+    let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, consumer, event_id)?;
     let result = sqlx::query(statement.sql()).bind(statement.parameter()).execute(&mut **tx).await?;
     Ok(statement.outcome(result.rows_affected()))
 }

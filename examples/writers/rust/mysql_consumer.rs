@@ -18,7 +18,7 @@ pub(crate) async fn create_table(pool: &MySqlPool) -> anyhow::Result<()> {
 pub(crate) async fn create_invoice(pool: &MySqlPool, meta: &EventMeta, body: &[u8]) -> anyhow::Result<()> {
     let order: OrderCreated = serde_json::from_slice(body)?;
     let mut tx = pool.begin().await?;
-    if once(&mut tx, meta.qualified_id()).await?.is_first() {
+    if once(&mut tx, "billing", meta.qualified_id()).await?.is_first() {
         let insert = sqlx::query("INSERT INTO invoices (order_id, cents) VALUES (?, ?)");
         insert.bind(&meta.aggregate_id).bind(order.total_cents).execute(&mut *tx).await?;
     }

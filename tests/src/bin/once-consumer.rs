@@ -7,62 +7,39 @@
 use std::io::{BufRead, Write};
 
 use anyhow::{Context, Result, ensure};
-use processed_events::{Outcome, once};
-use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
+use processed_events::once;
+use sqlx::{Connection, Executor, PgConnection, SqliteConnection};
 
-enum Database {
-    Postgres(PgConnection),
-    Sqlite(SqliteConnection),
-}
-
-impl Database {
-    async fn connect(url: &str) -> Result<Self> {
-        let mut database = if url.starts_with("postgres") {
-            Self::Postgres(PgConnection::connect(url).await?)
-        } else {
-            Self::Sqlite(SqliteConnection::connect(url).await?)
-        };
-        // Limit the wait for a killed consumer's locks, so that a failing test cannot hang.
-        database.execute("SET lock_timeout = '60s'", "PRAGMA busy_timeout = 60000").await?;
-        Ok(database)
-    }
-
-    async fn execute(&mut self, postgres: &str, sqlite: &str) -> Result<()> {
-        match self {
-            Self::Postgres(connection) => {
-                sqlx::raw_sql(AssertSqlSafe(postgres.to_owned())).execute(connection).await?;
+/// Processes the events from stdin on a connection to either engine.
+macro_rules! consume {
+    ($connection:ident, $begin:literal) => {{
+        let mut lines = std::io::stdin().lock().lines();
+        while let Some(id) = lines.next().transpose()? {
+            let mut tx = $connection.begin_with($begin).await?;
+            let outcome = once(&mut tx, "billing", &id).await?;
+            if outcome.is_first() {
+                sqlx::query("INSERT INTO effects VALUES ($1)").bind(&id).execute(&mut *tx).await?;
             }
-            Self::Sqlite(connection) => {
-                sqlx::raw_sql(AssertSqlSafe(sqlite.to_owned())).execute(connection).await?;
-            }
+            print_line(if outcome.is_first() { "first" } else { "duplicate" })?;
+            ensure!(lines.next().transpose()?.as_deref() == Some("commit"), "the next line must be `commit`");
+            tx.commit().await?;
+            print_line("committed")?;
         }
-        Ok(())
-    }
-
-    async fn once(&mut self, id: &str) -> Result<Outcome> {
-        Ok(match self {
-            Self::Postgres(connection) => once(connection, id).await?,
-            Self::Sqlite(connection) => once(connection, id).await?,
-        })
-    }
+    }};
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let url = std::env::args().nth(1).context("usage: once-consumer URL")?;
-    let mut database = Database::connect(&url).await?;
-    let mut lines = std::io::stdin().lock().lines();
-    while let Some(id) = lines.next().transpose()? {
-        database.execute("BEGIN", "BEGIN IMMEDIATE").await?;
-        let outcome = database.once(&id).await?;
-        if outcome.is_first() {
-            let effect = format!("INSERT INTO effects VALUES ('{id}')");
-            database.execute(&effect, &effect).await?;
-        }
-        print_line(if outcome.is_first() { "first" } else { "duplicate" })?;
-        ensure!(lines.next().transpose()?.as_deref() == Some("commit"), "the next line must be `commit`");
-        database.execute("COMMIT", "COMMIT").await?;
-        print_line("committed")?;
+    // The timeouts limit the wait for a killed consumer's locks, so that a failing test cannot hang.
+    if url.starts_with("postgres") {
+        let mut connection = PgConnection::connect(&url).await?;
+        connection.execute("SET lock_timeout = '60s'").await?;
+        consume!(connection, "BEGIN");
+    } else {
+        let mut connection = SqliteConnection::connect(&url).await?;
+        connection.execute("PRAGMA busy_timeout = 60000").await?;
+        consume!(connection, "BEGIN IMMEDIATE");
     }
     Ok(())
 }

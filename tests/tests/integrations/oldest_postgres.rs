@@ -31,13 +31,13 @@ async fn preparable(server: &Postgres) -> Vec<String> {
     let url = server.create_migrated_database().await.unwrap();
     let mut db = PgConnection::connect(&url).await.unwrap();
     ProcessedEvents::default().migrate(&mut db).await.unwrap();
-    SeqGuard::default().migrate(&mut db).await.unwrap();
+    SeqGuard::for_consumer("billing").unwrap().migrate(&mut db).await.unwrap();
     let mut names = Vec::new();
     for (package, table) in [
         ("outbox-postgres", "outbox_tasks"),
         ("outbox-schema", "outbox_tasks"),
         ("processed-events", "processed_events"),
-        ("processed-events", "processed_seqs"),
+        ("processed-events", "billing_seqs"),
     ] {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../crates/{package}/src/sql"));
         for file in sql_files(&directory) {

@@ -139,7 +139,7 @@ async fn producer_sql() {
 #[tokio::test]
 async fn consumer_sql() {
     const ROW_COUNTS: &str =
-        "SELECT (SELECT count(*) FROM processed_events), (SELECT count(*) FROM processed_seqs)";
+        "SELECT (SELECT count(*) FROM processed_events), (SELECT count(*) FROM billing_seqs)";
     let twice = |engine| consumer_blocks(engine).chain(consumer_blocks(engine));
     let url = shared().create_database().await.unwrap();
     let mut connection = sqlx::PgConnection::connect(&url).await.unwrap();
@@ -166,7 +166,8 @@ fn the_consumer_guide_creates_the_same_tables_as_the_crate() {
     for engine in [Engine::Postgres, Engine::Sqlite] {
         let documented: String =
             consumer_blocks(engine).filter(|block| block.contains("CREATE TABLE")).collect();
-        let migrations = ProcessedEvents::default().sql(engine) + &SeqGuard::default().sql(engine);
+        let migrations =
+            ProcessedEvents::default().sql(engine) + &SeqGuard::for_consumer("billing").unwrap().sql(engine);
         assert_eq!(words(&documented), words(&migrations), "{engine:?}");
     }
 }

@@ -1,5 +1,7 @@
--- The VALUES list contains one copy of sqlite_row.sql per id.
+-- Like sqlite_once.sql, with one row in VALUES per id.
 INSERT INTO {table} (event_id, processed_at)
-VALUES {rows}
+SELECT column1, CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)
+FROM (VALUES {rows})
+WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE event_id = substr(column1, instr(column1, '/') + 1))
 ON CONFLICT (event_id) DO NOTHING
 RETURNING event_id

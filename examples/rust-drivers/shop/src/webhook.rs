@@ -18,7 +18,7 @@ async fn apply(pool: &PgPool, meta: &EventMeta, body: &[u8]) -> anyhow::Result<(
     }
     let order: crate::orders::OrderCreated = serde_json::from_slice(body)?;
     let mut tx = pool.begin().await?;
-    if crate::outbox::once(&mut tx, &meta.qualified_id()).await?.is_first() {
+    if crate::outbox::once(&mut tx, "billing", &meta.qualified_id()).await?.is_first() {
         let insert = sqlx::query("INSERT INTO invoices (order_id, cents) VALUES ($1, $2)");
         insert.bind(&meta.aggregate_id).bind(order.total_cents).execute(&mut *tx).await?;
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use outbox_schema::{EnqueueError, Enqueued, JobArgs, NewEvent, idempotent_id};
 use processed_events::{Engine, Outcome};
+use sea_orm::ConnectionTrait;
 
 use crate::database::Database;
 
@@ -18,7 +19,7 @@ pub enum End {
 /// Each method runs one transaction.
 pub trait Driver {
     async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<Enqueued>;
-    async fn once(&mut self, event_id: &str, end: End) -> Result<Outcome>;
+    async fn once(&mut self, consumer: &str, event_id: &str, end: End) -> Result<Outcome>;
 }
 
 #[derive(serde::Serialize)]
@@ -102,11 +103,16 @@ async fn stores_every_field(database: &Database, driver: &mut impl Driver) -> Re
 }
 
 async fn deduplicates(database: &Database, driver: &mut impl Driver) -> Result<()> {
-    assert_eq!(driver.once("a", End::Rollback).await?, Outcome::First);
+    assert_eq!(driver.once("billing", "a", End::Rollback).await?, Outcome::First);
     assert_eq!(database.count("processed_events").await?, 0);
-    assert_eq!(driver.once("a", End::Commit).await?, Outcome::First);
-    assert_eq!(driver.once("a", End::Commit).await?, Outcome::Duplicate);
-    assert_eq!(driver.once("b", End::Commit).await?, Outcome::First);
-    assert_eq!(database.count("processed_events WHERE event_id IN ('a', 'b')").await?, 2);
+    assert_eq!(driver.once("billing", "a", End::Commit).await?, Outcome::First);
+    assert_eq!(driver.once("billing", "a", End::Commit).await?, Outcome::Duplicate);
+    assert_eq!(driver.once("billing", "b", End::Commit).await?, Outcome::First);
+    assert_eq!(driver.once("search", "a", End::Commit).await?, Outcome::First);
+    let stored = "processed_events WHERE event_id IN ('billing/a', 'billing/b', 'search/a')";
+    assert_eq!(database.count(stored).await?, 3);
+    let without_a_name = "INSERT INTO processed_events (event_id) VALUES ('c')";
+    database.connection.execute_unprepared(without_a_name).await?;
+    assert_eq!(driver.once("billing", "c", End::Commit).await?, Outcome::Duplicate);
     Ok(())
 }

@@ -19,21 +19,21 @@ macro_rules! driver {
     ($connection:ty, $module:ident, $transaction:ident) => {
         impl Driver for $connection {
             async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<Enqueued> {
-                $transaction!(self, $module::enqueue, event, end)
+                $transaction!(self, $module::enqueue, end, event)
             }
 
-            async fn once(&mut self, event_id: &str, end: End) -> Result<Outcome> {
-                $transaction!(self, $module::once, event_id, end)
+            async fn once(&mut self, consumer: &str, event_id: &str, end: End) -> Result<Outcome> {
+                $transaction!(self, $module::once, end, consumer, event_id)
             }
         }
     };
 }
 
 macro_rules! async_transaction {
-    ($pool:expr, $function:path, $argument:expr, $end:expr) => {{
+    ($pool:expr, $function:path, $end:expr, $($argument:expr),+) => {{
         let mut tx = $pool.begin().await?;
         #[allow(clippy::unnecessary_mut_passed, reason = "sqlx needs a mutable reference, SeaORM does not")]
-        let result = $function(&mut tx, $argument).await;
+        let result = $function(&mut tx, $($argument),+).await;
         match $end {
             End::Commit => tx.commit().await?,
             End::Rollback => tx.rollback().await?,
@@ -43,9 +43,9 @@ macro_rules! async_transaction {
 }
 
 macro_rules! diesel_transaction {
-    ($connection:expr, $function:path, $argument:expr, $end:expr) => {{
+    ($connection:expr, $function:path, $end:expr, $($argument:expr),+) => {{
         AnsiTransactionManager::begin_transaction($connection)?;
-        let result = $function($connection, $argument);
+        let result = $function($connection, $($argument),+);
         match $end {
             End::Commit => AnsiTransactionManager::commit_transaction($connection)?,
             End::Rollback => AnsiTransactionManager::rollback_transaction($connection)?,
@@ -82,6 +82,19 @@ async fn diesel_on_postgres() -> Result<()> {
 async fn diesel_on_sqlite() -> Result<()> {
     let database = Database::create(Engine::Sqlite, "diesel").await?;
     check(&database, <diesel::SqliteConnection as diesel::Connection>::establish(&database.url)?).await
+}
+
+#[tokio::test]
+async fn diesel_refuses_to_record_an_id_outside_a_transaction() -> Result<()> {
+    let postgres = Database::create(Engine::Postgres, "autocommit").await?;
+    let sqlite = Database::create(Engine::Sqlite, "autocommit").await?;
+    for result in [
+        diesel_postgres::once(&mut diesel::Connection::establish(&postgres.url)?, "billing", "a"),
+        diesel_sqlite::once(&mut diesel::Connection::establish(&sqlite.url)?, "billing", "a"),
+    ] {
+        assert!(result.unwrap_err().to_string().starts_with("once needs a transaction"));
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -148,7 +148,7 @@ pub(crate) fn check(setup: &Setup<'_>, attempts: &[Vec<Attempt>]) -> Result<Vec<
 /// Checks that `once` and `SeqGuard` each accept the first delivery of every source's event, and no other.
 fn check_consumers(setup: &Setup<'_>) -> Result<()> {
     let mut consumer = rusqlite::Connection::open_in_memory()?;
-    let (processed, guard) = (ProcessedEvents::default(), SeqGuard::default());
+    let (processed, guard) = (ProcessedEvents::default(), SeqGuard::for_consumer("billing")?);
     processed.migrate(&consumer)?;
     guard.migrate(&consumer)?;
     let (transaction, mut seen) = (consumer.transaction()?, HashSet::new());
@@ -157,7 +157,7 @@ fn check_consumers(setup: &Setup<'_>) -> Result<()> {
         ensure!(source.is_some(), "the source is unknown: {delivery:?}");
         let is_first = seen.insert((source, attempt_of(delivery)?));
         let meta = EventMeta::from_redis(delivery.headers.iter().map(|(name, value)| (name, value)))?;
-        let outcome = processed.once(&transaction, meta.qualified_id())?;
+        let outcome = processed.once(&transaction, "billing", meta.qualified_id())?;
         let arrival = guard.advance(
             &transaction,
             &meta.qualified_aggregate_type(),

@@ -33,13 +33,13 @@ async fn write_round(shard: &mut Fixture, round: i64) -> Result<()> {
 /// Processes the messages as the manual recommends. Returns the payloads that were applied, by store and key.
 async fn deduplicate(messages: &[Received]) -> Result<HashMap<(String, String), Vec<i64>>> {
     let mut database = SqliteConnection::connect("sqlite::memory:").await?;
-    let (guard, mut applied) = (SeqGuard::default(), HashMap::<_, Vec<_>>::new());
+    let (guard, mut applied) = (SeqGuard::for_consumer("billing")?, HashMap::<_, Vec<_>>::new());
     ProcessedEvents::default().migrate(&mut database).await?;
     guard.migrate(&mut database).await?;
     let mut tx = database.begin().await?;
     for message in messages {
         let meta = EventMeta::from_kafka(&message.headers)?;
-        if !once(&mut tx, meta.qualified_id()).await?.is_first() {
+        if !once(&mut tx, "billing", meta.qualified_id()).await?.is_first() {
             continue;
         }
         let arrival =

@@ -14,13 +14,13 @@ async fn results_are_in_input_order() {
         for library in LIBRARIES {
             let mut client = db.connect(library).await;
             client.execute("DELETE FROM processed_events").await.unwrap();
-            client.execute(db.begin()).await.unwrap();
+            client.begin(db.begin()).await.unwrap();
             assert_eq!(client.once("old").await.unwrap(), First);
             let ids = owned(&["z", "old", "a", "z", "ü", "a", "new"]);
             let outcomes = client.first_of(&ids).await.unwrap();
             assert_eq!(outcomes, [First, Duplicate, First, Duplicate, First, Duplicate, First]);
             assert_eq!(client.first_of(&[]).await.unwrap(), []);
-            client.execute("COMMIT").await.unwrap();
+            client.end("COMMIT").await.unwrap();
             assert_eq!(client.first_of(&ids).await.unwrap(), [Duplicate; 7]);
             assert_eq!(client.number("SELECT count(*) FROM processed_events").await, 5);
         }
@@ -48,16 +48,16 @@ async fn an_invalid_id_does_not_abort_the_transaction() {
     for db in Database::all().await {
         for library in LIBRARIES {
             let mut client = db.connect(library).await;
-            client.execute(db.begin()).await.unwrap();
-            for bad in ["", "a\0b", &"x".repeat(1025)] {
+            client.begin(db.begin()).await.unwrap();
+            for bad in ["", "a\0b", &"x".repeat(1025 - "billing/".len())] {
                 let error = client.first_of(&owned(&["good", bad])).await.unwrap_err();
-                assert!(error.to_string().starts_with("event id: "), "{error}");
+                assert!(error.to_string().contains("event id: "), "{error}");
                 assert!(!client.once(bad).await.unwrap_err().is_try_again());
             }
             // The previous call must not have aborted the transaction.
             assert_eq!(client.once("good").await.unwrap(), First);
-            assert_eq!(client.once(&"x".repeat(1024)).await.unwrap(), First);
-            client.execute("ROLLBACK").await.unwrap();
+            assert_eq!(client.once(&"x".repeat(1024 - "billing/".len())).await.unwrap(), First);
+            client.end("ROLLBACK").await.unwrap();
         }
     }
 }

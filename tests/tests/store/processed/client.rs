@@ -1,15 +1,15 @@
 //! Test databases for consumers, and a client that wraps any of the four drivers.
 
+use std::mem::ManuallyDrop;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use outbox_tests::postgres::shared;
-use processed_events::{
-    Arrival, Outcome, ProcessedError, ProcessedEvents, SeqGuard, rusqlite, tokio_postgres,
-};
+use processed_events::{Arrival, Outcome, ProcessedError};
 use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{AssertSqlSafe, ConnectOptions, Connection, PgConnection, SqliteConnection};
+use sqlx::{AssertSqlSafe, PgPool, PgTransaction, SqlitePool, SqliteTransaction};
 use tempfile::TempDir;
-use tokio::task::block_in_place;
+use tokio::sync::oneshot;
 
 /// Limits lock waits, so that a failing test cannot hang.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,134 +82,213 @@ impl Database {
     }
 }
 
-/// A connection through any driver. Tests control transactions with plain SQL, which works with every driver.
-pub(super) enum Client {
-    SqlxPostgres(PgConnection),
-    TokioPostgres(::tokio_postgres::Client),
-    SqlxSqlite(SqliteConnection),
-    Rusqlite(::rusqlite::Connection),
+/// A connection through any driver.
+///
+/// Tests begin and end transactions with SQL, which works with every driver. The driver's own `Transaction` therefore only
+/// carries the connection to the crate's functions.
+pub(super) struct Client {
+    pub(super) driver: Driver,
+    pub(super) consumer: &'static str,
+    is_in_transaction: bool,
+}
+
+pub(super) enum Driver {
+    SqlxPostgres(PgTransaction<'static>),
+    TokioPostgres(tokio_postgres::Client),
+    SqlxSqlite(SqliteTransaction<'static>),
+    Rusqlite(RusqliteThread),
+}
+
+type RusqliteCall = Box<dyn FnOnce(&rusqlite::Transaction<'_>) + Send>;
+
+/// The thread that owns a rusqlite transaction, which is not `Send`.
+pub(super) struct RusqliteThread(mpsc::Sender<RusqliteCall>);
+
+impl RusqliteThread {
+    fn spawn(mut connection: rusqlite::Connection) -> Self {
+        let (sender, calls) = mpsc::channel::<RusqliteCall>();
+        std::thread::spawn(move || {
+            let tx = connection.transaction().unwrap();
+            for call in calls {
+                call(&tx);
+            }
+        });
+        Self(sender)
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&rusqlite::Transaction<'_>) -> T + Send + 'static,
+    ) -> T {
+        let (sender, result) = oneshot::channel();
+        self.0.send(Box::new(move |tx| drop(sender.send(call(tx))))).unwrap();
+        result.await.unwrap()
+    }
+}
+
+/// Evaluates `$call` with the client's driver. `$api` is that driver's module of the crate, and `$tx` is the transaction or
+/// connection. With `transaction`, a call outside a transaction gets one of its own.
+macro_rules! with_driver {
+    ($client:expr, connection, |$api:ident, $tx:ident| $call:expr) => {
+        with_driver!(@match $client, |client| &*client, |$api, $tx| $call)
+    };
+    ($client:expr, transaction, |$api:ident, $tx:ident| $call:expr) => {{
+        let needs_transaction = !$client.is_in_transaction;
+        if needs_transaction {
+            $client.execute("BEGIN").await?;
+        }
+        // In an open transaction, PostgreSQL ignores another BEGIN.
+        let result = async {
+            with_driver!(@match $client, |client| &*ManuallyDrop::new(client.transaction().await?), |$api, $tx| $call)
+        };
+        let result = result.await;
+        if needs_transaction {
+            $client.execute(if result.is_ok() { "COMMIT" } else { "ROLLBACK" }).await?;
+        }
+        result
+    }};
+    (@match $client:expr, |$tokio_client:ident| $tokio_tx:expr, |$api:ident, $tx:ident| $call:expr) => {
+        match &mut $client.driver {
+            Driver::SqlxPostgres($tx) => {
+                use processed_events as $api;
+                $call.await
+            }
+            Driver::SqlxSqlite($tx) => {
+                use processed_events as $api;
+                $call.await
+            }
+            Driver::TokioPostgres($tokio_client) => {
+                use processed_events::tokio_postgres as $api;
+                let $tx = $tokio_tx;
+                $call.await
+            }
+            Driver::Rusqlite(thread) => {
+                use processed_events::rusqlite as $api;
+                thread.run(move |$tx| $call).await
+            }
+        }
+    };
 }
 
 impl Client {
     pub(super) async fn connect(url: &str, library: Library) -> Self {
-        match (url.strip_prefix("sqlite://"), library) {
-            (None, Library::Sqlx) => Self::SqlxPostgres(PgConnection::connect(url).await.unwrap()),
+        let driver = match (url.strip_prefix("sqlite://"), library) {
+            (None, Library::Sqlx) => {
+                Driver::SqlxPostgres(PgPool::connect_lazy(url).unwrap().begin().await.unwrap())
+            }
             (None, Library::Native) => {
-                let (client, connection) =
-                    ::tokio_postgres::connect(url, ::tokio_postgres::NoTls).await.unwrap();
+                let (client, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await.unwrap();
                 // Connection errors also surface through the client, so they can be ignored here.
                 tokio::spawn(async { drop(connection.await) });
-                Self::TokioPostgres(client)
+                client.batch_execute("BEGIN").await.unwrap();
+                Driver::TokioPostgres(client)
             }
             (Some(path), Library::Sqlx) => {
                 let options = SqliteConnectOptions::new().filename(path).create_if_missing(true);
-                Self::SqlxSqlite(options.busy_timeout(LOCK_TIMEOUT).connect().await.unwrap())
+                let pool = SqlitePool::connect_lazy_with(options.busy_timeout(LOCK_TIMEOUT));
+                Driver::SqlxSqlite(pool.begin().await.unwrap())
             }
             (Some(path), Library::Native) => {
-                let connection = ::rusqlite::Connection::open(path).unwrap();
+                let connection = rusqlite::Connection::open(path).unwrap();
                 connection.busy_timeout(LOCK_TIMEOUT).unwrap();
-                Self::Rusqlite(connection)
+                Driver::Rusqlite(RusqliteThread::spawn(connection))
             }
-        }
+        };
+        let mut client = Self { driver, consumer: "billing", is_in_transaction: true };
+        client.end("ROLLBACK").await.unwrap();
+        client
     }
 
     /// Runs one or more statements.
     pub(super) async fn execute(&mut self, sql: &str) -> Result<(), ProcessedError> {
         let text = AssertSqlSafe(sql.to_owned());
-        match self {
-            Self::SqlxPostgres(connection) => sqlx::raw_sql(text).execute(connection).await.map(|_| ())?,
-            Self::TokioPostgres(client) => client.batch_execute(sql).await?,
-            Self::SqlxSqlite(connection) => sqlx::raw_sql(text).execute(connection).await.map(|_| ())?,
+        match &mut self.driver {
+            Driver::SqlxPostgres(tx) => sqlx::raw_sql(text).execute(&mut **tx).await.map(drop)?,
+            Driver::TokioPostgres(client) => client.batch_execute(sql).await?,
+            Driver::SqlxSqlite(tx) => sqlx::raw_sql(text).execute(&mut **tx).await.map(drop)?,
             // Some pragmas return a row, which `execute_batch` tolerates.
-            Self::Rusqlite(connection) => block_in_place(|| connection.execute_batch(sql))?,
+            Driver::Rusqlite(thread) => thread.run(move |tx| tx.execute_batch(&text.0)).await?,
         }
         Ok(())
+    }
+
+    pub(super) async fn begin(&mut self, sql: &str) -> Result<(), ProcessedError> {
+        self.is_in_transaction = true;
+        self.execute(sql).await
+    }
+
+    /// Runs `COMMIT` or `ROLLBACK`.
+    pub(super) async fn end(&mut self, sql: &str) -> Result<(), ProcessedError> {
+        self.is_in_transaction = false;
+        self.execute(sql).await
     }
 
     /// Runs a query that returns a single integer.
     pub(super) async fn number(&mut self, sql: &str) -> i64 {
         let text = AssertSqlSafe(sql.to_owned());
-        match self {
-            Self::SqlxPostgres(connection) => sqlx::query_scalar(text).fetch_one(connection).await.unwrap(),
-            Self::TokioPostgres(client) => client.query_one(sql, &[]).await.unwrap().get(0),
-            Self::SqlxSqlite(connection) => sqlx::query_scalar(text).fetch_one(connection).await.unwrap(),
-            Self::Rusqlite(connection) => connection.query_row(sql, [], |row| row.get(0)).unwrap(),
+        match &mut self.driver {
+            Driver::SqlxPostgres(tx) => sqlx::query_scalar(text).fetch_one(&mut **tx).await.unwrap(),
+            Driver::TokioPostgres(client) => client.query_one(sql, &[]).await.unwrap().get(0),
+            Driver::SqlxSqlite(tx) => sqlx::query_scalar(text).fetch_one(&mut **tx).await.unwrap(),
+            Driver::Rusqlite(thread) => {
+                thread.run(move |tx| tx.query_row(&text.0, [], |row| row.get(0))).await.unwrap()
+            }
         }
     }
 
     pub(super) async fn migrate(&mut self, table: &str) -> Result<(), ProcessedError> {
-        let sqlx = ProcessedEvents::in_table(table)?;
-        match self {
-            Self::SqlxPostgres(connection) => sqlx.migrate(connection).await,
-            Self::TokioPostgres(client) => {
-                tokio_postgres::ProcessedEvents::in_table(table)?.migrate(client).await
-            }
-            Self::SqlxSqlite(connection) => sqlx.migrate(connection).await,
-            Self::Rusqlite(connection) => {
-                let events = rusqlite::ProcessedEvents::in_table(table)?;
-                block_in_place(|| events.migrate(connection))
-            }
-        }
+        let table = table.to_owned();
+        with_driver!(self, connection, |api, tx| api::ProcessedEvents::in_table(&table)?.migrate(tx))
     }
 
     pub(super) async fn once(&mut self, id: &str) -> Result<Outcome, ProcessedError> {
-        match self {
-            Self::SqlxPostgres(connection) => processed_events::once(connection, id).await,
-            Self::TokioPostgres(client) => tokio_postgres::once(client, id).await,
-            Self::SqlxSqlite(connection) => processed_events::once(connection, id).await,
-            Self::Rusqlite(connection) => block_in_place(|| rusqlite::once(connection, id)),
-        }
+        let (consumer, id) = (self.consumer, id.to_owned());
+        with_driver!(self, transaction, |api, tx| api::once(tx, consumer, id))
     }
 
     pub(super) async fn first_of(&mut self, ids: &[String]) -> Result<Vec<Outcome>, ProcessedError> {
-        match self {
-            Self::SqlxPostgres(connection) => processed_events::first_of(connection, ids).await,
-            Self::TokioPostgres(client) => tokio_postgres::first_of(client, ids).await,
-            Self::SqlxSqlite(connection) => processed_events::first_of(connection, ids).await,
-            Self::Rusqlite(connection) => block_in_place(|| rusqlite::first_of(connection, ids)),
+        let (consumer, ids) = (self.consumer, ids.to_vec());
+        with_driver!(self, transaction, |api, tx| api::first_of(tx, consumer, ids))
+    }
+
+    /// Creates a table, and passes `id` to its `once` and then to its `first_of`.
+    pub(super) async fn record_twice_in(
+        &mut self,
+        schema: Option<&'static str>,
+        table: &'static str,
+        id: uuid::Uuid,
+    ) -> Result<[Outcome; 2], ProcessedError> {
+        macro_rules! handle {
+            ($api:ident) => {
+                match schema {
+                    Some(schema) => $api::ProcessedEvents::in_schema(schema, table)?,
+                    None => $api::ProcessedEvents::in_table(table)?,
+                }
+            };
         }
+        with_driver!(self, connection, |api, tx| handle!(api).migrate(tx))?;
+        let first = with_driver!(self, transaction, |api, tx| handle!(api).once(tx, "billing", id))?;
+        let second = with_driver!(self, transaction, |api, tx| handle!(api).first_of(
+            tx,
+            "billing",
+            [id.to_string()]
+        ))?;
+        Ok([first, second[0]])
     }
 
     pub(super) async fn purge(&mut self, older_than: Duration, batch: u32) -> Result<u64, ProcessedError> {
-        let sqlx = ProcessedEvents::default();
-        match self {
-            Self::SqlxPostgres(connection) => sqlx.purge(connection, older_than, batch).await,
-            Self::TokioPostgres(client) => {
-                tokio_postgres::ProcessedEvents::default().purge(client, older_than, batch).await
-            }
-            Self::SqlxSqlite(connection) => sqlx.purge(connection, older_than, batch).await,
-            Self::Rusqlite(connection) => {
-                let events = rusqlite::ProcessedEvents::default();
-                block_in_place(|| events.purge(connection, older_than, batch))
-            }
-        }
+        with_driver!(self, connection, |api, tx| api::ProcessedEvents::default().purge(tx, older_than, batch))
     }
 
     pub(super) async fn migrate_guard(&mut self) -> Result<(), ProcessedError> {
-        let sqlx = SeqGuard::default();
-        match self {
-            Self::SqlxPostgres(connection) => sqlx.migrate(connection).await,
-            Self::TokioPostgres(client) => tokio_postgres::SeqGuard::default().migrate(client).await,
-            Self::SqlxSqlite(connection) => sqlx.migrate(connection).await,
-            Self::Rusqlite(connection) => {
-                block_in_place(|| rusqlite::SeqGuard::default().migrate(connection))
-            }
-        }
+        let consumer = self.consumer;
+        with_driver!(self, connection, |api, tx| api::SeqGuard::for_consumer(consumer)?.migrate(tx))
     }
 
     pub(super) async fn advance(&mut self, id: &str, seq: i64) -> Result<Arrival, ProcessedError> {
-        let sqlx = SeqGuard::default();
-        match self {
-            Self::SqlxPostgres(connection) => sqlx.advance(connection, "Order", id, seq).await,
-            Self::TokioPostgres(client) => {
-                tokio_postgres::SeqGuard::default().advance(client, "Order", id, seq).await
-            }
-            Self::SqlxSqlite(connection) => sqlx.advance(connection, "Order", id, seq).await,
-            Self::Rusqlite(connection) => {
-                let guard = rusqlite::SeqGuard::default();
-                block_in_place(|| guard.advance(connection, "Order", id, seq))
-            }
-        }
+        let (consumer, id) = (self.consumer, id.to_owned());
+        with_driver!(self, transaction, |api, tx| api::SeqGuard::for_consumer(consumer)?
+            .advance(tx, "Order", &id, seq))
     }
 
     /// Waits until at least `sessions` sessions in this PostgreSQL database are blocked on a lock.

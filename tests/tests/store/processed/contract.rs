@@ -17,9 +17,9 @@ fn spawn_mark(db: &Database, mut client: Client, id: String) -> (oneshot::Receiv
     let begin = db.begin();
     let task = tokio::spawn(async move {
         let _ = notify_started.send(());
-        client.execute(begin).await?;
+        client.begin(begin).await?;
         let outcome = client.once(&id).await?;
-        client.execute("COMMIT").await?;
+        client.end("COMMIT").await?;
         Ok(outcome)
     });
     (started, task)
@@ -35,7 +35,7 @@ async fn a_concurrent_duplicate_waits_for_the_first_transaction() {
             for (end, expected) in [("COMMIT", Outcome::Duplicate), ("ROLLBACK", Outcome::First)] {
                 let id = format!("{round}-{end}");
                 let (mut a, b) = (db.connect(one).await, db.connect(other).await);
-                a.execute(db.begin()).await.unwrap();
+                a.begin(db.begin()).await.unwrap();
                 assert_eq!(a.once(&id).await.unwrap(), Outcome::First);
                 let (started, waiting) = spawn_mark(&db, b, id.clone());
                 started.await.unwrap();
@@ -43,10 +43,56 @@ async fn a_concurrent_duplicate_waits_for_the_first_transaction() {
                     observer.until_waiting(1).await;
                 }
                 assert!(!waiting.is_finished(), "{one:?}, {other:?}: the second transaction did not wait");
-                a.execute(end).await.unwrap();
+                a.end(end).await.unwrap();
                 let outcome = waiting.await.unwrap().unwrap();
                 assert_eq!(outcome, expected, "{one:?}, {other:?}, {end}");
                 assert_eq!(a.once(&id).await.unwrap(), Outcome::Duplicate);
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_consumer_of_a_database_applies_every_event() {
+    for db in Database::all().await {
+        for (round, library) in LIBRARIES.into_iter().enumerate() {
+            let (mut client, id) = (db.connect(library).await, round.to_string());
+            let batch = [format!("{id}a"), format!("{id}b")];
+            for (outcome, arrival) in
+                [(Outcome::First, InOrder), (Outcome::Duplicate, OutOfOrder { last: 1 })]
+            {
+                for consumer in ["billing", "search"] {
+                    client.consumer = consumer;
+                    client.migrate_guard().await.unwrap();
+                    assert_eq!(client.once(&id).await.unwrap(), outcome);
+                    assert_eq!(client.first_of(&batch).await.unwrap(), [outcome; 2]);
+                    assert_eq!(client.advance(&id, 1).await.unwrap(), arrival);
+                }
+            }
+            let stored = format!(
+                "SELECT count(*) FROM processed_events WHERE event_id IN ('search/{id}', 'search/{id}a')"
+            );
+            assert_eq!(client.number(&stored).await, 2);
+        }
+    }
+}
+
+/// Version 0.1.4 stored the ids without a consumer's name.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_without_a_name_counts_for_every_consumer() {
+    let ids = ["0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90", "eu:7", "é/7/paid"].map(str::to_owned);
+    for db in Database::all().await {
+        let insert = format!("INSERT INTO processed_events (event_id) VALUES ('{}')", ids.join("'), ('"));
+        db.connect(Library::Sqlx).await.execute(&insert).await.unwrap();
+        for (round, library) in LIBRARIES.into_iter().enumerate() {
+            let mut client = db.connect(library).await;
+            for consumer in ["billing", "search"] {
+                client.consumer = consumer;
+                for id in &ids {
+                    assert_eq!(client.once(id).await.unwrap(), Outcome::Duplicate, "{library:?}: {id}");
+                    let outcomes = client.first_of(&[id.clone(), format!("{round}/{id}")]).await.unwrap();
+                    assert_eq!(outcomes, [Outcome::Duplicate, Outcome::First], "{library:?}: {id}");
+                }
             }
         }
     }
@@ -68,9 +114,9 @@ async fn batches_in_opposite_orders_never_deadlock() {
             let reversed: Vec<String> = ids.iter().rev().cloned().collect();
             let begin = db.begin();
             let batch = |mut client: Client, ids: Vec<String>| async move {
-                client.execute(begin).await?;
+                client.begin(begin).await?;
                 let outcomes = client.first_of(&ids).await?;
-                client.execute("COMMIT").await?;
+                client.end("COMMIT").await?;
                 Ok::<_, ProcessedError>(outcomes)
             };
             let (one, other) = (tokio::spawn(batch(a, ids)), tokio::spawn(batch(b, reversed)));
@@ -89,18 +135,18 @@ async fn out_of_order_events_are_detected() {
             let mut client = db.connect(library).await;
             client.migrate_guard().await.unwrap();
             client.migrate_guard().await.unwrap();
-            client.execute("DELETE FROM processed_seqs").await.unwrap();
+            client.execute("DELETE FROM billing_seqs").await.unwrap();
             let mut arrivals = Vec::new();
             for (id, seq) in [("a", 3), ("a", 7), ("b", 5), ("a", 5), ("a", 7), ("a", 8), ("b", 6)] {
-                client.execute(db.begin()).await.unwrap();
+                client.begin(db.begin()).await.unwrap();
                 arrivals.push(client.advance(id, seq).await.unwrap());
-                client.execute("COMMIT").await.unwrap();
+                client.end("COMMIT").await.unwrap();
             }
             let late = OutOfOrder { last: 7 };
             assert_eq!(arrivals, [InOrder, InOrder, InOrder, late, late, InOrder, InOrder]);
-            client.execute(db.begin()).await.unwrap();
+            client.begin(db.begin()).await.unwrap();
             assert_eq!(client.advance("a", 100).await.unwrap(), InOrder);
-            client.execute("ROLLBACK").await.unwrap();
+            client.end("ROLLBACK").await.unwrap();
             assert_eq!(client.advance("a", 9).await.unwrap(), InOrder);
             let nul = client.advance("a\0", 1).await.unwrap_err().to_string();
             assert_eq!(nul, "aggregate_id: must not contain NUL");
@@ -137,13 +183,13 @@ async fn events_of_an_aggregate_wait_for_each_other() {
                     assert_eq!(observer.advance(&id, 2).await.unwrap(), InOrder);
                 }
                 let (mut a, b) = (db.connect(library).await, db.connect(library).await);
-                a.execute(db.begin()).await.unwrap();
+                a.begin(db.begin()).await.unwrap();
                 let _ = a.advance(&id, open).await.unwrap();
                 let waiting = tokio::spawn(advance(b, db.begin(), id.clone(), waits));
                 if db.has_row_locks() {
                     observer.until_waiting(1).await;
                 }
-                a.execute(end).await.unwrap();
+                a.end(end).await.unwrap();
                 assert_eq!(waiting.await.unwrap(), expected, "{id}");
             }
         }
@@ -151,8 +197,8 @@ async fn events_of_an_aggregate_wait_for_each_other() {
 }
 
 async fn advance(mut client: Client, begin: &str, id: String, seq: i64) -> Arrival {
-    client.execute(begin).await.unwrap();
+    client.begin(begin).await.unwrap();
     let arrival = client.advance(&id, seq).await.unwrap();
-    client.execute("COMMIT").await.unwrap();
+    client.end("COMMIT").await.unwrap();
     arrival
 }

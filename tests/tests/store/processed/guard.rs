@@ -8,7 +8,7 @@ use super::tables::guide_sql;
 /// The SQL in the consumer guide and `SeqGuard` can share a table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_sql_advances_the_guard() {
-    let sql = guide_sql("INSERT INTO processed_seqs");
+    let sql = guide_sql("INSERT INTO billing_seqs");
     for db in Database::all().await {
         let mut client = db.connect(Library::Sqlx).await;
         client.migrate_guard().await.unwrap();
@@ -28,12 +28,12 @@ async fn a_snapshot_older_than_the_last_seq_causes_a_retryable_error() {
             let id = round.to_string();
             let (mut a, mut b) = (db.connect(library).await, db.connect(library).await);
             a.migrate_guard().await.unwrap();
-            b.execute(db.dialect("BEGIN ISOLATION LEVEL REPEATABLE READ", "BEGIN")).await.unwrap();
+            b.begin(db.dialect("BEGIN ISOLATION LEVEL REPEATABLE READ", "BEGIN")).await.unwrap();
             b.number("SELECT count(*) FROM effects").await;
             assert_eq!(a.advance(&id, 5).await.unwrap(), InOrder);
             let error = b.advance(&id, 6).await.unwrap_err();
             assert!(error.is_try_again(), "{error}");
-            b.execute("ROLLBACK").await.unwrap();
+            b.end("ROLLBACK").await.unwrap();
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Tests the `processed-events` crate with all four drivers, on SQLite and PostgreSQL.
 
-mod autocommit;
 mod batches;
 mod client;
 mod contract;
 mod guard;
 mod kills;
 mod races;
+mod rollbacks;
 mod tables;

@@ -21,14 +21,14 @@ async fn a_stale_snapshot_causes_a_retryable_error() {
             for begin in begins {
                 let id = format!("{round}-{begin}");
                 let (mut a, mut b) = (db.connect(one).await, db.connect(other).await);
-                b.execute(begin).await.unwrap();
+                b.begin(begin).await.unwrap();
                 b.number("SELECT count(*) FROM effects").await;
                 assert_eq!(a.once(&id).await.unwrap(), Outcome::First);
                 assert_try_again(b.once(&id).await);
-                b.execute("ROLLBACK").await.unwrap();
-                b.execute(begin).await.unwrap();
+                b.end("ROLLBACK").await.unwrap();
+                b.begin(begin).await.unwrap();
                 assert_eq!(b.once(&id).await.unwrap(), Outcome::Duplicate);
-                b.execute("ROLLBACK").await.unwrap();
+                b.end("ROLLBACK").await.unwrap();
             }
         }
     }
@@ -47,14 +47,14 @@ async fn a_lock_timeout_is_retryable() {
         for (round, (one, other)) in pairs().into_iter().enumerate() {
             let id = round.to_string();
             let (mut a, mut b) = (db.connect(one).await, db.connect(other).await);
-            a.execute(db.begin()).await.unwrap();
+            a.begin(db.begin()).await.unwrap();
             assert_eq!(a.once(&id).await.unwrap(), Outcome::First);
             b.execute(short_timeout).await.unwrap();
-            b.execute("BEGIN").await.unwrap();
+            b.begin("BEGIN").await.unwrap();
             assert_try_again(b.once(&id).await);
-            b.execute("ROLLBACK").await.unwrap();
+            b.end("ROLLBACK").await.unwrap();
             assert_try_again(b.execute(db.dialect("DROP TABLE processed_events", "BEGIN IMMEDIATE")).await);
-            a.execute("ROLLBACK").await.unwrap();
+            a.end("ROLLBACK").await.unwrap();
         }
     }
 }
@@ -68,16 +68,16 @@ async fn a_deadlock_is_retryable() {
             let (x, y) = (format!("x{round}"), format!("y{round}"));
             let (mut a, mut b) = (db.connect(one).await, db.connect(other).await);
             for (client, first) in [(&mut a, &x), (&mut b, &y)] {
-                client.execute("SET deadlock_timeout = '20ms'; BEGIN").await.unwrap();
+                client.begin("SET deadlock_timeout = '20ms'; BEGIN").await.unwrap();
                 assert_eq!(client.once(first).await.unwrap(), Outcome::First);
             }
             let crossing = tokio::spawn(async move {
                 let outcome = a.once(&y).await;
-                a.execute("ROLLBACK").await.unwrap();
+                a.end("ROLLBACK").await.unwrap();
                 outcome
             });
             let outcome = b.once(&x).await;
-            b.execute("ROLLBACK").await.unwrap();
+            b.end("ROLLBACK").await.unwrap();
             let (won, lost) = match (crossing.await.unwrap(), outcome) {
                 (Ok(won), lost) | (lost, Ok(won)) => (won, lost),
                 (one, other) => panic!("both transactions failed: {one:?}, {other:?}"),
@@ -116,17 +116,17 @@ async fn consume(mut client: Client, begin: &str, seed: u64) -> usize {
     pending.shuffle(&mut rng);
     let mut firsts = 0;
     while let Some(event) = pending.pop() {
-        client.execute(begin).await.unwrap();
+        client.begin(begin).await.unwrap();
         let outcome = client.once(&event.to_string()).await.unwrap();
         if outcome.is_first() {
             client.execute(&format!("INSERT INTO effects VALUES ('{event}')")).await.unwrap();
         }
         if rng.random_bool(0.33) {
-            client.execute("ROLLBACK").await.unwrap();
+            client.end("ROLLBACK").await.unwrap();
             pending.insert(0, event);
             continue;
         }
-        client.execute("COMMIT").await.unwrap();
+        client.end("COMMIT").await.unwrap();
         firsts += usize::from(outcome.is_first());
     }
     firsts

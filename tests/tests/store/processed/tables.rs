@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use processed_events::{Engine, Outcome, ProcessedEvents, SeqGuard, rusqlite, tokio_postgres};
+use processed_events::{Engine, Outcome, ProcessedEvents, SeqGuard};
 use tokio::task::JoinSet;
 
-use super::client::{Client, Database, LIBRARIES, Library};
+use super::client::{Client, Database, Driver, LIBRARIES, Library};
 use crate::guide::{CONSUMER_GUIDE, sql_blocks};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 // The INSERT statements that a consumer might run if it does not use the crate. Both set the timestamp
 // explicitly.
-const POSTGRES: &str = "INSERT INTO processed_events (event_id, processed_at) VALUES ('e1', NOW()) ON CONFLICT (event_id) DO NOTHING";
+const POSTGRES: &str = "INSERT INTO processed_events (event_id, processed_at) VALUES ('billing/e1', NOW()) ON CONFLICT (event_id) DO NOTHING";
 const SQLITE: &str = "INSERT INTO processed_events (event_id, processed_at) \
-    VALUES ('e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
+    VALUES ('billing/e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
 
 /// Returns the first SQL block in docs/reference/messages.md that contains `part`.
 pub(super) fn guide_sql(part: &str) -> &'static str {
@@ -92,7 +92,7 @@ async fn migrating_an_existing_table_waits_for_no_transaction() {
     for db in Database::all().await {
         let mut running = db.connect(Library::Sqlx).await;
         running.migrate_guard().await.unwrap();
-        running.execute(db.begin()).await.unwrap();
+        running.begin(db.begin()).await.unwrap();
         assert!(running.once("e").await.unwrap().is_first());
         running.migrate("another_table").await.unwrap();
         for library in LIBRARIES {
@@ -134,87 +134,36 @@ async fn a_migration_creates_only_what_is_missing_and_permitted() {
 /// Uses table and schema names that need quoting. These tables must be independent of the default table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn custom_tables_are_independent() {
-    let longest = "x".repeat(50);
+    let longest = "the_name_of_this_table_has_the_limit_of_50_bytes__";
     for db in Database::all().await {
         let schema = db.dialect("CREATE SCHEMA \"my \"\"schema\"", "ATTACH ':memory:' AS \"my \"\"schema\"");
         for (round, library) in LIBRARIES.into_iter().enumerate() {
-            for name in ["Billing.\"pro'ce\\ss$$ed", &longest] {
+            for name in ["Billing.\"pro'ce\\ss$$ed", longest] {
                 let mut client = db.connect(library).await;
                 if !db.is_postgres() || (round == 0 && name != longest) {
                     client.execute(schema).await.unwrap();
                 }
                 assert_eq!(client.once("e").await.unwrap().is_first(), round == 0 && name != longest);
-                in_named_tables(&mut client, name, round).await;
+                for schema in [None, Some("my \"schema")] {
+                    let outcomes =
+                        client.record_twice_in(schema, name, uuid::Uuid::from_u128(round as u128)).await;
+                    assert_eq!(outcomes.unwrap(), [Outcome::First, Outcome::Duplicate], "{name}");
+                }
             }
         }
     }
-}
-
-async fn in_named_tables(client: &mut Client, name: &str, round: usize) {
-    let (schema, id) = ("my \"schema", uuid::Uuid::from_u128(round as u128));
-    let outcomes: Vec<Outcome> = match client {
-        Client::SqlxPostgres(connection) => {
-            let (events, inner) = (ProcessedEvents::in_table(name), ProcessedEvents::in_schema(schema, name));
-            let (events, inner) = (events.unwrap(), inner.unwrap());
-            events.migrate(connection).await.unwrap();
-            inner.migrate(connection).await.unwrap();
-            SeqGuard::in_schema(schema, "seqs").unwrap().migrate(connection).await.unwrap();
-            vec![
-                events.once(connection, id).await.unwrap(),
-                inner.once(connection, &id).await.unwrap(),
-                inner.first_of(connection, [id.to_string()]).await.unwrap()[0],
-            ]
-        }
-        Client::TokioPostgres(client) => {
-            use tokio_postgres::ProcessedEvents;
-            let (events, inner) = (ProcessedEvents::in_table(name), ProcessedEvents::in_schema(schema, name));
-            let (events, inner) = (events.unwrap(), inner.unwrap());
-            events.migrate(client).await.unwrap();
-            inner.migrate(client).await.unwrap();
-            vec![
-                events.once(client, id).await.unwrap(),
-                inner.once(client, &id).await.unwrap(),
-                inner.first_of(client, [id.to_string()]).await.unwrap()[0],
-            ]
-        }
-        Client::SqlxSqlite(connection) => {
-            let (events, inner) = (ProcessedEvents::in_table(name), ProcessedEvents::in_schema(schema, name));
-            let (events, inner) = (events.unwrap(), inner.unwrap());
-            events.migrate(connection).await.unwrap();
-            inner.migrate(connection).await.unwrap();
-            SeqGuard::in_schema(schema, "seqs").unwrap().migrate(connection).await.unwrap();
-            vec![
-                events.once(connection, id).await.unwrap(),
-                inner.once(connection, &id).await.unwrap(),
-                inner.first_of(connection, [id.to_string()]).await.unwrap()[0],
-            ]
-        }
-        Client::Rusqlite(connection) => {
-            use rusqlite::ProcessedEvents;
-            let (events, inner) = (ProcessedEvents::in_table(name), ProcessedEvents::in_schema(schema, name));
-            let (events, inner) = (events.unwrap(), inner.unwrap());
-            events.migrate(connection).unwrap();
-            inner.migrate(connection).unwrap();
-            vec![
-                events.once(connection, id).unwrap(),
-                inner.once(connection, id).unwrap(),
-                inner.first_of(connection, [id.to_string()]).unwrap()[0],
-            ]
-        }
-    };
-    assert_eq!(outcomes, [Outcome::First, Outcome::First, Outcome::Duplicate], "{name}");
 }
 
 /// Inserts `rows` ids that were processed `hours` ago, according to the database's clock.
 async fn fill(client: &mut Client, db: &Database, name: &str, rows: u32, hours: u32) {
     let insert = if db.is_postgres() {
         format!(
-            "INSERT INTO processed_events SELECT '{name}' || n, now() - interval '{hours} hours' FROM generate_series(1, {rows}) n"
+            "INSERT INTO processed_events SELECT 'billing/{name}' || n, now() - interval '{hours} hours' FROM generate_series(1, {rows}) n"
         )
     } else {
         format!(
             "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < {rows})
-             INSERT INTO processed_events SELECT '{name}' || n,
+             INSERT INTO processed_events SELECT 'billing/{name}' || n,
                  CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER) - {hours} * 3600000 FROM n"
         )
     };
@@ -260,7 +209,9 @@ async fn a_purge_keeps_the_unexpired_rows_of_a_partitioned_table() {
             fill(&mut client, &db, "new", 50, 0).await;
             assert_eq!(client.purge(DAY, 20).await.unwrap(), 51);
             assert_eq!(
-                client.number("SELECT count(*) FROM processed_events WHERE event_id LIKE 'new%'").await,
+                client
+                    .number("SELECT count(*) FROM processed_events WHERE event_id LIKE 'billing/new%'")
+                    .await,
                 50
             );
         }
@@ -292,12 +243,14 @@ async fn purges_share_the_work_and_consumers_wait_for_them() {
         fill(&mut a, &db, "old", 100, 25).await;
         // Fail instead of hanging if the purge waits for the locked rows.
         b.execute("SET lock_timeout = '10s'").await.unwrap();
-        a.execute("BEGIN; DELETE FROM processed_events WHERE event_id IN ('old1', 'old2')").await.unwrap();
+        a.begin("BEGIN; DELETE FROM processed_events WHERE event_id IN ('billing/old1', 'billing/old2')")
+            .await
+            .unwrap();
         assert_eq!(b.purge(DAY, 10).await.unwrap(), 98);
         let mut c = db.connect(Library::Sqlx).await;
         let waiting = tokio::spawn(async move { c.once("old1").await });
         b.until_waiting(1).await;
-        a.execute("COMMIT").await.unwrap();
+        a.end("COMMIT").await.unwrap();
         assert_eq!(waiting.await.unwrap().unwrap(), Outcome::First);
     }
 }
@@ -312,19 +265,19 @@ async fn a_purge_finds_old_rows_by_the_index() {
         let mut client = db.connect(Library::Sqlx).await;
         fill(&mut client, &db, "young", 20_000, 1).await;
         fill(&mut client, &db, "old", 50, 25).await;
-        let plan: Vec<String> = match &mut client {
-            Client::SqlxPostgres(connection) => {
-                sqlx::raw_sql("ANALYZE processed_events").execute(&mut *connection).await.unwrap();
+        let plan: Vec<String> = match &mut client.driver {
+            Driver::SqlxPostgres(connection) => {
+                sqlx::raw_sql("ANALYZE processed_events").execute(&mut **connection).await.unwrap();
                 let purge = format!("EXPLAIN {}", PURGE_POSTGRES.replace("{table}", "processed_events"));
                 let explain = sqlx::query_scalar(sqlx::AssertSqlSafe(purge)).bind(24 * 3600 * 1_000_000_i64);
-                explain.bind(1000_i64).fetch_all(connection).await.unwrap()
+                explain.bind(1000_i64).fetch_all(&mut **connection).await.unwrap()
             }
-            Client::SqlxSqlite(connection) => {
+            Driver::SqlxSqlite(connection) => {
                 let purge =
                     format!("EXPLAIN QUERY PLAN {}", PURGE_SQLITE.replace("{table}", "processed_events"));
                 let explain = sqlx::query_as(sqlx::AssertSqlSafe(purge)).bind(24 * 3600 * 1000_i64);
                 let rows: Vec<(i64, i64, i64, String)> =
-                    explain.bind(1000_i64).fetch_all(connection).await.unwrap();
+                    explain.bind(1000_i64).fetch_all(&mut **connection).await.unwrap();
                 rows.into_iter().map(|row| row.3).collect()
             }
             _ => unreachable!("the client was opened with sqlx"),
@@ -342,7 +295,7 @@ async fn the_printed_migration_makes_the_same_table() {
         let engine = if db.is_postgres() { Engine::Postgres } else { Engine::Sqlite };
         for library in LIBRARIES {
             let mut client = db.connect(library).await;
-            client.execute("DROP TABLE processed_events; DROP TABLE IF EXISTS processed_seqs").await.unwrap();
+            client.execute("DROP TABLE processed_events; DROP TABLE IF EXISTS billing_seqs").await.unwrap();
             let missing = client.once("e").await.unwrap_err();
             assert!(
                 !missing.is_try_again() && missing.to_string().starts_with("database operation failed"),
@@ -350,7 +303,7 @@ async fn the_printed_migration_makes_the_same_table() {
             );
             for _ in 0..2 {
                 client.execute(&ProcessedEvents::default().sql(engine)).await.unwrap();
-                client.execute(&SeqGuard::default().sql(engine)).await.unwrap();
+                client.execute(&SeqGuard::for_consumer("billing").unwrap().sql(engine)).await.unwrap();
             }
             client.migrate("processed_events").await.unwrap();
             assert!(client.once("e").await.unwrap().is_first());

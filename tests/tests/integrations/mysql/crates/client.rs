@@ -5,7 +5,8 @@ use std::time::Duration;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::mysql::{number, shared};
 use processed_events::{Arrival, Outcome, ProcessedError, ProcessedEvents, SeqGuard};
-use sqlx::{AssertSqlSafe, Executor, MySqlConnection};
+use sqlx::mysql::MySqlPoolOptions;
+use sqlx::{AssertSqlSafe, Executor, MySqlPool, MySqlTransaction};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -49,44 +50,94 @@ impl Database {
     }
 
     pub(super) async fn client(&self) -> Client {
-        Client(shared().connect(&self.name).await.unwrap())
+        Client::connect(&shared().url(&self.name)).await
     }
 }
 
-pub(super) struct Client(pub(super) MySqlConnection);
+/// One session. Its pool has a single connection, which `tx` holds during a transaction.
+pub(super) struct Client {
+    pub(super) pool: MySqlPool,
+    pub(super) consumer: &'static str,
+    tx: Option<MySqlTransaction<'static>>,
+}
+
+/// Awaits `$call` in the open transaction, or else on the bare connection.
+macro_rules! on_connection {
+    ($client:expr, |$connection:ident| $call:expr) => {{
+        let mut idle;
+        let $connection = if let Some(tx) = &mut $client.tx {
+            &mut **tx
+        } else {
+            idle = $client.pool.acquire().await.unwrap();
+            &mut *idle
+        };
+        $call.await
+    }};
+}
+
+/// Awaits `$call` in the open transaction, or else in one of its own.
+macro_rules! in_transaction {
+    ($client:expr, |$tx:ident| $call:expr) => {{
+        if let Some($tx) = &mut $client.tx {
+            return $call.await;
+        }
+        let mut own = $client.pool.begin().await?;
+        let $tx = &mut own;
+        let value = $call.await?;
+        own.commit().await?;
+        Ok(value)
+    }};
+}
 
 impl Client {
+    pub(super) async fn connect(url: &str) -> Self {
+        let pool =
+            MySqlPoolOptions::new().max_connections(1).connect(&format!("{url}?ssl-mode=disabled")).await;
+        Self { pool: pool.unwrap(), consumer: "billing", tx: None }
+    }
+
     pub(super) async fn execute(&mut self, sql: &str) -> Result<(), ProcessedError> {
-        self.0.execute(AssertSqlSafe(sql)).await?;
+        on_connection!(self, |connection| connection.execute(AssertSqlSafe(sql)))?;
         Ok(())
     }
 
+    pub(super) async fn begin(&mut self, sql: &str) -> Result<(), ProcessedError> {
+        self.tx = Some(self.pool.begin_with(AssertSqlSafe(sql)).await?);
+        Ok(())
+    }
+
+    /// Runs `COMMIT` or `ROLLBACK`.
+    pub(super) async fn end(&mut self, sql: &str) -> Result<(), ProcessedError> {
+        self.execute(sql).await?;
+        Ok(self.tx.take().unwrap().rollback().await?)
+    }
+
     pub(super) async fn number(&mut self, sql: &str) -> i64 {
-        number(&mut self.0, sql).await.unwrap()
+        on_connection!(self, |connection| number(connection, sql)).unwrap()
     }
 
     pub(super) async fn migrate(&mut self) -> Result<(), ProcessedError> {
-        ProcessedEvents::default().migrate(&mut self.0).await
+        on_connection!(self, |connection| ProcessedEvents::default().migrate(connection))
     }
 
     pub(super) async fn once(&mut self, id: &str) -> Result<Outcome, ProcessedError> {
-        processed_events::once(&mut self.0, id).await
+        in_transaction!(self, |tx| processed_events::once(tx, self.consumer, id))
     }
 
     pub(super) async fn first_of(&mut self, ids: &[String]) -> Result<Vec<Outcome>, ProcessedError> {
-        processed_events::first_of(&mut self.0, ids).await
+        in_transaction!(self, |tx| processed_events::first_of(tx, self.consumer, ids))
     }
 
     pub(super) async fn purge(&mut self, older_than: Duration, batch: u32) -> Result<u64, ProcessedError> {
-        ProcessedEvents::default().purge(&mut self.0, older_than, batch).await
+        on_connection!(self, |connection| ProcessedEvents::default().purge(connection, older_than, batch))
     }
 
     pub(super) async fn migrate_guard(&mut self) -> Result<(), ProcessedError> {
-        SeqGuard::default().migrate(&mut self.0).await
+        on_connection!(self, |connection| SeqGuard::for_consumer(self.consumer)?.migrate(connection))
     }
 
     pub(super) async fn advance(&mut self, id: &str, seq: i64) -> Result<Arrival, ProcessedError> {
-        SeqGuard::default().advance(&mut self.0, "Order", id, seq).await
+        in_transaction!(self, |tx| SeqGuard::for_consumer(self.consumer)?.advance(tx, "Order", id, seq))
     }
 
     /// Waits until at least `sessions` sessions in this database are blocked on a row lock.

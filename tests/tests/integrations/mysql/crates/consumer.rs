@@ -7,7 +7,7 @@ use outbox_tests::mysql::{Flavor, shared};
 use processed_events::Arrival::{InOrder, OutOfOrder};
 use processed_events::Outcome::{Duplicate, First};
 use processed_events::{MAX_KEY_BYTES, ProcessedError, ProcessedEvents, SeqGuard};
-use sqlx::{Connection, MySqlConnection};
+use sqlx::Connection;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Database, UNUSUAL_SESSION};
@@ -16,7 +16,7 @@ const DAY: Duration = Duration::from_hours(24);
 
 /// Inserts `rows` ids that were processed `hours` ago.
 async fn fill(client: &mut Client, prefix: &str, rows: u32, hours: u32) -> Result<()> {
-    let row = |n| format!("('{prefix}{n}', UTC_TIMESTAMP(6) - INTERVAL {hours} HOUR)");
+    let row = |n| format!("('billing/{prefix}{n}', UTC_TIMESTAMP(6) - INTERVAL {hours} HOUR)");
     let rows: Vec<_> = (0..rows).map(row).collect();
     Ok(client.execute(&format!("INSERT INTO processed_events VALUES {}", rows.join(","))).await?)
 }
@@ -27,7 +27,7 @@ async fn similar_ids_and_keys_stay_distinct_in_any_session() -> Result<()> {
     let (mut unusual, mut usual) = (db.client().await, db.client().await);
     unusual.execute(UNUSUAL_SESSION).await?;
     unusual.migrate_guard().await?;
-    let long = |last| format!("{}{last}", "é".repeat(511));
+    let long = |last| format!("{}{last}", "é".repeat(507));
     let ids = ["a", "A", "a ", "á", "📦", "🎁", "1", "01", &long("ab"), &long("ac")];
     for (client, outcome, arrival) in
         [(&mut unusual, First, InOrder), (&mut usual, Duplicate, OutOfOrder { last: 1 })]
@@ -37,15 +37,16 @@ async fn similar_ids_and_keys_stay_distinct_in_any_session() -> Result<()> {
         }
     }
     // Either part of a key can have the whole length.
-    let guard = SeqGuard::default();
+    let guard = SeqGuard::for_consumer("billing")?;
+    let mut tx = unusual.pool.begin().await?;
     for last in ["a", "b"] {
         let longest = "x".repeat(MAX_KEY_BYTES - 1) + last;
-        assert_eq!(guard.advance(&mut unusual.0, &longest, "", i64::MIN).await?, InOrder);
-        assert_eq!(guard.advance(&mut unusual.0, "", &longest, i64::MAX).await?, InOrder);
+        assert_eq!(guard.advance(&mut tx, &longest, "", i64::MIN).await?, InOrder);
+        assert_eq!(guard.advance(&mut tx, "", &longest, i64::MAX).await?, InOrder);
     }
     // These are the longest type with a store's name, and the longest id with a tenant's.
     let (aggregate_type, aggregate_id) = (&"x".repeat(64 + 255), &"x".repeat(64 + 1024));
-    assert_eq!(guard.advance(&mut unusual.0, aggregate_type, aggregate_id, 1).await?, InOrder);
+    assert_eq!(guard.advance(&mut tx, aggregate_type, aggregate_id, 1).await?, InOrder);
     Ok(())
 }
 
@@ -57,13 +58,14 @@ async fn a_stale_snapshot_hides_no_id_and_no_seq() -> Result<()> {
     if *shared().flavor() == Flavor::MariaDb {
         // This is the default since MariaDB 11.6.2.
         stale.execute("SET innodb_snapshot_isolation = ON").await?;
-        stale.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
+        stale.begin("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
         assert_eq!(other.advance("1", 1).await?, InOrder);
         assert!(stale.advance("1", 2).await.unwrap_err().is_try_again());
-        stale.execute("ROLLBACK; SET innodb_snapshot_isolation = OFF").await?;
+        stale.end("ROLLBACK").await?;
+        stale.execute("SET innodb_snapshot_isolation = OFF").await?;
     }
     assert_eq!(other.advance("1", 2).await?, InOrder);
-    stale.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
+    stale.begin("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
     assert_eq!((other.once("e").await?, other.advance("1", 7).await?), (First, InOrder));
     assert_eq!((stale.once("e").await?, stale.advance("1", 5).await?), (Duplicate, OutOfOrder { last: 7 }));
     Ok(())
@@ -76,9 +78,9 @@ async fn an_open_transaction_blocks_only_its_own_ids_and_keys() -> Result<()> {
     open.migrate_guard().await?;
     fill(&mut open, "old", 20, 25).await?;
     // The first row after the expired ones must be the uncommitted one, which a range scan would wait for.
-    open.execute("INSERT INTO processed_events VALUES ('b', '2999-01-01')").await?;
+    open.execute("INSERT INTO processed_events VALUES ('billing/b', '2999-01-01')").await?;
     assert_eq!(open.advance("b", 5).await?, InOrder);
-    open.execute("BEGIN").await?;
+    open.begin("BEGIN").await?;
     assert_eq!((open.once("b").await?, open.advance("b", 5).await?), (Duplicate, OutOfOrder { last: 5 }));
     assert_eq!((open.once("d").await?, open.advance("d", 5).await?), (First, InOrder));
 
@@ -98,15 +100,15 @@ async fn an_open_transaction_blocks_only_its_own_ids_and_keys() -> Result<()> {
 async fn the_deadlock_after_a_rollback_is_retryable() -> Result<()> {
     let db = Database::new().await;
     let mut first = db.client().await;
-    first.execute("BEGIN").await?;
+    first.begin("BEGIN").await?;
     assert_eq!(first.once("e").await?, First);
     let mut waiting = JoinSet::new();
     for _ in 0..2 {
-        let mut client = db.client().await;
+        let client = db.client().await;
         waiting.spawn(async move {
             loop {
-                let mut tx = client.0.begin().await?;
-                match processed_events::once(&mut tx, "e").await {
+                let mut tx = client.pool.begin().await?;
+                match processed_events::once(&mut tx, "billing", "e").await {
                     Err(error) if error.is_try_again() => {}
                     outcome => return tx.commit().await.map_err(ProcessedError::from).and(outcome),
                 }
@@ -114,9 +116,37 @@ async fn the_deadlock_after_a_rollback_is_retryable() -> Result<()> {
         });
     }
     db.client().await.until_waiting(2).await;
-    first.execute("ROLLBACK").await?;
+    first.end("ROLLBACK").await?;
     let outcomes = waiting.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
     assert!(outcomes.contains(&First) && outcomes.contains(&Duplicate), "{outcomes:?}");
+    Ok(())
+}
+
+/// The server ends the transaction that loses a deadlock, and would commit each further statement by itself.
+#[tokio::test]
+async fn nothing_is_recorded_in_a_transaction_that_a_deadlock_has_ended() -> Result<()> {
+    let db = Database::new().await;
+    let (mut a, mut b) = (db.client().await, db.client().await);
+    a.migrate_guard().await?;
+    for (client, id) in [(&mut a, "a"), (&mut b, "b")] {
+        client.begin("BEGIN").await?;
+        assert_eq!(client.once(id).await?, First);
+    }
+    let (mut loser, mut winner) = match tokio::join!(a.once("b"), b.once("a")) {
+        (Err(error), Ok(First)) if error.is_try_again() => (a, b),
+        (Ok(First), Err(error)) if error.is_try_again() => (b, a),
+        outcomes => panic!("{outcomes:?}"),
+    };
+    winner.end("ROLLBACK").await?;
+    for result in [
+        loser.once("c").await.map(drop),
+        loser.first_of(&["c".to_owned()]).await.map(drop),
+        loser.advance("c", 1).await.map(drop),
+    ] {
+        assert!(matches!(result, Err(ProcessedError::Invalid { field: "tx", .. })), "{result:?}");
+    }
+    loser.end("ROLLBACK").await?;
+    assert_eq!((loser.once("c").await?, loser.advance("c", 1).await?), (First, InOrder));
     Ok(())
 }
 
@@ -142,7 +172,7 @@ async fn a_purge_keeps_an_id_that_was_recorded_again_since_its_snapshot() -> Res
     let db = Database::new().await;
     let (mut stale, mut other) = (db.client().await, db.client().await);
     fill(&mut other, "old", 2, 25).await?;
-    stale.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
+    stale.begin("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
     assert_eq!((other.purge(DAY, 1).await?, other.once("old0").await?), (2, First));
     match stale.purge(DAY, 2).await {
         Err(error) if error.is_try_again() => {}
@@ -159,16 +189,16 @@ async fn migrate_refuses_an_open_transaction_and_commits_nothing() -> Result<()>
         let error = result.unwrap_err().to_string();
         assert!(error.starts_with("connection: cannot migrate in an open transaction"), "{error}");
     };
-    let mut tx = client.0.begin().await?;
-    assert_refused(SeqGuard::default().migrate(&mut tx).await);
+    let mut tx = client.pool.begin().await?;
+    assert_refused(SeqGuard::for_consumer("billing")?.migrate(&mut tx).await);
     tx.rollback().await?;
     for begin in ["BEGIN", "SET autocommit = 0"] {
         client.execute(begin).await?;
-        assert_eq!(client.once("pending").await?, First);
+        fill(&mut client, "pending", 1, 0).await?;
         // One table exists, and the other does not.
         assert_refused(client.migrate().await);
         assert_refused(client.migrate_guard().await);
-        assert_eq!(client.once("pending").await?, Duplicate);
+        assert_eq!(client.number("SELECT count(*) FROM processed_events").await, 1);
         client.execute("ROLLBACK").await?;
     }
     // Without pending work, autocommit can stay off.
@@ -176,7 +206,7 @@ async fn migrate_refuses_an_open_transaction_and_commits_nothing() -> Result<()>
         client.migrate().await?;
         client.migrate_guard().await?;
     }
-    assert_eq!(client.once("pending").await?, First);
+    assert_eq!(client.number("SELECT count(*) FROM processed_events").await, 0);
     Ok(())
 }
 
@@ -193,7 +223,9 @@ async fn concurrent_migrations_create_a_table_with_any_name() -> Result<()> {
             let (table, mut connection) = (table.clone(), shared().connect("").await?);
             consumers.spawn(async move {
                 table.migrate(&mut connection).await?;
-                table.once(&mut connection, "e").await
+                let mut tx = connection.begin().await?;
+                let outcome = table.once(&mut tx, "billing", "e").await;
+                tx.commit().await.map_err(ProcessedError::from).and(outcome)
             });
         }
         let outcomes = consumers.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -207,14 +239,15 @@ async fn concurrent_migrations_create_a_table_with_any_name() -> Result<()> {
 async fn printed_migrations_serve_a_user_that_cannot_create_tables() -> Result<()> {
     let db = Database::new().await;
     let (mut admin, user) = (db.client().await, &db.name);
-    let tables = [ProcessedEvents::default().mysql_sql(), SeqGuard::default().mysql_sql()].concat();
+    let tables =
+        [ProcessedEvents::default().mysql_sql(), SeqGuard::for_consumer("billing")?.mysql_sql()].concat();
     admin
         .execute(&format!(
             "DROP TABLE processed_events; {tables} {tables} CREATE USER {user};
-             GRANT INSERT ON processed_events TO {user}; GRANT SELECT, INSERT, UPDATE ON processed_seqs TO {user}"
+             GRANT SELECT, INSERT ON processed_events TO {user}; GRANT SELECT, INSERT, UPDATE ON billing_seqs TO {user}"
         ))
         .await?;
-    let mut client = Client(MySqlConnection::connect(&shared().url_as(user, user)).await?);
+    let mut client = Client::connect(&shared().url_as(user, user)).await;
     client.migrate().await?;
     client.migrate_guard().await?;
     assert_eq!((client.once("e").await?, client.once("e").await?), (First, Duplicate));
@@ -240,34 +273,5 @@ async fn migrate_refuses_an_existing_table_that_could_lose_events() -> Result<()
         let error = client.migrate().await.expect_err(definition).to_string();
         assert!(error.starts_with("table: `processed_events` exists, but could lose events"), "{error}");
     }
-    Ok(())
-}
-
-/// The warning is logged once per process, so the test starts itself again.
-#[tokio::test]
-async fn only_the_first_call_outside_a_transaction_logs_a_warning() -> Result<()> {
-    const URL_VARIABLE: &str = "OUTBOX_TEST_AUTOCOMMIT_URL";
-    const SEPARATOR: &str = "all transactions have ended";
-    if let Ok(url) = std::env::var(URL_VARIABLE) {
-        tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-        let mut client = Client(MySqlConnection::connect(&url).await?);
-        assert_eq!(processed_events::once(&mut client.0.begin().await?, "e").await?, First);
-        for begin in ["BEGIN", "SET autocommit = 0"] {
-            client.execute(begin).await?;
-            assert_eq!(client.once("e").await?, First);
-            client.execute("ROLLBACK; SET autocommit = 1").await?;
-        }
-        tracing::info!("{SEPARATOR}");
-        assert_eq!((client.once("e").await?, client.once("e").await?), (First, Duplicate));
-        return Ok(());
-    }
-    let url = shared().url(&Database::new().await.name);
-    let mut command = std::process::Command::new(std::env::current_exe()?);
-    let test = "consumer::only_the_first_call_outside_a_transaction_logs_a_warning";
-    let output = command.args([test, "--nocapture"]).env(URL_VARIABLE, url).output()?;
-    let log = String::from_utf8_lossy(&output.stderr);
-    let warnings: Vec<_> =
-        log.split(SEPARATOR).map(|part| part.matches("outside a transaction").count()).collect();
-    assert!(output.status.success() && warnings == [0, 1], "{log}");
     Ok(())
 }

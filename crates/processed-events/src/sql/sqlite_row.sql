@@ -1,1 +1,0 @@
-(?, CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER))
