@@ -1,4 +1,4 @@
-//! Runs a relay with a custom sink until you press Ctrl-C.
+//! Runs a relay with a custom sink until it receives SIGTERM or you press Ctrl-C.
 
 // docs: begin
 use std::io::{self, Write};
@@ -10,6 +10,8 @@ use outbox_relay::settings::{Backoff, Envelope, QueueSettings};
 use outbox_relay::sink::{CheckSummary, CustomSink, ErrorKind, Message, SendError, into_sink};
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{QueuePolicy, Store};
+use tokio::signal::ctrl_c;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 struct Printer;
@@ -48,8 +50,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let shutdown = CancellationToken::new();
     let trigger = shutdown.clone();
+    let mut sigterm = signal(SignalKind::terminate())?;
     tokio::spawn(async move {
-        let _ = tokio::signal::ctrl_c().await;
+        tokio::select! { _ = sigterm.recv() => {}, _ = ctrl_c() => {} }
         trigger.cancel();
     });
     Ok(relay.run(shutdown).await?)

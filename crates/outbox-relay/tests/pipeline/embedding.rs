@@ -14,7 +14,7 @@ use crate::fixture::TIMEOUT;
 const OUTBOX: &str = env!("CARGO_BIN_EXE_outbox");
 
 #[tokio::test]
-async fn the_example_delivers_to_its_sink_and_stops_on_ctrl_c() {
+async fn the_example_delivers_to_its_sink_and_stops_on_sigterm() {
     let directory = tempfile::tempdir().unwrap();
     let mut example = Command::new(Path::new(OUTBOX).with_file_name("examples/embed"))
         .current_dir(&directory)
@@ -32,7 +32,7 @@ async fn the_example_delivers_to_its_sink_and_stops_on_ctrl_c() {
             sleep(Duration::from_millis(50)).await;
         }
         assert_eq!(lines.next_line().await.unwrap().as_deref(), Some(r#"101: {"total":42}"#));
-        kill_process(Pid::from_raw(example.id().unwrap().cast_signed()).unwrap(), Signal::INT).unwrap();
+        kill_process(Pid::from_raw(example.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
         assert!(example.wait().await.unwrap().success());
     };
     timeout(TIMEOUT, scenario).await.unwrap();
