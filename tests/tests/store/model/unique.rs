@@ -107,7 +107,8 @@ impl Case<'_> {
             let ([number], headers): ([u32; 1], serde_json::Value) =
                 serde_json::from_str(&text).expect("JSON");
             // A fan-out copy has other headers.
-            let is_match = headers.get("number").is_none_or(|header| *header == number.to_string());
+            let is_match =
+                headers.get("number").is_none_or(|header| header.as_str() == Some(&number.to_string()));
             assert!(is_match, "the headers of {row:?} belong to another payload");
             Request { row, number }
         };
