@@ -198,7 +198,11 @@ SAME_INSTANT = REPEATED_HOUR[0].astimezone(timezone.utc)
         (holding(Any, [pydantic.SecretStr(SECRET)]), "payload.value: Pydantic would store a mask"),
         (model(bool, Field(False, exclude=True))(value=True), NOT_STORED),
         (model(Any, Field(len, exclude=True))(value=abs), NOT_STORED),
-        (holding(Any, [float("nan")]), "payload.value[0]: the handler would receive this float as"),
+        (holding(Any, [float("nan")]), "payload.value[0]: JSON has no NaN or infinity"),
+        (
+            pydantic.create_model("User", id=(int, Field(0, serialization_alias="userId")))(id=5),
+            "payload.id: the handler would receive another value; User.id is stored as 'userId'",
+        ),
         (Generated(), NOT_STORED),
         (assigned(holding(int, 1), "1"), "payload.value: the handler would receive this str as a int"),
         (NeedsInitVar(SECRET), "payload: building NeedsInitVar from its stored fields raises TypeError"),

@@ -39,14 +39,14 @@ def has_secret(value: object) -> bool:
 
 
 def alias_fix(value: object) -> str | None:
-    """Describes the first required field, at any depth, that is not read from the key that stores it."""
+    """Describes the first required or set field, at any depth, that is read from another key than its own."""
     for each in descendants(value):
         if not is_model(kind := type(each)):
             continue
         reads_names = kind.model_config.get("populate_by_name") or kind.model_config.get("validate_by_name")
         for key, name in field_names(each).items():
             is_read = key in input_keys(each, key) or (reads_names and key == name)
-            if not is_read and kind.model_fields[name].is_required():
+            if not is_read and (name in each.model_fields_set or kind.model_fields[name].is_required()):
                 return (
                     f"{kind.__name__}.{name} is stored as {key!r} but read from another key, "
                     f"so use alias, or add {key!r} to its validation_alias with AliasChoices"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import math
 from collections import abc
 from collections.abc import Callable, Iterable
 from datetime import datetime
@@ -63,7 +64,9 @@ class Comparison:
             return f"{path}: {_OTHER_VALUE}" if self._has_same_json(sent, received, owner) is False else None
         is_json = received_kind in _JSON_SCALARS or received_kind in (list, dict)
         # Pydantic stores an untyped NaN or infinity as null, which is no JSON form of it.
-        if declared.is_untyped and is_json and not (kind is float and received is None):
+        if kind is float and received is None and not math.isfinite(sent):
+            return f"{path}: JSON has no NaN or infinity, so the handler would receive None"
+        if declared.is_untyped and is_json:
             return None if self._has_same_json(sent, received, owner) else f"{path}: {_OTHER_VALUE}"
         if kind is not received_kind and sent is not _ABSENT and received is not _ABSENT:
             return (

@@ -37,7 +37,8 @@ class PayloadType:
             except (TypeError, ValueError) as error:
                 raise ValueError(f"{error}; {alias_fix(value) or _REBUILD_FIX}") from None
             if change := Comparison(codec.encode).first_change(value, received, self.shape, field):
-                raise ValueError(change)
+                fix = alias_fix(value)
+                raise ValueError(f"{change.partition(';')[0]}; {fix}" if fix else change)
         return data, record
 
     def decode(self, data: object, record: Record) -> Any:
