@@ -56,8 +56,14 @@ function checkObject(value: object): void {
   const type = typeName(value);
   if (type === "Array" || type === "String" || type === "Boolean") return;
   if (type !== "Object") throw new UnsupportedValue(`it contains a value of type ${type}`);
-  if (isPlainObject(value) || Object.keys(value).length > 0) return;
+  if (isPlainObject(value) || Object.keys(value).length > 0 || !hasMembers(value)) return;
   throw new UnsupportedValue(`it contains an instance of ${value.constructor?.name} without enumerable properties`);
+}
+
+/** An instance without any property, getter or method has no content to lose, like one whose optional fields are all absent. */
+function hasMembers(value: object): boolean {
+  const prototype = Object.getPrototypeOf(value) as object | null;
+  return prototype !== null && (Reflect.ownKeys(value).some((key) => key !== "constructor") || hasMembers(prototype));
 }
 
 /** Returns false for an instance of a class. It also accepts the objects of another realm, such as Jest's sandbox. */

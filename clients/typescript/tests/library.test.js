@@ -130,6 +130,12 @@ test("values that JSON would alter are rejected", async () => {
   }
 });
 
+test("an empty instance is accepted if its class has no members that could have content", async () => {
+  class Filter {}
+  const id = await enqueueJob(conn, "mail", "search", { filter: new (class extends Filter {})() }, { schema });
+  assert.deepEqual((await getJob(conn, id, { schema })).payload, { filter: {} });
+});
+
 test("a refused value is named by its type, at any depth", async () => {
   class Money {
     #cents = "s3cret";

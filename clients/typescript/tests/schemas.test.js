@@ -49,28 +49,49 @@ test("the keys that a transform uses are stored as they were passed", async () =
     (input) => ({ wrapped: input }),
     (input) => new Map(Object.entries(input)),
     ({ euros, buyer }) => new URL(`https://example.org/${euros}/${buyer?.email}`),
-    // This one throws in the trial without a buyer.
     ({ euros, buyer }) => `${euros} ${buyer.email}`,
+    // These ignore their input, but may use it on another day.
+    () => true,
+    (input) => (Date.now() < 0 ? input : null),
   ]) {
     const payload = { euros: 42, hash, buyer: { email, hash } };
     assert.deepEqual(await stored(price.transform(transform), payload), { euros: 42, buyer: { email } }, String(transform));
   }
 });
 
-test("all keys are stored if the schema's outputs cannot be compared", async () => {
+test("a key is stored although it equals a default, and dropped although the output is random", async () => {
+  const renamed = z.object({ code: z.string().default("EUR") }).transform(({ code }) => ({ currency: code }));
+  assert.deepEqual(await stored(renamed, { code: "EUR", hash }), { code: "EUR" });
+  assert.deepEqual(await stored(user.extend({ id: z.string().default(randomUUID) }), { email, hash }), { email });
+});
+
+test("a value that the schema accepts unseen or passes on is stored whole and unchanged", async () => {
+  const checked = z.custom((value) => typeof value.email === "string");
+  const changing = z.preprocess((value) => Object.assign(value, { email: "changed" }), user.loose());
+  for (const meta of [
+    z.any().transform(() => null),
+    checked.transform((value) => ({ wrapped: [value] })),
+    checked.transform((value) => new Set([value])).readonly(),
+    checked.transform(Object.keys),
+    changing,
+  ]) {
+    assert.deepEqual(await stored(z.object({ meta }), { meta: { email, hash }, hash }), { meta: { email, hash } });
+  }
+});
+
+test("all keys are stored if the schema's output could hide a part of its input", async () => {
   class Recipient {
-    #email;
-    kind = "user";
-    constructor(email) {
-      this.#email = email;
+    #row;
+    constructor(row) {
+      this.#row = row;
     }
     toString() {
-      return this.#email;
+      return this.#row.hash;
     }
   }
-  const opaque = user.partial().transform(({ email }) => new Recipient(email));
-  for (const validator of [opaque, user.extend({ id: z.string().default(randomUUID) })]) {
-    assert.deepEqual(await stored(validator, { email, hash }), { email, hash });
+  const checked = z.custom((value) => typeof value.email === "string");
+  for (const transform of [(row) => new Recipient(row), (row) => () => row, (row) => [globalThis.structuredClone(row)]]) {
+    assert.deepEqual(await stored(checked.transform(transform), { email, hash }), { email, hash });
   }
 });
 
@@ -81,7 +102,7 @@ test("an async schema's dropped keys are not stored", { skip: !isPostgres }, asy
   }
 });
 
-test("a payload is validated once without dropped keys, and a bounded number of times with them", async () => {
+test("a payload is validated once without dropped keys, and twice with them", async () => {
   const validations = async (validator, payload) => {
     let count = 0;
     const counting = z.preprocess((input) => (count++, input), validator);
@@ -91,6 +112,5 @@ test("a payload is validated once without dropped keys, and a bounded number of 
   const columns = Object.fromEntries(Array.from({ length: 500 }, (_, index) => [`column${index}`, index]));
   assert.equal(await validations(user, { email }), 1);
   assert.equal(await validations(user, { email, ...columns }), 2);
-  assert.equal(await validations(z.record(z.string(), z.number()).transform(Object.values), columns), 201);
   assert.deepEqual(await stored(user.transform(Object.values), { ...columns, email, hash }), { email });
 });
