@@ -49,7 +49,7 @@ fn jobs_and_reports_follow_the_openapi_document() {
     assert_eq!([&retried["attempt"], &retried["lost_count"]], [2, 0]);
     assert_eq!(api.report(ACK, first, json!({})), "lost");
     assert_eq!(api.report(ACK, &retried, json!({"result": "€".repeat(400)})), "ok");
-    assert_eq!(sandbox.column(first["id"].as_str().unwrap(), "receipt"), "€".repeat(333));
+    assert_eq!(sandbox.column(first["id"].as_str().unwrap(), "receipt"), "€".repeat(400));
 }
 
 #[test]
