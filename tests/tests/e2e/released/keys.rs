@@ -25,15 +25,15 @@ async fn waiting_unique_jobs_merge_and_wait_for_the_running_one() -> Result<()> 
             "--unique",
             "doc:2",
             "--payload",
-            "{}",
+            r#"{"name": "new"}"#,
         ])?;
         let relay = Listeners::start(&mut fixture)?;
         let claim = || -> Result<Vec<Value>> {
             Ok(relay.wait_for_jobs("search")?.iter().map(|job| job["payload"]["name"].clone()).collect())
         };
-        assert_eq!(claim()?, ["unique-waiting-1"], "{release}, {engine:?}");
+        assert_eq!(claim()?, ["new"], "{release}, {engine:?}");
         assert_eq!(relay.report("ack", &json!({ "token": running }))?, "ok", "{release}, {engine:?}");
-        assert_eq!(claim()?, ["unique-parked-1"], "{release}, {engine:?}");
+        assert_eq!(claim()?, ["unique-parked-2"], "{release}, {engine:?}");
         let merged = "SELECT aggregate_id FROM outbox_tasks WHERE receipt LIKE 'merged into %' ORDER BY seq";
         assert_eq!(
             fixture.texts(merged).await?,
