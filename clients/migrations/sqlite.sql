@@ -22,3 +22,4 @@
 {include migrations/sqlite/0021_source_rows.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (21, 'source_rows', 0);
 {include migrations/sqlite/0022_inserted_times.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (22, 'inserted_times', 0);
 {include migrations/sqlite/0023_whole_results.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (23, 'whole_results', 0);
+{include migrations/sqlite/0024_identity.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (24, 'identity', 0);

@@ -149,6 +149,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0023_whole_results.sql"),
     },
+    Migration {
+        version: 24,
+        name: "identity",
+        breaking: false,
+        sql: include_str!("../migrations/0024_identity.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

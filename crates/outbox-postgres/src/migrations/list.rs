@@ -70,6 +70,7 @@ pub(crate) const TABLES: &[&str] = &[
     "outbox_sources",
     "outbox_source_rows",
     "outbox_source_fan_out",
+    "outbox_identity",
 ];
 
 /// The relations for customers' webhooks, which are locked after [`TABLES`]. Locking the view also locks `outbox_tasks`.
@@ -178,6 +179,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 65, name: "0065_functions", breaking: false, change: Change::Functions },
     Migration { version: 66, name: "0066_functions", breaking: false, change: Change::Functions },
     Migration { version: 67, name: "0067_functions", breaking: false, change: Change::Functions },
+    migration!(68, "0068_identity", breaking: false, marker: "table outbox_identity", locks: &[]),
+    Migration { version: 69, name: "0069_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

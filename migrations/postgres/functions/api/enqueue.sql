@@ -21,7 +21,6 @@ declare
   v_queue text := coalesce(queue, 'default');
   v_error text;
   v_hint text;
-  v_hash bytea;
   v_inserted_count bigint;
   -- A UUIDv7: the time in milliseconds overwrites the start of a random UUID, and two more bits turn its version 4 into 7.
   v_id uuid := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())
@@ -139,12 +138,8 @@ begin
     raise exception using message = v_error, hint = v_hint, errcode = 'invalid_parameter_value';
   end if;
 
-  -- Derive the id from the idempotency key, as a UUIDv8 that contains a hash of the queue and the key.
   if idempotency_key is not null then
-    v_hash := substring(sha256(
-      convert_to(v_queue, 'UTF8') || E'\\x00'::bytea || convert_to(idempotency_key, 'UTF8')) for 16);
-    v_id := encode(set_byte(set_byte(v_hash, 6, get_byte(v_hash, 6) & 15 | 128), 8, get_byte(v_hash, 8) & 63 | 128),
-      'hex')::uuid;
+    v_id := {schema}.outbox_id_for_key(v_queue, idempotency_key);
   elsif id is not null then
     v_id := id;
   end if;

@@ -38,8 +38,8 @@ begin
       execute format('alter function %s owner to %s', v_function.signature, v_owner);
     end if;
     continue when not v_function.is_new or v_function.proname = 'outbox_enqueue';
-    -- These functions run with their caller's privileges. A database can revoke the default that lets everyone call them.
-    if v_function.proname in ('outbox_enqueue_job', 'outbox_enqueue_unique_job') then
+    -- Producers call these functions. A database can revoke the default that lets everyone do so.
+    if v_function.proname in ('outbox_enqueue_job', 'outbox_enqueue_unique_job', 'outbox_id_for_key') then
       execute format('grant execute on function %s to public', v_function.signature);
       continue;
     end if;
