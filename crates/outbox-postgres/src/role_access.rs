@@ -27,6 +27,8 @@ struct Access {
     /// Whether the role has the table privileges that `outbox_in_flight` requires.
     can_read_in_flight: bool,
     is_api: bool,
+    /// Whether the trigger functions run as this role.
+    owns_functions: bool,
     /// `TABLE`, `FUNCTION`, `ADOPTED`, or `VIEW` for `outbox_in_flight` and the views that read it.
     kind: String,
     name: String,
@@ -51,6 +53,7 @@ impl Access {
             may_run_relay: row.try_get("may_run_relay")?,
             can_read_in_flight: row.try_get("can_read_in_flight")?,
             is_api: row.try_get("is_api")?,
+            owns_functions: row.try_get("owns_functions")?,
             kind: row.try_get("kind")?,
             name: row.try_get("name")?,
             object: row.try_get("object")?,
@@ -141,6 +144,23 @@ pub(crate) async fn warnings(shared: &Shared) -> Result<Vec<String>, StoreError>
         ));
     }
     Ok(warnings)
+}
+
+/// Returns a problem if row-level security can hide a new event from the trigger that renumbers it.
+pub(crate) async fn limited_owner(shared: &Shared) -> Result<Option<String>, StoreError> {
+    let limited = load(shared).await?.into_iter().find(|access| {
+        access.owns_functions
+            && access.is_inherited
+            && access.is_limited
+            && access.name == TASKS
+            && matches!(access.privilege.as_str(), "SELECT" | "UPDATE")
+    });
+    Ok(limited.map(|Access { role, object, .. }| {
+        format!(
+            "row-level security limits the role {role}, which owns the outbox's functions and needs all rows of {object} to keep \
+             events in order. Exempt it from any restrictive policy, and run: CREATE POLICY outbox_owner ON {object} TO {role} USING (true)"
+        )
+    }))
 }
 
 /// Returns the warnings that apply only with a sink for customers' endpoints.

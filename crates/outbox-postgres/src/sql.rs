@@ -5,8 +5,8 @@ use std::sync::Arc;
 use outbox_store::StoreError;
 use sqlx::{AssertSqlSafe, SqlSafeStr, SqlStr};
 
-/// The dollar-quote tag in the SQL files. A schema name that contained it would end the quoted text early.
-const DOLLAR_QUOTE: &str = "$outbox$";
+/// The start of each dollar-quote tag in the SQL files. A schema name that contained one would end the quoted text early.
+const DOLLAR_QUOTE: &str = "$outbox";
 
 /// A validated schema name and its quoted form.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ impl Schema {
     pub(crate) fn new(name: &str) -> Result<Self, StoreError> {
         if name.is_empty() || name.len() > 63 || name.contains('\0') || name.contains(DOLLAR_QUOTE) {
             return Err(StoreError::Unfit(format!(
-                "schema name {name:?} is invalid; use a name of 1 to 63 bytes, for example \"outbox\""
+                "schema name {name:?} is invalid; use a name of 1 to 63 bytes without {DOLLAR_QUOTE}, for example \"outbox\""
             )));
         }
         Ok(Self { name: name.to_owned(), quoted: format!("\"{}\"", name.replace('"', "\"\"")) })
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn unusable_names_are_refused() {
-        for name in ["", "a\0b", "x$outbox$y", &"x".repeat(64)] {
+        for name in ["", "a\0b", "x$outbox$y", "$outbox_name$", &"x".repeat(64)] {
             assert!(matches!(Schema::new(name), Err(StoreError::Unfit(_))), "{name:?}");
         }
     }

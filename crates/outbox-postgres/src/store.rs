@@ -232,6 +232,7 @@ impl Store for PostgresStore {
         let mut found = diagnostics::missing_privileges(&self.shared).await?;
         if found.is_empty() && matches!(self.schema_state().await?, SchemaState::Current { .. }) {
             found = diagnostics::schema_problems(&self.shared).await?;
+            found.extend(crate::role_access::limited_owner(&self.shared).await?);
         }
         Ok(found)
     }

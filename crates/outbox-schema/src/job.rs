@@ -67,7 +67,7 @@ impl NewEvent {
 
     /// Sets the aggregate, such as `("Account", "7")`. The two values form the ordering key.
     ///
-    /// In a queue with `ordering = "key"`, jobs with the same key run one at a time, in insertion order.
+    /// In a queue with `ordering = "key"`, jobs with the same key run one at a time, in the order in which they were committed.
     #[must_use]
     pub fn aggregate(self, aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
         Self { aggregate_type: aggregate_type.into(), aggregate_id: aggregate_id.into(), ..self }

@@ -21,9 +21,9 @@
 //! # }
 //! ```
 //!
-//! The aggregate type and id form the ordering key. Events with the same key are delivered in insertion
-//! order, provided that only one transaction at a time writes events for that key. Most applications already
-//! ensure this by locking or versioning the aggregate.
+//! The aggregate type and id form the ordering key. Events with the same key are delivered in commit
+//! order, provided that each transaction updates or locks the aggregate's row. On MySQL and MariaDB, it must do that
+//! before it enqueues.
 //!
 //! # Idempotency keys
 //!

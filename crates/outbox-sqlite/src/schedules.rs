@@ -35,13 +35,22 @@ pub(crate) fn definition(conn: &Connection, name: &str) -> Result<Option<String>
     Ok(conn.query_row(select, [name], |row| row.get(0)).optional()?.flatten())
 }
 
+fn event_id(conn: &Connection, run: &NewRun) -> Result<String, Error> {
+    if run.is_manual {
+        return Ok(run.id.to_string());
+    }
+    let last_bits = (run.id.as_u64_pair().1 & ((1 << 48) - 1)).cast_signed();
+    let mut select = conn.prepare_cached(include_str!("sql/schedules/tick_id.sql"))?;
+    Ok(select.query_row(params![run.id.to_string(), last_bits], |row| row.get(0))?)
+}
+
 pub(crate) fn save(
     conn: &Connection,
     row: &ScheduleRow,
     definition: Option<&str>,
     run: Option<&NewRun>,
 ) -> Result<bool, Error> {
-    let (name, id) = (&row.name, run.map(|run| run.id.to_string()));
+    let (name, id) = (&row.name, run.map(|run| event_id(conn, run)).transpose()?);
     let saved = conn.prepare_cached(include_str!("sql/schedules/schedule_save.sql"))?.execute(params![
         name,
         row.revision,

@@ -76,7 +76,7 @@ pub struct ScheduleRow {
 #[derive(Clone, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "this module is internal")]
 pub struct NewRun {
-    /// The event's id.
+    /// The event's id. For a tick it is a hash, to which the store adds its offset as it does for an idempotency key.
     pub id: Uuid,
     /// The time of the tick, or of the operator's request.
     pub scheduled_at: OffsetDateTime,

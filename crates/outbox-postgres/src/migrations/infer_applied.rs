@@ -47,9 +47,10 @@ pub(crate) async fn versions(
         );
         return Err(sqlx::Error::Configuration(text.into()));
     }
-    // Migration 18 replaces triggers that migration 15 creates. If 15 has to run, 18 must run too.
-    let is_applied =
-        |version, marker| exists(marker) && (version != 18 || exists("trigger outbox_on_insert"));
+    // Migrations 18 and 69 replace triggers that migration 15 creates. If 15 has to run, they must run too.
+    let is_applied = |version, marker| {
+        exists(marker) && (!matches!(version, 18 | 69) || exists("trigger outbox_on_insert"))
+    };
     Ok(markers
         .iter()
         .filter(|(version, marker)| *version <= schema_version && is_applied(*version, marker))

@@ -180,7 +180,9 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 66, name: "0066_functions", breaking: false, change: Change::Functions },
     Migration { version: 67, name: "0067_functions", breaking: false, change: Change::Functions },
     migration!(68, "0068_identity", breaking: false, marker: "table outbox_identity", locks: &[]),
-    Migration { version: 69, name: "0069_functions", breaking: false, change: Change::Functions },
+    migration!(69, "0069_commit_order", breaking: false, marker: "trigger outbox_at_commit",
+        locks: &["outbox_tasks"]),
+    Migration { version: 70, name: "0070_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

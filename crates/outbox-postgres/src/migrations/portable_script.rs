@@ -58,11 +58,6 @@ pub fn migrations_sql_in_transaction(schema: &str, version: i64) -> Result<Strin
 }
 
 fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Result<String, StoreError> {
-    if let Some(tag) = ["$outbox_sql$", "$outbox_script$"].iter().find(|tag| schema.contains(**tag)) {
-        return Err(StoreError::Unfit(format!(
-            "cannot print a script for the schema {schema:?}, because the script uses {tag} as a quote: run `outbox migrate up`"
-        )));
-    }
     let schema = Schema::new(schema)?;
     let pending: Vec<_> = MIGRATIONS.iter().filter(|migration| migration.version > after).collect();
     if pending.is_empty() {

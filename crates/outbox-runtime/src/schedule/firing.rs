@@ -100,9 +100,8 @@ async fn fire_tick(
         stored.save(store).await?;
         info!(schedule = name, tick = at, "skipped a tick, because the previous event is unfinished");
     } else {
-        let run = schedule.tick_run(tick);
-        stored.enqueue(store, &run).await?;
-        debug!(schedule = name, tick = at, id = %run.id, "schedule fired");
+        stored.enqueue(store, &schedule.tick_run(tick)).await?;
+        debug!(schedule = name, tick = at, "schedule fired");
     }
     if let Some(since) = missed_since {
         warn_about_missed_ticks(name, since);

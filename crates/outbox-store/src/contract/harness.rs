@@ -69,8 +69,11 @@ pub trait Harness: Send + Sync {
 /// An open application transaction.
 #[async_trait]
 pub trait Writer: Send {
-    /// Inserts a row and returns its assigned `seq`.
+    /// Inserts a row and returns its `seq`, which the commit can replace if transactions overlap.
     async fn insert(&mut self, row: &NewRow) -> i64;
+
+    /// Makes the rows keep their `seq`, as those of a bulk load do.
+    async fn keep_seqs(&mut self);
 
     /// Locks a row, as an application might. Requires [`Harness::concurrent_writers`].
     async fn lock_row(&mut self, seq: i64);

@@ -138,6 +138,7 @@ pub async fn head_displaced_by_a_late_row(h: &dyn Harness) {
     }
     let mut relay = Relay::new(h, 10).await;
     let mut late = h.begin().await;
+    late.keep_seqs().await;
     let first = late.insert(&row("A", "A1")).await;
     let second = insert(h, &[row("A", "A2"), row("A", "A3")]).await[0];
     let claim = relay.expect(&["A2", "A3"]).await;
@@ -156,7 +157,7 @@ pub async fn head_displaced_by_a_late_row(h: &dyn Harness) {
 }
 
 /// Checks that an event is not lost if it commits late, during delivery of its key's backlog. The key must
-/// end up unblocked. The order is not checked, because two transactions wrote to the key concurrently.
+/// end up unblocked. The order is not checked, because the late row keeps its `seq`.
 pub async fn late_row_among_released_followers(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -166,6 +167,7 @@ pub async fn late_row_among_released_followers(h: &dyn Harness) {
     let claim = relay.expect(&["A1"]).await;
     relay.settle_all(&claim, retry()).await;
     let mut late = h.begin().await;
+    late.keep_seqs().await;
     late.insert(&row("A", "A2")).await;
     insert(h, &[row("A", "A3"), row("A", "A4")]).await;
     relay.expect_empty().await;

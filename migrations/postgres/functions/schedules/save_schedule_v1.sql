@@ -1,5 +1,6 @@
 -- Writes the schedule p_name if it still has the revision p_revision, and returns whether it did. A NULL p_definition keeps the
--- stored one. Unless p_id is NULL, the function also enqueues an event with that id, and records it as a run.
+-- stored one. Unless p_id is NULL, the function also enqueues an event with that id, and records it as a run. The id of a tick is a hash,
+-- so it gets the database's offset.
 create or replace function {schema}.outbox_save_schedule_v1(
     p_name text, p_revision bigint, p_created_at timestamptz, p_last_tick timestamptz, p_checked_until timestamptz,
     p_paused_at timestamptz, p_state text, p_definition text,
@@ -10,6 +11,7 @@ create or replace function {schema}.outbox_save_schedule_v1(
 as $outbox$
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
+  if not p_is_manual then p_id := {schema}.outbox_add_id_offset_v1(p_id); end if;
   -- The row stays locked until the commit, so the events of a schedule are committed in the order of their ticks.
   update {schema}.outbox_schedules set revision = revision + 1, created_at = p_created_at, last_tick = p_last_tick,
     checked_until = p_checked_until, paused_at = p_paused_at, state = p_state, last_id = coalesce(p_id, last_id)

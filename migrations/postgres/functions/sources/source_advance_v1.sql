@@ -1,5 +1,5 @@
--- Records the next batch of the source p_name, whose events the caller inserts in the same transaction. Returns false and changes
--- nothing unless the source has the token p_token, or no row if that is NULL.
+-- Records the next batch of the source p_name, whose events the caller inserts in order in the same transaction. Returns false and
+-- changes nothing unless the source has the token p_token, or no row if that is NULL.
 --
 -- It also raises the counter of seq to p_min_seq. Consumers compare the lower of an event's seq and its row's seq in the source,
 -- so the low numbers of a new store would make them skip events.
@@ -22,6 +22,7 @@ begin
     where name = p_name and token = p_token;
   end if;
   if not found then return false; end if;
+  perform set_config('outbox.keeps_seq', 'on', true);
 
   select p_min_seq - case when is_called then last_value else last_value - 1 end into v_gap from {schema}.outbox_tasks_seq_seq;
   if v_gap > v_max_small_gap then

@@ -66,6 +66,6 @@ async fn the_script_keeps_a_valid_index_and_replaces_an_invalid_one() {
 #[test]
 fn a_schema_name_cannot_end_a_quote_of_the_script() {
     for name in ["a$outbox_sql$b", "$outbox_script$"] {
-        assert!(migrations_sql_after(name, 0).unwrap_err().to_string().contains("as a quote"));
+        assert!(migrations_sql_after(name, 0).unwrap_err().to_string().contains("without $outbox"));
     }
 }

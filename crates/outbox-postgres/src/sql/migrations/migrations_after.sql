@@ -7,9 +7,13 @@ declare
   v_function record;
 begin
   if to_regprocedure(format('%I.outbox_skip_write()', {schema_literal})) is not null then
-    -- This is a subscriber, which receives its publisher's offset.
     drop function {schema}.outbox_skip_write() cascade;
-  elsif to_regclass(format('%I.outbox_identity', {schema_literal})) is not null then
+  end if;
+
+  -- A subscriber receives its publisher's offset.
+  if to_regclass(format('%I.outbox_identity', {schema_literal})) is not null and not exists (
+    select from pg_catalog.pg_subscription_rel where srrelid = format('%I.outbox_tasks', {schema_literal})::regclass)
+  then
     -- A database that has had events keeps its ids. Its row counts as older than that of any database into which it is restored.
     insert into {schema}.outbox_identity (id_offset, created_at)
     select case when is_used then 0 else ('x' || right(gen_random_uuid()::text, 12))::bit(48)::bigint end,
@@ -17,6 +21,7 @@ begin
     from (select is_called or exists (select from {schema}.outbox_tasks) as is_used from {schema}.outbox_tasks_seq_seq) store
     where not exists (select from {schema}.outbox_identity);
   end if;
+
   execute format('create or replace function %I.outbox_schema_version() returns int language sql as %L',
     {schema_literal}, 'select ' || v_version);
 

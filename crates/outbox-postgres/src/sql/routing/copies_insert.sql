@@ -6,7 +6,8 @@ with wanted as materialized (
         and not exists (select from {schema}.outbox_tasks where id = id_by_event offset 0)
       then id_by_row else id_by_event end as id
   from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::boolean[], $7::text[], $8::uuid[])
-    with ordinality c(id_by_event, source_id, source_seq, queue, headers, keeps_destination, endpoint, id_by_row, position)),
+    with ordinality c(id_by_event, source_id, source_seq, queue, headers, keeps_destination, endpoint, id_by_row, position)
+  where (select set_config('outbox.keeps_seq', 'on', true)) is not null),
 copies as (
   insert into {schema}.outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type,
     headers, destination, priority, available_at)

@@ -78,6 +78,8 @@ access as materialized (
 select distinct quoted as role, role_id = r.oid as is_inherited,
   rolname = current_user or can_claim as may_run_relay, can_read_in_flight,
   r.oid in ({api_roles}) as is_api,
+  r.oid in (select proowner from outbox join pg_catalog.pg_proc on pronamespace = outbox.oid where proname = 'outbox_at_commit')
+    as owns_functions,
   kind, name::text, object, privilege, is_limited, has_no_rows, policies,
   case when grantee = 0 then 'PUBLIC' else grantee::regrole::text end as grantee,
   array(select roleid::regrole::text from pg_catalog.pg_auth_members

@@ -10,10 +10,12 @@ from unnest($1::text[]) wanted
 left join pg_catalog.pg_trigger t on t.tgrelid = $outbox${schema}.outbox_tasks$outbox$::regclass and t.tgname = wanted
 where t.tgenabled is distinct from 'A'
 union all
-select format('the trigger outbox_store_age is missing or disabled on %s, so failing work is not reported: enable it, or '
-  'create it with the statements that `outbox migrate sql` prints', $outbox${schema}.outbox_tasks$outbox$)
+select format('the trigger %s is missing or disabled on %s, so %s: enable it, or '
+  'create it with the statements that `outbox migrate sql` prints', wanted, $outbox${schema}.outbox_tasks$outbox$, effect)
+from (values ('outbox_store_age', 'failing work is not reported'), ('outbox_at_commit', 'events can arrive out of order'))
+  triggers(wanted, effect)
 where not exists (select from pg_catalog.pg_trigger
-  where tgrelid = $outbox${schema}.outbox_tasks$outbox$::regclass and tgname = 'outbox_store_age' and tgenabled in ('O', 'A'))
+  where tgrelid = $outbox${schema}.outbox_tasks$outbox$::regclass and tgname = wanted and tgenabled in ('O', 'A'))
 union all
 select format('an event has seq %s, but the sequence is only at %s, so new events would be ordered before it. '
   'Before applications write more events, run: SELECT setval(%L, %1$s)', seq, drawn, $outbox${schema}.outbox_tasks_seq_seq$outbox$)
