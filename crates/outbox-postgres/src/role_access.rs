@@ -157,7 +157,7 @@ pub(crate) async fn limited_owner(shared: &Shared) -> Result<Option<String>, Sto
     });
     Ok(limited.map(|Access { role, object, .. }| {
         format!(
-            "row-level security limits the role {role}, which owns the outbox's functions and needs all rows of {object} to keep \
+            "row-level security limits the role {role}, which owns the outbox's functions and needs all rows to keep \
              events in order. Exempt it from any restrictive policy, and run: CREATE POLICY outbox_owner ON {object} TO {role} USING (true)"
         )
     }))

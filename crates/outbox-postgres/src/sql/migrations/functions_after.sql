@@ -51,9 +51,9 @@ begin
 
   -- The update in outbox_at_commit would silently find no row.
   if not {schema}.outbox_has_all_rows(pg_get_userbyid(v_owner), v_tasks, 'UPDATE') then
-    raise exception 'cannot migrate: row-level security limits the role %, which owns the outbox''s functions and needs all rows of % '
-      'to keep events in order. Exempt it from any restrictive policy, and run: CREATE POLICY outbox_owner ON % TO % USING (true)',
-      v_owner, v_tasks, v_tasks, v_owner;
+    raise exception 'cannot migrate: row-level security limits the role %, which owns the outbox''s functions and needs all rows to '
+      'keep events in order. Exempt it from any restrictive policy, and run: CREATE POLICY outbox_owner ON %.outbox_tasks TO % USING (true)',
+      v_owner, quote_ident({schema_literal}), v_owner;
   end if;
 
   -- The functions of earlier releases ignore row-level security. Do not lock out a process that relies on that.
