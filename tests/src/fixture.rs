@@ -41,8 +41,8 @@ impl Engine {
     pub fn keeping_infinity(self, insert: &str) -> String {
         match self {
             Self::Postgres => format!(
-                "DO $$ BEGIN ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_on_insert; {insert};
-                 ALTER TABLE outbox_tasks ENABLE ALWAYS TRIGGER outbox_on_insert; END $$"
+                "DO $$ BEGIN SET LOCAL outbox.keeps_seq = on; ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_on_insert; {insert};
+                 SET CONSTRAINTS ALL IMMEDIATE; ALTER TABLE outbox_tasks ENABLE ALWAYS TRIGGER outbox_on_insert; END $$"
             ),
             Self::Sqlite => format!("DROP TRIGGER IF EXISTS outbox_reserved_time; {insert}"),
         }

@@ -429,6 +429,7 @@ fn settings(options: &Options, dir: &Path, port: u16) -> Vec<String> {
         format!("unix_socket_directories={}", dir.display()),
         "wal_level=logical".to_owned(),
         "max_connections=300".to_owned(),
+        "max_prepared_transactions=2".to_owned(),
         // The default uses /dev/shm, which has only 64 MB in a container.
         "dynamic_shared_memory_type=mmap".to_owned(),
     ];

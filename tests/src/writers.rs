@@ -1,7 +1,7 @@
 //! Simulates applications that insert events in transactions.
 //!
 //! Some transactions roll back, and some commit long after their `seq` was assigned. Each key belongs to one
-//! writer, so writes to a key are serialised.
+//! writer, which therefore knows the order of its commits. On PostgreSQL, it overtakes some of its own transactions.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::checker::{Attempt, Outcome};
 
 pub const TENANTS: [&str; 3] = ["first", "second", "without-endpoints"];
 pub const PAID: &str = "Paid";
+const OVERTAKEN_SHARE: f64 = 0.1;
 
 /// Derives an event's tenant from the random part of its id, so that all tenants share the same keys.
 pub fn tenant(id: Uuid) -> &'static str {
@@ -107,7 +108,13 @@ pub async fn write_postgres(url: &str, load: Load, stop: CancellationToken) -> V
                 }
                 if let Some(open) = &mut connection {
                     let plan = random_transaction(&mut rng, &load, writer);
-                    let end = run_postgres(open, &plan).await;
+                    let is_overtaken = rng.random_bool(OVERTAKEN_SHARE);
+                    let end = run_postgres(open, &plan, async {
+                        if is_overtaken {
+                            overtake(&url, &plan, &mut journal).await;
+                        }
+                    })
+                    .await;
                     connection.take_if(|_| end.is_err());
                     let outcome = observed_outcome(plan.outcome, end);
                     journal.record(plan, outcome);
@@ -120,7 +127,25 @@ pub async fn write_postgres(url: &str, load: Load, stop: CancellationToken) -> V
     tasks.join_all().await.into_iter().flatten().collect()
 }
 
-async fn run_postgres(connection: &mut PgConnection, plan: &Transaction) -> Result<(), sqlx::Error> {
+/// Commits other events with the keys of the transaction `open`.
+async fn overtake(url: &str, open: &Transaction, journal: &mut Journal) {
+    let events = open.events.iter().map(|(_, key)| (Uuid::now_v7(), key.clone())).collect();
+    let plan = Transaction { events, outcome: Outcome::Committed, late: None };
+    let Ok(mut connection) = PgConnection::connect(url).await else { return };
+    let end = async {
+        // Otherwise the insert could wait for ever, behind a VACUUM FULL that waits for `open`.
+        sqlx::query("SET lock_timeout = '100ms'").execute(&mut connection).await?;
+        run_postgres(&mut connection, &plan, async {}).await
+    };
+    let outcome = observed_outcome(plan.outcome, end.await);
+    journal.record(plan, outcome);
+}
+
+async fn run_postgres(
+    connection: &mut PgConnection,
+    plan: &Transaction,
+    after_inserts: impl Future<Output = ()>,
+) -> Result<(), sqlx::Error> {
     let mut tx = connection.begin().await?;
     for (id, key) in &plan.events {
         sqlx::query(
@@ -134,6 +159,7 @@ async fn run_postgres(connection: &mut PgConnection, plan: &Transaction) -> Resu
         .execute(&mut *tx)
         .await?;
     }
+    after_inserts.await;
     if let Some(late) = plan.late {
         tokio::time::sleep(late).await;
     }

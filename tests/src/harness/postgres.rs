@@ -297,6 +297,10 @@ impl Writer for PostgresWriter {
         seq
     }
 
+    async fn keep_seqs(&mut self) {
+        run(&mut self.conn, "SET LOCAL outbox.keeps_seq = on".to_owned()).await;
+    }
+
     async fn lock_row(&mut self, seq: i64) {
         run(&mut self.conn, format!("SELECT FROM outbox_tasks WHERE seq = {seq} FOR UPDATE")).await;
     }

@@ -308,6 +308,8 @@ impl Writer for SqliteWriter {
         seq
     }
 
+    async fn keep_seqs(&mut self) {}
+
     async fn lock_row(&mut self, _seq: i64) {
         unreachable!("SQLite has no row locks");
     }

@@ -7,6 +7,7 @@ mod authentication;
 mod backlog;
 mod bulk_actions;
 mod commands;
+mod commit_order;
 mod connections;
 mod crashes;
 mod data_api;

@@ -60,7 +60,13 @@ pub(crate) async fn check_catalogue(db: &mut PgConnection, role: &str) -> Result
     );
     assert_eq!(
         open_objects(db, &setup).await?,
-        ["outbox_ack", "outbox_deliveries", "outbox_resend_delivery", "outbox_resend_failed"]
+        [
+            "outbox_ack",
+            "outbox_deliveries",
+            "outbox_id_for_key",
+            "outbox_resend_delivery",
+            "outbox_resend_failed"
+        ]
     );
     Ok(())
 }
@@ -97,7 +103,7 @@ async fn only_the_documented_objects_bypass_row_level_security() -> Result<()> {
     );
     assert_eq!(
         open_objects(&mut db, &setup).await?,
-        ["new_function", "new_trigger", "new_view", "outbox_ack", "outbox_deliveries"]
+        ["new_function", "new_trigger", "new_view", "outbox_ack", "outbox_deliveries", "outbox_id_for_key"]
     );
     Ok(())
 }

@@ -1,35 +1,85 @@
-//! Tests databases that were copied with `pg_dump --schema-only`, which loses their migration history.
+//! Tests databases that were copied with `pg_dump`. A copy of only the schema loses its migration history.
 
 use std::process::Command;
 use std::sync::Arc;
 
 use outbox_store::{Claimed, QueuePolicy, SchemaState, Store, StoreError};
-use outbox_tests::harness::PostgresHarness;
+use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::{Options, shared};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
+use crate::commit_order::{Outbox, event};
 use crate::copies::store;
+use crate::id_offset::{id_of_key, identities, installed, upgraded};
 
 async fn run(url: &str, sql: &str) {
     let mut db = PgConnection::connect(url).await.expect("connect");
     raw_sql(AssertSqlSafe(sql.to_owned())).execute(&mut db).await.expect("sql");
 }
 
-/// Copies a database's schema, without rows, into a new database and returns the new URL.
-async fn schema_only(from: &str) -> String {
-    let to = shared().create_database().await.expect("database");
+fn dump_and_restore(from: &str, options: &str, to: &str) {
     let bin = Options::installed().expect("PostgreSQL").bin;
-    let copy = format!(
-        "'{0}/pg_dump' --schema-only '{from}' | '{0}/psql' -q -v ON_ERROR_STOP=1 '{to}'",
-        bin.display()
-    );
+    let copy =
+        format!("'{0}/pg_dump' {options} '{from}' | '{0}/psql' -q1 -v ON_ERROR_STOP=1 '{to}'", bin.display());
     let output = Command::new("sh").args(["-c", &copy]).output().expect("sh");
     assert!(
         output.status.success() && output.stderr.is_empty(),
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
+}
+
+/// Copies a database's schema, without rows, into a new database and returns the new URL.
+async fn schema_only(from: &str) -> String {
+    let to = shared().create_database().await.expect("database");
+    dump_and_restore(from, "--schema-only", &to);
     to
+}
+
+#[tokio::test]
+async fn a_restore_keeps_every_id_and_seq() -> anyhow::Result<()> {
+    const DATA: &str = "--data-only -t outbox_tasks -t outbox_identity";
+    let new = Outbox::new().await?;
+    // These are migrated before the second original.
+    let mut targets = Vec::new();
+    for options in [DATA.to_owned(), format!("{DATA} --rows-per-insert=3")].iter().cycle().take(4) {
+        targets.push((options.clone(), installed(shared()).await?.url));
+    }
+    for mut original in [new, upgraded("").await?] {
+        for _ in 0..3 {
+            original.overtake(&event("?"), "commit").await?;
+        }
+        for (options, url) in targets.drain(..2).chain([(String::new(), shared().create_database().await?)]) {
+            dump_and_restore(&original.url, &options, &url);
+            let mut copy = Outbox::open(url).await?;
+            assert_eq!(identities(&mut copy).await?, identities(&mut original).await?, "{options}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_backup_role_of_the_last_release_can_still_dump_the_database() -> anyhow::Result<()> {
+    let role = format!("backup_{}", rand::random::<u32>());
+    let grants = format!(
+        "create role {role}; grant select on all tables in schema public to {role};
+         grant select on all sequences in schema public to {role};"
+    );
+    let mut original = upgraded(&grants).await?;
+    let url = shared().create_database().await?;
+    dump_and_restore(&original.url, &format!("--role={role}"), &url);
+    assert_eq!(identities(&mut Outbox::open(url).await?).await?, identities(&mut original).await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copy_of_the_schema_gets_ids_of_its_own() -> anyhow::Result<()> {
+    let mut original = Outbox::new().await?;
+    let mut copy = Outbox::open(schema_only(&original.url).await).await?;
+    let plain_hash = id_of_key(&mut copy).await?;
+    store(&copy.url).await.migrate().await?;
+    assert!(![plain_hash, id_of_key(&mut original).await?].contains(&id_of_key(&mut copy).await?));
+    Ok(())
 }
 
 #[tokio::test]
@@ -72,5 +122,9 @@ async fn migrate_recreates_missing_triggers() {
     }
     let store = store(&url).await;
     store.migrate().await.expect("migrate");
+    let triggers = "select pg_get_triggerdef(oid) from pg_trigger where not tgisinternal order by 1";
+    let mut copy = PgConnection::connect(&url).await.expect("connect");
+    let recreated: Vec<String> = sqlx::query_scalar(triggers).fetch_all(&mut copy).await.expect("triggers");
+    assert_eq!(recreated, h.texts(triggers).await);
     assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
 }

@@ -117,13 +117,14 @@ async fn producer_sql() {
     let reference = include_str!("../../../docs/reference/events.md");
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
         sql_blocks(guide).chain(sql_blocks(reference)).partition(|block| block.starts_with("-- SQLite"));
-    assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 6));
+    assert_eq!((on_sqlite.len(), on_postgres.len()), (3, 7));
     let mut db = database(shared(), "public").await;
     let grant = "GRANT SELECT (id, status), UPDATE (available_at) ON outbox_tasks";
     assert!(reference.contains(grant));
     sqlx::raw_sql(AssertSqlSafe(format!("{grant} TO PUBLIC"))).execute(&mut db.owner).await.unwrap();
     for block in &on_postgres {
-        sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(&mut db.producer).await.expect(block);
+        let role = if block.contains("outbox_identity") { &mut db.owner } else { &mut db.producer };
+        sqlx::raw_sql(AssertSqlSafe((*block).to_owned())).execute(role).await.expect(block);
     }
     let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
     assert_eq!(rows, ["Order", "Order", "Order", "Invoice", "Invoice"]);
@@ -132,7 +133,15 @@ async fn producer_sql() {
     assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
     let connection = rusqlite::Connection::open_in_memory().unwrap();
     connection.execute_batch(include_str!("../../../migrations/sqlite/0001_outbox.sql")).unwrap();
-    connection.execute_batch(on_sqlite[0]).unwrap();
+    connection.execute_batch(include_str!("../../../migrations/sqlite/0024_identity.sql")).unwrap();
+    // The key is a duplicate until the last block gives the database a new offset.
+    for (block, events) in [(0, 1), (1, 2), (1, 2), (2, 2), (1, 3)] {
+        connection.execute_batch(on_sqlite[block]).unwrap();
+        assert_eq!(
+            connection.query_row("SELECT count(*) FROM outbox_tasks", [], |row| row.get(0)),
+            Ok(events)
+        );
+    }
 }
 
 /// Runs the consumer guide's SQL verbatim on an empty database, then again to simulate a redelivery.

@@ -44,6 +44,28 @@ async fn only_one_change_of_a_revision_is_saved() {
     .await;
 }
 
+#[tokio::test]
+async fn a_tick_gets_the_databases_offset_and_a_manual_run_keeps_its_id() {
+    on_each_engine(async |h| {
+        h.sql("DELETE FROM outbox_identity").await;
+        h.sql("INSERT INTO outbox_identity (id_offset) VALUES (281474976710655)").await;
+        let store = h.store().await;
+        let schedules = store.schedules().unwrap();
+        for is_manual in [false, true] {
+            let (now, row) = read(schedules).await;
+            let run =
+                NewRun { id: uuid::uuid!("16eaf48c-094e-86b1-943e-000000000010"), is_manual, ..run(now) };
+            assert!(schedules.save_schedule(&row, None, Some(&run)).await.unwrap());
+            assert_eq!(read(schedules).await.1.last_run, Some(EventState::Waiting));
+        }
+        let ids = ["16eaf48c-094e-86b1-943e-00000000000f", "16eaf48c-094e-86b1-943e-000000000010"];
+        for table in ["outbox_tasks", "outbox_schedule_runs"] {
+            assert_eq!(h.texts(&format!("SELECT CAST(id AS TEXT) FROM {table} ORDER BY 1")).await, ids);
+        }
+    })
+    .await;
+}
+
 /// Advances the schedule to `tick` as release 722e7b8 does, and returns whether that succeeded.
 async fn fire_as_released(h: &dyn SqlHarness, schedules: &dyn ScheduleStore, tick: OffsetDateTime) -> bool {
     let is_sqlite =
@@ -100,11 +122,12 @@ async fn the_results_of_recent_runs_outlast_their_events() {
             let (now, row) = read(schedules).await;
             schedules.confirm_schedules(&[(row.name, row.revision)], now).await.unwrap();
         };
-        let (_, completed, failed) = (enqueue(302).await, enqueue(301).await, enqueue(300).await);
-        for (run, status) in [(&completed, "PUBLISHED"), (&failed, "FAILED")] {
+        let (_, completed, _) = (enqueue(302).await, enqueue(301).await, enqueue(300).await);
+        let runs = schedules.schedule_runs("report", 2).await.unwrap();
+        for (run, status) in runs.iter().zip(["FAILED", "PUBLISHED"]) {
             h.sql(&format!("UPDATE outbox_tasks SET status = '{status}' WHERE id = '{}'", run.id)).await;
         }
-        h.sql(&format!("DELETE FROM outbox_tasks WHERE id <> '{}'", completed.id)).await;
+        h.sql("DELETE FROM outbox_tasks WHERE status <> 'PUBLISHED'").await;
         assert_eq!(read(schedules).await.1.last_completed, None);
         confirm().await;
         assert_eq!(read(schedules).await.1.last_completed, Some(completed.scheduled_at));
@@ -119,8 +142,8 @@ async fn the_results_of_recent_runs_outlast_their_events() {
         }
         let runs = schedules.schedule_runs("report", 999).await.unwrap();
         assert_eq!(
-            (runs.len(), runs[100].id),
-            (101, completed.id),
+            (runs.len(), runs[100].scheduled_at),
+            (101, completed.scheduled_at),
             "only the last completed run is kept longer"
         );
         assert_eq!(read(schedules).await.1.last_completed, Some(completed.scheduled_at));

@@ -71,6 +71,21 @@ fn failed() -> Verdict {
 }
 
 #[tokio::test]
+async fn batches_and_copies_are_not_renumbered() {
+    on_each_postgres(async |h| {
+        let mut open = h.begin().await;
+        open.insert(&row("1", "open")).await;
+        open.insert(&row("1", "open").queue("copies")).await;
+        let store = h.store().await;
+        assert!(commit(store.sources().unwrap(), None, 1, &[1]).await);
+        insert_copies(&*store, [copy_of(&h.rows().await[0], "copies", None)]).await;
+        open.rollback().await;
+        assert_eq!(Vec::from_iter(h.rows().await.iter().map(|row| row.seq)), [3, 4]);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_batch_is_inserted_in_order_and_only_under_the_current_token() {
     on_each_engine(async |h| {
         let mut relay = Relay::new(h, 10).await;

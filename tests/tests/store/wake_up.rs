@@ -27,7 +27,7 @@ fn claimer(store: &PostgresStore) -> Box<dyn Claimer> {
 }
 
 const COUNT_SLEEPERS: &str =
-    "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND granted
+    "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1 AND mode = 'ExclusiveLock' AND granted
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 
 async fn count_sleepers(h: &PostgresHarness) -> i64 {

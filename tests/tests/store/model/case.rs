@@ -1,10 +1,11 @@
 //! The application, operator and clock steps that push cases and job cases share. Each step is applied to
 //! both the store and the reference model.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use outbox_store::contract::{Available, NewRow, Relay, When, Writer, insert, row};
+use outbox_store::contract::{Available, NewRow, Relay, When, Writer, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::schedules::WaitingRetry;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
@@ -31,8 +32,7 @@ pub(super) const STEADY_STEPS: usize = 80;
 /// An application transaction that has inserted rows but not yet committed.
 struct OpenTransaction {
     writer: Box<dyn Writer>,
-    key: &'static str,
-    rows: Vec<(i64, String, bool)>,
+    rows: Vec<NewRow>,
 }
 
 pub(super) struct Case<'a> {
@@ -116,14 +116,7 @@ impl<'a> Case<'a> {
         self.log.lock().expect("log").push(step);
     }
 
-    /// Picks a random key. Returns `None` if an open transaction has written to that key, because writes to a
-    /// key must not overlap.
-    fn pick_writable_key(&mut self) -> Option<&'static str> {
-        let key = KEYS[self.rng.random_range(0..KEYS.len())];
-        self.open.iter().all(|open| open.key != key).then_some(key)
-    }
-
-    fn new_row(&mut self, key: &str) -> (NewRow, bool) {
+    fn new_row(&mut self, key: &str) -> NewRow {
         let delayed = self.rng.random_bool(if self.has_jobs && !self.has_plain_jobs { 0.3 } else { 0.1 });
         let when = if delayed { When::In(HOUR) } else { When::Now };
         let mut row = row(key, "x").when(when);
@@ -144,30 +137,52 @@ impl<'a> Case<'a> {
                 self.make_unique(&mut row);
             }
         }
-        (row, delayed)
+        row
     }
 
-    async fn insert_into(&mut self, writer: &mut dyn Writer, key: &str) -> Vec<(i64, String, bool)> {
-        let mut rows = Vec::new();
-        for _ in 0..self.rng.random_range(1..4) {
-            let (row, delayed) = self.new_row(key);
-            rows.push((writer.insert(&row).await, row.aggregate_id, delayed));
+    /// Begins a transaction and inserts `rows`. Other open transactions may have written the same keys.
+    async fn write(&mut self, rows: Vec<NewRow>) -> OpenTransaction {
+        let mut writer = self.h.begin().await;
+        let mut inserted = Vec::new();
+        for row in &rows {
+            inserted.push((writer.insert(row).await, &row.aggregate_id));
         }
-        rows
+        self.log_step(format!("a transaction inserts {inserted:?}"));
+        OpenTransaction { writer, rows }
+    }
+
+    async fn write_random_rows(&mut self) -> OpenTransaction {
+        let key = KEYS[self.rng.random_range(0..KEYS.len())];
+        let rows = (0..self.rng.random_range(1..4)).map(|_| self.new_row(key)).collect();
+        self.write(rows).await
+    }
+
+    /// Commits, and reads each row's final `seq`.
+    async fn commit(&mut self, OpenTransaction { writer, rows }: OpenTransaction) {
+        writer.commit().await;
+        let seqs: HashMap<_, _> = self.h.rows().await.iter().map(|row| (row.id, row.seq)).collect();
+        let rows = Vec::from_iter(
+            rows.into_iter().map(|row| (seqs[&row.id], row.aggregate_id, row.when != When::Now)),
+        );
+        self.log_step(format!("committed {rows:?}"));
+        self.model.commit(QUEUES[0], rows);
+    }
+
+    async fn commit_or_roll_back(&mut self, open: OpenTransaction, rollback_share: f64) {
+        if self.rng.random_bool(rollback_share) {
+            self.log_step(format!(
+                "rolled back {:?}",
+                Vec::from_iter(open.rows.iter().map(|row| &row.aggregate_id))
+            ));
+            open.writer.rollback().await;
+        } else {
+            self.commit(open).await;
+        }
     }
 
     pub(super) async fn insert(&mut self) {
-        let Some(key) = self.pick_writable_key() else { return };
-        let mut writer = self.h.begin().await;
-        let rows = self.insert_into(&mut *writer, key).await;
-        if self.rng.random_bool(0.1) {
-            self.log_step(format!("{key} rolls back {rows:?}"));
-            writer.rollback().await;
-        } else {
-            self.log_step(format!("{key} commits {rows:?}"));
-            writer.commit().await;
-            self.model.commit(QUEUES[0], rows);
-        }
+        let open = self.write_random_rows().await;
+        self.commit_or_roll_back(open, 0.1).await;
     }
 
     /// Inserts a few requests for unique jobs, and makes some of them due.
@@ -191,11 +206,8 @@ impl<'a> Case<'a> {
     }
 
     pub(super) async fn insert_rows(&mut self, rows: &[NewRow]) {
-        let seqs = insert(&*self.h, rows).await.into_iter();
-        let rows = seqs.zip(rows).map(|(seq, row)| (seq, row.aggregate_id.clone(), row.when != When::Now));
-        let rows = rows.collect();
-        self.log_step(format!("backlog {rows:?}"));
-        self.model.commit(QUEUES[0], rows);
+        let open = self.write(rows.to_vec()).await;
+        self.commit(open).await;
     }
 
     /// Moves the rows to other locations, which changes nothing in the model. The caller must have no open
@@ -218,8 +230,7 @@ impl<'a> Case<'a> {
         let share = [0.2, 0.5, 1.0][self.rng.random_range(0..3)];
         let mut rows = self.h.rows().await;
         rows.retain(|row| self.rng.random_bool(share) && !locked.contains(&row.seq));
-        // Copying events inserts rows, and writes to a key must not overlap. Skip the copy if any transaction
-        // is open.
+        // A copy could later be moved to the first queue, with a `seq` above that of an open transaction's row.
         if rows.is_empty() || copies && !self.open.is_empty() {
             return;
         }
@@ -260,7 +271,7 @@ impl<'a> Case<'a> {
             operate.change(&Change::Release, &ids, None).await.expect("release");
         }
         if copies {
-            for (original, copy) in rows.into_iter().rev().zip(self.h.rows().await.into_iter().rev()) {
+            for (original, copy) in rows.into_iter().rev().zip(self.h.rows().await.into_iter().rev()).rev() {
                 self.model.commit(&original.queue, vec![(copy.seq, original.key, false)]);
             }
         }
@@ -312,11 +323,8 @@ impl<'a> Case<'a> {
         if !self.h.concurrent_writers() || self.open.len() >= 2 {
             return;
         }
-        let Some(key) = self.pick_writable_key() else { return };
-        let mut writer = self.h.begin().await;
-        let rows = self.insert_into(&mut *writer, key).await;
-        self.log_step(format!("{key} has inserted {rows:?}"));
-        self.open.push(OpenTransaction { writer, key, rows });
+        let open = self.write_random_rows().await;
+        self.open.push(open);
     }
 
     pub(super) async fn end_transaction(&mut self) {
@@ -324,15 +332,8 @@ impl<'a> Case<'a> {
             return;
         }
         let open = self.open.swap_remove(self.rng.random_range(0..self.open.len()));
-        if self.rng.random_bool(0.2) {
-            self.log_step(format!("{} rolls back late {:?}", open.key, open.rows));
-            open.writer.rollback().await;
-        } else {
-            self.log_step(format!("{} commits late {:?}", open.key, open.rows));
-            open.writer.commit().await;
-            self.requests.reorder(open.rows.iter().map(|(_, key, _)| key));
-            self.model.commit(QUEUES[0], open.rows);
-        }
+        self.requests.reorder(open.rows.iter().map(|row| &row.aggregate_id));
+        self.commit_or_roll_back(open, 0.2).await;
     }
 
     /// Picks one relay for each queue.

@@ -139,8 +139,11 @@ impl Reference {
         self.operation_starts.len() - 1
     }
 
+    /// Records a commit. Asserts that each row's `seq` is above those of its key's earlier rows.
     pub(super) fn commit(&mut self, queue: &str, rows: Vec<(i64, String, bool)>) {
         for (seq, key, delayed) in rows {
+            let earlier = self.rows.range(seq..).find(|(_, other)| other.key == key);
+            assert!(earlier.is_none(), "row {seq} was committed after {earlier:?}");
             let state = if delayed { State::Waiting } else { State::Pending };
             let entry = Entry {
                 queue: queue.to_owned(),
