@@ -1,6 +1,6 @@
 //! The identity of the copies that fan-out makes.
 
-use outbox_schema::idempotent_id;
+use outbox_schema::stable_hash;
 use outbox_store::routing::CopyIds;
 use uuid::Uuid;
 
@@ -30,7 +30,7 @@ impl Original {
 /// Stored copies depend on this derivation: if it changed, repeating a batch would make second copies.
 fn copy_id(queue: &str, source_id: Uuid, source_seq: i64, endpoint: Option<&str>) -> Uuid {
     let name = format!("outbox-fan-out/{source_id}/{source_seq}/{}", endpoint.unwrap_or_default());
-    let mut id = idempotent_id(queue, &name).into_bytes();
+    let mut id = stable_hash(queue, &name).into_bytes();
     // The copies of a batch get neighbouring ids, so that they change few pages of the index. Customers must not learn the seq.
     if endpoint.is_none() {
         id[..4].copy_from_slice(&source_seq.to_be_bytes()[4..]);

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use crate::event::Identity;
-use crate::{EnqueueError, Enqueued, NewEvent};
+use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// Maximum number of events per statement. On SQLite, a statement can have 32,766 parameters, and each event
 /// uses 12.
@@ -32,16 +32,16 @@ impl Table {
         Ok(Self { schema: Some(schema.to_owned()) })
     }
 
-    /// Replaces `{table}` in `sql` with this table's name.
+    /// Replaces `{table}` in `sql` with this table's name, and `{qualifier}` with the prefix of its schema's other objects.
     pub(crate) fn render(&self, sql: &str) -> String {
         self.render_with_quote(sql, "\"")
     }
 
     /// Works like [`Self::render`], for a database that encloses names in `quote`.
     pub(crate) fn render_with_quote(&self, sql: &str, quote: &str) -> String {
-        let Some(schema) = &self.schema else { return sql.replace("{table}", "outbox_tasks") };
-        let escaped = schema.replace(quote, &quote.repeat(2));
-        sql.replace("{table}", &format!("{quote}{escaped}{quote}.outbox_tasks"))
+        let prefix = |schema: &String| format!("{quote}{}{quote}.", schema.replace(quote, &quote.repeat(2)));
+        let prefix = self.schema.as_ref().map(prefix).unwrap_or_default();
+        sql.replace("{table}", "{qualifier}outbox_tasks").replace("{qualifier}", &prefix)
     }
 }
 
@@ -58,8 +58,21 @@ pub(crate) fn prepare_all(events: impl IntoIterator<Item = NewEvent>) -> Result<
     events.into_iter().map(prepare).collect()
 }
 
-pub(crate) fn outcome(event: &NewEvent, is_inserted: bool) -> Enqueued {
-    if is_inserted { Enqueued::Inserted(event.event_id()) } else { Enqueued::Duplicate(event.event_id()) }
+pub(crate) fn has_keys(events: &[NewEvent]) -> bool {
+    events.iter().any(|event| event.get_idempotency_key().is_some())
+}
+
+/// Gives each event with a key the id that it has in a database with this offset.
+pub(crate) fn replace_keys(events: &mut [NewEvent], offset: i64) {
+    for event in events {
+        if let Identity::Key(key) = &event.identity {
+            event.identity = Identity::Explicit(id_with_offset(&event.queue, key, offset));
+        }
+    }
+}
+
+pub(crate) fn outcome(id: Uuid, is_inserted: bool) -> Enqueued {
+    if is_inserted { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
 }
 
 /// Returns `true` if the caller chose any event's id or key, in which case the inserted ids must be read back.
@@ -73,13 +86,16 @@ pub(crate) fn outcomes_by_count(events: &[NewEvent], inserted: u64) -> Result<Ve
     if inserted != 0 && inserted != expected {
         return Err(EnqueueError::PartlyInserted { inserted, expected });
     }
-    Ok(events.iter().map(|event| outcome(event, inserted != 0)).collect())
+    events.iter().map(|event| Ok(outcome(event.event_id()?, inserted != 0))).collect()
 }
 
 /// Returns each event's outcome, given the inserted ids. If several events share an id, all but the first are
 /// duplicates.
-pub(crate) fn outcomes_by_id(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> Vec<Enqueued> {
-    events.iter().map(|event| outcome(event, inserted.remove(&event.event_id()))).collect()
+pub(crate) fn outcomes_by_id(
+    events: &[NewEvent],
+    mut inserted: HashSet<Uuid>,
+) -> Result<Vec<Enqueued>, EnqueueError> {
+    events.iter().map(|event| event.event_id().map(|id| outcome(id, inserted.remove(&id)))).collect()
 }
 
 /// Splits the events into consecutive chunks, one per statement.

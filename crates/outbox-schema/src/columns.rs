@@ -4,15 +4,41 @@
 
 use uuid::Uuid;
 
-use crate::NewEvent;
+use crate::batch::Table;
+use crate::key::last_bits;
+use crate::{EnqueueError, NewEvent, stable_hash};
 
-pub(crate) const INSERT_ONE: &str = include_str!("sql/postgres_insert_one.sql");
+const INSERT_ONE: &str = include_str!("sql/postgres_insert_one.sql");
 pub(crate) const INSERT: &str = include_str!("sql/postgres_insert.sql");
 pub(crate) const INSERT_RETURNING: &str = include_str!("sql/postgres_insert_returning.sql");
+const INSERT_KEY: &str = include_str!("sql/postgres_insert_key.sql");
 
-/// The parameters of [`INSERT_ONE`], in bind order.
+/// Returns the id of the empty key in the empty queue, for [`offset`].
+pub(crate) const SELECT_SAMPLE_ID: &str = "SELECT {qualifier}outbox_id_for_key('', '')";
+
+/// Returns the statement that takes an id and the [`Fields`].
+pub(crate) fn insert_one(table: &Table) -> String {
+    table.render(&INSERT_ONE.replace("{id}", "$1"))
+}
+
+/// Returns the statement that takes an idempotency key and the [`Fields`]. Its row has the id, and whether the event is new.
+pub(crate) fn insert_key(table: &Table) -> String {
+    table.render(&INSERT_KEY.replace("{insert}", &INSERT_ONE.replace("{id}", "(SELECT id FROM event)")))
+}
+
+/// Returns the database's offset, given the result of [`SELECT_SAMPLE_ID`]. A producer may not read the offset's table.
+pub(crate) fn offset(sample_id: Uuid) -> i64 {
+    last_bits(sample_id) - last_bits(stable_hash("", ""))
+}
+
+/// Returns the error for a database that lacks `outbox_id_for_key`, if the server's error has that cause.
+pub(crate) fn missing_function(sqlstate: &str, message: &str) -> Option<EnqueueError> {
+    (sqlstate == "42883" && message.contains("outbox_id_for_key"))
+        .then(|| EnqueueError::KeyIdUnavailable { reason: format!("{message}: run `outbox migrate up`") })
+}
+
+/// The parameters of a single event that follow its id or key, in bind order.
 pub(crate) struct Fields<'a> {
-    pub(crate) id: Uuid,
     pub(crate) queue: &'a str,
     pub(crate) aggregate_type: &'a str,
     pub(crate) aggregate_id: &'a str,
@@ -48,7 +74,6 @@ pub(crate) struct Columns<'a> {
 impl<'a> Fields<'a> {
     pub(crate) fn of(event: &'a NewEvent) -> Self {
         Self {
-            id: event.event_id(),
             queue: &event.queue,
             aggregate_type: &event.aggregate_type,
             aggregate_id: &event.aggregate_id,
@@ -67,10 +92,11 @@ impl<'a> Fields<'a> {
 }
 
 impl<'a> Columns<'a> {
-    pub(crate) fn of(events: &'a [NewEvent]) -> Self {
+    pub(crate) fn of(events: &'a [NewEvent]) -> Result<Self, EnqueueError> {
         let mut columns = Self::default();
-        for event in events.iter().map(Fields::of) {
-            columns.ids.push(event.id);
+        for event in events {
+            columns.ids.push(event.event_id()?);
+            let event = Fields::of(event);
             columns.queues.push(event.queue);
             columns.aggregate_types.push(event.aggregate_type);
             columns.aggregate_ids.push(event.aggregate_id);
@@ -84,6 +110,6 @@ impl<'a> Columns<'a> {
             columns.priorities.push(event.priority);
             columns.delays_us.push(event.delay_us);
         }
-        columns
+        Ok(columns)
     }
 }

@@ -1,7 +1,9 @@
 //! The public API for enqueueing events through sqlx.
 
+use uuid::Uuid;
+
 use crate::batch::{self, Table};
-use crate::{EnqueueError, Enqueued, NewEvent};
+use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// A sqlx transaction, connection or pooled connection that can enqueue events.
 ///
@@ -92,9 +94,16 @@ impl Outbox {
         connection: &mut C,
         event: NewEvent,
     ) -> Result<Enqueued, EnqueueError> {
-        let event = batch::prepare(event)?;
-        let inserted = insert(connection.engine(), &self.table, std::slice::from_ref(&event)).await?;
-        Ok(batch::outcome(&event, inserted == 1))
+        let mut events = [batch::prepare(event)?];
+        #[cfg(feature = "postgres")]
+        if let (Engine::Postgres(connection), Some(key)) =
+            (connection.engine(), events[0].get_idempotency_key())
+        {
+            return crate::postgres::insert_key(connection, &self.table, key, &events[0]).await;
+        }
+        replace_keys(connection.engine(), &self.table, &mut events).await?;
+        let inserted = insert(connection.engine(), &self.table, &events).await?;
+        Ok(batch::outcome(events[0].event_id()?, inserted == 1))
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -106,7 +115,8 @@ impl Outbox {
         connection: &mut C,
         events: impl IntoIterator<Item = NewEvent>,
     ) -> Result<Vec<Enqueued>, EnqueueError> {
-        let events = batch::prepare_all(events)?;
+        let mut events = batch::prepare_all(events)?;
+        replace_keys(connection.engine(), &self.table, &mut events).await?;
         let mut enqueued = Vec::with_capacity(events.len());
         for chunk in batch::chunks(&events) {
             if batch::has_chosen_ids(chunk) {
@@ -118,11 +128,33 @@ impl Outbox {
         }
         Ok(enqueued)
     }
+
+    /// Returns the id of an idempotency key in this outbox. See [`id_for_key`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`id_for_key`].
+    pub async fn id_for_key<C: Connection + ?Sized>(
+        &self,
+        connection: &mut C,
+        queue: &str,
+        key: &str,
+    ) -> Result<Uuid, EnqueueError> {
+        let offset = match connection.engine() {
+            #[cfg(feature = "postgres")]
+            Engine::Postgres(connection) => crate::postgres::offset(connection, &self.table).await?,
+            #[cfg(feature = "mysql")]
+            Engine::MySql(connection) => crate::mysql::offset(connection, &self.table).await?,
+            #[cfg(feature = "_sqlite")]
+            Engine::Sqlite(connection) => crate::sqlite::offset(connection, &self.table).await?,
+        };
+        Ok(id_with_offset(queue, key, offset))
+    }
 }
 
 /// Inserts one event into the outbox as part of the caller's transaction.
 ///
-/// The PostgreSQL role or MySQL user needs only `INSERT` on `outbox_tasks`.
+/// The PostgreSQL role or MySQL user needs only `INSERT` on `outbox_tasks`. On MySQL, an idempotency key also needs
+/// `SELECT (id_offset)` on `outbox_reader`, if that column exists.
 ///
 /// If another open PostgreSQL transaction has inserted the same id or acked the job with that id, this call
 /// waits until that transaction ends. Under REPEATABLE READ or SERIALIZABLE, the call may then fail with a
@@ -142,7 +174,7 @@ pub async fn enqueue<C: Connection + ?Sized>(
 ///
 /// All events are validated before the first is inserted. Large batches are split into one statement per
 /// 1,000 events or 32 MiB of payload.
-/// On SQLite, batches keep up to 10 statements in the connection's statement cache. On MySQL, a statement has at most
+/// On SQLite, batches keep up to 11 statements in the connection's statement cache. On MySQL, a statement has at most
 /// 1 MiB of values or a single event, and only the statements for a single event are cached.
 ///
 /// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids, except on MySQL. The
@@ -156,6 +188,39 @@ pub async fn enqueue_all<C: Connection + ?Sized>(
     events: impl IntoIterator<Item = NewEvent>,
 ) -> Result<Vec<Enqueued>, EnqueueError> {
     Outbox::default().enqueue_all(connection, events).await
+}
+
+/// Returns the id of the event that has, or would have, the idempotency key `key` in `queue`. It differs between databases.
+///
+/// On SQLite, this is a read. If it comes first in a deferred transaction, a later write can fail with `SQLITE_BUSY`.
+///
+/// # Errors
+/// Returns the database's error, or [`EnqueueError::KeyIdUnavailable`] if a migration or a privilege is missing.
+pub async fn id_for_key<C: Connection + ?Sized>(
+    connection: &mut C,
+    queue: &str,
+    key: &str,
+) -> Result<Uuid, EnqueueError> {
+    Outbox::default().id_for_key(connection, queue, key).await
+}
+
+async fn replace_keys(
+    engine: Engine<'_>,
+    table: &Table,
+    events: &mut [NewEvent],
+) -> Result<(), EnqueueError> {
+    if batch::has_keys(events) {
+        let offset = match engine {
+            #[cfg(feature = "postgres")]
+            Engine::Postgres(connection) => crate::postgres::offset(connection, table).await?,
+            #[cfg(feature = "mysql")]
+            Engine::MySql(connection) => crate::mysql::offset(connection, table).await?,
+            #[cfg(feature = "_sqlite")]
+            Engine::Sqlite(connection) => crate::sqlite::offset_for_insert(connection, table).await?,
+        };
+        batch::replace_keys(events, offset);
+    }
+    Ok(())
 }
 
 async fn insert(engine: Engine<'_>, table: &Table, events: &[NewEvent]) -> Result<u64, EnqueueError> {
@@ -177,18 +242,16 @@ async fn insert_chosen_ids(
 ) -> Result<Vec<Enqueued>, EnqueueError> {
     match engine {
         #[cfg(feature = "postgres")]
-        Engine::Postgres(connection) => Ok(batch::outcomes_by_id(
-            events,
-            crate::postgres::insert_returning(connection, table, events).await?,
-        )),
+        Engine::Postgres(connection) => {
+            batch::outcomes_by_id(events, crate::postgres::insert_returning(connection, table, events).await?)
+        }
         #[cfg(feature = "mysql")]
         Engine::MySql(connection) => {
             batch::outcomes_by_count(events, crate::mysql::insert(connection, table, events).await?)
         }
         #[cfg(feature = "_sqlite")]
-        Engine::Sqlite(connection) => Ok(batch::outcomes_by_id(
-            events,
-            crate::sqlite::insert_returning(connection, table, events).await?,
-        )),
+        Engine::Sqlite(connection) => {
+            batch::outcomes_by_id(events, crate::sqlite::insert_returning(connection, table, events).await?)
+        }
     }
 }

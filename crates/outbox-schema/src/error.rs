@@ -45,6 +45,13 @@ pub enum EnqueueError {
     #[cfg(feature = "_rusqlite")]
     #[error("database operation failed: {0}")]
     Rusqlite(#[from] rusqlite::Error),
+    /// The id of an idempotency key is not available, because a migration or a privilege is missing.
+    #[error("cannot get the id of the idempotency key: {reason}")]
+    #[non_exhaustive]
+    KeyIdUnavailable {
+        /// The cause and its fix.
+        reason: String,
+    },
     /// The database skipped some events of a batch, although none had an explicit id or an idempotency key.
     #[error(
         "only {inserted} of {expected} events were inserted, because the others conflict with rows in outbox_tasks; \

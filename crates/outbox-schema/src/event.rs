@@ -1,10 +1,9 @@
-//! The [`NewEvent`] builder, and the derivation of event ids from idempotency keys.
+//! The [`NewEvent`] builder.
 
 use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
-use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::EnqueueError;
@@ -22,7 +21,8 @@ use crate::EnqueueError;
 /// ```
 /// let template = || outbox_schema::NewEvent::new("Order", "101").header("tenant", "acme");
 /// let (paid, shipped) = (template().event_type("OrderPaid"), template().event_type("OrderShipped"));
-/// assert_ne!(paid.event_id(), shipped.event_id());
+/// assert_ne!(paid.event_id()?, shipped.event_id()?);
+/// # Ok::<(), outbox_schema::EnqueueError>(())
 /// ```
 ///
 /// An event cannot be cloned, because the clone would be dropped as a duplicate:
@@ -92,11 +92,10 @@ impl NewEvent {
         Self { identity: Identity::Explicit(id), ..self }
     }
 
-    /// Derives the event's id from the queue and `key`, replacing any explicit id.
+    /// Derives the event's id from the queue, `key` and the database, replacing any explicit id.
     ///
     /// Enqueueing the same key again reports a duplicate for as long as the first event remains in the
-    /// outbox. Start the key with your service's name, because consumers also skip another service's event with the
-    /// same id. See [`idempotent_id`] and the [crate documentation](crate).
+    /// outbox. See the [crate documentation](crate#idempotency-keys).
     #[must_use]
     pub fn idempotency_key(self, key: impl Into<String>) -> Self {
         Self { identity: Identity::Key(key.into()), ..self }
@@ -199,11 +198,18 @@ impl NewEvent {
     /// Returns the id that the event will be inserted with.
     ///
     /// A tenant's event is [delivered with another id](crate::Enqueued::id).
-    #[must_use]
-    pub fn event_id(&self) -> Uuid {
-        match &self.identity {
-            Identity::Generated(id) | Identity::Explicit(id) => *id,
-            Identity::Key(key) => idempotent_id(&self.queue, key),
+    ///
+    /// # Errors
+    /// Returns [`EnqueueError::Invalid`] if the event has an idempotency key, whose id depends on the database. Use
+    /// [`Enqueued::id`](crate::Enqueued::id) or `id_for_key` instead.
+    pub fn event_id(&self) -> Result<Uuid, EnqueueError> {
+        match self.identity {
+            Identity::Generated(id) | Identity::Explicit(id) => Ok(id),
+            Identity::Key(_) => Err(EnqueueError::Invalid {
+                field: "id",
+                reason: "depends on the database, because the event has an idempotency key: use Enqueued::id or id_for_key"
+                    .to_owned(),
+            }),
         }
     }
 }
@@ -222,7 +228,7 @@ impl fmt::Debug for NewEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let header_names: Vec<&str> = self.headers.iter().map(|(name, _)| name.as_str()).collect();
         f.debug_struct("NewEvent")
-            .field("id", &self.event_id())
+            .field("id", &self.event_id().ok())
             .field("queue", &self.queue)
             .field("aggregate_type", &self.aggregate_type)
             .field("aggregate_id", &self.aggregate_id)
@@ -231,22 +237,4 @@ impl fmt::Debug for NewEvent {
             .field("payload_bytes", &self.payload.len())
             .finish_non_exhaustive()
     }
-}
-
-/// Returns the event id for an idempotency key.
-///
-/// The id is a UUIDv8. To compute it in another language, concatenate the queue name, a NUL byte and the key
-/// as UTF-8. Take the first 16 bytes of their SHA-256 hash, then set the version and variant bits.
-///
-/// For example, `("default", "invoice:123:send-email")` gives `16eaf48c-094e-86b1-943e-b7ee0b31fd8c`.
-#[must_use]
-pub fn idempotent_id(queue: &str, key: &str) -> Uuid {
-    let mut hash = Sha256::new();
-    hash.update(queue);
-    hash.update([0]);
-    hash.update(key);
-    let digest = hash.finalize();
-    let mut bytes = [0; 16];
-    bytes.copy_from_slice(&digest[..16]);
-    Uuid::new_v8(bytes)
 }

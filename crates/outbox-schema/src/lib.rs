@@ -28,9 +28,10 @@
 //! # Idempotency keys
 //!
 //! [`NewEvent::idempotency_key`] derives the event's id from the queue and a key that you choose, such as
-//! `billing:invoice:123:sent`. Enqueueing the same key again returns [`Enqueued::Duplicate`] instead of an
-//! error. Start the key with your service's name. If two services use the same key, their events have the same id, and
-//! a consumer of both skips the second.
+//! `invoice:123:sent`. Enqueueing the same key again returns [`Enqueued::Duplicate`] instead of an error.
+//!
+//! Each database adds its own offset to that id, so the same key has another id in another database. [`Enqueued::id`]
+//! returns the id, and `id_for_key` returns it without enqueueing.
 //!
 //! Duplicates are detected only as long as the first event remains in the outbox. The queue's `published` and
 //! `keep_for` settings control when that event is deleted. Reusing the key after the deletion delivers the
@@ -50,6 +51,7 @@
 //! differences:
 //!
 //! * The result is never [`Enqueued::Duplicate`]. The relay drops a repeated id when it copies the row.
+//! * An event with an idempotency key also needs `SELECT (id_offset)` on `outbox_reader`, if that column exists.
 //! * A failed insert does not abort the transaction. Roll it back, or your data commits without its event.
 //! * A delay is rounded up to whole seconds.
 //! * An event must fit the server's `max_allowed_packet`, which is 16 MiB by default on MariaDB.
@@ -68,7 +70,7 @@
 //!   instead of a bundled copy. Building with `sqlite-unbundled` requires libclang.
 //! * `opentelemetry`: adds the current span's `traceparent` header to each event.
 //!
-//! Without a driver feature, you can still build and validate events and compute their ids. To enqueue them
+//! Without a driver feature, you can still build and validate events. To enqueue them
 //! with any other driver, such as sqlx 0.8, Diesel or SeaORM, run an [`EnqueueStatement`].
 //!
 //! # Driver versions
@@ -91,6 +93,7 @@ mod error;
 mod event;
 mod getters;
 mod job;
+mod key;
 mod limits;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -110,14 +113,15 @@ mod trace;
 mod values;
 
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
-pub use enqueue::{Connection, Outbox, enqueue, enqueue_all};
+pub use enqueue::{Connection, Outbox, enqueue, enqueue_all, id_for_key};
 pub use enqueued::Enqueued;
 pub use error::EnqueueError;
-pub use event::{NewEvent, idempotent_id};
+pub use event::NewEvent;
 pub use job::{JobArgs, KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE};
+pub use key::{id_with_offset, stable_hash};
 pub use limits::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_CONTENT_TYPE_BYTES, MAX_DELAY,
     MAX_DESTINATION_BYTES, MAX_EVENT_TYPE_BYTES, MAX_HEADER_NAME_BYTES, MAX_HEADER_VALUE_BYTES, MAX_HEADERS,
     MAX_IDEMPOTENCY_KEY_BYTES, MAX_PAYLOAD_BYTES, MAX_QUEUE_BYTES,
 };
-pub use statement::EnqueueStatement;
+pub use statement::{EnqueueOutcome, EnqueueStatement};

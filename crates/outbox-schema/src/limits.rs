@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::event::{NewEvent, Payload};
+use crate::event::{Identity, NewEvent, Payload};
 use crate::{EnqueueError, UNIQUE_JOB_TYPE};
 
 /// Maximum length of `aggregate_type`, in bytes.
@@ -48,7 +48,7 @@ impl NewEvent {
 }
 
 fn check(event: &NewEvent) -> Result<(), EnqueueError> {
-    if event.event_id().is_nil() {
+    if matches!(event.identity, Identity::Explicit(id) if id.is_nil()) {
         return Err(invalid("id", "must not be the nil UUID, which usually means that the id was never set"));
     }
     check_unique_key(event)?;

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 
 use sqlx::postgres::PgArguments;
-use sqlx::{Arguments, AssertSqlSafe, PgConnection};
+use sqlx::{Arguments, AssertSqlSafe, Encode, PgConnection, Postgres, Type};
 use uuid::Uuid;
 
-use crate::batch::Table;
-use crate::columns::{Columns, Fields, INSERT, INSERT_ONE, INSERT_RETURNING};
-use crate::{EnqueueError, NewEvent};
+use crate::batch::{self, Table};
+use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, SELECT_SAMPLE_ID};
+use crate::{EnqueueError, Enqueued, NewEvent};
 
 /// Inserts the events and returns the number of new rows.
 pub(crate) async fn insert(
@@ -17,10 +17,10 @@ pub(crate) async fn insert(
     events: &[NewEvent],
 ) -> Result<u64, EnqueueError> {
     let (sql, arguments) = match events {
-        [event] => (INSERT_ONE, single_event_arguments(event)?),
-        _ => (INSERT, arguments(events)?),
+        [event] => (columns::insert_one(table), single_event_arguments(event.event_id()?, event)?),
+        _ => (table.render(INSERT), arguments(events)?),
     };
-    let query = sqlx::query_with(AssertSqlSafe(table.render(sql)), arguments);
+    let query = sqlx::query_with(AssertSqlSafe(sql), arguments);
     Ok(query.execute(connection).await?.rows_affected())
 }
 
@@ -34,11 +34,41 @@ pub(crate) async fn insert_returning(
     Ok(query.fetch_all(connection).await?.into_iter().collect())
 }
 
-fn single_event_arguments(event: &NewEvent) -> Result<PgArguments, sqlx::Error> {
+/// Inserts an event that has the idempotency key `key`, in one round trip.
+pub(crate) async fn insert_key(
+    connection: &mut PgConnection,
+    table: &Table,
+    key: &str,
+    event: &NewEvent,
+) -> Result<Enqueued, EnqueueError> {
+    let query =
+        sqlx::query_as_with(AssertSqlSafe(columns::insert_key(table)), single_event_arguments(key, event)?);
+    // Outside a transaction, the commit can fail after the server has sent the row, so read the whole response.
+    let mut rows = query.fetch_all(connection).await.map_err(key_error)?;
+    let (id, is_inserted) = rows.pop().ok_or(sqlx::Error::RowNotFound)?;
+    Ok(batch::outcome(id, is_inserted))
+}
+
+pub(crate) async fn offset(connection: &mut PgConnection, table: &Table) -> Result<i64, EnqueueError> {
+    let query = sqlx::query_scalar(AssertSqlSafe(table.render(SELECT_SAMPLE_ID)));
+    query.fetch_one(connection).await.map(columns::offset).map_err(key_error)
+}
+
+fn key_error(error: sqlx::Error) -> EnqueueError {
+    let missing = error
+        .as_database_error()
+        .and_then(|error| columns::missing_function(&error.code()?, error.message()));
+    missing.unwrap_or_else(|| error.into())
+}
+
+fn single_event_arguments<'a>(
+    id_or_key: impl Encode<'a, Postgres> + Type<Postgres>,
+    event: &NewEvent,
+) -> Result<PgArguments, sqlx::Error> {
     let fields = Fields::of(event);
     let mut arguments = PgArguments::default();
     let add = || -> Result<(), sqlx::error::BoxDynError> {
-        arguments.add(fields.id)?;
+        arguments.add(id_or_key)?;
         arguments.add(fields.queue)?;
         arguments.add(fields.aggregate_type)?;
         arguments.add(fields.aggregate_id)?;
@@ -56,8 +86,8 @@ fn single_event_arguments(event: &NewEvent) -> Result<PgArguments, sqlx::Error> 
     Ok(arguments)
 }
 
-fn arguments(events: &[NewEvent]) -> Result<PgArguments, sqlx::Error> {
-    let columns = Columns::of(events);
+fn arguments(events: &[NewEvent]) -> Result<PgArguments, EnqueueError> {
+    let columns = Columns::of(events)?;
     let mut arguments = PgArguments::default();
     let add = || -> Result<(), sqlx::error::BoxDynError> {
         arguments.add(columns.ids)?;

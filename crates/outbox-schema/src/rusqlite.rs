@@ -34,8 +34,8 @@ use rusqlite::{Connection, Statement};
 use uuid::Uuid;
 
 use crate::batch::{self, Table};
-use crate::values::{self, Value};
-use crate::{EnqueueError, Enqueued, NewEvent};
+use crate::values::{self, LOCK, SELECT_OFFSET, Value};
+use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// A handle for enqueueing into an outbox in an attached database.
 ///
@@ -65,9 +65,10 @@ impl Outbox {
     /// # Errors
     /// Returns the same errors as [`enqueue`].
     pub fn enqueue(&self, connection: &Connection, event: NewEvent) -> Result<Enqueued, EnqueueError> {
-        let event = batch::prepare(event)?;
-        let inserted = insert(connection, &self.table, std::slice::from_ref(&event))?;
-        Ok(batch::outcome(&event, inserted == 1))
+        let mut events = [batch::prepare(event)?];
+        replace_keys(connection, &self.table, &mut events)?;
+        let inserted = insert(connection, &self.table, &events)?;
+        Ok(batch::outcome(events[0].event_id()?, inserted == 1))
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -79,18 +80,27 @@ impl Outbox {
         connection: &Connection,
         events: impl IntoIterator<Item = NewEvent>,
     ) -> Result<Vec<Enqueued>, EnqueueError> {
-        let events = batch::prepare_all(events)?;
+        let mut events = batch::prepare_all(events)?;
+        replace_keys(connection, &self.table, &mut events)?;
         let mut enqueued = Vec::with_capacity(events.len());
         for chunk in batch::chunks(&events) {
             if batch::has_chosen_ids(chunk) {
                 let inserted = insert_returning(connection, &self.table, chunk)?;
-                enqueued.extend(batch::outcomes_by_id(chunk, inserted));
+                enqueued.extend(batch::outcomes_by_id(chunk, inserted)?);
             } else {
                 let inserted = insert(connection, &self.table, chunk)?;
                 enqueued.extend(batch::outcomes_by_count(chunk, inserted)?);
             }
         }
         Ok(enqueued)
+    }
+
+    /// Returns the id of an idempotency key in this outbox. See [`id_for_key`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`id_for_key`].
+    pub fn id_for_key(&self, connection: &Connection, queue: &str, key: &str) -> Result<Uuid, EnqueueError> {
+        Ok(id_with_offset(queue, key, offset(connection, &self.table)?))
     }
 }
 
@@ -118,6 +128,28 @@ pub fn enqueue_all(
     Outbox::default().enqueue_all(connection, events)
 }
 
+/// Returns the id of the event that has, or would have, the idempotency key `key` in `queue`. It differs between databases.
+///
+/// This is a read. If it comes first in a deferred transaction, a later write can fail with `SQLITE_BUSY`.
+///
+/// # Errors
+/// Returns the database's error.
+pub fn id_for_key(connection: &Connection, queue: &str, key: &str) -> Result<Uuid, EnqueueError> {
+    Outbox::default().id_for_key(connection, queue, key)
+}
+
+fn offset(connection: &Connection, table: &Table) -> rusqlite::Result<i64> {
+    connection.prepare_cached(&table.render(SELECT_OFFSET))?.query_row([], |row| row.get(0))
+}
+
+fn replace_keys(connection: &Connection, table: &Table, events: &mut [NewEvent]) -> rusqlite::Result<()> {
+    if batch::has_keys(events) {
+        connection.prepare_cached(&table.render(LOCK))?.raw_execute()?;
+        batch::replace_keys(events, offset(connection, table)?);
+    }
+    Ok(())
+}
+
 /// Inserts the events and returns the number of new rows.
 fn insert(connection: &Connection, table: &Table, events: &[NewEvent]) -> Result<u64, EnqueueError> {
     let mut statement = connection.prepare_cached(&values::insert(table, events.len()))?;
@@ -143,8 +175,8 @@ fn insert_returning(
     Ok(ids)
 }
 
-fn bind(statement: &mut Statement<'_>, events: &[NewEvent]) -> rusqlite::Result<()> {
-    for (position, value) in (1..).zip(values::values(events)) {
+fn bind(statement: &mut Statement<'_>, events: &[NewEvent]) -> Result<(), EnqueueError> {
+    for (position, value) in (1..).zip(values::values(events)?) {
         match value {
             Value::Text(text) => statement.raw_bind_parameter(position, text.as_deref())?,
             Value::Blob(bytes) => statement.raw_bind_parameter(position, bytes)?,

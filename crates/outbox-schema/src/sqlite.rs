@@ -7,7 +7,7 @@ use sqlx::{Arguments, AssertSqlSafe, SqliteConnection};
 use uuid::Uuid;
 
 use crate::batch::Table;
-use crate::values::{self, Value};
+use crate::values::{self, LOCK, SELECT_OFFSET, Value};
 use crate::{EnqueueError, NewEvent};
 
 /// Inserts the events and returns the number of new rows.
@@ -37,9 +37,22 @@ pub(crate) async fn insert_returning(
         .collect()
 }
 
-fn arguments(events: &[NewEvent]) -> Result<SqliteArguments, sqlx::Error> {
+pub(crate) async fn offset(connection: &mut SqliteConnection, table: &Table) -> Result<i64, EnqueueError> {
+    Ok(sqlx::query_scalar(AssertSqlSafe(table.render(SELECT_OFFSET))).fetch_one(connection).await?)
+}
+
+/// Takes the write lock and then reads the offset, in one call of the connection's thread.
+pub(crate) async fn offset_for_insert(
+    connection: &mut SqliteConnection,
+    table: &Table,
+) -> Result<i64, EnqueueError> {
+    let sql = table.render(&format!("{LOCK}; {SELECT_OFFSET}"));
+    Ok(sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(connection).await?)
+}
+
+fn arguments(events: &[NewEvent]) -> Result<SqliteArguments, EnqueueError> {
     let mut arguments = SqliteArguments::default();
-    for value in values::values(events) {
+    for value in values::values(events)? {
         let added = match value {
             Value::Text(text) => arguments.add(text.as_deref()),
             Value::Blob(bytes) => arguments.add(bytes),

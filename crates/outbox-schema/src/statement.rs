@@ -3,14 +3,48 @@
 use std::fmt;
 
 use crate::batch::{self, Table};
-use crate::{EnqueueError, Enqueued, NewEvent};
+use crate::key::last_bits;
+use crate::{EnqueueError, NewEvent, stable_hash};
 
-/// sqlx caches prepared statements by their text. The comment keeps this one apart from that of `enqueue`, whose
-/// parameters have other types.
-const POSTGRES_INSERT: &str =
-    concat!("-- With text parameters.\n", include_str!("sql/postgres_insert_one.sql"));
+const POSTGRES_INSERT: &str = include_str!("sql/postgres_insert_one.sql");
 const SQLITE_INSERT: &str = include_str!("sql/sqlite_insert.sql");
 const SQLITE_ROW: &str = include_str!("sql/sqlite_text_row.sql");
+
+/// The id of the key `$1` in the queue `$2`.
+const POSTGRES_KEY_ID: &str = "{qualifier}outbox_id_for_key($2, $1)";
+/// The id of a key. `?1` has the first 24 characters of its hash, followed by the last 48 bits in decimal.
+const SQLITE_KEY_ID: &str = concat!(
+    "substr(?1, 1, 24) || printf('%012x', (CAST(substr(?1, 25) AS INTEGER) + ",
+    include_str!("sql/sqlite_offset.sql"),
+    ") & 281474976710655)"
+);
+
+/// The outcome of an [`EnqueueStatement`]. To get the event's id, run [`EnqueueStatement::id_sql`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "a row is either inserted or not")]
+pub enum EnqueueOutcome {
+    /// The event was inserted.
+    Inserted,
+    /// An event with the same id already exists and was left unchanged. See [`Enqueued::Duplicate`](crate::Enqueued::Duplicate).
+    Duplicate,
+}
+
+impl EnqueueOutcome {
+    /// Returns `true` if an event with the same id already existed.
+    #[must_use]
+    pub fn is_duplicate(self) -> bool {
+        self == Self::Duplicate
+    }
+}
+
+/// How a statement gets the event's id.
+struct IdExpression {
+    template: &'static str,
+    /// The value of the statement's first parameter.
+    parameter: String,
+    /// How many of the statement's first parameters the expression uses.
+    parameter_count: usize,
+}
 
 /// The SQL and parameters that enqueue one event or job, for a driver that this crate does not support.
 ///
@@ -30,14 +64,15 @@ const SQLITE_ROW: &str = include_str!("sql/sqlite_text_row.sql");
 /// # Ok::<(), outbox_schema::EnqueueError>(())
 /// ```
 ///
-/// The SQL text and the number of text parameters can change between releases. They do not depend on the
-/// event, so your driver can cache the prepared statement. The `Debug` output omits the payload and header
-/// values.
+/// The SQL text and the number of text parameters can change between releases. There is one text for events with an
+/// idempotency key and one for all others, so your driver can cache the prepared statements. The `Debug` output omits the
+/// payload and header values.
 pub struct EnqueueStatement {
     event: NewEvent,
     template: String,
     sql: String,
-    id: String,
+    table: Table,
+    id: IdExpression,
     headers: Option<String>,
     max_retries: Option<String>,
     priority: String,
@@ -50,7 +85,16 @@ impl EnqueueStatement {
     /// # Errors
     /// Returns an error if the event fails [validation](NewEvent::validate).
     pub fn postgres(event: NewEvent) -> Result<Self, EnqueueError> {
-        Self::new(event, POSTGRES_INSERT.to_owned(), NewEvent::delay_us)
+        let (template, parameter, parameter_count) = match event.get_idempotency_key() {
+            Some(key) => (POSTGRES_KEY_ID, key.to_owned(), 2),
+            None => ("$1::text::uuid", event.event_id()?.to_string(), 1),
+        };
+        Self::new(
+            event,
+            POSTGRES_INSERT,
+            IdExpression { template, parameter, parameter_count },
+            NewEvent::delay_us,
+        )
     }
 
     /// Returns the SQLite statement that enqueues `event`.
@@ -58,19 +102,33 @@ impl EnqueueStatement {
     /// # Errors
     /// Returns an error if the event fails [validation](NewEvent::validate).
     pub fn sqlite(event: NewEvent) -> Result<Self, EnqueueError> {
-        Self::new(event, SQLITE_INSERT.replace("{rows}", SQLITE_ROW.trim_end()), NewEvent::delay_ms)
+        let (template, parameter) =
+            match event.get_idempotency_key().map(|key| stable_hash(&event.queue, key)) {
+                Some(hash) => (SQLITE_KEY_ID, format!("{:.24}{}", hash.to_string(), last_bits(hash))),
+                None => ("?1", event.event_id()?.to_string()),
+            };
+        let insert = SQLITE_INSERT.replace("{rows}", SQLITE_ROW.trim_end());
+        Self::new(
+            event,
+            &insert,
+            IdExpression { template, parameter, parameter_count: 1 },
+            NewEvent::delay_ms,
+        )
     }
 
     fn new(
         event: NewEvent,
-        template: String,
+        insert: &str,
+        id: IdExpression,
         delay: fn(&NewEvent) -> Option<i64>,
     ) -> Result<Self, EnqueueError> {
         let event = batch::prepare(event)?;
+        let template = insert.replace("{id}", id.template);
         Ok(Self {
             sql: Table::default().render(&template),
             template,
-            id: event.event_id().to_string(),
+            table: Table::default(),
+            id,
             headers: event.headers_json(),
             max_retries: event.max_retries.map(|retries| retries.to_string()),
             priority: event.priority.to_string(),
@@ -88,7 +146,8 @@ impl EnqueueStatement {
     /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]
     /// if it is longer than 63 bytes. PostgreSQL would truncate a longer name.
     pub fn in_schema(mut self, schema: &str) -> Result<Self, EnqueueError> {
-        self.sql = Table::in_schema(schema)?.render(&self.template);
+        self.table = Table::in_schema(schema)?;
+        self.sql = self.table.render(&self.template);
         Ok(self)
     }
 
@@ -102,7 +161,7 @@ impl EnqueueStatement {
     pub fn text_parameters(&self) -> impl Iterator<Item = Option<&str>> {
         let event = &self.event;
         [
-            Some(self.id.as_str()),
+            Some(self.id.parameter.as_str()),
             Some(&event.queue),
             Some(&event.aggregate_type),
             Some(&event.aggregate_id),
@@ -126,8 +185,22 @@ impl EnqueueStatement {
 
     /// Returns the outcome, given the number of rows that the statement affected.
     #[must_use]
-    pub fn outcome(&self, rows_affected: u64) -> Enqueued {
-        batch::outcome(&self.event, rows_affected == 1)
+    pub fn outcome(&self, rows_affected: u64) -> EnqueueOutcome {
+        if rows_affected == 1 { EnqueueOutcome::Inserted } else { EnqueueOutcome::Duplicate }
+    }
+
+    /// Returns a query whose only row has the event's id, in a text column named `id`. Bind the
+    /// [`id_parameters`](Self::id_parameters).
+    ///
+    /// On SQLite, run it after the insert. A deferred transaction that reads first can fail with `SQLITE_BUSY`.
+    #[must_use]
+    pub fn id_sql(&self) -> String {
+        self.table.render(&format!("SELECT CAST({} AS text) AS id", self.id.template))
+    }
+
+    /// Returns the parameters of [`id_sql`](Self::id_sql), in bind order. Bind each as text.
+    pub fn id_parameters(&self) -> impl Iterator<Item = &str> {
+        self.text_parameters().take(self.id.parameter_count).flatten()
     }
 }
 

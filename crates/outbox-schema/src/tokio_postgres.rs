@@ -25,8 +25,8 @@ use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
 use crate::batch::{self, Table};
-use crate::columns::{Columns, Fields, INSERT, INSERT_ONE, INSERT_RETURNING};
-use crate::{EnqueueError, Enqueued, NewEvent};
+use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, SELECT_SAMPLE_ID};
+use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// A handle for enqueueing into an outbox in a specific schema.
 ///
@@ -57,8 +57,11 @@ impl Outbox {
         event: NewEvent,
     ) -> Result<Enqueued, EnqueueError> {
         let event = batch::prepare(event)?;
+        if let Some(key) = event.get_idempotency_key() {
+            return insert_key(client, &self.table, key, &event).await;
+        }
         let inserted = insert(client, &self.table, std::slice::from_ref(&event)).await?;
-        Ok(batch::outcome(&event, inserted == 1))
+        Ok(batch::outcome(event.event_id()?, inserted == 1))
     }
 
     /// Inserts several events into this outbox. See [`enqueue_all`].
@@ -70,18 +73,34 @@ impl Outbox {
         client: &C,
         events: impl IntoIterator<Item = NewEvent>,
     ) -> Result<Vec<Enqueued>, EnqueueError> {
-        let events = batch::prepare_all(events)?;
+        let mut events = batch::prepare_all(events)?;
+        if batch::has_keys(&events) {
+            batch::replace_keys(&mut events, offset(client, &self.table).await?);
+        }
         let mut enqueued = Vec::with_capacity(events.len());
         for chunk in batch::chunks(&events) {
             if batch::has_chosen_ids(chunk) {
                 let inserted = insert_returning(client, &self.table, chunk).await?;
-                enqueued.extend(batch::outcomes_by_id(chunk, inserted));
+                enqueued.extend(batch::outcomes_by_id(chunk, inserted)?);
             } else {
                 let inserted = insert(client, &self.table, chunk).await?;
                 enqueued.extend(batch::outcomes_by_count(chunk, inserted)?);
             }
         }
         Ok(enqueued)
+    }
+
+    /// Returns the id of an idempotency key in this outbox. See [`id_for_key`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`id_for_key`].
+    pub async fn id_for_key<C: GenericClient + Sync + ?Sized>(
+        &self,
+        client: &C,
+        queue: &str,
+        key: &str,
+    ) -> Result<Uuid, EnqueueError> {
+        Ok(id_with_offset(queue, key, offset(client, &self.table).await?))
     }
 }
 
@@ -122,6 +141,42 @@ pub async fn enqueue_all<C: GenericClient + Sync + ?Sized>(
     Outbox::default().enqueue_all(client, events).await
 }
 
+/// Returns the id of the event that has, or would have, the idempotency key `key` in `queue`. It differs between databases.
+///
+/// # Errors
+/// Returns the database's error, or [`EnqueueError::KeyIdUnavailable`] if the outbox needs a migration.
+pub async fn id_for_key<C: GenericClient + Sync + ?Sized>(
+    client: &C,
+    queue: &str,
+    key: &str,
+) -> Result<Uuid, EnqueueError> {
+    Outbox::default().id_for_key(client, queue, key).await
+}
+
+async fn offset<C: GenericClient + Sync + ?Sized>(client: &C, table: &Table) -> Result<i64, EnqueueError> {
+    let row = client.query_typed_one(&table.render(SELECT_SAMPLE_ID), &[]).await.map_err(key_error)?;
+    Ok(columns::offset(row.try_get(0)?))
+}
+
+/// Inserts an event that has the idempotency key `key`.
+async fn insert_key<C: GenericClient + Sync + ?Sized>(
+    client: &C,
+    table: &Table,
+    key: &str,
+    event: &NewEvent,
+) -> Result<Enqueued, EnqueueError> {
+    let fields = Fields::of(event);
+    let arguments = single_event_arguments((&key, Type::TEXT), &fields);
+    let row = client.query_typed_one(&columns::insert_key(table), &arguments).await.map_err(key_error)?;
+    Ok(batch::outcome(row.try_get(0)?, row.try_get(1)?))
+}
+
+fn key_error(error: tokio_postgres::Error) -> EnqueueError {
+    let missing =
+        error.as_db_error().and_then(|error| columns::missing_function(error.code().code(), error.message()));
+    missing.unwrap_or_else(|| error.into())
+}
+
 /// Inserts the events and returns the number of new rows.
 async fn insert<C: GenericClient + Sync + ?Sized>(
     client: &C,
@@ -129,10 +184,11 @@ async fn insert<C: GenericClient + Sync + ?Sized>(
     events: &[NewEvent],
 ) -> Result<u64, EnqueueError> {
     if let [event] = events {
-        let fields = Fields::of(event);
-        return Ok(client.execute_typed(&table.render(INSERT_ONE), &single_event_arguments(&fields)).await?);
+        let (id, fields) = (event.event_id()?, Fields::of(event));
+        let arguments = single_event_arguments((&id, Type::UUID), &fields);
+        return Ok(client.execute_typed(&columns::insert_one(table), &arguments).await?);
     }
-    let columns = Columns::of(events);
+    let columns = Columns::of(events)?;
     Ok(client.execute_typed(&table.render(INSERT), &arguments(&columns)).await?)
 }
 
@@ -142,14 +198,16 @@ async fn insert_returning<C: GenericClient + Sync + ?Sized>(
     table: &Table,
     events: &[NewEvent],
 ) -> Result<HashSet<Uuid>, EnqueueError> {
-    let columns = Columns::of(events);
+    let columns = Columns::of(events)?;
     let rows = client.query_typed(&table.render(INSERT_RETURNING), &arguments(&columns)).await?;
     Ok(rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
 }
 
-fn single_event_arguments<'a>(fields: &'a Fields<'_>) -> [(&'a (dyn ToSql + Sync), Type); 13] {
+type Argument<'a> = (&'a (dyn ToSql + Sync), Type);
+
+fn single_event_arguments<'a>(id_or_key: Argument<'a>, fields: &'a Fields<'_>) -> [Argument<'a>; 13] {
     [
-        (&fields.id, Type::UUID),
+        id_or_key,
         (&fields.queue, Type::TEXT),
         (&fields.aggregate_type, Type::TEXT),
         (&fields.aggregate_id, Type::TEXT),
@@ -165,7 +223,7 @@ fn single_event_arguments<'a>(fields: &'a Fields<'_>) -> [(&'a (dyn ToSql + Sync
     ]
 }
 
-fn arguments<'a>(columns: &'a Columns<'_>) -> [(&'a (dyn ToSql + Sync), Type); 13] {
+fn arguments<'a>(columns: &'a Columns<'_>) -> [Argument<'a>; 13] {
     [
         (&columns.ids, Type::UUID_ARRAY),
         (&columns.queues, Type::TEXT_ARRAY),

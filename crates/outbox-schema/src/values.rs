@@ -6,13 +6,21 @@
 
 use std::borrow::Cow;
 
-use crate::NewEvent;
+use uuid::Uuid;
+
 use crate::batch::{MAX_CHUNK_EVENTS, Table};
+use crate::{EnqueueError, NewEvent};
 
 const INSERT: &str = include_str!("sql/sqlite_insert.sql");
 const INSERT_RETURNING: &str = include_str!("sql/sqlite_insert_returning.sql");
 const ROW: &str = include_str!("sql/sqlite_row.sql");
 const BATCH: &str = include_str!("sql/sqlite_batch.sql");
+
+pub(crate) const SELECT_OFFSET: &str = concat!("SELECT ", include_str!("sql/sqlite_offset.sql"));
+
+/// Waits for the write lock, and inserts nothing. A deferred transaction that read the offset first could not wait for that lock,
+/// and would fail with `SQLITE_BUSY`.
+pub(crate) const LOCK: &str = "INSERT INTO {table} (id) SELECT NULL WHERE 0";
 
 const PARAMETERS_PER_ROW: usize = 12;
 
@@ -54,16 +62,17 @@ fn padded_size(rows: usize) -> usize {
 }
 
 /// Returns the parameters for [`insert`] or [`insert_returning`], in bind order.
-pub(crate) fn values(events: &[NewEvent]) -> impl Iterator<Item = Value<'_>> {
+pub(crate) fn values(events: &[NewEvent]) -> Result<impl Iterator<Item = Value<'_>>, EnqueueError> {
+    let ids = events.iter().map(NewEvent::event_id).collect::<Result<Vec<_>, _>>()?;
     let rows = events.len();
     let padding = (0..(padded_size(rows) - rows) * PARAMETERS_PER_ROW).map(|_| Value::Integer(None));
     let limit = (rows != 1).then(|| Value::Integer(i64::try_from(rows).ok()));
-    events.iter().flat_map(row).chain(padding).chain(limit)
+    Ok(ids.into_iter().zip(events).flat_map(row).chain(padding).chain(limit))
 }
 
-fn row(event: &NewEvent) -> [Value<'_>; PARAMETERS_PER_ROW] {
+fn row((id, event): (Uuid, &NewEvent)) -> [Value<'_>; PARAMETERS_PER_ROW] {
     [
-        Value::Text(Some(event.event_id().to_string().into())),
+        Value::Text(Some(id.to_string().into())),
         Value::text(Some(&event.queue)),
         Value::text(Some(&event.aggregate_type)),
         Value::text(Some(&event.aggregate_id)),

@@ -127,23 +127,14 @@ fn a_serialization_failure_is_a_payload_error() {
 }
 
 #[test]
-fn idempotent_ids_are_as_documented() {
-    // The expected value was computed independently with Python's hashlib and uuid modules.
-    let id = idempotent_id("default", "invoice:123:send-email");
-    assert_eq!(id.to_string(), "16eaf48c-094e-86b1-943e-b7ee0b31fd8c");
-    assert_eq!(id.get_version_num(), 8);
-    assert_eq!(event().idempotency_key("invoice:123:send-email").event_id(), id);
-    // The queue affects the id even if it is set after the idempotency key.
-    let mail = event().idempotency_key("invoice:123:send-email").queue("mail");
-    assert_ne!(mail.event_id(), id);
-    assert_eq!(mail.event_id(), event().queue("mail").idempotency_key("invoice:123:send-email").event_id());
-    // The NUL separator prevents collisions between pairs that concatenate to the same string.
-    assert_ne!(idempotent_id("a", "bc"), idempotent_id("ab", "c"));
+fn an_event_with_a_key_has_no_id_without_a_database() {
+    let error = event().idempotency_key("paid").event_id().unwrap_err().to_string();
+    assert!(error.ends_with("use Enqueued::id or id_for_key"), "{error}");
 }
 
 #[test]
 fn new_ids_are_ordered_uuid_v7() {
-    let ids: Vec<_> = (0..1000).map(|_| event().event_id()).collect();
+    let ids: Vec<_> = (0..1000).map(|_| event().event_id().unwrap()).collect();
     assert!(ids.is_sorted());
     assert!(ids.iter().all(|id| id.get_version_num() == 7));
 }

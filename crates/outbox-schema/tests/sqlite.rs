@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent, Outbox, enqueue, enqueue_all};
+use outbox_schema::{EnqueueStatement, Enqueued, NewEvent, Outbox, enqueue, enqueue_all, id_for_key};
 use sqlx::{Connection, Row, SqliteConnection};
 
-const MIGRATIONS: [&str; 2] = [
+const MIGRATIONS: [&str; 3] = [
     include_str!("../../../migrations/sqlite/0001_outbox.sql"),
     include_str!("../../../migrations/sqlite/0002_insert_guard.sql"),
+    include_str!("../../../migrations/sqlite/0024_identity.sql"),
 ];
 
 async fn database() -> SqliteConnection {
@@ -37,7 +38,7 @@ async fn every_field_is_stored() {
         .queue("orders")
         .max_retries(2)
         .priority(-3);
-    let id = event.event_id();
+    let id = event.event_id().unwrap();
     let mut tx = connection.begin().await.unwrap();
     assert_eq!(enqueue(&mut tx, event).await.unwrap(), Enqueued::Inserted(id));
     tx.commit().await.unwrap();
@@ -124,7 +125,8 @@ async fn an_idempotency_key_inserts_once() {
 async fn a_large_batch_preserves_order_and_reports_duplicates() {
     let mut connection = database().await;
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
-    enqueue(&mut connection, keyed("old")).await.unwrap();
+    let old = enqueue(&mut connection, keyed("old")).await.unwrap().id();
+    let new = id_for_key(&mut connection, "default", "new").await.unwrap();
 
     let mut events: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
     events.insert(1, keyed("new"));
@@ -134,8 +136,10 @@ async fn a_large_batch_preserves_order_and_reports_duplicates() {
         .iter()
         .enumerate()
         .map(|(position, event)| match position {
-            2 | 3 => Enqueued::Duplicate(event.event_id()),
-            _ => Enqueued::Inserted(event.event_id()),
+            1 => Enqueued::Inserted(new),
+            2 => Enqueued::Duplicate(old),
+            3 => Enqueued::Duplicate(new),
+            _ => Enqueued::Inserted(event.event_id().unwrap()),
         })
         .collect();
     let mut tx = connection.begin().await.unwrap();
@@ -147,7 +151,7 @@ async fn a_large_batch_preserves_order_and_reports_duplicates() {
         .unwrap();
     let mut in_order: Vec<String> =
         expected.iter().filter(|one| !one.is_duplicate()).map(|one| one.id().to_string()).collect();
-    in_order.insert(0, keyed("old").event_id().to_string());
+    in_order.insert(0, old.to_string());
     assert_eq!(stored, in_order);
 }
 
@@ -223,7 +227,7 @@ async fn a_statement_stores_the_same_row_as_enqueue() {
             }
             let result = query.bind(statement.binary_parameter()).execute(&mut other).await.unwrap();
             let expected = enqueue(&mut built_in, event()).await.unwrap();
-            assert_eq!(statement.outcome(result.rows_affected()), expected);
+            assert_eq!(statement.outcome(result.rows_affected()).is_duplicate(), expected.is_duplicate());
         }
         let row = || sqlx::query_scalar::<_, String>(ROW);
         assert_eq!(row().fetch_one(&mut other).await.unwrap(), row().fetch_one(&mut built_in).await.unwrap());

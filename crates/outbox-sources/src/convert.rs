@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use outbox_schema::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_DELAY, MAX_HEADERS, MAX_PAYLOAD_BYTES,
-    MAX_QUEUE_BYTES, NewEvent, UNIQUE_JOB_TYPE, idempotent_id,
+    MAX_QUEUE_BYTES, NewEvent, UNIQUE_JOB_TYPE, id_with_offset,
 };
 use outbox_store::sources::{ImportedEvent, ROW_SEQ_HEADER, RowKey, placeholder_headers};
 use outbox_store::{Payload, UNSET_FIELDS_HEADER};
@@ -37,7 +37,7 @@ fn own_id(row: &SourceRow) -> Result<Option<Uuid>, String> {
         (Some(_), Some(_)) => Err("id: cannot be combined with idempotency_key".to_owned()),
         (Some(id), None) => Uuid::try_parse(id).map(Some).map_err(|_| "id: is not a UUID".to_owned()),
         (None, Some(key)) => {
-            Ok(Some(idempotent_id(text("queue", &row.queue)?.unwrap_or(DEFAULT_QUEUE), key)))
+            Ok(Some(id_with_offset(text("queue", &row.queue)?.unwrap_or(DEFAULT_QUEUE), key, row.id_offset)))
         }
         (None, None) => Ok(None),
     }

@@ -31,6 +31,11 @@ fn the_derivations_of_ids_do_not_change() {
         (row(|row| (row.id, row.idempotency_key) = (bytes(""), bytes(""))), GENERATED_ID),
         (row(|row| row.id = bytes(OWN_ID.to_uppercase())), OWN_ID),
         (row(|row| row.id = bytes(OWN_ID.replace('-', ""))), OWN_ID),
+        (
+            SourceRow { id_offset: 79_241_958_785_662, ..keyed.clone() },
+            "16eaf48c-094e-86b1-943e-00000000000a",
+        ),
+        (row(|row| (row.id, row.id_offset) = (bytes(OWN_ID), 1)), OWN_ID),
         (keyed, "16eaf48c-094e-86b1-943e-b7ee0b31fd8c"),
     ] {
         assert_eq!(to_event("", &row).id.to_string(), id);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use outbox_store::SchemaState;
 use outbox_store::sources::RowKey;
 
-use crate::schema::{VERSION, require_current};
+use crate::schema::{NEEDED_VERSION, VERSION, require_current};
 use crate::source::{Body, Extent, PayloadType, ReaderRow, SourceError, SourceRow};
 
 /// Larger headers or payloads are read by a second statement.
@@ -50,7 +50,7 @@ pub(crate) trait Row: Sized {
         let applied = self.integer("version")?;
         Ok(match self.integer("min_version")? {
             needed if needed > VERSION => SchemaState::Newer { applied, known: VERSION },
-            _ if applied < VERSION => SchemaState::Behind { applied, needed: VERSION },
+            _ if applied < NEEDED_VERSION => SchemaState::Behind { applied, needed: NEEDED_VERSION },
             _ => SchemaState::Current { applied },
         })
     }
@@ -86,6 +86,7 @@ pub(crate) trait Row: Sized {
             key,
             id: self.owned("id")?,
             idempotency_key: self.owned("idempotency_key")?,
+            id_offset: self.integer("id_offset")?,
             queue: self.owned("queue")?,
             aggregate_type: self.owned("aggregate_type")?,
             aggregate_id: self.owned("aggregate_id")?,

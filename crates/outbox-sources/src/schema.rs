@@ -4,8 +4,11 @@ use outbox_store::SchemaState;
 
 use crate::source::SourceError;
 
-/// The newest migration that this relay knows, and also the one that it needs.
-pub(crate) const VERSION: i64 = 1;
+/// The newest migration that this relay knows.
+pub(crate) const VERSION: i64 = 2;
+
+/// A source of version 1 is never migrated, because it must keep its ids.
+pub(crate) const NEEDED_VERSION: i64 = 1;
 
 pub(crate) const READ_VERSIONS: &str = "SELECT version, min_version FROM outbox_reader WHERE one = 1";
 

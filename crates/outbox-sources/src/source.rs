@@ -60,6 +60,8 @@ pub struct SourceRow {
     pub key: RowKey,
     pub id: Option<Vec<u8>>,
     pub idempotency_key: Option<Vec<u8>>,
+    /// What the source adds to the id of `idempotency_key`.
+    pub id_offset: i64,
     pub queue: Option<Vec<u8>>,
     pub aggregate_type: Option<Vec<u8>>,
     pub aggregate_id: Option<Vec<u8>>,

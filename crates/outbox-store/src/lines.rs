@@ -33,7 +33,7 @@ impl LineId {
     /// Returns an endpoint's line. Endpoints with the same hash share one, which loses no delivery.
     #[must_use]
     pub fn of(endpoint: &str) -> Self {
-        let (hash, _) = outbox_schema::idempotent_id("outbox-line", endpoint).as_u64_pair();
+        let (hash, _) = outbox_schema::stable_hash("outbox-line", endpoint).as_u64_pair();
         Self(Self::FIRST.0 + (hash >> (u64::BITS - HASH_BITS)).cast_signed())
     }
 

@@ -57,7 +57,7 @@ pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// Pass a pool to read the committed events, or `&mut tx` to include those of an open transaction.
 ///
 /// The table stores neither idempotency keys nor delays. To check a key, compare [`NewEvent::event_id`] with
-/// [`outbox_schema::idempotent_id`]. [`NewEvent::get_delay`] is the time from the row's creation until it is due. On
+/// the result of `outbox_schema::id_for_key`. [`NewEvent::get_delay`] is the time from the row's creation until it is due. On
 /// PostgreSQL, that includes the time since the start of its transaction, so compare it with `>=`.
 ///
 /// # Errors

@@ -5,11 +5,11 @@ use anyhow::{Result, ensure};
 use diesel::connection::{AnsiTransactionManager, TransactionManager};
 use diesel::sql_types::{Binary, Nullable, Text};
 use diesel::{PgConnection, RunQueryDsl, sql_query};
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
 
 /// Enqueues an event or job. Call this inside `connection.transaction(|tx| ...)`.
-pub fn enqueue(tx: &mut PgConnection, event: NewEvent) -> Result<Enqueued> {
+pub fn enqueue(tx: &mut PgConnection, event: NewEvent) -> Result<EnqueueOutcome> {
     let statement = EnqueueStatement::postgres(event)?;
     let mut query = sql_query(statement.sql()).into_boxed();
     for text in statement.text_parameters() {

@@ -4,11 +4,11 @@ use anyhow::{Result, ensure};
 use diesel::connection::{AnsiTransactionManager, TransactionManager};
 use diesel::sql_types::{Binary, Nullable, Text};
 use diesel::{RunQueryDsl, SqliteConnection, sql_query};
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
 
 /// Enqueues an event or job. Call this inside `connection.immediate_transaction(|tx| ...)`.
-pub fn enqueue(tx: &mut SqliteConnection, event: NewEvent) -> Result<Enqueued> {
+pub fn enqueue(tx: &mut SqliteConnection, event: NewEvent) -> Result<EnqueueOutcome> {
     let statement = EnqueueStatement::sqlite(event)?;
     let mut query = sql_query(statement.sql()).into_boxed();
     for text in statement.text_parameters() {

@@ -1,12 +1,12 @@
 //! SeaORM 1.1 with PostgreSQL or SQLite.
 
 use anyhow::{Result, bail};
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
 use sea_orm::{ConnectionTrait, DatabaseTransaction, DbBackend, Statement, Value};
 
 /// Enqueues an event or job in the caller's transaction.
-pub async fn enqueue(tx: &DatabaseTransaction, event: NewEvent) -> Result<Enqueued> {
+pub async fn enqueue(tx: &DatabaseTransaction, event: NewEvent) -> Result<EnqueueOutcome> {
     let statement = match engine(tx)? {
         Engine::Postgres => EnqueueStatement::postgres(event)?,
         Engine::Sqlite => EnqueueStatement::sqlite(event)?,

@@ -2,12 +2,12 @@
 
 // docs: begin
 use anyhow::Result;
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
 use sqlx::{Postgres, Transaction};
 
 /// Enqueues an event or job in the caller's transaction.
-pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, event: NewEvent) -> Result<Enqueued> {
+pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, event: NewEvent) -> Result<EnqueueOutcome> {
     let statement = EnqueueStatement::postgres(event)?;
     let mut query = sqlx::query(statement.sql());
     for text in statement.text_parameters() {

@@ -1,12 +1,12 @@
 //! sqlx 0.8 with SQLite.
 
 use anyhow::Result;
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome, ProcessedEvents};
 use sqlx::{Sqlite, Transaction};
 
 /// Enqueues an event or job in the caller's transaction.
-pub async fn enqueue(tx: &mut Transaction<'_, Sqlite>, event: NewEvent) -> Result<Enqueued> {
+pub async fn enqueue(tx: &mut Transaction<'_, Sqlite>, event: NewEvent) -> Result<EnqueueOutcome> {
     let statement = EnqueueStatement::sqlite(event)?;
     let mut query = sqlx::query(statement.sql());
     for text in statement.text_parameters() {

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outbox_schema::idempotent_id;
+use outbox_schema::NewEvent;
 use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::fixture::{Engine, Fixture};
 use uuid::Uuid;
@@ -224,7 +224,10 @@ impl Writer {
         ensure!(printed[1..] == again, "{printed:?}");
         let kept: Uuid = printed[0].strip_prefix("enqueued ").context("the event id is missing")?.parse()?;
         if self.null_literal.is_some() {
-            ensure!(kept == idempotent_id("default", "shop:order:kept 'ü':created"), "{printed:?}");
+            // If the program has computed another id than the database's, this adds a row.
+            fixture
+                .enqueue(vec![NewEvent::new("Order", "again").idempotency_key("shop:order:kept 'ü':created")])
+                .await?;
         }
         let printed = self.place_order(&url, &["gone", "--rollback"])?;
         ensure!(printed[1..] == [again, vec!["rolled back".to_owned()]].concat(), "{printed:?}");

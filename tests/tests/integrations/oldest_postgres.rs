@@ -46,6 +46,7 @@ async fn preparable(server: &Postgres) -> Vec<String> {
                 .replace("{job_blocks_key}", JOB_BLOCKS_KEY)
                 .replace("{schema}", "public")
                 .replace("{schema_literal}", "'public'")
+                .replace("{id}", "$1::text::uuid")
                 .replace("{table}", table);
             if db.prepare(AssertSqlSafe(sql).into_sql_str()).await.is_ok() {
                 names.push(file.file_name().unwrap().to_string_lossy().into_owned());

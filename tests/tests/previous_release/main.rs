@@ -2,6 +2,7 @@
 //! `tests/released/README.md`.
 
 mod deployment;
+mod keys;
 #[path = "../e2e/limit_overrides/deployment.rs"]
 mod limit_overrides;
 mod source;

@@ -112,7 +112,7 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
                 let key = rng.random_range(0..keys).to_string();
                 let event = NewEvent::new("Order", &key).header("tenant", tenant.to_string());
                 attempts.push(Attempt {
-                    id: event.event_id(),
+                    id: event.event_id().unwrap(),
                     key,
                     position: attempts.len() as u64,
                     outcome: Outcome::Committed,

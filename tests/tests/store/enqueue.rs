@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outbox_postgres::migrations_sql;
-use outbox_schema::{Enqueued, NewEvent, Outbox, enqueue, enqueue_all};
+use outbox_schema::{Enqueued, NewEvent, Outbox, enqueue, enqueue_all, id_for_key};
 use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 
@@ -50,7 +50,7 @@ async fn every_field_is_stored_by_a_role_that_may_only_insert() {
         .queue("orders")
         .max_retries(2)
         .priority(-3);
-    let id = event.event_id();
+    let id = event.event_id().unwrap();
     let mut tx = db.producer.begin().await.unwrap();
     assert_eq!(enqueue(&mut tx, event).await.unwrap(), Enqueued::Inserted(id));
     tx.commit().await.unwrap();
@@ -128,20 +128,11 @@ async fn an_idempotency_key_inserts_once() {
 }
 
 #[tokio::test]
-async fn sql_derives_the_same_id_from_an_idempotency_key() {
-    let sql = "SELECT encode(set_byte(set_byte(hash, 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid::text
-        FROM substring(sha256(convert_to('default', 'UTF8') || '\\x00' || convert_to('invoice:123:send-email', 'UTF8')) FOR 16) AS hash";
-    let mut db = database(shared(), "public").await;
-    let expected = outbox_schema::idempotent_id("default", "invoice:123:send-email").to_string();
-    assert_eq!(db.column(sql).await, [expected]);
-}
-
-#[tokio::test]
 async fn a_batch_fails_if_the_database_skips_unknown_rows() {
     let mut db = database(shared(), "public").await;
     let order = || NewEvent::new("Order", "101");
     let batch = [order(), order()];
-    enqueue(&mut db.producer, order().id(batch[0].event_id())).await.unwrap();
+    enqueue(&mut db.producer, order().id(batch[0].event_id().unwrap())).await.unwrap();
     let error = enqueue_all(&mut db.producer, batch).await.unwrap_err();
     assert!(error.to_string().starts_with("only 1 of 2 events were inserted"), "{error}");
 }
@@ -163,9 +154,9 @@ async fn a_statement_and_enqueue_can_share_a_connection() {
 async fn a_batch_preserves_order_and_reports_duplicates() {
     let mut db = database(shared(), "public").await;
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
-    enqueue(&mut db.producer, keyed("old")).await.unwrap();
+    let old = enqueue(&mut db.producer, keyed("old")).await.unwrap().id();
     let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
-    let expected: Vec<_> = plain.iter().map(|event| Enqueued::Inserted(event.event_id())).collect();
+    let expected: Vec<_> = plain.iter().map(|event| Enqueued::Inserted(event.event_id().unwrap())).collect();
     // The INSERT privilege is sufficient for a batch without idempotency keys.
     assert_eq!(enqueue_all(&mut db.producer, plain).await.unwrap(), expected);
 
@@ -177,7 +168,8 @@ async fn a_batch_preserves_order_and_reports_duplicates() {
     let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {}", producer[0]);
     sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
     let batch = events();
-    let ids = batch.each_ref().map(NewEvent::event_id);
+    let new = id_for_key(&mut db.producer, "default", "new").await.unwrap();
+    let ids = [new, old, new, batch[3].event_id().unwrap()];
     let enqueued = enqueue_all(&mut db.producer, batch).await.unwrap();
     let duplicates: Vec<bool> = enqueued.iter().map(|one| one.is_duplicate()).collect();
     assert_eq!(duplicates, [false, true, true, false]);

@@ -1,6 +1,6 @@
 //! Tests that the SQL function `outbox_enqueue` behaves like the `outbox-schema` crate, on PostgreSQL.
 
-use outbox_schema::{NewEvent, idempotent_id};
+use outbox_schema::{NewEvent, Outbox, id_for_key};
 use outbox_store::SchemaState;
 use outbox_store::contract::Harness;
 use outbox_tests::harness::PostgresHarness;
@@ -109,7 +109,7 @@ async fn idempotency_keys_produce_the_same_ids_as_the_crate() {
         let call = "SELECT outbox_enqueue('Invoice', '1', queue => $1, idempotency_key => $2)";
         let id: Option<Uuid> =
             sqlx::query_scalar(call).bind(queue).bind(key).fetch_one(&mut db.producer).await.unwrap();
-        assert_eq!(id, Some(idempotent_id(queue, key)), "{queue} {key}");
+        assert_eq!(id, Some(id_for_key(&mut db.producer, queue, key).await.unwrap()), "{queue} {key}");
         let event = NewEvent::new("Invoice", "1").queue(queue).idempotency_key(key);
         assert!(outbox_schema::enqueue(&mut db.producer, event).await.unwrap().is_duplicate(), "{key}");
     }
@@ -172,7 +172,7 @@ async fn an_event_at_every_limit_is_accepted() {
                     FROM generate_series(1, 64) n)";
     assert_eq!(
         call(&mut db.producer, arguments).await.unwrap(),
-        Some(idempotent_id(&"x".repeat(128), &"x".repeat(1024)))
+        Some(id_for_key(&mut db.producer, &"x".repeat(128), &"x".repeat(1024)).await.unwrap())
     );
     // An escaped backslash followed by `u0000` must not be mistaken for NUL.
     call(&mut db.producer, "'Order', '1', headers => '{\"a\": \"\\\\u0000\"}'").await.unwrap();
@@ -284,7 +284,8 @@ async fn it_works_in_any_schema_regardless_of_session_settings() {
     .fetch_one(&mut db.producer)
     .await
     .unwrap();
-    assert_eq!(id, Some(idempotent_id("default", "k")));
+    let outbox = Outbox::in_schema("my \"out box").unwrap();
+    assert_eq!(id, Some(outbox.id_for_key(&mut db.producer, "default", "k").await.unwrap()));
     assert_eq!(db.column("SELECT aggregate_id FROM \"my \"\"out box\".outbox_tasks").await, ["1"]);
 }
 

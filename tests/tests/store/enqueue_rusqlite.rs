@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_schema::rusqlite::{Outbox, enqueue, enqueue_all};
+use outbox_schema::rusqlite::{Outbox, enqueue, enqueue_all, id_for_key};
 use outbox_schema::{EnqueueError, Enqueued, NewEvent};
 use rusqlite::Connection;
 use sqlx::Connection as _;
@@ -11,6 +11,7 @@ use tempfile::TempDir;
 const TABLES: &str = concat!(
     include_str!("../../../migrations/sqlite/0001_outbox.sql"),
     include_str!("../../../migrations/sqlite/0002_insert_guard.sql"),
+    include_str!("../../../migrations/sqlite/0024_identity.sql"),
 );
 
 fn database() -> Connection {
@@ -50,7 +51,7 @@ async fn stored_fields_match_sqlx() {
     let delayed =
         || NewEvent::new("Order", "1").delay(Duration::from_millis(3_599_999) + Duration::from_micros(1));
     for event in [event(), bytes(), delayed()] {
-        let id = event.event_id();
+        let id = event.event_id().unwrap();
         assert_eq!(enqueue(&connection, event).unwrap(), Enqueued::Inserted(id));
     }
     outbox_schema::enqueue_all(&mut other, [event(), bytes(), delayed()]).await.unwrap();
@@ -95,7 +96,8 @@ fn an_idempotency_key_inserts_once() {
 fn a_batch_preserves_order_and_reports_duplicates() {
     let mut connection = database();
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
-    enqueue(&connection, keyed("old")).unwrap();
+    let old = enqueue(&connection, keyed("old")).unwrap().id();
+    let new = id_for_key(&connection, "default", "new").unwrap();
     let mut events: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
     events.insert(1, keyed("new"));
     events.insert(2, keyed("old"));
@@ -103,14 +105,16 @@ fn a_batch_preserves_order_and_reports_duplicates() {
     let expected: Vec<Enqueued> = (0..)
         .zip(&events)
         .map(|(position, event)| match position {
-            2 | 3 => Enqueued::Duplicate(event.event_id()),
-            _ => Enqueued::Inserted(event.event_id()),
+            1 => Enqueued::Inserted(new),
+            2 => Enqueued::Duplicate(old),
+            3 => Enqueued::Duplicate(new),
+            _ => Enqueued::Inserted(event.event_id().unwrap()),
         })
         .collect();
     let tx = connection.transaction().unwrap();
     assert_eq!(enqueue_all(&tx, events).unwrap(), expected);
     tx.commit().unwrap();
-    let mut in_order = vec![keyed("old").event_id().to_string()];
+    let mut in_order = vec![old.to_string()];
     in_order.extend(expected.iter().filter(|one| !one.is_duplicate()).map(|one| one.id().to_string()));
     assert_eq!(column(&connection, "SELECT id FROM outbox_tasks ORDER BY seq"), in_order);
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use outbox_schema::tokio_postgres::{Outbox, enqueue, enqueue_all};
+use outbox_schema::tokio_postgres::{Outbox, enqueue, enqueue_all, id_for_key};
 use outbox_schema::{EnqueueError, Enqueued, NewEvent};
 use outbox_tests::postgres::shared;
 use sqlx::AssertSqlSafe;
@@ -68,7 +68,7 @@ async fn an_event_commits_and_rolls_back_with_the_business_row() {
         let tx = client.transaction().await.unwrap();
         tx.execute("INSERT INTO orders (id) VALUES ($1)", &[&order]).await.unwrap();
         let event = NewEvent::new("Order", order);
-        let id = event.event_id();
+        let id = event.event_id().unwrap();
         assert_eq!(enqueue(&tx, event).await.unwrap(), Enqueued::Inserted(id));
         enqueue_all(&tx, [NewEvent::new("Order", order)]).await.unwrap();
         if commits { tx.commit().await.unwrap() } else { tx.rollback().await.unwrap() }
@@ -97,7 +97,7 @@ async fn a_batch_preserves_order_and_reports_duplicates() {
     let client = client(&mut db).await;
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
     let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
-    let expected: Vec<_> = plain.iter().map(|event| Enqueued::Inserted(event.event_id())).collect();
+    let expected: Vec<_> = plain.iter().map(|event| Enqueued::Inserted(event.event_id().unwrap())).collect();
     // The INSERT privilege is sufficient for a batch without idempotency keys.
     assert_eq!(enqueue_all(&client, plain).await.unwrap(), expected);
 
@@ -109,7 +109,8 @@ async fn a_batch_preserves_order_and_reports_duplicates() {
     let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {role}");
     sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
     let batch = events();
-    let ids = batch.each_ref().map(NewEvent::event_id);
+    let new = id_for_key(&client, "default", "new").await.unwrap();
+    let ids = [new, batch[1].event_id().unwrap(), new];
     let enqueued = enqueue_all(&client, batch).await.unwrap();
     let duplicates: Vec<bool> = enqueued.iter().map(|one| one.is_duplicate()).collect();
     assert_eq!(duplicates, [false, false, true]);

@@ -1,6 +1,6 @@
 //! Runs the examples in `examples/writers/rust`, and the SQL in the pages for producers and consumers.
 
-use outbox_schema::{Enqueued, Outbox, idempotent_id};
+use outbox_schema::{Enqueued, Outbox, id_for_key};
 use outbox_tests::postgres::shared;
 use processed_events::{Engine, ProcessedEvents, SeqGuard};
 use sqlx::{AssertSqlSafe, Connection};
@@ -17,6 +17,7 @@ mod with_sqlx;
 mod with_tokio_postgres;
 
 const ORDERS: &str = include_str!("../../../examples/writers/orders.sql");
+const CREATED_KEY: &str = "shop:order:101:created";
 pub(crate) const CONSUMER_GUIDE: &str = include_str!("../../../docs/reference/messages.md");
 
 /// Returns the SQL code blocks of a Markdown page, in order.
@@ -33,8 +34,8 @@ fn consumer_blocks(engine: Engine) -> impl Iterator<Item = &'static str> {
     sql_blocks(CONSUMER_GUIDE).filter(move |block| !block.starts_with(other_engine))
 }
 
-fn created(order_id: &str) -> Enqueued {
-    Enqueued::Inserted(idempotent_id("default", &format!("shop:order:{order_id}:created")))
+async fn created(db: &mut sqlx::PgConnection) -> Enqueued {
+    Enqueued::Inserted(id_for_key(db, "default", CREATED_KEY).await.unwrap())
 }
 
 async fn with_orders() -> Database {
@@ -48,7 +49,7 @@ async fn with_orders() -> Database {
 async fn sqlx() {
     let mut db = with_orders().await;
     let mut tx = db.producer.begin().await.unwrap();
-    assert_eq!(with_sqlx::place_order(&mut tx, "101", 4200).await.unwrap(), created("101"));
+    assert_eq!(with_sqlx::place_order(&mut tx, "101", 4200).await.unwrap(), created(&mut db.owner).await);
     assert_eq!(with_sqlx::remind(&mut tx, &["101", "102"]).await.unwrap().len(), 2);
     tx.commit().await.unwrap();
     let rows = db
@@ -63,7 +64,7 @@ async fn sqlx() {
 async fn short_example() {
     let mut db = with_orders().await;
     let mut tx = db.producer.begin().await.unwrap();
-    assert_eq!(short::place_order(&mut tx, "101", 4200).await.unwrap(), created("101"));
+    assert_eq!(short::place_order(&mut tx, "101", 4200).await.unwrap(), created(&mut db.owner).await);
     tx.commit().await.unwrap();
     let error =
         short::place_order(&mut db.producer.begin().await.unwrap(), "101", 1).await.unwrap_err().to_string();
@@ -78,7 +79,10 @@ async fn tokio_postgres() {
     let (mut client, connection) = tokio_postgres::connect(&db.url, tokio_postgres::NoTls).await.unwrap();
     tokio::spawn(connection);
     let tx = client.transaction().await.unwrap();
-    assert_eq!(with_tokio_postgres::place_order(&tx, "101", 4200).await.unwrap(), created("101"));
+    assert_eq!(
+        with_tokio_postgres::place_order(&tx, "101", 4200).await.unwrap(),
+        created(&mut db.owner).await
+    );
     tx.commit().await.unwrap();
     assert_eq!(db.column("SELECT payload::text FROM outbox_tasks").await, ["{\"total_cents\":4200}"]);
 }
@@ -89,7 +93,8 @@ fn rusqlite() {
     connection.execute_batch(include_str!("../../../migrations/sqlite/0001_outbox.sql")).unwrap();
     connection.execute_batch(ORDERS).unwrap();
     let tx = connection.transaction().unwrap();
-    assert_eq!(with_rusqlite::place_order(&tx, "101", 4200).unwrap(), created("101"));
+    let id = outbox_schema::rusqlite::id_for_key(&tx, "default", CREATED_KEY).unwrap();
+    assert_eq!(with_rusqlite::place_order(&tx, "101", 4200).unwrap(), Enqueued::Inserted(id));
     tx.commit().unwrap();
     let payload: String =
         connection.query_row("SELECT payload FROM outbox_tasks", [], |row| row.get(0)).unwrap();

@@ -28,6 +28,7 @@ mod id_offset;
 mod interference;
 mod job_status;
 mod jobs;
+mod key_ids;
 mod limit_overrides;
 mod limits;
 mod lines;

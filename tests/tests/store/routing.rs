@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_schema::idempotent_id;
+use outbox_schema::stable_hash;
 use outbox_store::contract::{Harness, NewRow, Relay, Row, insert, published, retry, row};
 use outbox_store::routing::{
     CopyIds, DisableRule, EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy,
@@ -20,7 +20,7 @@ const DAY: Duration = Duration::from_hours(24);
 pub(crate) fn copy_of(source: &Row, queue: &str, endpoint: Option<&str>) -> NewCopy {
     NewCopy {
         ids: CopyIds {
-            by_event: idempotent_id(queue, &format!("{} {} {endpoint:?}", source.id, source.seq)),
+            by_event: stable_hash(queue, &format!("{} {} {endpoint:?}", source.id, source.seq)),
             by_row: None,
         },
         source_id: source.id,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use outbox_schema::{Connection, NewEvent, enqueue_all, idempotent_id};
+use outbox_schema::{Connection, NewEvent, enqueue_all, id_for_key};
 use outbox_testing::{Database, create_tables, enqueued};
 use outbox_tests::postgres::shared;
 use sqlx::{PgPool, Pool, SqlitePool};
@@ -37,9 +37,10 @@ async fn check_round_trip<DB: Database<Connection: Connection>>(pool: &Pool<DB>)
     assert!(enqueued(pool).await?.is_empty());
     tx.commit().await?;
 
-    for events in [written(), enqueued(pool).await?] {
+    let stored = enqueued(pool).await?;
+    assert_eq!(stored[0].event_id()?, id_for_key(&mut *pool.acquire().await?, "orders", "shop:101").await?);
+    for events in [written(), stored] {
         let [paid, job, tombstone] = &events[..] else { panic!("{events:?}") };
-        assert_eq!(paid.event_id(), idempotent_id("orders", "shop:101"));
         assert_eq!(
             (paid.get_queue(), paid.get_aggregate_type(), paid.get_aggregate_id()),
             ("orders", "Order", "101")

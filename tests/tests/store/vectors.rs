@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
-use outbox_schema::{NewEvent, idempotent_id};
+use outbox_schema::NewEvent;
 use serde::Deserialize;
 use serde_json::Value;
 
 #[derive(Deserialize)]
-struct Vectors {
-    idempotent_ids: Vec<IdCase>,
+pub(crate) struct Vectors {
+    pub(crate) idempotent_ids: Vec<IdCase>,
     limits: Vec<LimitCase>,
 }
 
 #[derive(Deserialize)]
-struct IdCase {
-    queue: String,
-    key: String,
-    id: String,
+pub(crate) struct IdCase {
+    pub(crate) queue: String,
+    pub(crate) key: String,
+    pub(crate) offset: i64,
+    pub(crate) id: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -53,17 +54,8 @@ impl LimitCase {
     }
 }
 
-fn vectors() -> Vectors {
+pub(crate) fn vectors() -> Vectors {
     serde_json::from_str(include_str!("../../vectors/enqueue.json")).unwrap()
-}
-
-#[test]
-fn idempotent_ids_match_the_shared_vectors() {
-    for IdCase { queue, key, id } in vectors().idempotent_ids {
-        assert_eq!(idempotent_id(&queue, &key).to_string(), id, "{queue:?} {key:?}");
-        let event = NewEvent::new("Order", "101").queue(queue).idempotency_key(key);
-        assert_eq!(event.event_id().to_string(), id);
-    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use outbox_schema::{MAX_EVENT_TYPE_BYTES, MAX_PAYLOAD_BYTES, MAX_QUEUE_BYTES, idempotent_id};
+use outbox_schema::{MAX_EVENT_TYPE_BYTES, MAX_PAYLOAD_BYTES, MAX_QUEUE_BYTES, stable_hash};
 use outbox_store::schedules::NewRun;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -181,7 +181,7 @@ impl ValidSchedule {
         };
         match calendar {
             Ok(calendar) if problems.is_empty() => {
-                let version = idempotent_id(name, &options.to_json()).to_string();
+                let version = stable_hash(name, &options.to_json()).to_string();
                 Ok(Self { name: name.to_owned(), options, calendar, version })
             }
             calendar => Err([calendar.err().unwrap_or_default(), problems].concat()),
@@ -199,7 +199,7 @@ impl ValidSchedule {
         let (name, options, at) = (&self.name, &self.options, rfc3339(tick));
         NewRun {
             // If a restored backup makes a tick fire again, consumers can recognise the duplicate.
-            id: idempotent_id(&options.queue, &format!("outbox-schedule/{name}/{at}")),
+            id: stable_hash(&options.queue, &format!("outbox-schedule/{name}/{at}")),
             scheduled_at: tick,
             is_manual: false,
             queue: options.queue.clone(),

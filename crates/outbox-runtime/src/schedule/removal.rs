@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use outbox_schema::idempotent_id;
+use outbox_schema::stable_hash;
 use outbox_store::schedules::ScheduleStore;
 use time::OffsetDateTime;
 use tracing::info;
@@ -58,7 +58,7 @@ fn source_id<'a>(file: &Path, queues: impl IntoIterator<Item = &'a str>, once: b
     let mut queues = Vec::from_iter(queues);
     queues.sort_unstable();
     let host = once.then(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
-    idempotent_id(&file.to_string_lossy(), &serde_json::json!([queues, host]).to_string()).to_string()
+    stable_hash(&file.to_string_lossy(), &serde_json::json!([queues, host]).to_string()).to_string()
 }
 
 /// Marks a schedule as removed, because its source has started without it.

@@ -7,7 +7,7 @@ use crate::row::Row;
 use crate::schema::{READ_VERSIONS, VERSION, check_columns, needs_migration, not_migrated, require_current};
 use crate::source::SourceError;
 
-pub(super) const SCRIPT: &str = include_str!("../../migrations/0001_source.sql");
+pub(super) const SCRIPT: &str = include_str!("../../migrations/0002_source.sql");
 
 pub(super) async fn state(connection: &mut Connection) -> Result<SchemaState, SourceError> {
     match connection.query(READ_VERSIONS).await {

@@ -8,7 +8,7 @@ use crate::row::Row;
 use crate::schema::{READ_VERSIONS, VERSION, absent, check_columns, needs_migration, require_current};
 use crate::source::SourceError;
 
-pub(super) const SCRIPT: &str = include_str!("../../sqlite-migrations/0001_source.sql");
+pub(super) const SCRIPT: &str = include_str!("../../sqlite-migrations/0002_source.sql");
 
 /// Fails if the file is a store.
 pub(super) fn state(connection: &Connection) -> Result<SchemaState, SourceError> {

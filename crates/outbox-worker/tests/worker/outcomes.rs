@@ -66,7 +66,7 @@ async fn a_job_of_an_unknown_type_is_snoozed_for_its_first_hour() {
 async fn a_handler_receives_the_row(db: Db) {
     let event =
         step("secret").aggregate("User", "42").header("tenant", "secret").destination("eu").max_retries(2);
-    let id = event.event_id();
+    let id = event.event_id().unwrap();
     db.enqueue([event]).await;
     let check = move |job: Job<Step>, _| async move {
         assert_eq!((job.id, job.attempt, job.max_attempts, job.lost_count, job.lease), (id, 1, 3, 0, HOUR));

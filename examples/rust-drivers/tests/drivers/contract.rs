@@ -1,13 +1,14 @@
 //! The checks that every driver must pass on both databases.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use outbox_schema::{EnqueueError, Enqueued, JobArgs, NewEvent, idempotent_id};
+use outbox_schema::{EnqueueError, EnqueueOutcome, JobArgs, NewEvent};
 use processed_events::{Engine, Outcome};
 use sea_orm::ConnectionTrait;
 
-use crate::database::Database;
+use crate::database::{Database, variable};
 
 /// How a transaction ends.
 #[derive(Clone, Copy)]
@@ -18,7 +19,7 @@ pub enum End {
 
 /// Each method runs one transaction.
 pub trait Driver {
-    async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<Enqueued>;
+    async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<EnqueueOutcome>;
     async fn once(&mut self, consumer: &str, event_id: &str, end: End) -> Result<Outcome>;
 }
 
@@ -40,13 +41,21 @@ pub async fn check(database: &Database, mut driver: impl Driver) -> Result<()> {
 
 async fn enqueues_once(database: &Database, driver: &mut impl Driver) -> Result<()> {
     let event = || NewEvent::new("Order", "101").idempotency_key("created");
-    let id = idempotent_id("default", "created");
-    assert_eq!(driver.enqueue(event(), End::Rollback).await?, Enqueued::Inserted(id));
+    assert_eq!(driver.enqueue(event(), End::Rollback).await?, EnqueueOutcome::Inserted);
     assert_eq!(database.count("outbox_tasks").await?, 0);
-    assert_eq!(driver.enqueue(event(), End::Commit).await?, Enqueued::Inserted(id));
-    assert_eq!(driver.enqueue(event(), End::Commit).await?, Enqueued::Duplicate(id));
+    assert_eq!(driver.enqueue(event(), End::Commit).await?, EnqueueOutcome::Inserted);
+    assert_eq!(driver.enqueue(event(), End::Commit).await?, EnqueueOutcome::Duplicate);
     let invalid = driver.enqueue(event().json_text("{"), End::Commit).await.unwrap_err();
     assert!(matches!(invalid.downcast_ref(), Some(EnqueueError::NotJson(_))), "{invalid}");
+    // This is a duplicate only if it gets the same id.
+    let url = format!("store.url={}", database.url);
+    let flags = ["--aggregate-type=Order", "--aggregate-id=101", "--payload=1", "--idempotency-key=created"];
+    let output = Command::new(variable("OUTBOX_BIN")?)
+        .env_clear()
+        .args(["enqueue", "--set", &url])
+        .args(flags)
+        .output()?;
+    assert!(output.status.success(), "{output:?}");
     assert_eq!(database.count("outbox_tasks").await?, 1);
     Ok(())
 }
@@ -95,7 +104,8 @@ async fn stores_every_field(database: &Database, driver: &mut impl Driver) -> Re
                 .to_owned(),
         ),
     ] {
-        let id = driver.enqueue(event, End::Commit).await?.id();
+        let id = event.event_id()?;
+        driver.enqueue(event, End::Commit).await?;
         let rows = format!("outbox_tasks WHERE id = '{id}' AND {expected}");
         assert_eq!(database.count(&rows).await?, 1, "{rows}");
     }

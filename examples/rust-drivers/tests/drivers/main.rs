@@ -9,7 +9,7 @@ use anyhow::Result;
 use contract::{Driver, End, check};
 use database::{Database, migrate, variable};
 use diesel::connection::{AnsiTransactionManager, TransactionManager};
-use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use outbox_schema::{EnqueueOutcome, EnqueueStatement, NewEvent};
 use processed_events::{Engine, Outcome};
 use rust_drivers::{diesel_postgres, diesel_sqlite, orders, seaorm, sqlx_postgres, sqlx_sqlite};
 use sea_orm::{ConnectionTrait, DatabaseConnection, TransactionTrait};
@@ -18,7 +18,7 @@ use sea_orm::{ConnectionTrait, DatabaseConnection, TransactionTrait};
 macro_rules! driver {
     ($connection:ty, $module:ident, $transaction:ident) => {
         impl Driver for $connection {
-            async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<Enqueued> {
+            async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<EnqueueOutcome> {
                 $transaction!(self, $module::enqueue, end, event)
             }
 

@@ -67,7 +67,7 @@ async fn an_endpoint_gets_only_its_tenants_events_and_none_of_the_applications_h
 
         let private = [("authorization", TOKEN), ("traceparent", TOKEN), ("Content-Type", "a/b")];
         let shipped = event("1", "Shipped").headers(private).json_text("{\"a\": 1}");
-        let id = shipped.event_id().to_string();
+        let id = shipped.event_id()?.to_string();
         fixture.enqueue(vec![shipped]).await?;
         drain(&fixture, &[])?;
         let [request] = <[Request; 1]>::try_from(receiver.take()).expect("one request");

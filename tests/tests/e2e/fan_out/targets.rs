@@ -45,7 +45,7 @@ async fn one_drain_delivers_the_copies_with_the_events_content() -> Result<()> {
         let mut fixture = fixture(engine, &receiver, "fan_out = { kept = true, renamed = true }").await?;
         let paid = event("7", "Paid").bytes([0, 255]).content_type("a/b").destination("orders");
         let paid = paid.header("X-Outbox-Origin", "forged");
-        let id = paid.event_id().to_string();
+        let id = paid.event_id()?.to_string();
         fixture.enqueue(vec![paid]).await?;
         drain(&fixture, &[])?;
 

@@ -100,7 +100,7 @@ async fn committed_events_of_both_drivers_arrive_unchanged_and_in_order() -> Res
         let delivered = setup.sink.delivered();
         assert_eq!(delivered.len(), expected.len());
         for ((delivery, (event, body, content_type)), seq) in delivered.iter().zip(expected).zip(1..) {
-            assert_eq!((delivery.id, delivery.key()), (event.event_id(), ("Order", "Zoë")));
+            assert_eq!((delivery.id, delivery.key()), (event.event_id()?, ("Order", "Zoë")));
             ensure!(delivery.body() == body, "the payload of row {seq} was changed");
             assert_eq!(
                 (delivery.event_type.as_deref(), delivery.destination.as_deref()),
@@ -140,7 +140,10 @@ async fn a_repeated_key_is_reported_while_its_row_exists_and_is_always_delivered
     let setup = Setup::new(Engine::Sqlite, SOURCE).await?;
     let file = setup.create(SOURCE, "delete")?;
     let event = |key| NewEvent::new("Order", "1").idempotency_key(key);
-    let (paid, sent) = (event("paid").event_id(), event("sent").event_id());
+    let id = |key| {
+        anyhow::Ok(outbox_schema::rusqlite::id_for_key(&rusqlite::Connection::open(&file)?, "default", key)?)
+    };
+    let (paid, sent) = (id("paid")?, id("sent")?);
     // The second round repeats events whose rows the relay has deleted.
     for driver in [Driver::Sqlx, Driver::Rusqlite] {
         let outcomes = [paid, sent].map(|id| [Enqueued::Inserted(id), Enqueued::Duplicate(id)]);
@@ -153,6 +156,21 @@ async fn a_repeated_key_is_reported_while_its_row_exists_and_is_always_delivered
         assert_eq!(setup.sink.delivered().iter().map(|each| each.id).collect::<Vec<_>>(), [paid, sent]);
         ensure!(is_empty(&file));
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_of_version_1_needs_no_migration_and_keeps_its_ids() -> Result<()> {
+    let setup = Setup::new(Engine::Sqlite, SOURCE).await?;
+    let file = setup.store.path(SOURCE);
+    rusqlite::Connection::open(&file)?
+        .execute_batch(include_str!("../../../../migrations/sqlite-source/0001_source.sql"))?;
+    ensure!(setup.store.outbox(&["migrate", "up"])?.contains("source: nothing to do"));
+    Driver::Sqlx
+        .enqueue(&file, [NewEvent::new("Order", "1").idempotency_key("invoice:123:send-email")], "COMMIT")
+        .await?;
+    setup.store.outbox(&["run", "--once"])?;
+    assert_eq!(setup.sink.delivered()[0].id.to_string(), "16eaf48c-094e-86b1-943e-b7ee0b31fd8c");
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::{Relay, wait_until};
 use outbox_tests::sqlite_shell::shell;
 
-const SCRIPT: &str = include_str!("../../../../migrations/sqlite-source/0001_source.sql");
+const SCRIPT: &str = include_str!("../../../../migrations/sqlite-source/0002_source.sql");
 
 /// A store and a scripted sink. The source's files are in the store's directory, or in `data` below it.
 struct Setup {

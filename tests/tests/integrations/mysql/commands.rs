@@ -37,7 +37,7 @@ async fn the_four_commands_deliver_an_event_and_need_no_tls_after_a_restart() ->
         if engine == Engine::Postgres {
             variables.push(format!("OUTBOX_STORE__URL={}", postgres::shared().create_database().await?));
         }
-        exits(start_in(&directory, &variables, &["migrate", "up"])?, 0, &["source: applied 1"]).await?;
+        exits(start_in(&directory, &variables, &["migrate", "up"])?, 0, &["source: applied 2"]).await?;
         run_client(&server, &shop, &insert(&[("event_type", "'BeforeRestart'")]))?;
         let relay = start_in(&directory, &variables, &["run"])?;
         until("the event", async || Ok(delivered().contains("BeforeRestart")))
@@ -74,7 +74,7 @@ async fn a_migration_without_privileges_names_the_script_and_that_script_works()
     setup.exits(&["migrate", "up"], 0, &["source: nothing to do"]).await?;
     let status: Value =
         serde_json::from_str(&setup.succeeds(&["migrate", "status", "--format=json"]).await?)?;
-    ensure!(status["source"]["state"] == status["state"] && status["source"]["applied"] == 1, "{status}");
+    ensure!(status["source"]["state"] == status["state"] && status["source"]["applied"] == 2, "{status}");
     setup.insert(&[]).await?;
     setup.succeeds(&["run", "--once"]).await?;
     assert_eq!(setup.payloads(), ["{}"]);

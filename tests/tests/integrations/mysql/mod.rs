@@ -7,6 +7,7 @@ mod crates;
 mod failover;
 mod fan_out;
 mod guide;
+mod key_ids;
 mod limit_overrides;
 mod load;
 mod recovery;

@@ -262,9 +262,9 @@ async fn a_repeated_id_or_idempotency_key_is_delivered_once() -> Result<()> {
         assert_eq!(setup.rows("TRUE").await?, 0);
         let (by_id, by_key) = (("id", ID), ("idempotency_key", "'paid'"));
         let identities = [by_id, by_id, by_key, by_key, ("idempotency_key", "'shipped'")];
-        // A tenant's ids are not those of the store's own events. A SQLite source has no idempotency keys.
+        // A source's keys have other ids than the store's own. A SQLite source has no idempotency keys.
         let (identities, expected): (_, &[&str]) = match kind {
-            Kind::Single => (&identities[..], &["0", "1", "3"]),
+            Kind::Single => (&identities[..], &["0", "1", "3", "5"]),
             Kind::Databases => (&identities[..], &["1", "3", "5"]),
             Kind::Files => (&identities[..2], &["1"]),
         };

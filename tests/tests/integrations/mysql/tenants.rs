@@ -83,7 +83,7 @@ async fn a_migration_continues_after_a_failed_tenant_and_then_fails() -> Result<
         let (first, last, name) = (first.name(), last.name(), foreign.name().to_owned());
         foreign.session.execute("CREATE TABLE outbox_tasks (id INT PRIMARY KEY, body TEXT)").await?;
 
-        let applied = |name| format!("source {name}: applied 1");
+        let applied = |name| format!("source {name}: applied 2");
         let expected = [&applied(first), &applied(last), &name, "source: 3 tenants, 2 migrated, 1 failed"];
         let output = setup.exits(MIGRATE, 1, &expected).await?;
         ensure!(!output.contains(['\r', '\x1b']), "the progress is shown without a terminal: {output:?}");

@@ -55,7 +55,7 @@ async fn run(mut consumer: Consumer, sink: &str, topic: &str) -> Result<()> {
     let mut orders: Vec<_> = (1..LAST_AMOUNT).flat_map(orders_of).collect();
     // This order violates the table's check constraint in every attempt.
     let failing = order("alice", -1000);
-    let failing_id = failing.event_id();
+    let failing_id = failing.event_id()?;
     orders.insert(ACCOUNTS.len(), failing);
     producer.enqueue(orders).await?;
 

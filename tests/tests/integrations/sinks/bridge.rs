@@ -166,7 +166,7 @@ async fn events_arrive_unchanged_and_without_the_requests_headers() -> Result<()
         if let Some(bytes) = &payload {
             event = event.bytes(bytes.clone());
         }
-        payloads.insert(event.event_id(), payload);
+        payloads.insert(event.event_id()?, payload);
         setup.fixture.enqueue(vec![event]).await?;
     }
     let _relay = setup.fixture.relay("relay")?;

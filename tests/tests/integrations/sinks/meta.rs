@@ -40,7 +40,7 @@ impl Case<'_> {
         );
         let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
         let events = events();
-        let ids = events.iter().map(NewEvent::event_id).collect();
+        let ids = events.iter().map(NewEvent::event_id).collect::<Result<_, _>>()?;
         fixture.enqueue(events).await?;
         fixture.outbox(&["run", "--once"])?;
         Ok((fixture, ids))

@@ -382,7 +382,7 @@ async fn events_of_two_databases_with_one_id_are_both_stored_or_the_loss_is_repo
     for (name, is_discarded) in [(None, false), (None, true), (Some("a"), false), (Some("b"), false)] {
         let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
         fixture.environment.extend(name.map(|name: &str| ("OUTBOX_STORE__NAME", name.to_owned())));
-        fixture.enqueue(vec![NewEvent::new("Order", "1").idempotency_key("order:1")]).await?;
+        fixture.enqueue(vec![NewEvent::new("Order", "1").id(uuid::Uuid::from_u128(1))]).await?;
         let log = fixture.outbox(&["run", "--once"])?;
         ensure!(log.contains("give each its own store.name") == is_discarded, "{name:?}: {log}");
     }

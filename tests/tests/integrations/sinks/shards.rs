@@ -25,7 +25,7 @@ async fn write_round(shard: &mut Fixture, round: i64) -> Result<()> {
     let event = |n: i64| {
         NewEvent::new("Order", (n % KEYS).to_string())
             .json_text((n / KEYS).to_string())
-            .idempotency_key(format!("order:{n}"))
+            .id(uuid::Uuid::from_u64_pair(1, n.unsigned_abs()))
     };
     shard.enqueue((round * ROUND..(round + 1) * ROUND).map(event).collect()).await
 }

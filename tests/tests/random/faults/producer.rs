@@ -72,7 +72,7 @@ impl Producer {
         let key =
             format!("burst{}", if self.rng.random_bool(0.08) { 0 } else { self.rng.random_range(0..KEYS) });
         let mut event = NewEvent::new("Order", &key).priority(self.rng.random_range(0..2));
-        let id = event.event_id();
+        let id = event.event_id().unwrap();
         event = event.event_type(event_type(id)).header("tenant", tenant(id));
         let mut attempt =
             Attempt { id, key, position: self.attempts.len() as u64, outcome: Outcome::Unknown };

@@ -3,6 +3,8 @@
 -- GRANT SELECT, UPDATE ON outbox_reader TO 'relay'@'%';
 -- The application's user needs this one:
 -- GRANT INSERT ON outbox_tasks TO 'app'@'%';
+-- To use idempotency keys through the Rust crate, it also needs this one:
+-- GRANT SELECT (id_offset) ON outbox_reader TO 'app'@'%';
 -- With a pattern such as tenant_*, this grant also covers the databases that you create later:
 -- GRANT SELECT, INSERT, UPDATE, DELETE ON `tenant\_%`.* TO 'relay'@'%';
 -- If you grant each tenant separately instead, add this one, so that the relay reports a tenant whose grants are missing:

@@ -1,5 +1,7 @@
 -- Returns the first unmarked rows of all queues. It omits large bodies, so that the size of the result is bounded.
 SELECT (SELECT token FROM outbox_reader WHERE one = 1) AS token,
+    -- Version 1 lacks the column. The name then refers to that of the derived table.
+    (SELECT (SELECT id_offset FROM outbox_reader WHERE one = 1) FROM (SELECT 0 AS id_offset) AS version_1) AS id_offset,
     (SELECT seq FROM outbox_tasks FORCE INDEX (outbox_order) WHERE held = 1 ORDER BY seq DESC LIMIT 1) AS held_seq,
     (SELECT inserted_us FROM outbox_tasks FORCE INDEX (outbox_order) WHERE held = 1 ORDER BY seq DESC LIMIT 1) AS held_inserted_us,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS now_us,

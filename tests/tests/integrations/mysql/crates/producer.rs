@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use outbox_schema::{
-    EnqueueError, Enqueued, MAX_DELAY, MAX_PAYLOAD_BYTES, NewEvent, Outbox, enqueue, enqueue_all,
-};
+use outbox_schema::{EnqueueError, MAX_DELAY, MAX_PAYLOAD_BYTES, NewEvent, Outbox, enqueue, enqueue_all};
 use outbox_tests::mysql::{Flavor, MySql, execute, number, shared};
 use sqlx::mysql::MySqlRow;
 use sqlx::{Connection, MySqlConnection, Row};
 
 use super::client::UNUSUAL_SESSION;
 
-const TABLES: &str = include_str!("../../../../../migrations/mysql/0001_source.sql");
+const TABLES: &str = include_str!("../../../../../migrations/mysql/0002_source.sql");
 
 /// Creates a source. Returns a connection as `root`, and one whose user can only insert events.
 async fn source(server: &MySql) -> Result<(MySqlConnection, MySqlConnection)> {
@@ -64,17 +62,6 @@ fn content(event: &NewEvent) -> String {
     let message =
         (event.get_event_type(), event.get_payload(), event.get_content_type(), event.get_destination());
     format!("{key:?} {message:?} {headers:?} {:?}", (event.get_max_retries(), event.get_priority()))
-}
-
-#[tokio::test]
-async fn a_repeated_key_is_inserted() -> Result<()> {
-    let (mut admin, mut producer) = source(shared()).await?;
-    let keyed = || order().idempotency_key("paid");
-    let id = outbox_schema::idempotent_id("default", "paid");
-    assert_eq!(enqueue_all(&mut producer, [keyed(), keyed()]).await?, [Enqueued::Inserted(id); 2]);
-    assert_eq!(enqueue(&mut producer, keyed()).await?, Enqueued::Inserted(id));
-    assert!(stored(&mut admin).await?.iter().map(NewEvent::event_id).eq([id; 3]));
-    Ok(())
 }
 
 #[tokio::test]
@@ -134,7 +121,7 @@ async fn an_outbox_in_another_database_shares_the_transaction() -> Result<()> {
     outbox.enqueue(&mut tx, order()).await?;
     tx.rollback().await?;
     let mut tx = connection.begin().await?;
-    outbox.enqueue_all(&mut tx, [order(), order()]).await?;
+    outbox.enqueue_all(&mut tx, [order(), order().idempotency_key("paid")]).await?;
     assert!(matches!(enqueue(&mut tx, order()).await, Err(EnqueueError::Database(_))));
     tx.commit().await?;
     assert_eq!(number(&mut connection, &format!("SELECT count(*) FROM {quoted}.outbox_tasks")).await?, 2);

@@ -84,7 +84,7 @@ async fn the_readers_restore_awkward_events() -> Result<()> {
             .replace("type =", &format!("envelope = \"{envelope}\"\ntype ="));
         let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
         let (events, payloads): (Vec<_>, Vec<_>) = awkward_events().into_iter().unzip();
-        let ids: Vec<_> = events.iter().map(NewEvent::event_id).collect();
+        let ids: Vec<_> = events.iter().map(NewEvent::event_id).collect::<Result<_, _>>()?;
         fixture.enqueue(events).await?;
         assert_eq!(fixture.outbox(&["run", "--once"])?.matches("packed into").count(), 1);
         cloud.gateway.take_calls()?;

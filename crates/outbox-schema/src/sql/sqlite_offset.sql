@@ -1,0 +1,1 @@
+coalesce((SELECT seq FROM {qualifier}sqlite_sequence WHERE name = 'outbox_identity'), 0)
