@@ -23,10 +23,16 @@ def conn(outbox):
 
 
 def test_idempotent_ids_match_the_shared_vectors(outbox, conn):
+    set_offset = "UPDATE sqlite_sequence SET seq = ? WHERE name = 'outbox_identity'"
     for case in VECTORS["idempotent_ids"]:
+        outbox.query(
+            "UPDATE outbox_identity SET id_offset = ?" if outbox.is_postgres else set_offset, case["offset"]
+        )
         options = {"idempotency_key": case["key"], "schema": outbox.schema}
         assert enqueue(conn, "Order", "101", queue=case["queue"], **options) == case["id"]
         assert enqueue_job(conn, case["queue"], "welcome", **options) is None
+        conn.commit()
+        assert outbox.row(case["id"], "queue") == (case["queue"],)
 
 
 def test_limits_match_the_shared_vectors(outbox, conn):

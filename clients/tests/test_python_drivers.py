@@ -125,18 +125,20 @@ def test_writes_belong_to_the_callers_transaction(create_outbox, engine, open_):
     with open_(outbox, autocommit=False) as (conn, transaction):
         for finish, expected in [(transaction.rollback, 0), (transaction.commit, 1)]:
             assert [once(conn, "billing", "a", schema=schema) for _ in range(2)] == [True, False]
-            assert enqueue(conn, "Order", "101", b"\0", idempotency_key="a", delay=1, schema=schema)
+            event_id = enqueue(conn, "Order", "101", b"\0", idempotency_key="a", delay=1, schema=schema)
             assert enqueue(conn, "Order", "101", idempotency_key="a", schema=schema) is None
             assert enqueue_job(conn, "mail", "welcome", {"a": "%s :p0 ?"}, schema=schema)
             assert outbox.count() == 0
             finish()
             assert (outbox.count(), outbox.count("processed_events")) == (2 * expected, expected)
+    assert outbox.row(event_id, "CAST(id AS text)") == (event_id,)
     assert outbox.payloads("default") + outbox.payloads("mail") == [b"\0", '{"a":"%s :p0 ?"}']
     with open_(outbox, autocommit=True) as (conn, _):
         with pytest.raises(ValueError, match="autocommit mode"):
             once(conn, "billing", "b", schema=schema)
         assert enqueue_job(conn, "mail", "welcome", schema=schema)
-    assert (outbox.count(), outbox.count("processed_events")) == (3, 1)
+        assert enqueue_job(conn, "mail", "welcome", idempotency_key="b", schema=schema)
+    assert (outbox.count(), outbox.count("processed_events")) == (4, 1)
 
 
 @each_driver
@@ -146,6 +148,7 @@ def test_a_write_after_the_transactions_end_is_not_committed(create_outbox, engi
     with open_(outbox, autocommit=False) as (conn, transaction):
         for finish in [transaction.rollback, transaction.commit]:
             finish()
+            send.enqueue(conn, 0, idempotency_key="a")
             send.enqueue(conn, 1)
             send.enqueue_many(conn, ["%s :p0 ?", 3])
             assert outbox.count() == 0
@@ -183,7 +186,10 @@ def test_an_async_write_after_the_transactions_end_is_not_committed(create_outbo
 def test_each_library_waits_for_a_long_write_lock_with_the_documented_setting(sqlite):
     def write(open_):
         with open_(sqlite, autocommit=False) as (conn, transaction):
-            enqueue_job(conn, "mail", open_.__name__)
+            if open_ is plain:
+                # In this transaction, a read would make the following write fail without waiting.
+                conn.execute("BEGIN")
+            enqueue_job(conn, "mail", "welcome", idempotency_key=open_.__name__)
             transaction.commit()
 
     sqlite.query("BEGIN IMMEDIATE")
@@ -227,12 +233,16 @@ def test_a_session_is_flushed_before_the_event_is_inserted(create_outbox):
         assert not session.new
 
 
-def test_enqueueing_needs_only_the_insert_privilege(create_outbox):
+def test_enqueueing_needs_only_the_insert_privilege_even_with_row_level_security(create_outbox):
     outbox = create_outbox("postgres", schema=None)
+    outbox.query("ALTER TABLE outbox_tasks ENABLE ROW LEVEL SECURITY")
+    outbox.query("CREATE POLICY producers ON outbox_tasks FOR INSERT WITH CHECK (true)")
     with closing(outbox.connect()) as conn:
         conn.execute("CREATE ROLE producer; GRANT INSERT ON outbox_tasks TO producer; SET ROLE producer")
-        assert enqueue(conn, "Order", "101", idempotency_key="a")
+        event_id = enqueue(conn, "Order", "101", idempotency_key="a")
         assert enqueue(conn, "Order", "101", idempotency_key="a") is None
+        conn.commit()
+    assert outbox.query("SELECT id::text FROM outbox_tasks") == [(event_id,)]
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "aiosqlite", "asyncpg", "sqlalchemy-psycopg"])
@@ -270,10 +280,13 @@ def test_an_async_application_enqueues_deduplicates_and_acks(create_outbox, driv
 
         with pytest.raises(TypeError, match="ends in _async"):
             once(conn, "billing", "a")
-        await enqueue_job_async(conn, "mail", "rolled-back", schema=schema)
+        options = {"idempotency_key": "a", "delay": 0.001, "max_retries": 0, "schema": schema}
+        await enqueue_job_async(conn, "mail", "rolled-back", **options)
         await conn.rollback()
-        await enqueue_job_async(conn, "mail", "welcome", b"\0", delay=0.001, max_retries=0, schema=schema)
+        job_id = await enqueue_job_async(conn, "mail", "welcome", b"\0", **options)
+        assert await enqueue_job_async(conn, "mail", "duplicate", **options) is None
         await conn.commit()
+        assert outbox.row(job_id, "event_type") == ("welcome",)
         running = asyncio.create_task(worker.run_async())
         await asyncio.wait_for(done.wait(), TIMEOUT)
         running.cancel()
@@ -316,7 +329,8 @@ def test_an_asyncpg_connection_enqueues_deduplicates_and_acks(create_outbox):
                 with pytest.raises(TypeError, match=message):
                     await once_async(wrong, "billing", "a")
             options = {"idempotency_key": "a", "headers": {"a": "b"}, "delay": 0.001, "schema": schema}
-            assert await enqueue_job_async(conn, "mail", "welcome", b"\0", **options)
+            job_id = await enqueue_job_async(conn, "mail", "welcome", b"\0", **options)
+            assert outbox.query("SELECT id::text FROM outbox_tasks") == [(job_id,)]
             assert await enqueue_job_async(conn, "mail", "welcome", **options) is None
             await asyncio.wait_for(worker.run_async(), TIMEOUT)
 

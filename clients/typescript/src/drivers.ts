@@ -2,8 +2,8 @@
 
 import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
 import { detailsOf, postgresExecutor, type SqliteStatement, withDetails } from "./executor.js";
-import { andThen, type MaybePromise } from "./maybe-promise.js";
-import type { Parameter, Statement } from "./statement.js";
+import { andThen, attempt, type MaybePromise } from "./maybe-promise.js";
+import type { Parameter, Statement, Written } from "./statement.js";
 import { runInTransaction } from "./transaction-guard.js";
 import { unsupportedConnection } from "./unsupported.js";
 import * as validate from "./validate.js";
@@ -41,25 +41,46 @@ export function withDriver<T>(conn: Connection, action: (driver: Driver) => Mayb
 }
 
 export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybePromise<T> {
+  return andThen(attempt(() => write(driver, statement), explainMissingFunction), statement.result);
+}
+
+function write(driver: Driver, statement: Statement<unknown>): MaybePromise<Written> {
   const { executor, dialect } = driver;
-  const { postgres, sqlite, result } = statement;
+  const { postgres, sqlite, selectSqliteId } = statement;
   const details = executor ? detailsOf(executor) : {};
   const autocommitError = statement.autocommitError ?? details.autocommitError;
   const autocommit = () => new Error(`conn: is in autocommit mode, ${autocommitError}`);
   const inTransaction = driver.inTransaction();
   if (executor && dialect === "postgres" && inTransaction === undefined && (details.transaction || autocommitError)) {
-    return runInTransaction(executor, statement).then((count) => {
-      if (count === null) throw details.transaction ? new Error(TRANSACTION_ENDED) : autocommit();
-      return result(count);
+    return runInTransaction(executor, statement).then((written) => {
+      if (written === null) throw details.transaction ? new Error(TRANSACTION_ENDED) : autocommit();
+      return written;
     });
   }
   if (autocommitError && !inTransaction) throw autocommit();
+  if (dialect === "postgres" && selectSqliteId) {
+    return andThen(driver.query(postgres[0]("true"), postgres[1]), (rows) => ({ changedRows: rows.length, id: rows[0]?.id }));
+  }
   const running = dialect === "postgres" ? driver.run(postgres[0]("true"), postgres[1]) : driver.run(...sqlite);
-  return andThen(running, (count) => {
+  return andThen(running, (changedRows): MaybePromise<Written> => {
     // A missing count would make `once` skip every event.
-    if (Number.isInteger(count)) return result(count);
-    throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
+    if (!Number.isInteger(changedRows)) {
+      throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
+    }
+    if (!selectSqliteId || changedRows === 0) return { changedRows };
+    // A read before the transaction's first write could make that write fail with SQLITE_BUSY.
+    return andThen(driver.query(...selectSqliteId), (rows) => ({ changedRows, id: rows[0]?.id }));
   });
+}
+
+function explainMissingFunction(error: unknown): never {
+  // Each library stores the SQLSTATE elsewhere, but only that error has this signature, in any language.
+  if (!String(error).includes("outbox_id_for_key(text, text)")) throw error;
+  throw new Error(
+    "cannot enqueue with an idempotency key: the function outbox_id_for_key does not exist; " +
+      "run `outbox migrate up` or your application's migrations, and check the option `schema`",
+    { cause: error },
+  );
 }
 
 /** Returns a connection on which all functions of this package use the tables in this PostgreSQL schema. */

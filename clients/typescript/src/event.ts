@@ -53,7 +53,11 @@ export const UNKEYED_JOB_TYPE = "outbox-job";
 
 /** The columns that the rows of one statement share come first. */
 const COLUMNS = `queue, aggregate_type, event_type, content_type, headers, destination, max_retries, priority,
-  available_at, id, aggregate_id, payload`;
+  available_at, aggregate_id, payload`;
+
+/** Adds the database's offset to the last 48 bits of an idempotency key's hash. */
+const SQLITE_KEY_ID = `? || printf('%012x', (CAST(? AS INTEGER)
+  + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)`;
 
 /** Builds the statement for a job without an ordering key. */
 export function insertJob(queue: string, jobType: string, payload: StoredPayload, options: JobOptions, defaultSchema?: string) {
@@ -86,15 +90,37 @@ export function insertEvent(
 ): Statement<string | null> {
   const { queue, postgres, sqlite, values } = sharedColumns(aggregateType, options, defaultSchema);
   const key = validate.optionalText("idempotencyKey", options.idempotencyKey, 1024);
-  const id = key === null ? randomId() : uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
-  values.push(id, validate.id("aggregateId", aggregateId));
-  const row = `${postgres}, $10::text::uuid, $11::text, $12::text::json, $13::bytea`;
-  const payloadColumns = Buffer.isBuffer(payload) ? [null, payload] : [payload, null];
+  values.push(validate.id("aggregateId", aggregateId));
+  const postgresValues = [...values, ...(Buffer.isBuffer(payload) ? [null, payload] : [payload, null])];
+  // A conflict target would need the SELECT privilege.
+  const postgresInsert = (id: string, condition: string) =>
+    `${postgres}, $10::text, $11::text::json, $12::bytea, ${id} WHERE ${condition} ON CONFLICT DO NOTHING`;
+  const sqliteInsert = (id: string) => `${sqlite}, ?, ?, ${id} WHERE true ON CONFLICT (id) DO NOTHING`;
+  if (key === null) {
+    const id = randomId();
+    return {
+      postgres: [(condition) => postgresInsert("$13::text::uuid", condition), [...postgresValues, id]],
+      sqlite: [sqliteInsert("?"), [...values, payload, id]],
+      result: ({ changedRows }) => (changedRows > 0 ? id : null),
+    };
+  }
+  const idForKey = qualified(options.schema ?? defaultSchema, "outbox_id_for_key");
+  const hash = uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
+  const hashParts = [hash.slice(0, 24), String(parseInt(hash.slice(24), 16))];
   return {
-    // A conflict target would need the SELECT privilege.
-    postgres: [(condition) => `${row} WHERE ${condition} ON CONFLICT DO NOTHING`, [...values, ...payloadColumns]],
-    sqlite: [`${sqlite}, ?, ?, ? WHERE true ON CONFLICT (id) DO NOTHING`, [...values, payload]],
-    result: (changedRows) => (changedRows > 0 ? id : null),
+    // Returning the column `id` would need the SELECT privilege.
+    postgres: [
+      (condition) => `${postgresInsert(`${idForKey}($13::text, $14::text)`, condition)}
+        RETURNING ${idForKey}($15::text, $16::text)::text AS id`,
+      [...postgresValues, queue, key, queue, key],
+    ],
+    sqlite: [sqliteInsert(SQLITE_KEY_ID), [...values, payload, ...hashParts]],
+    selectSqliteId: [`SELECT ${SQLITE_KEY_ID} AS id`, hashParts],
+    result({ changedRows, id }) {
+      if (changedRows === 0) return null;
+      if (typeof id === "string") return id;
+      throw new TypeError("conn: query did not return the id; make it resolve to the rows, as objects");
+    },
   };
 }
 
@@ -121,13 +147,13 @@ export function insertJobs(
   const field = (index: number) => `json_extract(value, '$[${index}]')`;
   return {
     postgres: [
-      (condition) => `${postgres}, (item->>0)::uuid, item->>1, (item->>2)::json,
-        substr($10::bytea, (item->>3)::int, (item->>4)::int)
+      (condition) => `${postgres}, item->>1, (item->>2)::json,
+        substr($10::bytea, (item->>3)::int, (item->>4)::int), (item->>0)::uuid
         FROM json_array_elements($11::text::json) WITH ORDINALITY AS items (item, place) WHERE ${condition} ORDER BY place`,
       parameters,
     ],
     sqlite: [
-      `${sqlite}, ${field(0)}, ${field(1)}, coalesce(${field(2)}, substr(?, ${field(3)}, ${field(4)}))
+      `${sqlite}, ${field(1)}, coalesce(${field(2)}, substr(?, ${field(3)}, ${field(4)})), ${field(0)}
         FROM json_each(?) ORDER BY key`,
       parameters,
     ],
@@ -135,7 +161,7 @@ export function insertJobs(
   };
 }
 
-/** Returns each database's statement up to the column `id`, and the parameters of that part. */
+/** Returns each database's statement up to the column `aggregate_id`, and the parameters of that part. */
 function sharedColumns(aggregateType: string, options: EventOptions, defaultSchema: string | undefined) {
   validate.options(options, EVENT_OPTIONS);
   const queue = validate.text("queue", options.queue ?? "default", 128);
@@ -156,9 +182,9 @@ function sharedColumns(aggregateType: string, options: EventOptions, defaultSche
     queue,
     values,
     // Every parameter is cast from text. Otherwise, drivers such as postgres.js would encode the JSON a second time.
-    postgres: `${insert} (${COLUMNS}, payload_bytes) SELECT $1::text, $2::text, $3::text, $4::text, $5::text::json,
+    postgres: `${insert} (${COLUMNS}, payload_bytes, id) SELECT $1::text, $2::text, $3::text, $4::text, $5::text::json,
       $6::text, $7::text::int, $8::text::smallint, ${due.postgres}`,
-    sqlite: `${insert} (${COLUMNS}) SELECT ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${due.sqlite}`,
+    sqlite: `${insert} (${COLUMNS}, id) SELECT ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${due.sqlite}`,
   };
 }
 

@@ -8,7 +8,7 @@ export type Row = Record<string, unknown>;
  * Runs SQL in a transaction of any database library. The adapters, such as `fromDrizzle`, return one.
  *
  * Each call has one statement. Its placeholders are `$1`, `$2` and so on for PostgreSQL, and `?` for SQLite.
- * After the transaction has ended, `run` must reject.
+ * After the transaction has ended, `run` and `query` must reject.
  */
 export interface Executor {
   readonly dialect: "postgres" | "sqlite";
@@ -19,7 +19,7 @@ export interface Executor {
   readonly inTransaction?: boolean | undefined;
   /** Resolves to the number of rows that the statement changed. */
   run(sql: string, values: Parameter[]): Promise<number>;
-  /** Resolves to the rows that the statement returned, as objects with a property for each column. */
+  /** Resolves to the statement's rows, as objects with a property for each column. It can write, so never use a replica. */
   query(sql: string, values: Parameter[]): Promise<Row[]>;
 }
 

@@ -45,7 +45,7 @@ export const once = ((conn: Connection, ...[consumer, eventId, options = {}]: On
       postgres: [(condition) => insert("$1::text, now()", "$2::text", condition), [key, id]],
       sqlite: [insert(`?, ${SQLITE_NOW}`, "?", "true"), [key, id]],
       autocommitError: "so the event would count as processed even if applying it failed; begin a transaction first",
-      result: (changedRows) => changedRows === 1,
+      result: ({ changedRows }) => changedRows === 1,
     };
   });
 }) as DatabaseCall<OnceArguments, boolean>;

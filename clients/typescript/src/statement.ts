@@ -10,7 +10,18 @@ export interface Statement<T> {
   sqlite: [sql: string, parameters: Parameter[]];
   /** If set, the statement needs a transaction, and this explains why. */
   autocommitError?: string;
-  result: (changedRows: number) => T;
+  /**
+   * Set for an insert whose id depends on the database. PostgreSQL's statement then returns the column `id`. This query
+   * selects it on SQLite, which has no RETURNING before 3.35.
+   */
+  selectSqliteId?: [sql: string, parameters: Parameter[]];
+  result: (written: Written) => T;
+}
+
+export interface Written {
+  changedRows: number;
+  /** The id that the database has returned, if the statement has `selectSqliteId`. */
+  id?: unknown;
 }
 
 export interface SchemaOption {

@@ -7,12 +7,15 @@ import { randomUUID } from "node:crypto";
 import { env } from "node:process";
 import { after, test } from "node:test";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { URL } from "node:url";
 
 import { drizzle } from "drizzle-orm/better-sqlite3";
 import { defineJob, enqueue, enqueueJob, fromPool, getJob, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
+import { fromSequelize } from "outbox-client/sequelize";
 import { drain, enqueued, reset } from "outbox-client/testing";
 import pg from "pg";
+import { Sequelize } from "sequelize";
 
 import { connect } from "./database.js";
 import { POSTGRES, SQLITE } from "./libraries.js";
@@ -38,17 +41,34 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
       assert.deepEqual([await once(conn, "billing", name, { schema }), await once(conn, "billing", name, { schema })], [true, false]);
       assert.equal(await once(conn, "search", name, { schema }), true);
       const options = { headers, idempotencyKey: "a", priority: 3, maxRetries: 2, runAt, schema };
-      assert.ok(await enqueueJob(conn, "mail", "json", json, options));
+      const id = await enqueueJob(conn, "mail", "json", json, options);
       assert.equal(await enqueueJob(conn, "mail", "json", json, options), null);
       await enqueue(conn, "Order", time, binary, { schema });
       await enqueue(conn, "Order", 7, null, { schema });
+      return id;
     };
     await fails(() => transaction((tx) => write(adapt(tx)).then(() => Promise.reject(rollback))), rollback);
     assert.deepEqual(await enqueued(adapt(db), { schema }), []);
-    await transaction((tx) => write(adapt(tx)));
+    const id = await transaction((tx) => write(adapt(tx)));
     const [first, second, third] = await enqueued(adapt(db), { schema });
-    assert.deepEqual(first, { ...first, payload: json, headers, priority: 3, maxRetries: 2, runAt, state: "waiting" });
+    assert.deepEqual(first, { ...first, id, payload: json, headers, priority: 3, maxRetries: 2, runAt, state: "waiting" });
     assert.deepEqual([second.aggregateId, second.payload, third.aggregateId, third.payload], [time, binary, "7", null]);
+  });
+
+  test(`${name}: an idempotency key works without a transaction`, async () => {
+    await reset(adapt(db), { schema });
+    const write = () => enqueueJob(adapt(db), "mail", "a", {}, { idempotencyKey: "a", schema });
+    const id = await write();
+    assert.equal(await write(), null);
+    assert.deepEqual((await enqueued(adapt(db), { schema })).map((job) => job.id), [id]);
+  });
+
+  test(`${name}: a missing function for ids is reported with its fix`, { skip: !isPostgres }, async (t) => {
+    const run = (sql) => libraries.Kysely.adapt(libraries.Kysely.db).run(sql, []);
+    await run("CREATE SCHEMA outdated");
+    t.after(() => run("DROP SCHEMA outdated CASCADE"));
+    await run(`CREATE TABLE outdated.outbox_tasks (LIKE ${pg.escapeIdentifier(schema)}.outbox_tasks)`);
+    await fails(() => enqueueJob(adapt(db), "mail", "a", {}, { idempotencyKey: "a", schema: "outdated" }), /outbox migrate up/);
   });
 
   test(`${name}: enqueueMany stores every kind of payload in order`, async () => {
@@ -69,6 +89,7 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     const job = defineJob({ queue: "mail", type: "late" });
     const writes = [
       (conn) => job.enqueue(conn, {}, { schema }),
+      (conn) => job.enqueue(conn, {}, { idempotencyKey: "late", schema }),
       (conn) => job.enqueueMany(conn, [{}], { schema }),
       (conn) => enqueue(conn, "Order", 7, {}, { schema }),
       (conn) => once(conn, "billing", `late ${name}`, { schema }),
@@ -117,7 +138,7 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     await reset(withSchema(adapt(db), schema));
     const conn = await transaction(async (tx) => {
       const conn = withSchema(adapt(tx), schema);
-      const ids = [await job.enqueue(conn, 1), await job.enqueue(conn, 2, { key: ["Order", 7] })];
+      const ids = [await job.enqueue(conn, 1, { idempotencyKey: "a" }), await job.enqueue(conn, 2, { key: ["Order", 7] })];
       ids.push(...(await job.enqueueMany(conn, [3])), await enqueueJob(conn, "mail", "a"), await enqueue(conn, "Order", 7));
       assert.deepEqual((await enqueued(conn)).map(({ id }) => id), ids);
       assert.ok(await once(conn, "billing", `schema ${name}`));
@@ -201,7 +222,7 @@ test("with a pg client, no enqueue survives the rollback that overtakes it", { s
   const job = defineJob({ queue: "mail", type: "late" });
   const writes = [
     () => enqueue(conn, "Order", 7, {}, { schema }),
-    () => enqueueJob(conn, "mail", "a", {}, { schema }),
+    () => enqueueJob(conn, "mail", "a", {}, { idempotencyKey: "late", schema }),
     () => job.enqueue(withSchema(conn, schema), {}),
     () => job.enqueueMany(conn, [{}], { schema }),
   ];
@@ -215,15 +236,26 @@ test("with a pg client, no enqueue survives the rollback that overtakes it", { s
   assert.equal((await enqueued(conn, { schema })).length, writes.length);
 });
 
-test("a pg client needs only the INSERT privilege to enqueue", { skip: !isPostgres }, async (t) => {
+test("a pg client needs only the INSERT privilege, even with row-level security", { skip: !isPostgres }, async (t) => {
   const { conn, query, close } = await connect(url);
   t.after(close);
   const [role, quoted] = [pg.escapeIdentifier(randomUUID()), pg.escapeIdentifier(schema)];
   await query(`BEGIN; CREATE ROLE ${role}; GRANT USAGE ON SCHEMA ${quoted} TO ${role};
+    ALTER TABLE ${quoted}.outbox_tasks ENABLE ROW LEVEL SECURITY;
+    CREATE POLICY producers ON ${quoted}.outbox_tasks FOR INSERT WITH CHECK (true);
     GRANT INSERT ON ${quoted}.outbox_tasks TO ${role}; SET LOCAL ROLE ${role}`);
   const write = () => enqueueJob(conn, "mail", "a", {}, { idempotencyKey: role, schema });
   assert.deepEqual([typeof (await write()), await write()], ["string", null]);
   await query("ROLLBACK");
+});
+
+test("Sequelize with replication sends an enqueue with a key to the primary", { skip: !isPostgres }, async (t) => {
+  const { hostname: host, port, username, pathname } = new URL(url);
+  const write = { host, port, username, database: pathname.slice(1) };
+  const read = [{ ...write, dialectOptions: { options: "-c default_transaction_read_only=on" } }];
+  const sequelize = new Sequelize({ dialect: "postgres", replication: { read, write }, logging: false });
+  t.after(() => sequelize.close());
+  assert.ok(await enqueueJob(fromSequelize(sequelize), "mail", "a", {}, { idempotencyKey: randomUUID(), schema }));
 });
 
 test("fromPool enqueues without a transaction, and refuses what needs one", { skip: !isPostgres }, async (t) => {
@@ -343,5 +375,6 @@ test("an executor must return a count, and on SQLite must declare its transactio
   const executor = { dialect: "sqlite", run: async () => undefined, query: async () => [] };
   await fails(() => once(executor, "billing", "a"), /autocommit mode/);
   await fails(() => once({ ...executor, inTransaction: true }, "billing", "a"), /run did not return a count/);
+  await fails(() => enqueue({ ...executor, run: async () => 1 }, "Order", 7, {}, { idempotencyKey: "a" }), /did not return the id/);
   await fails(() => once({ ...executor, dialect: "mysql" }, "billing", "a"), /is not supported/);
 });

@@ -17,7 +17,7 @@ if (library) {
   const { adapt, transaction, close } = await SQLITE[library](path);
   process.send("connected");
   await once(process, "message");
-  await transaction(async (tx) => enqueueJob(adapt(tx), "mail", library));
+  await transaction(async (tx) => enqueueJob(adapt(tx), "mail", library, {}, { idempotencyKey: library }));
   await close();
 } else {
   const writers = Object.keys(SQLITE).map((name) => fork(program, [path, name]));

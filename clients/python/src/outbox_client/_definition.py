@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, update_wrapper
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar, cast, overload
 from uuid import UUID
 
 from . import _codec as codec
@@ -17,8 +17,16 @@ from . import _unset_header as unset_header
 from . import _validate as validate
 from ._codec_pydantic import is_same
 from ._drivers import dialect, dialect_async, execute, execute_async
-from ._enqueue import CommonOptions, SharedOptions
-from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, insert_all, insert_event, insert_job
+from ._enqueue import CommonOptions, SharedOptions, run_insert, run_insert_async
+from ._event import (
+    KEYLESS_JOB_TYPE,
+    UNIQUE_JOB_TYPE,
+    Insert,
+    KeyedInsert,
+    insert_all,
+    insert_event,
+    insert_job,
+)
 from ._job import Job
 from ._payload_tree import classes, is_model, without_root
 from ._payload_type import PayloadType
@@ -120,8 +128,7 @@ class JobDefinition(Generic[Payload, Result]):
         if payload is _OMITTED:
             # If the connection is what is missing, the error must not be about the payload.
             dialect(conn)
-        job_id, statement = self._insert(payload, options)
-        return job_id if execute(conn, statement) else None
+        return run_insert(conn, self._insert(payload, options))
 
     @overload
     async def enqueue_async(
@@ -137,8 +144,7 @@ class JobDefinition(Generic[Payload, Result]):
         """Like `enqueue`, for an async connection or session."""
         if payload is _OMITTED:
             await dialect_async(conn)
-        job_id, statement = self._insert(payload, options)
-        return job_id if await execute_async(conn, statement) else None
+        return await run_insert_async(conn, self._insert(payload, options))
 
     def enqueue_many(
         self, conn: object, payloads: Iterable[Payload], **options: Unpack[BatchOptions]
@@ -204,12 +210,16 @@ class JobDefinition(Generic[Payload, Result]):
         is_single = isinstance(payloads, str | bytes | bytearray | Mapping)
         if is_single or is_model(type(without_root(payloads))):
             raise TypeError(f"payloads: must be a list of payloads, not {type(payloads).__name__}")
-        inserts = [self._insert(each, options, f"payloads[{index}]") for index, each in enumerate(payloads)]
+        # The options of a batch have no idempotency key.
+        inserts = [
+            cast(Insert, self._insert(each, options, f"payloads[{index}]"))
+            for index, each in enumerate(payloads)
+        ]
         return [job_id for job_id, _ in inserts], insert_all([each for _, each in inserts], self._schema())
 
     def _insert(
         self, payload: Payload, options: Mapping[str, Any], field: str = "payload"
-    ) -> tuple[str, Statement]:
+    ) -> Insert | KeyedInsert:
         validate.known_options(options, DefinitionOptions.__annotations__)
         merged: dict[str, Any] = {**self._defaults, **options, "schema": self._schema()}
         key, unique_key = merged.pop("key", None), merged.pop("unique_key", None)

@@ -40,6 +40,10 @@ class AsyncDriver(_Adapter):
     @abstractmethod
     async def run(self, sql: str, parameters: Parameters | None) -> Result: ...
 
+    async def query(self, sql: str, parameters: Parameters) -> Result:
+        """Like `run`, which need not return the rows."""
+        return await self.run(sql, parameters)
+
 
 class Sqlite(Driver):
     dialect = "sqlite"
@@ -109,11 +113,12 @@ class Asyncpg(AsyncDriver):
 
     async def run(self, sql: str, parameters: Parameters | None) -> Result:
         # asyncpg returns either the rows or a command tag, such as "INSERT 0 1".
-        if parameters is not None and sql.lstrip().upper().startswith("SELECT"):
-            rows = [tuple(record.values()) for record in await self.conn.fetch(sql, *parameters)]
-            return Result(len(rows), rows)
         count = (await self.conn.execute(sql, *parameters or [])).rpartition(" ")[2]
         return Result(int(count) if count.isdigit() else 0, [])
+
+    async def query(self, sql: str, parameters: Parameters) -> Result:
+        rows = [tuple(record.values()) for record in await self.conn.fetch(sql, *parameters)]
+        return Result(len(rows), rows)
 
 
 class SqlAlchemy(Driver):

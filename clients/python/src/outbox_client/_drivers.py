@@ -20,7 +20,7 @@ from ._driver_adapters import (
     SqlAlchemy,
     Sqlite,
 )
-from ._statement import Dialect, Statement, supported_dialect
+from ._statement import Dialect, Parameters, Statement, supported_dialect
 
 
 def execute(conn: object, statement: Statement, *, may_commit_alone: bool = False) -> int:
@@ -28,13 +28,25 @@ def execute(conn: object, statement: Statement, *, may_commit_alone: bool = Fals
 
     Set `may_commit_alone` for a statement that is unrelated to the application's own writes.
     """
-    if not (may_commit_alone or statement.autocommit_error) and is_django(conn):
+    return (_run if may_commit_alone else write)(conn, statement).changed
+
+
+def write(conn: object, statement: Statement) -> Result:
+    """Runs a statement that belongs to the application's own writes."""
+    if not statement.autocommit_error and is_django(conn):
         require_no_other_atomic(conn)
-    return _run(conn, statement).changed
+    return _run(conn, statement)
 
 
 async def execute_async(conn: object, statement: Statement) -> int:
-    return (await _run_async(conn, statement)).changed
+    driver, rendered = await _prepare_async(conn, statement)
+    return (await driver.run(*rendered)).changed
+
+
+async def fetch_async(conn: object, statement: Statement) -> Result:
+    """Like `execute_async`, and also returns the rows."""
+    driver, rendered = await _prepare_async(conn, statement)
+    return await driver.query(*rendered)
 
 
 def query(conn: object, statement: Statement) -> list[Row]:
@@ -43,7 +55,7 @@ def query(conn: object, statement: Statement) -> list[Row]:
 
 
 async def query_async(conn: object, statement: Statement) -> list[Row]:
-    return (await _run_async(conn, statement)).rows
+    return (await fetch_async(conn, statement)).rows
 
 
 def dialect(conn: object) -> Dialect:
@@ -81,12 +93,12 @@ def _run(conn: object, statement: Statement) -> Result:
     return driver.run(*rendered)
 
 
-async def _run_async(conn: object, statement: Statement) -> Result:
+async def _prepare_async(conn: object, statement: Statement) -> tuple[AsyncDriver, tuple[str, Parameters]]:
     driver = await _async_driver(conn)
     rendered = statement.render(driver.dialect, driver.style)
     if statement.autocommit_error and not await driver.has_transaction():
         raise _autocommit_error(statement)
-    return await driver.run(*rendered)
+    return driver, rendered
 
 
 def _driver(conn: Any) -> Driver:
@@ -105,7 +117,7 @@ def _driver(conn: Any) -> Driver:
     if _is(conn, "sqlalchemy.orm", "scoped_session"):
         conn = conn()
     if _is(conn, "sqlalchemy.orm", "Session"):
-        # Pending changes take their row locks first, which keeps the events of an ordering key in order.
+        # The session's own queries flush its pending changes too.
         if conn.autoflush:
             conn.flush()
         conn = conn.connection()

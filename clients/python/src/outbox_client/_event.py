@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID, uuid4
 
 from . import _tracing as tracing
@@ -29,19 +29,37 @@ UNIQUE_JOB_TYPE = "outbox-unique"
 _INSERT = """INSERT INTO {target} (id, queue, aggregate_type, aggregate_id, event_type, content_type, headers,
     destination, max_retries, priority, available_at, payload"""
 
-# The casts let every driver send the values as text.
-_POSTGRESQL_VALUES = """CAST(? AS text)::uuid, ?, ?, ?, ?, ?, CAST(? AS text)::json, ?, CAST(? AS text)::int,
+# The values that follow the id. The casts let every driver send them as text.
+_POSTGRESQL_VALUES = """?, ?, ?, ?, ?, CAST(? AS text)::json, ?, CAST(? AS text)::int,
     CAST(? AS text)::smallint,
     coalesce(to_timestamp(CAST(? AS text)::bigint / 1000.0),
         clock_timestamp() + CAST(? AS text)::bigint * interval '1 millisecond'),
     CAST(? AS text)::json"""
 
-_SQLITE_VALUES = f"""?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER),
+_SQLITE_VALUES = f"""?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER),
     coalesce(CAST(? AS INTEGER), {SQLITE_NOW} + CAST(? AS INTEGER)), ?"""
 
-# A conflict target would need the SELECT privilege.
-_POSTGRESQL = f"{_INSERT}, payload_bytes) VALUES ({_POSTGRESQL_VALUES}, ?) ON CONFLICT DO NOTHING"
-_SQLITE = f"{_INSERT}) VALUES ({_SQLITE_VALUES}) ON CONFLICT (id) DO NOTHING"
+_POSTGRESQL_ID = "CAST(? AS text)::uuid"
+_POSTGRESQL_KEY_ID = "{function}(CAST(? AS text), CAST(? AS text))"
+# Adds the database's offset to the last 48 bits of the key's hash.
+_SQLITE_KEY_ID = """? || printf('%012x', (CAST(? AS INTEGER)
+    + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)"""
+
+
+class Insert(NamedTuple):
+    """The insert of an event whose id the client has chosen."""
+
+    id: str
+    statement: Statement
+
+
+class KeyedInsert(NamedTuple):
+    """The insert of an event with an idempotency key, whose id depends on the database."""
+
+    # On PostgreSQL, it returns the id if it has inserted the row.
+    statement: Statement
+    # SQLite before 3.35 has no RETURNING.
+    select_sqlite_id: Statement
 
 
 def insert_all(inserts: list[Statement], schema: str | None) -> Statement:
@@ -51,9 +69,9 @@ def insert_all(inserts: list[Statement], schema: str | None) -> Statement:
         indexes = itertools.count()
         return re.sub(r"\?", lambda _: item % next(indexes), values)
 
-    postgresql = f"""{_INSERT}) SELECT {from_row(_POSTGRESQL_VALUES, "value ->> %d")}
+    postgresql = f"""{_INSERT}) SELECT {from_row(f"{_POSTGRESQL_ID}, {_POSTGRESQL_VALUES}", "value ->> %d")}
         FROM json_array_elements(CAST(? AS text)::json) WITH ORDINALITY ORDER BY ordinality"""
-    sqlite = f"""{_INSERT}) SELECT {from_row(_SQLITE_VALUES, "json_extract(value, '$[%d]')")}
+    sqlite = f"""{_INSERT}) SELECT {from_row(f"?, {_SQLITE_VALUES}", "json_extract(value, '$[%d]')")}
         FROM json_each(?) ORDER BY key"""
     rows: Parameters = [json.dumps([insert.sqlite[1] for insert in inserts], ensure_ascii=False)]
     return Statement(qualified(schema, "outbox_tasks"), (postgresql, rows), (sqlite, rows))
@@ -61,7 +79,7 @@ def insert_all(inserts: list[Statement], schema: str | None) -> Statement:
 
 def insert_job(
     queue: str, job_type: str, payload: object, *, unique_key: str | int | UUID | None = None, **options: Any
-) -> tuple[str, Statement]:
+) -> Insert | KeyedInsert:
     """Like `insert_event`, for a job without an ordering key."""
     job_type = validate.text("job_type", job_type, 255)
     if unique_key is None:
@@ -91,18 +109,15 @@ def insert_event(
     max_retries: int | None = None,
     idempotency_key: str | None = None,
     schema: str | None = None,
-) -> tuple[str, Statement]:
-    """Returns the event's id and the statement."""
+) -> Insert | KeyedInsert:
     queue = validate.text("queue", queue, 128)
     key = validate.optional_text("idempotency_key", idempotency_key, 1024)
-    event_id = _random_id() if key is None else _idempotent_id(queue, key)
     checked_headers = tracing.with_context({} if headers is None else validate.headers(headers))
     if delay is not None and run_at is not None:
         raise ValueError("run_at: cannot be combined with delay; pass only one of them")
     # The database finds the duplicates of a unique job only among the rows that have an available_at.
     no_delay = "0" if aggregate_type == UNIQUE_JOB_TYPE else None
     values: Parameters = [
-        event_id,
         queue,
         validate.text("aggregate_type", aggregate_type, 255),
         validate.identifier("aggregate_id", aggregate_id, _MAX_AGGREGATE_ID_BYTES),
@@ -118,7 +133,28 @@ def insert_event(
     stored = _encode_payload(payload)
     columns: Parameters = [None, stored] if isinstance(stored, bytes) else [stored, None]
     table = qualified(schema, "outbox_tasks")
-    return event_id, Statement(table, (_POSTGRESQL, values + columns), (_SQLITE, [*values, stored]))
+    if key is None:
+        event_id = _random_id()
+        postgresql = _postgresql_insert(_POSTGRESQL_ID), [event_id, *values, *columns]
+        return Insert(
+            event_id, Statement(table, postgresql, (_sqlite_insert("?"), [event_id, *values, stored]))
+        )
+    # Returning the column `id` would need the SELECT privilege.
+    returning = f"{_postgresql_insert(_POSTGRESQL_KEY_ID)} RETURNING {_POSTGRESQL_KEY_ID}::text"
+    postgresql = returning, [queue, key, *values, *columns, queue, key]
+    hash_parts = _hash_parts(queue, key)
+    sqlite = _sqlite_insert(_SQLITE_KEY_ID), [*hash_parts, *values, stored]
+    statement = Statement(table, postgresql, sqlite, function=qualified(schema, "outbox_id_for_key"))
+    return KeyedInsert(statement, Statement("", ("", []), (f"SELECT {_SQLITE_KEY_ID}", hash_parts)))
+
+
+def _postgresql_insert(id_sql: str) -> str:
+    # A conflict target would need the SELECT privilege.
+    return f"{_INSERT}, payload_bytes) VALUES ({id_sql}, {_POSTGRESQL_VALUES}, ?) ON CONFLICT DO NOTHING"
+
+
+def _sqlite_insert(id_sql: str) -> str:
+    return f"{_INSERT}) VALUES ({id_sql}, {_SQLITE_VALUES}) ON CONFLICT (id) DO NOTHING"
 
 
 def _unique_id(job_type: str, unique_key: object) -> str:
@@ -169,8 +205,10 @@ def _random_id() -> str:
     return _uuid((time.time_ns() // 1_000_000).to_bytes(6, "big") + os.urandom(10), version=7)
 
 
-def _idempotent_id(queue: str, key: str) -> str:
-    return _uuid(hashlib.sha256(f"{queue}\0{key}".encode()).digest(), version=8)
+def _hash_parts(queue: str, key: str) -> Parameters:
+    """Returns the parameters of `_SQLITE_KEY_ID`."""
+    key_hash = _uuid(hashlib.sha256(f"{queue}\0{key}".encode()).digest(), version=8)
+    return [key_hash[:24], str(int(key_hash[24:], 16))]
 
 
 def _uuid(source: bytes, version: int) -> str:

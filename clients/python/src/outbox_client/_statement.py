@@ -1,5 +1,6 @@
 """A SQL statement in a form that does not depend on the database or the driver."""
 
+import functools
 import itertools
 import re
 from dataclasses import dataclass
@@ -24,19 +25,28 @@ class Statement:
     sqlite: tuple[str, Parameters]
     # If set, the statement needs a transaction, and this is the error for a connection without one.
     autocommit_error: str | None = None
+    # The quoted name for `{function}`, if the SQL calls one besides using its target.
+    function: str = ""
 
     def render(self, dialect: str, style: Style) -> tuple[str, Parameters]:
         sql, parameters = self.postgresql if supported_dialect(dialect) == "postgresql" else self.sqlite
-        numbers = itertools.count()
-        # Drivers also look for placeholders inside quoted names.
-        target = self.target
-        if style == "%s":
-            sql, target = sql.replace("?", "%s"), target.replace("%", "%%")
-        elif style == ":name":
-            sql, target = re.sub(r"\?", lambda _: f":p{next(numbers)}", sql), target.replace(":", r"\:")
-        elif style == "$1":
-            sql = re.sub(r"\?", lambda _: f"${next(numbers) + 1}", sql)
-        return sql.replace("{target}", target), parameters
+        return _render(sql, style, self.target, self.function), parameters
+
+
+@functools.lru_cache
+def _render(sql: str, style: Style, target: str, function: str) -> str:
+    numbers = itertools.count()
+    # Drivers also look for placeholders inside quoted names.
+    names = {"target": target, "function": function}
+    if style == "%s":
+        sql = sql.replace("%", "%%").replace("?", "%s")
+        names = {marker: name.replace("%", "%%") for marker, name in names.items()}
+    elif style == ":name":
+        sql = re.sub(r"\?", lambda _: f":p{next(numbers)}", sql)
+        names = {marker: name.replace(":", r"\:") for marker, name in names.items()}
+    elif style == "$1":
+        sql = re.sub(r"\?", lambda _: f"${next(numbers) + 1}", sql)
+    return re.sub(r"\{(target|function)\}", lambda match: names[match[1]], sql)
 
 
 def supported_dialect(name: str) -> Dialect:

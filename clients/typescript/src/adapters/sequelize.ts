@@ -22,11 +22,13 @@ export function fromSequelize(tx: SequelizeTransaction | Sequelize): Executor {
   const dialect = sequelize.getDialect();
   if (dialect !== "postgres" && dialect !== "sqlite") throw unsupportedDatabase("Sequelize");
   const execute = (type: string, sql: string, values: Parameter[]) => {
+    // With replication, Sequelize would send the type SELECT to a replica, even if the statement is an insert.
+    const options = { type, transaction, useMaster: sql.startsWith("INSERT") };
     // On SQLite, Sequelize silently skips a statement that starts with a comment.
-    if (values.length === 0) return sequelize.query(`/**/${sql}`, { type, transaction } as never);
+    if (values.length === 0) return sequelize.query(`/**/${sql}`, options as never);
     const escape = (text: string) => text.replace(/\B\$/g, () => "$$");
     const converted = convertPlaceholders(sql, (position) => `$${position}`, escape);
-    return sequelize.query(converted, { type, transaction, bind: values } as never);
+    return sequelize.query(converted, { ...options, bind: values } as never);
   };
   return {
     dialect,
