@@ -3,12 +3,17 @@ import { createHash } from "node:crypto";
 import Database from "better-sqlite3";
 
 // docs: begin
-/** The id that a key stands for: a UUIDv8 of a hash, the same in every language. */
-function idempotentId(queue, key) {
+/** The id of an idempotency key is its hash, with the database's offset added to the last 48 bits. */
+const ID_FOR_KEY = `substr(:hash, 1, 24) || printf('%012x',
+  (:lowBits + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)`;
+
+/** Returns the parameters of ID_FOR_KEY. */
+function hashKey(queue, key) {
   const digest = createHash("sha256").update(`${queue}\0${key}`).digest();
   digest[6] = (digest[6] & 0x0f) | 0x80;
   digest[8] = (digest[8] & 0x3f) | 0x80;
-  return digest.toString("hex", 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+  const hash = digest.toString("hex", 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+  return { hash, lowBits: digest.readUIntBE(10, 6) };
 }
 
 /** Inserts the order and tells of it, in the transaction at hand. null: it was told already. */
@@ -18,15 +23,15 @@ function placeOrder(db, orderId, totalCents) {
 }
 
 function tell(db, orderId, totalCents) {
-  const id = idempotentId("default", `shop:order:${orderId}:created`);
+  const key = hashKey("default", `shop:order:${orderId}:created`);
   const { changes } = db
     .prepare(
       `INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)
-       VALUES (?, 'Order', ?, 'OrderCreated', ?)
+       VALUES (${ID_FOR_KEY}, 'Order', :orderId, 'OrderCreated', :payload)
        ON CONFLICT (id) DO NOTHING`,
     )
-    .run(id, orderId, JSON.stringify({ total_cents: totalCents }));
-  return changes === 1 ? id : null;
+    .run({ ...key, orderId, payload: JSON.stringify({ total_cents: totalCents }) });
+  return changes === 1 ? db.prepare(`SELECT ${ID_FOR_KEY}`).pluck().get(key) : null;
 }
 // docs: end
 

@@ -8,12 +8,17 @@ import uuid
 
 
 # docs: begin
-def idempotent_id(queue, key):
-    """The id that a key stands for: a UUIDv8 of a hash, the same in every language."""
+# The id of an idempotency key is its hash, with the database's offset added to the last 48 bits.
+ID_FOR_KEY = """substr(:hash, 1, 24) || printf('%012x',
+    (:low_bits + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)"""
+
+
+def hash_key(queue, key):
+    """Returns the parameters of ID_FOR_KEY."""
     digest = bytearray(hashlib.sha256(f"{queue}\0{key}".encode()).digest()[:16])
     digest[6] = digest[6] & 0x0F | 0x80
     digest[8] = digest[8] & 0x3F | 0x80
-    return str(uuid.UUID(bytes=bytes(digest)))
+    return {"hash": str(uuid.UUID(bytes=bytes(digest))), "low_bits": int.from_bytes(digest[10:], "big")}
 
 
 def place_order(connection, order_id, total_cents):
@@ -23,16 +28,16 @@ def place_order(connection, order_id, total_cents):
 
 
 def tell(connection, order_id, total_cents):
-    event_id = idempotent_id("default", f"shop:order:{order_id}:created")
+    key = hash_key("default", f"shop:order:{order_id}:created")
     inserted = connection.execute(
-        """
+        f"""
         INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)
-        VALUES (?, 'Order', ?, 'OrderCreated', ?)
+        VALUES ({ID_FOR_KEY}, 'Order', :order_id, 'OrderCreated', :payload)
         ON CONFLICT (id) DO NOTHING
         """,
-        (event_id, order_id, json.dumps({"total_cents": total_cents})),
+        {**key, "order_id": order_id, "payload": json.dumps({"total_cents": total_cents})},
     ).rowcount
-    return event_id if inserted else None
+    return connection.execute(f"SELECT {ID_FOR_KEY}", key).fetchone()[0] if inserted else None
 # docs: end
 
 
