@@ -10,7 +10,7 @@ import pytest
 
 from mock_relay import MockRelay
 from processes import Process
-from servers import TOKEN, Outbox, drop_test_databases, postgres_server
+from servers import TOKEN, Outbox, drop_test_databases, mariadb_server, postgres_server
 
 # It has every character that a driver could mistake for a quote or a placeholder.
 SCHEMA = 'My "Out:box" %s ? $1'
@@ -20,6 +20,12 @@ SCHEMA = 'My "Out:box" %s ? $1'
 def session_postgres():
     with postgres_server() as url:
         yield url
+
+
+@pytest.fixture(scope="module")
+def mariadb():
+    with mariadb_server() as socket:
+        yield socket
 
 
 @pytest.fixture(autouse=True)

@@ -144,12 +144,51 @@ class Tests(TestCase):
         self.assertEqual([job.state for job in testing.drain(outbox, connection)], ["completed"])
 """
 
+ENQUEUEING_MIGRATION = """
+from django.db import migrations, models
+from outbox_client import enqueue
+
+def backfill(apps, schema_editor):
+    enqueue(schema_editor.connection, "Order", 1, idempotency_key="backfill")
+
+class Migration(migrations.Migration):
+    dependencies = [("shop", "0001_initial"), ("outbox_client", "0001_initial")]
+    operations = [
+        migrations.RunPython(backfill), migrations.AddField("Order", "note", models.TextField(null=True))]
+"""
+
+EVENT_TESTS = """
+from django.db import connection, transaction
+from django.test import TestCase, TransactionTestCase
+from outbox_client import enqueue, testing
+from outbox_client.django import outbox
+from .jobs import ping
+
+class Tests:
+    def setUp(self):
+        enqueue(connection, "Order", 1)
+        testing.reset(connection)
+
+    def test_events(self):
+        with transaction.atomic():
+            ids = [ping.enqueue(connection, key=("Order", 1)), ping.enqueue(connection, unique_key=1)]
+            ids.append(enqueue(connection, "Order", 1, idempotency_key="backfill"))
+            assert [job.id for job in testing.enqueued(connection)] == ids
+            assert [job.state for job in testing.drain(outbox, connection)] == ["completed"] * 2
+
+class InTestCase(Tests, TestCase):
+    pass
+
+class Committing(Tests, TransactionTestCase):
+    pass
+"""
+
 TENANT_SETTINGS = """
 DATABASES["acme"] = DATABASES["default"] | {"NAME": "acme.db"}
 """
 
 TENANT_TESTS = """
-import pytest
+import pytest, uuid
 from django.db import connection, connections, transaction
 from django.test import TestCase, TransactionTestCase
 from outbox_client import enqueue, enqueue_job, testing
@@ -158,7 +197,7 @@ from shop.tasks import note
 
 ENQUEUES = [
     lambda conn: enqueue(conn, "Order", 1),
-    lambda conn: enqueue_job(conn, "mail", "welcome"),
+    lambda conn: enqueue_job(conn, "mail", "welcome", idempotency_key=str(uuid.uuid4())),
     lambda conn: send_receipt.enqueue(conn, Receipt(1)),
     lambda conn: send_receipt.enqueue_many(conn, [Receipt(1)]),
     lambda conn: note.enqueue("a task"),
@@ -339,6 +378,16 @@ def test_tests_need_neither_migrations_nor_the_task_backend_nor_an_import_of_the
     project.append("shop/jobs.py", "outbox.queue('tasks-default', max_retries=0)\n")
     project.append("shop/test_drain.py", DRAIN_TEST)
     project.manage("test", "shop.test_drain")
+
+
+def test_migrations_and_tests_can_enqueue_events_whose_trigger_waits_for_the_commit(
+    postgres, tmp_path, start
+):
+    project = Project(tmp_path, start, postgres)
+    project.append("shop/jobs.py", "@outbox.job(queue='other')\ndef ping(): pass\n")
+    project.append("shop/migrations/0002_backfill.py", ENQUEUEING_MIGRATION)
+    project.append("shop/test_events.py", EVENT_TESTS)
+    assert "Ran 2 tests" in project.manage("test", "shop.test_events")
 
 
 def test_manage_py_runs_the_command_line_on_the_projects_database(tmp_path, start):

@@ -9,7 +9,6 @@ import pymysql
 import pytest
 
 from databases import Database
-from servers import mariadb_server
 
 PROGRAM = """
 import asyncio, json, sys, threading
@@ -126,12 +125,6 @@ class MariaDb:
         with closing(pymysql.connect(**options)) as conn, conn.cursor() as cursor:
             cursor.execute(sql)
             return list(cursor.fetchall())
-
-
-@pytest.fixture(scope="module")
-def mariadb():
-    with mariadb_server() as socket:
-        yield socket
 
 
 @pytest.fixture

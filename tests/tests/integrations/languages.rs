@@ -171,6 +171,33 @@ orms! {
     gorm_on_sqlite: Sqlite, gorm(), file_of, INSERT;
 }
 
+/// Hibernate inserts its event, and then waits for the order's row. The writer that holds that row inserts later and commits first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hibernate_keeps_the_order_on_postgres_without_a_flush() -> Result<()> {
+    let Some(command) = hibernate() else { return Ok(()) };
+    let mut fixture = Fixture::new(Engine::Postgres, String::new()).await?;
+    let lock = "UPDATE orders SET total_cents = 4200";
+    for sql in [ORDERS, "INSERT INTO orders VALUES ('101', 0)", "BEGIN", lock] {
+        fixture.execute(sql).await?;
+    }
+    let mut second = tokio::process::Command::new(&command[0])
+        .args(&command[1..])
+        .args([jdbc(&fixture.url).as_str(), "101", "--change"])
+        .kill_on_drop(true)
+        .spawn()?;
+    let waiters =
+        "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+    fixture.until(waiters, 1, Duration::from_secs(120)).await?;
+    let inserted = "SELECT count(*) FROM outbox_tasks_seq_seq WHERE is_called";
+    ensure!(fixture.number(inserted).await? == 1, "Hibernate did not insert its event first");
+    fixture.execute(r#"SELECT outbox_enqueue('Order', '101', '{"total_cents": 4200}')"#).await?;
+    fixture.execute("COMMIT").await?;
+    ensure!(second.wait().await?.success(), "Hibernate failed");
+    let totals = fixture.texts("SELECT payload ->> 'total_cents' FROM outbox_tasks ORDER BY seq").await?;
+    ensure!(totals == ["4200", "5000"], "the events have the order {totals:?}");
+    Ok(())
+}
+
 fn python_orm(program: &str) -> Option<Vec<PathBuf>> {
     Some(vec![build_dir("orm/python")?.join("bin/python"), example("orm/python").join(program)])
 }

@@ -24,9 +24,7 @@ class OutboxTask(Base):
     __tablename__ = "outbox_tasks"
 
     # Text on SQLite: there Uuid leaves out the hyphens, which the table refuses.
-    id: Mapped[str] = mapped_column(
-        Uuid(as_uuid=False).with_variant(Text, "sqlite"), primary_key=True, default=lambda: str(uuid7())
-    )
+    id: Mapped[str] = mapped_column(Uuid(as_uuid=False).with_variant(Text, "sqlite"), primary_key=True)
     aggregate_type: Mapped[str] = mapped_column(Text)
     aggregate_id: Mapped[str] = mapped_column(Text)
     event_type: Mapped[str | None] = mapped_column(Text)
@@ -38,13 +36,13 @@ class OutboxTask(Base):
 def place_order(session, order_id, total_cents):
     """Inserts the order and tells of it, in the session's transaction."""
     event = OutboxTask(
+        id=str(uuid7()),
         aggregate_type="Order",
         aggregate_id=order_id,
         event_type="OrderCreated",
         payload={"total_cents": total_cents},
     )
     session.add_all([Order(id=order_id, total_cents=total_cents), event])
-    session.flush()
     return event.id
 
 
@@ -52,6 +50,8 @@ def main(url, order_id, rollback):
     with Session(create_engine(url)) as session:
         print("enqueued", place_order(session, order_id, 4200))
         if rollback:
+            # Otherwise, SQLAlchemy would send nothing that could be rolled back.
+            session.flush()
             session.rollback()
             print("rolled back")
         else:

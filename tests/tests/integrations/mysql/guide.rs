@@ -185,6 +185,23 @@ async fn laravel_delivers_only_the_committed_order() -> Result<()> {
     check_writer(Path::new("php"), &example("orm/php/laravel.php"), "", "INSERT").await
 }
 
+#[tokio::test]
+async fn hibernate_updates_the_order_before_it_inserts_the_event() -> Result<()> {
+    let Some(build_dir) = build_dir("orm/java") else { return Ok(()) };
+    let mut shop = Shop::new().await?;
+    let record_total = "CREATE TRIGGER record_total BEFORE INSERT ON outbox_tasks FOR EACH ROW
+        SET NEW.event_type = (SELECT total_cents FROM orders)";
+    for sql in [ORDERS, "INSERT INTO orders VALUES ('101', 0)", record_total] {
+        execute(&mut shop.admin, sql).await?;
+    }
+    let path = format!("{0}/classes:{0}/libs/*", build_dir.display());
+    let url = format!("jdbc:mariadb://127.0.0.1:{}/{}?user=root", shared().port(), shop.database);
+    output_of(child_command("java").args(["-cp", &path, "HibernateMySqlWriter", &url, "101"]))?;
+    let event = shop.deliver_one().await?;
+    ensure!(event["event_type"] == "5000" && event["payload"]["total_cents"] == 5000, "delivered {event}");
+    Ok(())
+}
+
 /// Returns the directory in which `scripts/test --full` installed a language's libraries, or records the test as skipped.
 fn build_dir(language: &str) -> Option<PathBuf> {
     let build_dir = std::env::var_os("OUTBOX_TEST_WRITERS").map(|writers| Path::new(&writers).join(language));

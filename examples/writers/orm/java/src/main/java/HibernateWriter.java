@@ -11,7 +11,7 @@ import org.hibernate.annotations.JdbcTypeCode;
 import org.hibernate.annotations.UuidGenerator;
 import org.hibernate.type.SqlTypes;
 
-/** Places an order with Hibernate 7, on PostgreSQL or SQLite; arguments: JDBC-URL ORDER [--rollback]. */
+/** Places an order with Hibernate 7, on PostgreSQL or SQLite; arguments: JDBC-URL ORDER [--rollback | --change]. */
 public final class HibernateWriter {
     @Entity
     @Table(name = "orders")
@@ -42,10 +42,20 @@ public final class HibernateWriter {
     /** Inserts the order and tells of it, in the manager's transaction. */
     static UUID placeOrder(EntityManager manager, String orderId, long totalCents) {
         manager.persist(new Order(orderId, totalCents));
+        return enqueue(manager, orderId, "OrderCreated", totalCents);
+    }
+
+    /** Updates the order and inserts its event, in the manager's transaction. */
+    static UUID changeTotal(EntityManager manager, String orderId, long totalCents) {
+        manager.find(Order.class, orderId).totalCents = totalCents;
+        return enqueue(manager, orderId, "TotalChanged", totalCents);
+    }
+
+    static UUID enqueue(EntityManager manager, String orderId, String eventType, long totalCents) {
         var event = new OutboxTask();
         event.aggregateType = "Order";
         event.aggregateId = orderId;
-        event.eventType = "OrderCreated";
+        event.eventType = eventType;
         event.payload = Map.of("total_cents", totalCents);
         manager.persist(event);
         return event.id;
@@ -53,6 +63,7 @@ public final class HibernateWriter {
 
     public static void main(String[] arguments) {
         var rollback = arguments.length > 2 && arguments[2].equals("--rollback");
+        var change = arguments.length > 2 && arguments[2].equals("--change");
         var configuration = new PersistenceConfiguration("shop")
                 .managedClass(Order.class)
                 .managedClass(OutboxTask.class)
@@ -63,9 +74,11 @@ public final class HibernateWriter {
         }
         try (var factory = configuration.createEntityManagerFactory()) {
             factory.runInTransaction(manager -> {
-                System.out.println("enqueued " + placeOrder(manager, arguments[1], 4200));
-                manager.flush();
+                var id = change ? changeTotal(manager, arguments[1], 5000) : placeOrder(manager, arguments[1], 4200);
+                System.out.println("enqueued " + id);
                 if (rollback) {
+                    // Otherwise, Hibernate would send nothing that could be rolled back.
+                    manager.flush();
                     manager.getTransaction().setRollbackOnly();
                 }
             });
