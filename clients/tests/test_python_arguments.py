@@ -4,6 +4,7 @@ import asyncio
 import enum
 import json
 import math
+import sqlite3
 import uuid
 from contextlib import closing
 from datetime import datetime, timedelta, timezone
@@ -33,6 +34,15 @@ def test_idempotent_ids_match_the_shared_vectors(outbox, conn):
         assert enqueue_job(conn, case["queue"], "welcome", **options) is None
         conn.commit()
         assert outbox.row(case["id"], "queue") == (case["queue"],)
+
+
+def test_an_attached_sqlite_database_uses_its_own_offset(sqlite):
+    with closing(sqlite.connect()) as own, closing(sqlite3.connect(":memory:")) as other:
+        other.execute("CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT)")
+        other.execute("ATTACH ? AS messaging", [str(sqlite.path)])
+        event_id = enqueue(other, "Order", "101", idempotency_key="a", schema="messaging")
+        other.rollback()
+        assert enqueue(own, "Order", "101", idempotency_key="a") == event_id
 
 
 def test_limits_match_the_shared_vectors(outbox, conn):

@@ -55,10 +55,6 @@ export const UNKEYED_JOB_TYPE = "outbox-job";
 const COLUMNS = `queue, aggregate_type, event_type, content_type, headers, destination, max_retries, priority,
   available_at, aggregate_id, payload`;
 
-/** Adds the database's offset to the last 48 bits of an idempotency key's hash. */
-const SQLITE_KEY_ID = `? || printf('%012x', (CAST(? AS INTEGER)
-  + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)`;
-
 /** Builds the statement for a job without an ordering key. */
 export function insertJob(queue: string, jobType: string, payload: StoredPayload, options: JobOptions, defaultSchema?: string) {
   validate.options(options, JOB_OPTIONS);
@@ -104,7 +100,11 @@ export function insertEvent(
       result: ({ changedRows }) => (changedRows > 0 ? id : null),
     };
   }
-  const idForKey = qualified(options.schema ?? defaultSchema, "outbox_id_for_key");
+  const schema = options.schema ?? defaultSchema;
+  const idForKey = qualified(schema, "outbox_id_for_key");
+  // SQLite has no such function, so this adds the database's offset to the last 48 bits of the key's hash.
+  const offset = `coalesce((SELECT seq FROM ${qualified(schema, "sqlite_sequence")} WHERE name = 'outbox_identity'), 0)`;
+  const sqliteId = `? || printf('%012x', (CAST(? AS INTEGER) + ${offset}) & 281474976710655)`;
   const hash = uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
   const hashParts = [hash.slice(0, 24), String(parseInt(hash.slice(24), 16))];
   return {
@@ -114,8 +114,8 @@ export function insertEvent(
         RETURNING ${idForKey}($15::text, $16::text)::text AS id`,
       [...postgresValues, queue, key, queue, key],
     ],
-    sqlite: [sqliteInsert(SQLITE_KEY_ID), [...values, payload, ...hashParts]],
-    selectSqliteId: [`SELECT ${SQLITE_KEY_ID} AS id`, hashParts],
+    sqlite: [sqliteInsert(sqliteId), [...values, payload, ...hashParts]],
+    selectSqliteId: [`SELECT ${sqliteId} AS id`, hashParts],
     result({ changedRows, id }) {
       if (changedRows === 0) return null;
       if (typeof id === "string") return id;

@@ -33,6 +33,15 @@ test("idempotent ids match the shared vectors", async () => {
   }
 });
 
+test("an attached SQLite database uses its own offset", { skip: isPostgres }, async (t) => {
+  const other = await connect("sqlite://:memory:");
+  t.after(other.close);
+  other.query(`CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT); ATTACH '${conn.name}' AS messaging; BEGIN`);
+  const id = enqueue(other.conn, "Order", "101", {}, { idempotencyKey: "a", schema: "messaging" });
+  other.query("ROLLBACK");
+  assert.equal(enqueue(conn, "Order", "101", {}, { idempotencyKey: "a" }), id);
+});
+
 test("limits match the shared vectors", async () => {
   for (const vector of vectors.limits) {
     const value = vector.repeat ? vector.value.repeat(vector.repeat) : vector.value;

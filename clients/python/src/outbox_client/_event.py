@@ -40,10 +40,11 @@ _SQLITE_VALUES = f"""?, ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER)
     coalesce(CAST(? AS INTEGER), {SQLITE_NOW} + CAST(? AS INTEGER)), ?"""
 
 _POSTGRESQL_ID = "CAST(? AS text)::uuid"
-_POSTGRESQL_KEY_ID = "{function}(CAST(? AS text), CAST(? AS text))"
+_POSTGRESQL_KEY_ID = "{schema}outbox_id_for_key(CAST(? AS text), CAST(? AS text))"
 # Adds the database's offset to the last 48 bits of the key's hash.
 _SQLITE_KEY_ID = """? || printf('%012x', (CAST(? AS INTEGER)
-    + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)"""
+    + coalesce((SELECT seq FROM {schema}sqlite_sequence WHERE name = 'outbox_identity'), 0))
+    & 281474976710655)"""
 
 
 class Insert(NamedTuple):
@@ -136,16 +137,15 @@ def insert_event(
     if key is None:
         event_id = _random_id()
         postgresql = _postgresql_insert(_POSTGRESQL_ID), [event_id, *values, *columns]
-        return Insert(
-            event_id, Statement(table, postgresql, (_sqlite_insert("?"), [event_id, *values, stored]))
-        )
+        sqlite = _sqlite_insert("?"), [event_id, *values, stored]
+        return Insert(event_id, Statement(table, postgresql, sqlite))
     # Returning the column `id` would need the SELECT privilege.
     returning = f"{_postgresql_insert(_POSTGRESQL_KEY_ID)} RETURNING {_POSTGRESQL_KEY_ID}::text"
     postgresql = returning, [queue, key, *values, *columns, queue, key]
     hash_parts = _hash_parts(queue, key)
     sqlite = _sqlite_insert(_SQLITE_KEY_ID), [*hash_parts, *values, stored]
-    statement = Statement(table, postgresql, sqlite, function=qualified(schema, "outbox_id_for_key"))
-    return KeyedInsert(statement, Statement("", ("", []), (f"SELECT {_SQLITE_KEY_ID}", hash_parts)))
+    select_id = Statement("", ("", []), (f"SELECT {_SQLITE_KEY_ID}", hash_parts), schema=schema)
+    return KeyedInsert(Statement(table, postgresql, sqlite, schema=schema), select_id)
 
 
 def _postgresql_insert(id_sql: str) -> str:

@@ -25,19 +25,19 @@ class Statement:
     sqlite: tuple[str, Parameters]
     # If set, the statement needs a transaction, and this is the error for a connection without one.
     autocommit_error: str | None = None
-    # The quoted name for `{function}`, if the SQL calls one besides using its target.
-    function: str = ""
+    # The SQL has `{schema}` before the names of other objects that are in this schema.
+    schema: str | None = None
 
     def render(self, dialect: str, style: Style) -> tuple[str, Parameters]:
         sql, parameters = self.postgresql if supported_dialect(dialect) == "postgresql" else self.sqlite
-        return _render(sql, style, self.target, self.function), parameters
+        return _render(sql, style, self.target, self.schema), parameters
 
 
 @functools.lru_cache
-def _render(sql: str, style: Style, target: str, function: str) -> str:
+def _render(sql: str, style: Style, target: str, schema: str | None) -> str:
     numbers = itertools.count()
     # Drivers also look for placeholders inside quoted names.
-    names = {"target": target, "function": function}
+    names = {"target": target, "schema": "" if schema is None else f"{_quoted(schema)}."}
     if style == "%s":
         sql = sql.replace("%", "%%").replace("?", "%s")
         names = {marker: name.replace("%", "%%") for marker, name in names.items()}
@@ -46,7 +46,7 @@ def _render(sql: str, style: Style, target: str, function: str) -> str:
         names = {marker: name.replace(":", r"\:") for marker, name in names.items()}
     elif style == "$1":
         sql = re.sub(r"\?", lambda _: f"${next(numbers) + 1}", sql)
-    return re.sub(r"\{(target|function)\}", lambda match: names[match[1]], sql)
+    return re.sub(r"\{(target|schema)\}", lambda match: names[match[1]], sql)
 
 
 def supported_dialect(name: str) -> Dialect:
@@ -57,4 +57,8 @@ def supported_dialect(name: str) -> Dialect:
 
 def qualified(schema: str | None, name: str) -> str:
     names = [name] if schema is None else [validate.text("schema", schema, 63), name]
-    return ".".join('"' + part.replace('"', '""') + '"' for part in names)
+    return ".".join(map(_quoted, names))
+
+
+def _quoted(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
