@@ -101,7 +101,7 @@ async fn producers_and_relays_keep_running_on_sqlite() -> Result<()> {
 async fn an_open_transaction_stops_the_command_but_not_other_producers() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Postgres, CONFIG.to_owned()).await?;
     let mut open = connect(&fixture.url).await?;
-    sql(&mut open, &format!("BEGIN; {INSERT}")).await?;
+    sql(&mut open, &format!("BEGIN; SET LOCAL outbox.keeps_seq = on; {INSERT}")).await?;
     let mut command = fixture.start(&["advance-seq", "--by", "1000000"])?;
     let mut last = 1;
     while command.try_status()?.is_none() {

@@ -29,7 +29,7 @@ async fn the_documented_grants_leave_out_the_applications_functions() -> Result<
         REVOKE ALL ON FUNCTION pay_v1 FROM public";
     sql(&mut db, private).await?;
     let callable = "SELECT proname::text FROM pg_proc
-        WHERE prosecdef AND proname !~ '^outbox_.*_v[0-9]+$' AND has_function_privilege($1, oid, 'EXECUTE')";
+        WHERE prosecdef AND proname !~ '^outbox_(id_for_key|.*_v[0-9]+)$' AND has_function_privilege($1, oid, 'EXECUTE')";
     for (grants, expected) in
         [(read_only_grants(&role)?, &[][..]), (documented_grants(&role)?, &["outbox_ack"])]
     {

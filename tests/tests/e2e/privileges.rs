@@ -24,8 +24,8 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
         let become_role = format!("{switch} {role}");
         sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
         sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
-        // `outbox_ack` is meant for roles without table privileges, and needs a job's token.
-        assert_eq!(open_objects(&mut db, &become_role).await?, ["outbox_ack"]);
+        // `outbox_ack` is meant for roles without table privileges, and needs a job's token. `outbox_id_for_key` reads no event.
+        assert_eq!(open_objects(&mut db, &become_role).await?, ["outbox_ack", "outbox_id_for_key"]);
         sql(&mut db, &format!("grant select on outbox_tasks, outbox_claims to {role}")).await?;
         assert_eq!(
             open_objects(&mut db, &become_role).await?,
@@ -37,6 +37,7 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_ages_v1",
                 "outbox_attempts_v1",
                 "outbox_has_changed_keys_v1",
+                "outbox_id_for_key",
                 "outbox_limits_v1",
                 "outbox_relays_v1",
                 "outbox_replayed_events_v1",

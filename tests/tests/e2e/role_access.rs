@@ -7,7 +7,7 @@ use outbox_tests::grants::{documented_grants, unprivileged_role};
 use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-/// Gives every view and function something to reveal.
+/// Gives every view and function something to reveal or to do.
 const ROWS: &str = "
     select outbox_create_endpoints();
     insert into outbox_endpoints (id, queue, tenant, url, secret, failing_since, paused_until)
@@ -15,7 +15,8 @@ const ROWS: &str = "
     insert into outbox_changed_keys (queue, aggregate_type, aggregate_id, seq) values ('q', 'Order', '1', 1);
     insert into outbox_claims (token, queue, relay, lease_until, task_count) values (7, 'q', 'r', 'infinity', 2);
     insert into outbox_tasks (queue, aggregate_type, aggregate_id, payload, status, claim_token)
-    values ('q', 'endpoint:probed', '1', '1', 'PROCESSING', 7), ('q', 'Order', 'private', '2', 'PROCESSING', 7)";
+    values ('q', 'endpoint:probed', '1', '1', 'PROCESSING', 7), ('q', 'Order', 'private', '2', 'PROCESSING', 7);
+    set constraints all immediate; set local outbox.overtakes_seen = unknown";
 
 pub(crate) const SECURE_ALL_TABLES: &str = "do $$ declare name text; begin
     for name in select tablename from pg_tables where schemaname = 'public' loop
