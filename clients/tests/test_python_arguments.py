@@ -36,12 +36,13 @@ def test_idempotent_ids_match_the_shared_vectors(outbox, conn):
         assert outbox.row(case["id"], "queue") == (case["queue"],)
 
 
-def test_an_attached_sqlite_database_uses_its_own_offset(sqlite):
+def test_other_sqlite_databases_of_a_connection_do_not_change_the_offset(sqlite):
     with closing(sqlite.connect()) as own, closing(sqlite3.connect(":memory:")) as other:
         other.execute("CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT)")
         other.execute("ATTACH ? AS messaging", [str(sqlite.path)])
         event_id = enqueue(other, "Order", "101", idempotency_key="a", schema="messaging")
         other.rollback()
+        own.execute("CREATE TEMP TABLE scratch (id INTEGER PRIMARY KEY AUTOINCREMENT)")
         assert enqueue(own, "Order", "101", idempotency_key="a") == event_id
 
 

@@ -103,7 +103,9 @@ export function insertEvent(
   const schema = options.schema ?? defaultSchema;
   const idForKey = qualified(schema, "outbox_id_for_key");
   // SQLite has no such function, so this adds the database's offset to the last 48 bits of the key's hash.
-  const offset = `coalesce((SELECT seq FROM ${qualified(schema, "sqlite_sequence")} WHERE name = 'outbox_identity'), 0)`;
+  // Without `main`, the counters of temporary tables would hide the database's.
+  const counters = qualified(schema ?? "main", "sqlite_sequence");
+  const offset = `coalesce((SELECT seq FROM ${counters} WHERE name = 'outbox_identity'), 0)`;
   const sqliteId = `? || printf('%012x', (CAST(? AS INTEGER) + ${offset}) & 281474976710655)`;
   const hash = uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
   const hashParts = [hash.slice(0, 24), String(parseInt(hash.slice(24), 16))];

@@ -33,12 +33,13 @@ test("idempotent ids match the shared vectors", async () => {
   }
 });
 
-test("an attached SQLite database uses its own offset", { skip: isPostgres }, async (t) => {
+test("other SQLite databases of a connection do not change the offset", { skip: isPostgres }, async (t) => {
   const other = await connect("sqlite://:memory:");
   t.after(other.close);
   other.query(`CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT); ATTACH '${conn.name}' AS messaging; BEGIN`);
   const id = enqueue(other.conn, "Order", "101", {}, { idempotencyKey: "a", schema: "messaging" });
   other.query("ROLLBACK");
+  await query("CREATE TEMP TABLE scratch (id INTEGER PRIMARY KEY AUTOINCREMENT)");
   assert.equal(enqueue(conn, "Order", "101", {}, { idempotencyKey: "a" }), id);
 });
 

@@ -40,8 +40,14 @@ impl Table {
     /// Works like [`Self::render`], for a database that encloses names in `quote`.
     pub(crate) fn render_with_quote(&self, sql: &str, quote: &str) -> String {
         let prefix = |schema: &String| format!("{quote}{}{quote}.", schema.replace(quote, &quote.repeat(2)));
-        let prefix = self.schema.as_ref().map(prefix).unwrap_or_default();
-        sql.replace("{table}", "{qualifier}outbox_tasks").replace("{qualifier}", &prefix)
+        // Without `main`, the `sqlite_sequence` of a temporary table would hide the database's.
+        let (prefix, database) = match &self.schema {
+            Some(schema) => (prefix(schema), "{qualifier}"),
+            None => (String::new(), "main."),
+        };
+        sql.replace("{table}", "{qualifier}outbox_tasks")
+            .replace("{database}", database)
+            .replace("{qualifier}", &prefix)
     }
 }
 

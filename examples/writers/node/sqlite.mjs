@@ -5,7 +5,7 @@ import Database from "better-sqlite3";
 // docs: begin
 /** The id of an idempotency key is its hash, with the database's offset added to the last 48 bits. */
 const ID_FOR_KEY = `substr(:hash, 1, 24) || printf('%012x',
-  (:lowBits + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)`;
+  (:lowBits + coalesce((SELECT seq FROM main.sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)`;
 
 /** Returns the parameters of ID_FOR_KEY. */
 function hashKey(queue, key) {

@@ -10,7 +10,7 @@ import uuid
 # docs: begin
 # The id of an idempotency key is its hash, with the database's offset added to the last 48 bits.
 ID_FOR_KEY = """substr(:hash, 1, 24) || printf('%012x',
-    (:low_bits + coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)"""
+    (:low_bits + coalesce((SELECT seq FROM main.sqlite_sequence WHERE name = 'outbox_identity'), 0)) & 281474976710655)"""
 
 
 def hash_key(queue, key):

@@ -43,7 +43,7 @@ _POSTGRESQL_ID = "CAST(? AS text)::uuid"
 _POSTGRESQL_KEY_ID = "{schema}outbox_id_for_key(CAST(? AS text), CAST(? AS text))"
 # Adds the database's offset to the last 48 bits of the key's hash.
 _SQLITE_KEY_ID = """? || printf('%012x', (CAST(? AS INTEGER)
-    + coalesce((SELECT seq FROM {schema}sqlite_sequence WHERE name = 'outbox_identity'), 0))
+    + coalesce((SELECT seq FROM {database}sqlite_sequence WHERE name = 'outbox_identity'), 0))
     & 281474976710655)"""
 
 

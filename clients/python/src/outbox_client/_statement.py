@@ -25,7 +25,8 @@ class Statement:
     sqlite: tuple[str, Parameters]
     # If set, the statement needs a transaction, and this is the error for a connection without one.
     autocommit_error: str | None = None
-    # The SQL has `{schema}` before the names of other objects that are in this schema.
+    # The SQL has `{schema}` before the names of other objects that are in this schema. `{database}` is the same,
+    # but defaults to SQLite's `main`, so that a temporary table cannot hide the object.
     schema: str | None = None
 
     def render(self, dialect: str, style: Style) -> tuple[str, Parameters]:
@@ -37,7 +38,8 @@ class Statement:
 def _render(sql: str, style: Style, target: str, schema: str | None) -> str:
     numbers = itertools.count()
     # Drivers also look for placeholders inside quoted names.
-    names = {"target": target, "schema": "" if schema is None else f"{_quoted(schema)}."}
+    prefix = "" if schema is None else f"{_quoted(schema)}."
+    names = {"target": target, "schema": prefix, "database": prefix or "main."}
     if style == "%s":
         sql = sql.replace("%", "%%").replace("?", "%s")
         names = {marker: name.replace("%", "%%") for marker, name in names.items()}
@@ -46,7 +48,7 @@ def _render(sql: str, style: Style, target: str, schema: str | None) -> str:
         names = {marker: name.replace(":", r"\:") for marker, name in names.items()}
     elif style == "$1":
         sql = re.sub(r"\?", lambda _: f"${next(numbers) + 1}", sql)
-    return re.sub(r"\{(target|schema)\}", lambda match: names[match[1]], sql)
+    return re.sub(r"\{(target|schema|database)\}", lambda match: names[match[1]], sql)
 
 
 def supported_dialect(name: str) -> Dialect:

@@ -1,1 +1,1 @@
-coalesce((SELECT seq FROM {qualifier}sqlite_sequence WHERE name = 'outbox_identity'), 0)
+coalesce((SELECT seq FROM {database}sqlite_sequence WHERE name = 'outbox_identity'), 0)
