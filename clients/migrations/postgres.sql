@@ -77,7 +77,8 @@ declare
     , (67, '0067_functions', false, '', null)
     , (68, '0068_identity', false, '', $outbox_sql${include migrations/postgres/0068_identity.sql}$outbox_sql$)
     , (69, '0069_commit_order', false, 'outbox_tasks', $outbox_sql${include migrations/postgres/0069_commit_order.sql}$outbox_sql$)
-    , (70, '0070_functions', false, '', null)
+    , (70, '0070_urgent_jobs', false, 'outbox_tasks', $outbox_sql${include clients/migrations/0070_urgent_jobs.sql}$outbox_sql$)
+    , (71, '0071_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

@@ -23,3 +23,4 @@
 {include migrations/sqlite/0022_inserted_times.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (22, 'inserted_times', 0);
 {include migrations/sqlite/0023_whole_results.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (23, 'whole_results', 0);
 {include migrations/sqlite/0024_identity.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (24, 'identity', 0);
+{include migrations/sqlite/0025_urgent_jobs.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (25, 'urgent_jobs', 0);

@@ -155,6 +155,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0024_identity.sql"),
     },
+    Migration {
+        version: 25,
+        name: "urgent_jobs",
+        breaking: false,
+        sql: include_str!("../migrations/0025_urgent_jobs.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

@@ -215,7 +215,7 @@ async fn an_upgrade_by_an_external_tool_preserves_owners_and_grants() {
     let SchemaState::Behind { applied: 8, needed } = store.schema_state().await.expect("state") else {
         panic!("expected an outdated schema at version 8");
     };
-    run(&mut db, migrations_sql_after("public", 8).expect("script")).await;
+    outbox_tests::postgres::psql(&url, &migrations_sql_after("public", 8).expect("script")).expect("upgrade");
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: needed });
     let script = migrations_sql_after("public", needed).expect("script");
     assert!(script.starts_with("-- Nothing to do") && script.lines().count() == 1, "{script}");

@@ -23,9 +23,8 @@ pub(super) enum Change {
     /// Installs the current definition of every function. It runs after all pending SQL migrations.
     Functions,
     /// Builds an index on `outbox_tasks` without blocking writes. The build runs after all other pending
-    /// migrations have committed, so no migration may depend on the index. An interrupted build is repeated
-    /// by the next run.
-    #[cfg_attr(not(test), expect(dead_code, reason = "no migration has added an index yet"))]
+    /// migrations have committed, so no migration may depend on the index, and the functions must work
+    /// without it. An interrupted build is repeated by the next run.
     ConcurrentIndex(Index),
 }
 
@@ -182,7 +181,17 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(68, "0068_identity", breaking: false, marker: "table outbox_identity", locks: &[]),
     migration!(69, "0069_commit_order", breaking: false, marker: "trigger outbox_at_commit",
         locks: &["outbox_tasks"]),
-    Migration { version: 70, name: "0070_functions", breaking: false, change: Change::Functions },
+    Migration {
+        version: 70,
+        name: "0070_urgent_jobs",
+        breaking: false,
+        change: Change::ConcurrentIndex(Index {
+            name: "outbox_urgent_jobs",
+            sql: "create index concurrently outbox_urgent_jobs on {schema}.outbox_tasks (queue, (-priority), seq) \
+                  where settled_at is null and available_at is null and priority > 0 and aggregate_type = 'outbox-job';",
+        }),
+    },
+    Migration { version: 71, name: "0071_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

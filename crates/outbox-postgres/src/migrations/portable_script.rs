@@ -68,7 +68,7 @@ fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Res
 
 /// Returns a script that applies the migrations in one transaction and then builds their indexes
 /// concurrently.
-pub(super) fn standalone(pending: &[&Migration]) -> String {
+fn standalone(pending: &[&Migration]) -> String {
     let (_, indexes) = split(pending);
     let mut script = format!("begin;\n{}commit;\n", complete_statement(pending, !indexes.is_empty()));
     for (migration, index) in indexes {

@@ -114,7 +114,10 @@ impl Index {
 
     pub(super) fn in_transaction_sql(&self) -> String {
         let create = self.sql.replace("index concurrently", "index");
-        self.fill(include_str!("../sql/migrations/index_in_transaction.sql")).replace("{create}", &create)
+        let template = self.sql.replace('\'', "''").replace("{schema}", "%1$I");
+        self.fill(include_str!("../sql/migrations/index_in_transaction.sql"))
+            .replace("{create}", &create)
+            .replace("{create_template}", &template)
     }
 
     pub(super) fn after_commit_sql(&self) -> String {

@@ -17,6 +17,19 @@ pub(crate) fn exist(conn: &Connection, queue: &str) -> Result<bool, Error> {
         .query_row([queue], |row| row.get(0))?)
 }
 
+/// Returns whether the queue has an unblocked key, whose parked rows wait for their turn.
+pub(crate) fn any_released(conn: &Connection, queue: &str) -> Result<bool, Error> {
+    let sql =
+        "SELECT 1 FROM outbox_blocked_keys INDEXED BY outbox_released WHERE queue = ?1 AND released = 1";
+    Ok(conn.prepare_cached(sql)?.exists([queue])?)
+}
+
+/// Returns whether a running job blocks the key.
+pub(crate) fn has_running_job(conn: &Connection, queue: &str, key: &Key) -> Result<bool, Error> {
+    let sql = "SELECT 1 FROM outbox_claims WHERE queue = ?1 AND key_type = ?2 AND key_id = ?3";
+    Ok(conn.prepare_cached(sql)?.exists(params![queue, key.aggregate_type, key.aggregate_id])?)
+}
+
 /// Returns all of the queue's entries in `outbox_blocked_keys`, or `None` if there are more than
 /// [`MAX_BULK_READ_BLOCKS`].
 pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key, Block)>>, Error> {

@@ -7,9 +7,11 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
+use outbox_schema::KEYLESS_JOB_TYPE;
 use rusqlite::{Connection, params};
 
 use super::keys::{Key, RawText};
+use super::plan::UnorderedCandidate;
 use crate::error::Error;
 use crate::rows;
 
@@ -28,10 +30,25 @@ pub(crate) struct DueRow {
     pub(crate) bytes: u64,
 }
 
+impl From<&DueRow> for UnorderedCandidate {
+    fn from(&DueRow { seq, priority, lost_count, bytes, .. }: &DueRow) -> Self {
+        Self { seq, priority, is_due: true, lost_count, bytes }
+    }
+}
+
+/// The rows whose priority has an effect.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum UrgentRows {
+    /// In an unordered queue.
+    All,
+    /// In an ordered queue.
+    KeylessJobs,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Wanted {
     Retries,
-    PriorityAbove(i64),
+    PriorityAbove(i64, UrgentRows),
 }
 
 /// An `available_at` and a seq.
@@ -58,10 +75,10 @@ impl DueSearch<'_> {
 
     /// Returns up to `limit` rows with a priority above 0. Further searches add rows above the highest
     /// priority found so far.
-    pub(crate) fn urgent(self, limit: u64) -> Result<Vec<DueRow>, Error> {
+    pub(crate) fn urgent(self, kind: UrgentRows, limit: u64) -> Result<Vec<DueRow>, Error> {
         let (mut urgent, mut priority, mut from) = (Vec::new(), 0, Position::default());
         for _ in 0..MAX_SEARCHES {
-            let (found, next_from) = self.find(Wanted::PriorityAbove(priority), from, limit)?;
+            let (found, next_from) = self.find(Wanted::PriorityAbove(priority, kind), from, limit)?;
             let Some(highest) = found.iter().map(|row| row.priority).max() else { break };
             urgent.extend(found);
             (priority, from) = (highest, next_from);
@@ -87,7 +104,10 @@ impl DueSearch<'_> {
             let is_wanted = is_pending
                 && match wanted {
                     Wanted::Retries => is_retry,
-                    Wanted::PriorityAbove(lower) => priority > lower,
+                    Wanted::PriorityAbove(lower, UrgentRows::All) => priority > lower,
+                    Wanted::PriorityAbove(lower, UrgentRows::KeylessJobs) => {
+                        priority > lower && rows::bytes(row, 5)? == KEYLESS_JOB_TYPE.as_bytes()
+                    }
                 };
             if is_wanted || rows_read == max_rows {
                 // A whole backlog can have the same time, which a retry rarely shares.

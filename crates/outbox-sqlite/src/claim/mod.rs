@@ -14,6 +14,7 @@ pub(crate) mod select;
 mod standby;
 mod turns;
 mod unordered;
+mod urgent_jobs;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

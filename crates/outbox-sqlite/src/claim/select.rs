@@ -18,7 +18,7 @@ use super::plan::{
     SelectedRows, WalkOutcome, plan_claim, walk,
 };
 use super::turns::CandidateKind;
-use super::{blocks, merge, ordering, per_key, unordered};
+use super::{blocks, merge, ordering, per_key, unordered, urgent_jobs};
 use crate::error::Error;
 use crate::limits::{self, Admission};
 use crate::rows;
@@ -90,7 +90,10 @@ pub(crate) fn select(
         _ => Vec::new(),
     };
     let found = match (policy.ordering, max_per_key) {
-        (Ordering::Key, _) => select_ordered(conn, policy, limits, &retries, now, is_admitted)?,
+        (Ordering::Key, _) => {
+            let urgent = if limits.is_jobs { urgent_jobs::select(search, limits, &retries)? } else { None };
+            urgent.map_or_else(|| select_ordered(conn, policy, limits, &retries, now, is_admitted), Ok)?
+        }
         (Ordering::None, None) => unordered::select(search, limits, &retries)?,
         (Ordering::None, Some(max_per_key)) => {
             let found = per_key::select(search, limits, &retries, max_per_key, is_admitted)?;
@@ -351,12 +354,9 @@ impl<'c> Scan<'c> {
     }
 
     fn read_running_keys(&mut self) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(
-            "SELECT 1 FROM outbox_claims WHERE queue = ?1 AND key_type = ?2 AND key_id = ?3",
-        )?;
         for (index, state) in self.states.iter_mut().enumerate() {
-            let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-            state.running = statement.exists(params![self.policy.name, aggregate_type, aggregate_id])?;
+            let key @ Key { aggregate_type, .. } = self.keys.get(index);
+            state.running = blocks::has_running_job(self.conn, &self.policy.name, key)?;
             state.has_no_order =
                 [KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE].iter().any(|name| aggregate_type.0 == name.as_bytes());
         }

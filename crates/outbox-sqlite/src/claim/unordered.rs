@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use rusqlite::{Row, ToSql, params};
 
-use super::due_search::{DueRow, DueSearch};
+use super::due_search::{DueRow, DueSearch, UrgentRows};
 use super::plan::{BatchLimits, SelectedRows, UnorderedCandidate, pick_unordered};
 use super::turns::CandidateKind;
 use super::{blocks, merge};
@@ -49,12 +49,8 @@ pub(super) fn select(
         true,
     )?;
     let is_searching = !due.is_empty() && limits.urgent_due_rows_go_first();
-    let urgent = if is_searching { search.urgent(limits.rows)? } else { Vec::new() };
-    let searched =
-        retries.iter().chain(&urgent).map(|&DueRow { seq, priority, lost_count, bytes, .. }| {
-            UnorderedCandidate { seq, priority, is_due: true, lost_count, bytes }
-        });
-    due.splice(..0, searched);
+    let urgent = if is_searching { search.urgent(UrgentRows::All, limits.rows)? } else { Vec::new() };
+    due.splice(..0, retries.iter().chain(&urgent).map(UnorderedCandidate::from));
     let mut due_seqs = HashSet::new();
     due.retain(|row| due_seqs.insert(row.seq));
     let claimable = found.len() + due.len();
@@ -85,7 +81,7 @@ pub(super) fn select(
     })
 }
 
-fn unordered_candidate(row: &Row<'_>, is_due: bool) -> rusqlite::Result<UnorderedCandidate> {
+pub(super) fn unordered_candidate(row: &Row<'_>, is_due: bool) -> rusqlite::Result<UnorderedCandidate> {
     Ok(UnorderedCandidate {
         seq: row.get(0)?,
         priority: row.get(1)?,

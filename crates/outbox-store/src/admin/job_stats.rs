@@ -27,7 +27,7 @@ pub struct JobQueueStats {
     pub due_for: Option<Duration>,
     /// The id and running time of the oldest job with an unexpired lease.
     pub longest_run: Option<(Uuid, Duration)>,
-    /// The number of ready jobs whose positive priority has no effect because the queue is ordered.
+    /// The number of ready jobs whose positive priority has no effect because they have a key in an ordered queue.
     pub priority_ignored: u64,
     /// The workers that hold unexpired leases, sorted by name.
     pub workers: Vec<BusyWorker>,

@@ -129,7 +129,7 @@ begin
     v_hint := 'Use 0 for a single attempt, or NULL for the queue''s setting.';
   elsif priority not between -32768 and 32767 then
     v_error := format('priority: is %s, must be from -32768 to 32767', priority);
-    v_hint := 'In unordered queues, events with a priority above 0 are delivered first.';
+    v_hint := 'A priority above 0 goes first, for jobs without a key and in unordered queues.';
   elsif idempotency_key is not null and id is not null then
     v_error := 'id: given together with idempotency_key';
     v_hint := 'The id is derived from the idempotency key, so pass only one of them.';

@@ -1,10 +1,12 @@
 -- Internal. A claim reads due rows in the order of their times, so a backlog would hide two kinds, which no
 -- index separates. This function finds up to p_limit unlocked rows of the kind p_kind:
---   retry   Rows that have had an attempt: retried, snoozed and requeued rows.
---   urgent  Rows with a priority above 0. Further searches add rows above the highest priority found so far.
+--   retry       Rows that have had an attempt: retried, snoozed and requeued rows.
+--   urgent      Rows with a priority above 0. Further searches add rows above the highest priority found so far.
+--   urgent job  The same for jobs without a key, in an ordered queue.
 --
 -- search_from has the [available_at, seq] at which each search continues, under the name `retry` or under the
--- priority to exceed. A position stops at the first row that its search wants, and so passes the others once.
+-- priority to exceed, which for jobs follows `job `. A position stops at the first row that its search wants, and so
+-- passes the others once.
 create or replace function {schema}.outbox_find_due_rows_v1(
     p_queue text, p_kind text, p_limit int, p_due_from timestamptz, inout search_from jsonb, out found_rows tid[])
   language plpgsql
@@ -23,10 +25,10 @@ begin
   order by available_at, seq limit 1;
   if not found then return; end if;
   if pg_column_size(search_from) > c_max_cursor_bytes then
-    search_from := jsonb_build_object('retry', search_from -> 'retry', '0', search_from -> '0');
+    search_from := jsonb_build_object('retry', search_from -> 'retry', '0', search_from -> '0', 'job 0', search_from -> 'job 0');
   end if;
   for v_search in 1 .. c_max_searches loop
-    v_name := case p_kind when 'retry' then p_kind else v_priority::text end;
+    v_name := case p_kind when 'retry' then p_kind when 'urgent' then v_priority::text else 'job ' || v_priority end;
     v_saved_from := search_from -> v_name ->> 0; v_saved_seq := search_from -> v_name ->> 1;
     -- A position in the future comes from a clock that was ahead.
     if (v_saved_from, v_saved_seq) > (v_from, v_from_seq) and v_saved_from <= now() then
@@ -34,7 +36,8 @@ begin
     end if;
     with page as materialized ( -- The page is read only as far as it is needed.
       select ctid as row_location, available_at, seq, priority, xmax <> 0 as may_be_locked,
-        status = 'PENDING' and case p_kind when 'retry' then last_error is not null else priority > v_priority end as is_wanted
+        status = 'PENDING' and case p_kind when 'retry' then last_error is not null
+          else priority > v_priority and (p_kind = 'urgent' or aggregate_type = 'outbox-job') end as is_wanted
       from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'
         and (available_at, seq) >= (v_from, v_from_seq) and available_at <= now()

@@ -130,8 +130,9 @@ fn random_job(workload: &Workload, ledger: &mut Ledger, rng: &mut StdRng) -> Res
     // A flaky job can become a dead letter, which later jobs overtake unless it blocks them.
     let keeps_order = is_ordered && account >= FIRST_ORDERED_ACCOUNT && (dead_letters_block || !job.flaky);
     Ok(match rng.random_range(0..12) {
-        0 => NewEvent::job(&job)?,
-        1 | 2 => NewEvent::job(&job)?.aggregate("Account", account.to_string()),
+        0 => NewEvent::job(&job)?.priority(i16::try_from(account % 3)?),
+        1 => NewEvent::job(&job)?.aggregate("Account", account.to_string()),
+        2 => NewEvent::job(&job)?.aggregate("Account", account.to_string()).priority(1),
         3 if has_delays => ledger.booking_job(job, account, false)?.delay(MAX_DELAY.mul_f64(rng.random())),
         4 | 5 => ledger.unique_job(&job, format!("doc-{}", account % 3))?,
         _ => ledger.booking_job(job, account, keeps_order)?,

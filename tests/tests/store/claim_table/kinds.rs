@@ -5,7 +5,9 @@ use outbox_store::{JobPolicy, Ordering, RateLimit};
 
 use self::Consumer::{AckingWorker, Relay, Worker};
 use self::Policy::{MaxInFlight, Ordered, PerKey, RateLimited, Unordered};
-use self::Rows::{Delayed, FewKeys, Keyless, ManyKeys, OneKey, OneUniqueKey, Priorities, Unique, Urgent};
+use self::Rows::{
+    Delayed, FewKeys, Keyless, ManyKeys, OneKey, OneUniqueKey, Priorities, Unique, Urgent, UrgentKeyless,
+};
 
 pub(super) const KINDS: &[Kind] = &[
     kind(Relay, Ordered, ManyKeys),
@@ -15,6 +17,8 @@ pub(super) const KINDS: &[Kind] = &[
     kind(Relay, Unordered, Priorities),
     kind(Relay, MaxInFlight, ManyKeys),
     kind(Worker, Ordered, Keyless),
+    kind(Worker, Ordered, UrgentKeyless(1)),
+    kind(Worker, Ordered, Urgent(1)),
     kind(Worker, Ordered, ManyKeys),
     kind(Worker, Ordered, FewKeys),
     kind(Worker, Ordered, Delayed),
@@ -24,10 +28,12 @@ pub(super) const KINDS: &[Kind] = &[
     kind(Worker, Unordered, Priorities),
     kind(Worker, MaxInFlight, ManyKeys),
     kind(Worker, RateLimited, ManyKeys),
+    kind(Worker, RateLimited, UrgentKeyless(1)),
     kind(Worker, PerKey, ManyKeys),
     kind(Worker, PerKey, FewKeys),
     kind(Worker, PerKey, OneKey),
     kind(AckingWorker, Ordered, Keyless),
+    kind(AckingWorker, Ordered, UrgentKeyless(1)),
     kind(AckingWorker, Ordered, ManyKeys),
     kind(AckingWorker, Ordered, FewKeys),
     kind(AckingWorker, Unordered, ManyKeys),
@@ -105,6 +111,8 @@ pub(super) enum Rows {
     Priorities,
     /// Like `ManyKeys`, with this priority.
     Urgent(i16),
+    /// Like `Keyless`, with this priority.
+    UrgentKeyless(i16),
     /// Each job has a unique key of its own.
     Unique,
     OneUniqueKey,
@@ -114,7 +122,7 @@ impl Rows {
     /// Returns SQL expressions for the aggregate type, the aggregate id and the priority of the row with the number `n`.
     pub(super) fn columns(self) -> String {
         let key = match self {
-            Keyless => "'outbox-job', CAST(n AS text)",
+            Keyless | UrgentKeyless(_) => "'outbox-job', CAST(n AS text)",
             ManyKeys | Delayed | Priorities | Urgent(_) => "'Order', CAST(n AS text)",
             FewKeys => "'Tenant', CAST(n % 3 AS text)",
             OneKey => "'Order', 'all'",
@@ -123,7 +131,7 @@ impl Rows {
         };
         match self {
             Priorities => format!("{key}, n % 2"),
-            Urgent(priority) => format!("{key}, {priority}"),
+            Urgent(priority) | UrgentKeyless(priority) => format!("{key}, {priority}"),
             _ => format!("{key}, 0"),
         }
     }

@@ -38,6 +38,10 @@ const RECORDED_GROWTH: &[(Engine, Condition, Kind, f64)] = &[
     // The index of priorities is not in the order of the scan cursor.
     (Postgres, OldSnapshot, kind(Relay, Policy::Unordered, Rows::Priorities), 1.2),
     (Postgres, OldSnapshot, kind(Worker, Policy::Unordered, Rows::Priorities), 1.2),
+    (Postgres, OldSnapshot, kind(Worker, Ordered, Rows::UrgentKeyless(1)), 1.3),
+    (Postgres, OldSnapshot, kind(AckingWorker, Ordered, Rows::UrgentKeyless(1)), 1.3),
+    // The token bucket and the index of priorities add up.
+    (Postgres, OldSnapshot, kind(Worker, Policy::RateLimited, Rows::UrgentKeyless(1)), 1.6),
     // Merging reads the key's earlier requests.
     (Postgres, OldSnapshot, kind(Worker, Ordered, Rows::OneUniqueKey), 1.6),
 ];
@@ -144,6 +148,48 @@ async fn a_larger_backlog_takes_no_more_page_reads_per_row() {
 #[tokio::test]
 async fn a_larger_backlog_takes_no_more_sqlite_steps_per_row() {
     a_larger_backlog_costs_no_more_per_row(Sqlite).await;
+}
+
+/// Returns the work per claim of `kind` beside a small and a large backlog of jobs that have a key and a priority.
+async fn work_beside_ignored_priorities(db: &Database, kind: Kind) -> Vec<u64> {
+    let (mut queues, mut work) = (Vec::new(), Vec::new());
+    for backlog in [200, 2000] {
+        let mut queue = Queue::new(db, kind).await;
+        queue.insert(Rows::Urgent(2), backlog, State::New, "backlog").await;
+        queues.push(queue);
+    }
+    for queue in &mut queues {
+        work_per_claim(db, queue).await;
+        work.push(work_per_claim(db, queue).await);
+    }
+    db.clear().await;
+    work
+}
+
+fn kinds_with_urgent_jobs() -> impl Iterator<Item = Kind> {
+    KINDS.iter().copied().filter(|kind| matches!(kind.rows, Rows::UrgentKeyless(_)))
+}
+
+#[tokio::test]
+async fn urgent_jobs_cost_no_more_beside_a_larger_backlog_with_keys_and_priorities() {
+    for engine in [Postgres, Sqlite] {
+        let (db, mut table) = (Database::new(engine).await, Table::new(engine));
+        for kind in kinds_with_urgent_jobs() {
+            table.check_growth(Backlog(State::New), kind, &work_beside_ignored_priorities(&db, kind).await);
+        }
+        table.finish();
+    }
+}
+
+/// A migration installs the functions before it builds the index.
+#[tokio::test]
+async fn claims_read_no_backlog_while_the_index_of_urgent_jobs_is_missing() {
+    let (db, mut table) = (Database::new(Postgres).await, Table::new(Postgres));
+    db.h.sql("DROP INDEX outbox_urgent_jobs").await;
+    for kind in kinds_with_urgent_jobs() {
+        table.check_growth(Backlog(State::New), kind, &work_beside_ignored_priorities(&db, kind).await);
+    }
+    table.finish();
 }
 
 /// The search for the rows of an expired claim uses the same index as a claim.

@@ -32,6 +32,8 @@ const WORK: &[Work] = &[
     Work(Rows::Urgent(2), State::New),
     Work(Rows::Urgent(2), State::Future),
     Work(Rows::Urgent(2), State::Retried),
+    Work(Rows::UrgentKeyless(2), State::New),
+    Work(Rows::UrgentKeyless(2), State::Retried),
 ];
 
 /// Further kinds that matter only as a backlog.
@@ -41,6 +43,9 @@ const BACKLOG_WORK: &[Work] = &[
     Work(Rows::Urgent(1), State::New),
     Work(Rows::Urgent(1), State::Future),
     Work(Rows::Urgent(1), State::Retried),
+    Work(Rows::UrgentKeyless(1), State::New),
+    Work(Rows::UrgentKeyless(1), State::Future),
+    Work(Rows::UrgentKeyless(1), State::Retried),
 ];
 
 impl Work {
@@ -48,13 +53,16 @@ impl Work {
         match self {
             Self(Rows::Keyless | Rows::Unique, _) => kind.consumer != Consumer::Relay,
             Self(Rows::Urgent(_), _) => kind.policy.ordering() == Ordering::None,
+            Self(Rows::UrgentKeyless(_), _) => {
+                kind.consumer != Consumer::Relay && kind.policy.ordering() == Ordering::Key
+            }
             Self(_, State::Parked) => kind.policy.parks_rows(),
             _ => true,
         }
     }
 
     fn priority(self) -> i16 {
-        if let Rows::Urgent(priority) = self.0 { priority } else { 0 }
+        if let Rows::Urgent(priority) | Rows::UrgentKeyless(priority) = self.0 { priority } else { 0 }
     }
 
     /// Returns whether the row has to wait for the new rows that were inserted before it.

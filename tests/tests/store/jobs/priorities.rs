@@ -1,15 +1,16 @@
-//! Tests that a job keeps its priority while it waits. The table of claims has the cases with small backlogs.
+//! Tests that jobs start by priority, and keep it while they wait. The table of claims has the cases with small backlogs.
 
 use std::collections::BTreeSet;
 
-use outbox_store::Claimed;
 use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::JobsClaimed;
-use outbox_tests::harness::SqlHarness;
+use outbox_store::{Claimed, JobPolicy};
+use outbox_tests::harness::{PostgresHarness, SqlHarness};
+use outbox_tests::postgres::shared;
 
 use super::backlog::insert_bulk;
 use super::per_key::policy;
-use super::worker::{ACK, HOUR, REQUEUE, Worker, keyless};
+use super::worker::{ACK, HOUR, REQUEUE, SNOOZE, Worker, keyless, labels, nack};
 use crate::engines::on_each_engine;
 
 async fn worker(h: &dyn SqlHarness, max_per_key: Option<u32>) -> Worker {
@@ -29,6 +30,97 @@ async fn run(worker: &mut Worker, count: usize) -> Vec<String> {
 
 fn urgent(count: usize, key: &str, priority: i16) -> Vec<NewRow> {
     (0..count).map(|_| row(key, key).priority(priority)).collect()
+}
+
+#[tokio::test]
+async fn in_an_ordered_queue_only_jobs_without_a_key_start_by_priority() {
+    on_each_engine(async |h| {
+        let mut worker = Worker::new(h).await;
+        // The second round starts with a cursor, so PostgreSQL uses its shortcuts.
+        for _ in 0..2 {
+            insert(h, &[keyless("negative").priority(-1), keyless("plain")]).await;
+            insert(h, &[row("A", "A1"), row("A", "A2").priority(99)]).await;
+            insert(h, &[keyless("5a").priority(5), keyless("9").priority(9), keyless("5b").priority(5)])
+                .await;
+            let stats = worker.store.operate().expect("operate").job_stats().await.expect("statistics");
+            assert_eq!(stats[0].priority_ignored, 1);
+            assert_eq!(run(&mut worker, 7).await, ["9", "5a", "5b", "negative", "plain", "A1", "A2"]);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_job_without_a_key_keeps_its_priority_in_an_ordered_queue_after_a_delay_retry_or_snooze() {
+    on_each_engine(async |h| {
+        let mut worker = Worker::new(h).await;
+        insert_bulk(h, 50, "'A'").await;
+        let delayed = (0..50).map(|n| keyless(&n.to_string()).when(When::In(HOUR)));
+        h.make_due(&insert(h, &Vec::from_iter(delayed)).await).await;
+        insert(h, &[keyless("urgent").priority(1).when(When::In(HOUR))]).await;
+        for report in [nack(false), SNOOZE, ACK] {
+            h.make_due(&[]).await;
+            let mut urgent = None;
+            for _ in 0..6 {
+                let jobs = worker.claim(1).await;
+                match labels(&jobs)[..] {
+                    ["urgent"] => urgent = Some(jobs[0].token),
+                    _ => worker.report(jobs[0].token, ACK).await,
+                }
+            }
+            worker.report(urgent.expect("the urgent job has not started"), report).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn urgent_jobs_obey_limits_and_a_job_that_has_crashed_workers_starts_alone() {
+    on_each_engine(async |h| {
+        let mut policy = JobPolicy::default();
+        policy.max_in_flight = Some(3);
+        let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+        let jobs = [("1", 1), ("2", 2), ("3", 3), ("suspect", 4)];
+        let seqs = insert(h, &jobs.map(|(label, priority)| keyless(label).priority(priority))).await;
+        h.set_counts(seqs[3], 0, 2).await;
+        assert_eq!(labels(&worker.claim(8).await), ["suspect"]);
+        assert_eq!(BTreeSet::from_iter(labels(&worker.claim(8).await)), ["2", "3"].into());
+        assert!(matches!(worker.try_claim(8, false).await, JobsClaimed::Limited(_)));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn due_urgent_jobs_that_share_an_aggregate_id_run_one_at_a_time() {
+    on_each_engine(async |h| {
+        let mut worker = Worker::new(h).await;
+        let jobs = Vec::from_iter((0..12).map(|_| keyless("same").priority(1).when(When::In(HOUR))));
+        for batch in jobs.chunks(2) {
+            h.make_due(&insert(h, batch).await).await;
+            for _ in batch {
+                let [job] = worker.expect(["same"]).await;
+                worker.expect([]).await;
+                worker.report(job, ACK).await;
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_running_worker_uses_priorities_as_soon_as_their_index_is_built() {
+    let h = &PostgresHarness::new(shared()).await;
+    let mut worker = Worker::new(h).await;
+    for has_index in [false, true, false] {
+        match has_index {
+            true => drop(worker.store.migrate().await.expect("migrate")),
+            false => h.sql("DROP INDEX outbox_urgent_jobs").await,
+        }
+        for _ in 0..3 {
+            insert(h, &[keyless("plain"), keyless("urgent").priority(1)]).await;
+            assert_eq!(run(&mut worker, 2).await[0], if has_index { "urgent" } else { "plain" });
+        }
+    }
 }
 
 #[tokio::test]

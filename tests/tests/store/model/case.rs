@@ -45,7 +45,7 @@ pub(super) struct Case<'a> {
     pub(super) limits: Limits,
     pub(super) requests: Requests,
     pub(super) has_jobs: bool,
-    /// Whether most jobs are ready and have no priority. PostgreSQL claims such jobs with its shortcuts.
+    /// Whether most jobs are ready, and few have a priority. PostgreSQL claims such jobs with its shortcuts.
     pub(super) has_plain_jobs: bool,
     /// Whether the first relay or worker keeps up with an ordered queue that starts without limits. PostgreSQL then claims
     /// most rows with its shortcuts for a few events and for one job.
@@ -132,7 +132,11 @@ impl<'a> Case<'a> {
             };
             if self.rng.random_bool(keyless_share) {
                 "outbox-job".clone_into(&mut row.aggregate_type);
-                row.aggregate_id = format!("{KEYLESS_PREFIX}{}", self.rng.random::<u32>());
+                let number = self.rng.random::<u32>();
+                row.aggregate_id = format!("{KEYLESS_PREFIX}{number}");
+                if self.has_plain_jobs && self.policy.ordering == Ordering::Key {
+                    row.priority = [0, 0, 0, 0, 1, 2][number as usize % 6];
+                }
             } else if delayed && self.rng.random_bool(0.6) {
                 self.make_unique(&mut row);
             }

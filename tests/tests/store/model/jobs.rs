@@ -255,20 +255,22 @@ impl JobCase<'_> {
         !jobs.is_empty()
     }
 
-    /// Asserts that an unordered claim has left no ready job that could run and has a higher, positive priority.
+    /// Asserts that a claim has left no ready job that could run and has a higher, positive priority.
     async fn check_priorities(&mut self, queue: &str, jobs: &[LeasedJob]) {
-        if self.case.policy.ordering == Ordering::None {
-            let seqs = jobs.iter().map(|job| job.event.seq.to_string()).collect::<Vec<_>>().join(", ");
-            let skipped = format!(
-                "SELECT CAST(seq AS text) FROM outbox_tasks
-                 WHERE queue = '{queue}' AND status = 'PENDING' AND available_at IS NULL AND priority > 0
-                   AND priority > (SELECT min(priority) FROM outbox_tasks WHERE seq IN ({seqs}))"
-            );
-            let skipped = self.case.h.texts(&skipped).await;
-            let mut claimable = self.claimable(queue);
-            claimable.retain(|seq| skipped.contains(&seq.to_string()));
-            assert!(claimable.is_empty(), "the urgent jobs {claimable:?} were skipped");
-        }
+        let seqs = jobs.iter().map(|job| job.event.seq.to_string()).collect::<Vec<_>>().join(", ");
+        let priority = match self.case.policy.ordering {
+            Ordering::Key => "CASE aggregate_type WHEN 'outbox-job' THEN priority ELSE 0 END",
+            Ordering::None => "priority",
+        };
+        let skipped = format!(
+            "SELECT CAST(seq AS text) FROM outbox_tasks
+             WHERE queue = '{queue}' AND status = 'PENDING' AND available_at IS NULL AND {priority} > 0
+               AND {priority} > (SELECT min({priority}) FROM outbox_tasks WHERE seq IN ({seqs}))"
+        );
+        let skipped = self.case.h.texts(&skipped).await;
+        let mut claimable = self.claimable(queue);
+        claimable.retain(|seq| skipped.contains(&seq.to_string()));
+        assert!(claimable.is_empty(), "the urgent jobs {claimable:?} were skipped");
     }
 
     /// Finds the jobs that a claim has snoozed. Extends their delay, so that only the test makes them due.

@@ -2,6 +2,8 @@
 //!
 //! - A kind of row (new, due or parked) that has a claimable row gets one within [`MAX_CLAIMS_PER_TURN`] claims.
 //!   This excludes only the first claim, which applies manual changes and makes distant rows ready.
+//! - In an ordered queue, new urgent jobs suspend those turns. Once they have started, one of the most urgent due jobs starts
+//!   within [`MAX_CLAIMS_PER_URGENT_TURN`] claims, whether it was delayed, retried or snoozed.
 //! - Every row that does not fail is delivered within [`MAX_CLAIMS_PER_ROW`] claims per row in the queue, unless an
 //!   earlier row of its key still waits.
 
@@ -14,7 +16,8 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::case::{Case, HOUR};
-use super::reference::{QUEUES, State, failed_blocks};
+use super::reference::{KEYLESS_PREFIX, QUEUES, State, failed_blocks};
+use crate::jobs::worker::keyless;
 
 /// The share of the cases that check progress. The check takes several times as long as the rest of a case.
 pub(super) const SHARE_OF_CASES: f64 = 0.08;
@@ -22,14 +25,17 @@ pub(super) const SHARE_OF_CASES: f64 = 0.08;
 /// The three kinds of row take turns.
 const MAX_CLAIMS_PER_TURN: u32 = 3;
 
+/// Due urgent jobs are sure of only the turn of retries, which is every second turn of due rows.
+const MAX_CLAIMS_PER_URGENT_TURN: u32 = 2 * MAX_CLAIMS_PER_TURN;
+
 /// Each row needs one turn, and may first wait for a turn of a failing row.
 const MAX_CLAIMS_PER_ROW: usize = 2 * MAX_CLAIMS_PER_TURN as usize;
 
-/// The rows of these keys always fail.
-const FAILING_PREFIX: &str = "failing-";
+/// The rows of the keys that contain this text always fail.
+const FAILING_MARK: &str = "failing-";
 
-/// The first attempt for each of these keys fails, so that the key's other rows are parked.
-const FLAKY_PREFIX: &str = "flaky-";
+/// The first attempt for each key that contains this text fails, so that the key's other rows are parked.
+const FLAKY_MARK: &str = "flaky-";
 
 #[derive(Default)]
 pub(super) struct Progress {
@@ -41,6 +47,8 @@ pub(super) struct Progress {
     /// For each claimable row, its kind and the number of consecutive claims in which that kind has had no turn. The
     /// count is per row because a claim may park a due row, after it has rebuilt the block of a manually changed key.
     waits: HashMap<i64, (Available, u32)>,
+    /// The due jobs with the highest priority in an ordered queue, and the number of claims that have passed them over.
+    urgent_wait: (Vec<i64>, u32),
     failed_keys: HashSet<String>,
 }
 
@@ -48,7 +56,10 @@ impl Progress {
     /// Adds a backlog of all kinds of row, and usually limits each claim to one row. No claim may be in flight.
     pub(super) async fn start(case: &mut Case<'_>, window: usize) -> Self {
         case.log_step("checking progress".to_owned());
-        let rows = backlog(&mut case.rng, window);
+        let mut rows = backlog(&mut case.rng, window);
+        if has_urgent_jobs(case) {
+            rows.extend(urgent_jobs(&mut case.rng));
+        }
         case.insert_rows(&rows).await;
         let limits = [(Some(1), None), (None, Some(RateLimit::per_hour(1))), (Some(2), None), (None, None)];
         let &(max_in_flight, rate_limit) = limits.choose(&mut case.rng).expect("there are limits");
@@ -72,14 +83,23 @@ impl Progress {
             self.count_unparking_as_turn();
         }
         let first_rows = self.first_rows(case);
-        let undelivered: Vec<_> =
-            first_rows.iter().filter(|row| !row.key.starts_with(FAILING_PREFIX)).collect();
+        let undelivered: Vec<_> = first_rows.iter().filter(|row| !row.key.contains(FAILING_MARK)).collect();
         if undelivered.is_empty() {
             case.set_limits(QueueLimits::default()).await;
             return false;
         }
         assert!(self.claims_left > 0, "these rows were not delivered in time: {undelivered:#?}");
-        let claimable = self.claimable_rows(case, first_rows).await;
+        let mut claimable = self.claimable_rows(case, first_rows).await;
+        if has_urgent_jobs(case) {
+            let has_new_urgent_jobs = !most_urgent_jobs(case, Available::Ready, &self.rows).await.is_empty();
+            let mut due = most_urgent_jobs(case, Available::Due, &self.rows).await;
+            if has_new_urgent_jobs || is_first_claim {
+                claimable.clear();
+                due.clear();
+            }
+            let has_waited = due.iter().any(|seq| self.urgent_wait.0.contains(seq));
+            self.urgent_wait = (due, if has_waited { self.urgent_wait.1 + 1 } else { 1 });
+        }
         let wait = |row: Row| {
             let earlier = self.waits.get(&row.seq).filter(|(kind, _)| *kind == row.available);
             (row.seq, (row.available, earlier.map_or(0, |(_, claims)| *claims) + 1))
@@ -103,6 +123,14 @@ impl Progress {
 
     /// Records the rows of a claim, and asserts that no kind of row has missed its turn.
     pub(super) fn claimed(&mut self, seqs: &[i64]) {
+        let (urgent, claims) = &mut self.urgent_wait;
+        if urgent.iter().any(|seq| seqs.contains(seq)) {
+            urgent.clear();
+        }
+        assert!(
+            urgent.is_empty() || *claims < MAX_CLAIMS_PER_URGENT_TURN,
+            "none of the urgent jobs {urgent:?} started in {claims} claims"
+        );
         let had_turn = |kind| self.rows.iter().any(|row| row.available == kind && seqs.contains(&row.seq));
         self.waits.retain(|_, (kind, _)| !had_turn(*kind));
         for (seq, (kind, claims)) in &self.waits {
@@ -116,8 +144,7 @@ impl Progress {
 
     /// Returns whether the receiver rejects this attempt for a row of `key`.
     pub(super) fn fails(&mut self, key: &str) -> bool {
-        key.starts_with(FAILING_PREFIX)
-            || key.starts_with(FLAKY_PREFIX) && self.failed_keys.insert(key.to_owned())
+        key.contains(FAILING_MARK) || key.contains(FLAKY_MARK) && self.failed_keys.insert(key.to_owned())
     }
 
     /// Returns the pending rows that wait for no earlier row.
@@ -158,10 +185,35 @@ impl Progress {
     }
 }
 
+fn has_urgent_jobs(case: &Case<'_>) -> bool {
+    case.has_jobs && case.policy.ordering == Ordering::Key
+}
+
+/// Returns the waiting jobs of this kind that have no key and the highest priority, if that is above 0.
+async fn most_urgent_jobs(case: &mut Case<'_>, kind: Available, rows: &[Row]) -> Vec<i64> {
+    let rows = rows.iter().filter(|row| row.queue == QUEUES[0] && !row.settled && row.available == kind);
+    let seqs = rows.fold("0".to_owned(), |list, row| format!("{list}, {}", row.seq));
+    let urgent =
+        format!("outbox_tasks WHERE seq IN ({seqs}) AND aggregate_type = 'outbox-job' AND priority > 0");
+    let select =
+        format!("SELECT CAST(seq AS text) FROM {urgent} AND priority = (SELECT max(priority) FROM {urgent})");
+    case.h.texts(&select).await.iter().map(|seq| seq.parse().expect("seq")).collect()
+}
+
+/// Returns new and delayed jobs without a key that have random priorities. Some fail once, and some always.
+fn urgent_jobs(rng: &mut impl Rng) -> Vec<NewRow> {
+    let job = |n| {
+        let mark = ["", "", FLAKY_MARK, FAILING_MARK][rng.random_range(0..4)];
+        let job = keyless(&format!("{KEYLESS_PREFIX}{mark}urgent-{n}")).priority(rng.random_range(1..4));
+        job.when(if rng.random() { When::In(HOUR) } else { When::Now })
+    };
+    (0..6).map(job).collect()
+}
+
 /// Returns failing and flaky keys, then more new rows than a scan reads, and then as many delayed rows.
 fn backlog(rng: &mut impl Rng, window: usize) -> Vec<NewRow> {
     let mut keys = Vec::new();
-    for (prefix, count, rows) in [(FAILING_PREFIX, rng.random_range(1..5), 2), (FLAKY_PREFIX, 2, 5)] {
+    for (prefix, count, rows) in [(FAILING_MARK, rng.random_range(1..5), 2), (FLAKY_MARK, 2, 5)] {
         keys.extend((0..count * rows).map(|n| format!("{prefix}{}", n % count)));
     }
     keys.shuffle(rng);

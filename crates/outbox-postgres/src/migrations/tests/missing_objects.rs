@@ -3,7 +3,7 @@
 use outbox_store::SchemaState;
 use outbox_tests::postgres::shared;
 
-use super::{Database, INDEX_IS_DONE, WITH_INDEX};
+use super::{Database, INDEX_IS_DONE, index_step};
 use crate::migrations::list::{Change, MIGRATIONS, Migration, newest};
 use crate::migrations::{portable_script, script, state};
 use crate::sql::Schema;
@@ -34,11 +34,13 @@ async fn a_copied_row_does_not_count_as_installed_functions() {
 
 #[tokio::test]
 async fn a_recorded_index_is_built_if_it_is_missing() {
-    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
-    for cause in [script::record(&WITH_INDEX[1]).as_str(), "drop index outbox_by_type"] {
+    let (mut database, (step, _)) = (Database::without_index().await, index_step());
+    for cause in [script::record(step).as_str(), "drop index outbox_urgent_jobs"] {
         database.run(cause).await.unwrap();
-        assert_eq!(database.migrator(60).apply(WITH_INDEX).await.unwrap(), [2], "{cause}");
-        assert_eq!(database.migrator(60).apply(WITH_INDEX).await.unwrap(), [0; 0], "{cause}");
+        let behind = SchemaState::Behind { applied: newest(), needed: newest() };
+        assert_eq!(state_of(&mut database).await, behind, "{cause}");
+        assert_eq!(database.migrator(60).migrate().await.unwrap(), [step.version], "{cause}");
+        assert_eq!(database.migrator(60).migrate().await.unwrap(), [0; 0], "{cause}");
     }
     database.until(INDEX_IS_DONE).await;
 }

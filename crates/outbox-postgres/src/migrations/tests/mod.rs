@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::StoreError;
-use outbox_tests::postgres::{Options, Postgres, shared, until_true};
+use outbox_tests::postgres::{Options, Postgres, psql, shared, until_true};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
 use super::infer_applied;
-use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS};
+use super::list::{Change, FUNCTIONS, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS};
 use super::migrator::Migrator;
-use super::portable_script;
+use super::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 use crate::PostgresOptions;
 use crate::connection::server::Server;
 use crate::sql::Schema;
@@ -51,28 +51,15 @@ async fn an_upgrade_replaces_only_the_original_default_id() {
     }
 }
 
-const WITH_INDEX: &[Migration] = &[
-    Migration {
-        change: Change::Sql {
-            sql: include_str!("../../../migrations/0001_outbox.sql"),
-            marker: "table outbox_tasks",
-            locks: TABLES,
-        },
-        ..MIGRATIONS[0]
-    },
-    Migration {
-        version: 2,
-        name: "0002_index",
-        breaking: false,
-        change: Change::ConcurrentIndex(Index {
-            name: "outbox_by_type",
-            sql: "create index concurrently outbox_by_type on {schema}.outbox_tasks (event_type);",
-        }),
-    },
-];
+/// Returns the migration that builds `outbox_urgent_jobs`, and the migrations before it.
+fn index_step() -> (&'static Migration, &'static [Migration]) {
+    let position = MIGRATIONS.iter().position(|m| matches!(m.change, Change::ConcurrentIndex(_))).unwrap();
+    (&MIGRATIONS[position], &MIGRATIONS[..position])
+}
+
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) select 'Order', '1'";
-const INDEX_IS_DONE: &str = "select indisvalid and exists (select from outbox_migrations where version = 2) \
-                             from pg_index where indexrelid = 'outbox_by_type'::regclass";
+const INDEX_IS_DONE: &str = "select indisvalid and exists (select from outbox_migrations where name like '%_urgent_jobs') \
+                             from pg_index where indexrelid = 'outbox_urgent_jobs'::regclass";
 const LOCK_HOLDER: &str =
     "pg_stat_activity join pg_locks using (pid) where datname = current_database() and locktype = 'advisory'";
 const IS_WAITING: &str =
@@ -94,6 +81,14 @@ impl Database {
     fn migrator(&self, timeout_seconds: u64) -> Migrator {
         let server = Server::new(PostgresOptions::from_url(&self.url).unwrap(), None);
         Migrator::new(Arc::new(server), Schema::new("public").unwrap(), Duration::from_secs(timeout_seconds))
+    }
+
+    /// Returns a database that lacks only the first index, as after a build that was interrupted early.
+    async fn without_index() -> Self {
+        let mut database = Self::with(shared(), MIGRATIONS).await;
+        let forget = super::script::forget(index_step().0);
+        database.run(&format!("drop index outbox_urgent_jobs; {forget}")).await.unwrap();
+        database
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), sqlx::Error> {
@@ -214,7 +209,7 @@ async fn autovacuum_yields_to_a_migration() {
 
 #[tokio::test]
 async fn an_index_build_lets_producers_write_and_resumes_after_an_interruption() {
-    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
+    let mut database = Database::without_index().await;
     let producer = database.open_producer_transaction().await;
     let migrator = database.migrator(60);
     let write_during_the_build = async {
@@ -222,40 +217,40 @@ async fn an_index_build_lets_producers_write_and_resumes_after_an_interruption()
         database.run(&format!("set lock_timeout = '30s'; {INSERT}")).await.unwrap();
     };
     tokio::select! {
-        outcome = migrator.apply(WITH_INDEX) => panic!("the build did not wait for the producer: {outcome:?}"),
+        outcome = migrator.migrate() => panic!("the build did not wait for the producer: {outcome:?}"),
         () = write_during_the_build => {}
     }
     migrator.close().await;
     database.until(&format!("not {IS_WAITING} and not ({INDEX_IS_DONE})")).await;
     producer.close().await.unwrap();
 
-    let (first, second) = tokio::join!(migrator.apply(WITH_INDEX), migrator.apply(WITH_INDEX));
-    assert_eq!([first.unwrap(), second.unwrap()].concat(), [2]);
+    let (first, second) = tokio::join!(migrator.migrate(), migrator.migrate());
+    assert_eq!([first.unwrap(), second.unwrap()].concat(), [index_step().0.version]);
     database.until(INDEX_IS_DONE).await;
 }
 
 #[tokio::test]
 async fn a_slow_index_build_outlasts_the_statement_timeout() {
-    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
+    let mut database = Database::without_index().await;
     let producer = database.open_producer_transaction().await;
     let migrator = database.migrator(5);
-    let (applied, ()) = tokio::join!(migrator.apply(WITH_INDEX), async {
+    let (applied, ()) = tokio::join!(migrator.migrate(), async {
         database.until(IS_WAITING).await;
         tokio::time::sleep(Duration::from_secs(6)).await;
         // The build has reported its blockers. It could deadlock with a query in the transaction that holds the lock.
-        database.until(&format!("select query like 'set local %' from {LOCK_HOLDER}")).await;
+        database.until(&format!("exists (select from {LOCK_HOLDER} and query like 'set local %')")).await;
         drop(producer);
     });
-    assert_eq!(applied.unwrap(), [2]);
+    assert_eq!(applied.unwrap(), [index_step().0.version]);
 }
 
 /// An index build would wait for such a transaction, while the transaction waits for the migration lock.
 #[tokio::test]
 async fn a_process_keeps_no_transaction_open_while_it_waits_for_the_migration_lock() {
-    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
+    let mut database = Database::without_index().await;
     let producer = database.open_producer_transaction().await;
     let (building, waiting) = (database.migrator(60), database.migrator(60));
-    let (built, waited) = tokio::join!(building.apply(WITH_INDEX), async {
+    let (built, waited) = tokio::join!(building.migrate(), async {
         database.until(IS_WAITING).await;
         let is_between_attempts = "exists (select from pg_stat_activity \
             where datname = current_database() and state = 'idle' and query = 'rollback')";
@@ -263,29 +258,49 @@ async fn a_process_keeps_no_transaction_open_while_it_waits_for_the_migration_lo
             database.until(is_between_attempts).await;
             drop(producer);
         };
-        tokio::join!(waiting.apply(WITH_INDEX), release).0
+        tokio::join!(waiting.migrate(), release).0
     });
-    assert_eq!((built.unwrap(), waited.unwrap()), (vec![2], vec![]));
+    assert_eq!((built.unwrap(), waited.unwrap()), (vec![index_step().0.version], vec![]));
+}
+
+/// The build would wait for the script's snapshot, while the script waits for the migration lock.
+#[tokio::test]
+async fn a_script_does_not_wait_for_the_index_build_of_another_process() {
+    let mut database = Database::without_index().await;
+    let (producer, migrator) = (database.open_producer_transaction().await, database.migrator(60));
+    let (built, ()) = tokio::join!(migrator.migrate(), async {
+        database.until(IS_WAITING).await;
+        database.run(&migrations_sql_in_transaction("public", 0).unwrap()).await.unwrap();
+        drop(producer);
+    });
+    assert_eq!(built.unwrap(), [index_step().0.version]);
 }
 
 #[tokio::test]
-async fn printed_scripts_build_an_index_in_a_transaction_only_on_a_tiny_table() {
-    Database::with(shared(), WITH_INDEX).await.until(INDEX_IS_DONE).await;
-
-    let mut database = Database::with(shared(), &WITH_INDEX[..1]).await;
-    database.run(&format!("{INSERT} from generate_series(1, 10000)")).await.unwrap();
-    let in_transaction = portable_script::in_transaction(&[&WITH_INDEX[1]]);
-    let error = database.run(&in_transaction).await.unwrap_err();
-    assert!(error.to_string().contains("CONCURRENTLY"), "{error}");
-
-    let standalone = Schema::new("public").unwrap().render(&portable_script::standalone(&[&WITH_INDEX[1]]));
-    outbox_tests::postgres::psql(&database.url, &standalone).unwrap();
+async fn printed_scripts_build_an_index_in_a_transaction_only_on_a_small_table() {
+    let (step, earlier) = index_step();
+    let complete = migrations_sql("public").unwrap();
+    let mut database = Database::with(shared(), earlier).await;
+    database.run(&complete).await.unwrap();
     database.until(INDEX_IS_DONE).await;
 
-    // An index that was built beforehand is accepted.
-    database
-        .run(&format!("delete from outbox_migrations where version = 2; {in_transaction}"))
-        .await
-        .unwrap();
-    database.until(INDEX_IS_DONE).await;
+    for follows_the_error in [true, false] {
+        let mut database = Database::with(shared(), earlier).await;
+        let grow = format!(
+            "alter table outbox_tasks set (fillfactor = 10); {INSERT} from generate_series(1, 30000)"
+        );
+        database.run(&grow).await.unwrap();
+        let error = database.run(&complete).await.unwrap_err();
+        database.run("rollback").await.unwrap();
+        let script = match follows_the_error {
+            true => {
+                let message = error.as_database_error().unwrap().message();
+                format!("{}\n{complete}", message.split_once("migrate again: ").expect(message).1)
+            }
+            false => migrations_sql_after("public", step.version - 1).unwrap(),
+        };
+        psql(&database.url, &script).unwrap();
+        database.until(INDEX_IS_DONE).await;
+        assert_eq!(database.migrator(60).migrate().await.unwrap(), [0; 0]);
+    }
 }

@@ -2,10 +2,9 @@
 
 use outbox_tests::postgres::{psql, shared};
 
-use super::{Database, INDEX_IS_DONE, WITH_INDEX};
+use super::{Database, INDEX_IS_DONE};
 use crate::migrations::list::{MIGRATIONS, newest};
-use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction, portable_script};
-use crate::sql::Schema;
+use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
 
 async fn number(database: &mut Database, sql: &'static str) -> i64 {
     sqlx::query_scalar(sql).fetch_one(&mut database.connection).await.unwrap()
@@ -39,7 +38,7 @@ async fn on_a_current_database_the_script_only_reads_the_history() {
 async fn an_upgrade_script_works_on_a_schema_without_its_history() {
     let mut database = Database::with(shared(), &MIGRATIONS[..50]).await;
     database.run("delete from outbox_migrations").await.unwrap();
-    database.run(&migrations_sql_after("public", 50).unwrap().repeat(2)).await.unwrap();
+    psql(&database.url, &migrations_sql_after("public", 50).unwrap().repeat(2)).unwrap();
     assert_eq!(number(&mut database, "select count(*) from outbox_ages").await, 0);
     database.migrator(60).migrate().await.unwrap();
     assert_eq!(number(&mut database, "select count(*) from outbox_migrations").await, newest());
@@ -47,9 +46,9 @@ async fn an_upgrade_script_works_on_a_schema_without_its_history() {
 
 #[tokio::test]
 async fn the_script_keeps_a_valid_index_and_replaces_an_invalid_one() {
-    const OID: &str = "select 'outbox_by_type'::regclass::oid::bigint";
-    let mut database = Database::with(shared(), WITH_INDEX).await;
-    let script = Schema::new("public").unwrap().render(&portable_script::standalone(&[&WITH_INDEX[1]]));
+    const OID: &str = "select 'outbox_urgent_jobs'::regclass::oid::bigint";
+    let mut database = Database::with(shared(), MIGRATIONS).await;
+    let script = migrations_sql_after("public", 50).unwrap();
     let original = number(&mut database, OID).await;
     psql(&database.url, &script).unwrap();
     assert_eq!(number(&mut database, OID).await, original);

@@ -35,6 +35,8 @@ begin
     end loop;
     if not found then return; end if;
     exit when v_has_lock;
+    -- The other process has only indexes left to build. A concurrent build waits for this statement, which must not wait in turn.
+    if v_last <= v_version then return; end if;
     if clock_timestamp() > v_give_up_at then
       raise exception 'cannot migrate: another process has been migrating the schema % for 2 minutes. Migrate again when it has '
         'finished', {schema_literal} using errcode = 'lock_not_available';

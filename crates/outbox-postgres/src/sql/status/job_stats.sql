@@ -31,9 +31,9 @@ full_keys as materialized (
 select
   (select count(*) from timed where used > 0 and used >= coalesce(max_retries, $4)) as last_attempt,
   (select count(*) from (
-    select from {schema}.outbox_tasks
+    select aggregate_type from {schema}.outbox_tasks
     where $3 and queue = /*unescape*/($1) and settled_at is null and available_at is null and priority > 0
-    order by priority desc, seq limit $2) x) as priority_ignored,
+    order by priority desc, seq limit $2) x where aggregate_type <> 'outbox-job') as priority_ignored,
   -- Sorting first lets the lookups stop at the first claimable job.
   (select (extract(epoch from now()) - extract(epoch from d.since))::float8
     from (select * from due where (aggregate_type, aggregate_id) not in (select * from full_keys) order by since offset 0) d

@@ -15,7 +15,7 @@ use rusqlite::{Connection, Params, params};
 
 use self::plan::{Candidate, KeyState, MAX_WAITING_JOBS, Plan, plan};
 use super::blocks;
-use super::due_search::{DueRow, DueSearch};
+use super::due_search::{DueRow, DueSearch, UrgentRows};
 use super::keys::{Key, Keys};
 use super::plan::BatchLimits;
 use super::turns::CandidateKind;
@@ -60,7 +60,11 @@ pub(crate) fn select(
     let mut window = limits.rows + EXTRA_ROWS;
     let Plan { pick, park, waiting_count } = loop {
         let mut candidates = parked.clone();
-        let urgent = if limits.urgent_due_rows_go_first() { search.urgent(window)? } else { Vec::new() };
+        let urgent = if limits.urgent_due_rows_go_first() {
+            search.urgent(UrgentRows::All, window)?
+        } else {
+            Vec::new()
+        };
         let is_full = scan.read_due_and_ready(window, retries.iter().chain(&urgent), &mut candidates)?;
         let plan = plan(candidates, &scan.states, max_per_key, limits);
         // The urgent jobs that wait for a slot must leave room for others.

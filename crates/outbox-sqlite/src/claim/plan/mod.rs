@@ -457,7 +457,7 @@ pub(crate) struct UnorderedCandidate {
     pub(crate) bytes: u64,
 }
 
-/// Returns the seqs to claim from an unordered queue, by descending priority and then by seq. `rows` must not contain
+/// Returns the seqs to claim among rows that have no order, by descending priority and then by seq. `rows` must not contain
 /// duplicates, and its due rows must be in the order in which to choose them.
 ///
 /// Urgent rows are chosen first, and then the kind whose turn it is. No rows are parked, so due rows take that turn too.

@@ -29,8 +29,9 @@ full_keys AS (
 SELECT
     (SELECT count(*) FROM timed WHERE used > 0 AND used >= coalesce(max_retries, ?4)),
     (SELECT count(*) FROM (
-        SELECT 1 FROM outbox_tasks INDEXED BY outbox_urgent
-        WHERE ?3 AND queue = ?1 AND settled_at IS NULL AND available_at IS NULL AND priority > 0 LIMIT ?2)),
+        SELECT aggregate_type FROM outbox_tasks INDEXED BY outbox_urgent
+        WHERE ?3 AND queue = ?1 AND settled_at IS NULL AND available_at IS NULL AND priority > 0 LIMIT ?2)
+     WHERE aggregate_type <> 'outbox-job'),
     (SELECT min(d.since) FROM due AS d
      WHERE NOT ?3 AND (d.aggregate_type, d.aggregate_id) NOT IN full_keys OR ?3 AND NOT EXISTS (
             SELECT 1 FROM outbox_claims WHERE queue = ?1 AND key_type = d.aggregate_type AND key_id = d.aggregate_id)

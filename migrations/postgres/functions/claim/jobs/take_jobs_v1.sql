@@ -99,7 +99,8 @@ begin
     v_state.has_other_jobs := v_state.has_other_jobs or v_selection.keys_changed;
     if v_batch is null then return next; return; end if;
   elsif v_state.ready_count > 0 then
-    v_selection := {schema}.outbox_take_jobs_skip_locked_v1(p_queue, p_ordered, v_max_jobs, p_bytes, v_from, v_watch.watch);
+    v_selection := {schema}.outbox_take_jobs_skip_locked_v1(
+      p_queue, p_ordered, v_state.has_urgent_jobs, v_max_jobs, p_bytes, v_from, v_watch.watch);
     v_batch := v_selection.batch; v_bytes := v_selection.bytes;
     if v_batch is null then return next; return; end if;
   end if;

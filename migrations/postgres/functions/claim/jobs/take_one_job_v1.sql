@@ -77,19 +77,24 @@ begin
     return;
   end if;
 
-  -- 3. Lease the first ready job that is not locked, as outbox_start_jobs_v1 would. outbox_take_jobs_skip_locked_v1 explains the
-  -- conditions on xmax.
+  -- 3. Lease the most urgent or else the first ready job that is not locked, as outbox_start_jobs_v1 would.
+  -- outbox_take_jobs_skip_locked_v1 explains the conditions on xmax.
   if v_ready_seqs = '{}' then
     outcome := 'Empty';
   else
     v_ignored := set_config('lock_timeout', '200ms', true);
     update {schema}.outbox_tasks set status = 'PROCESSING', claim_token = p_token + 1, updated_at = v_now,
       available_at = v_now + p_leases_ms[1] * interval '1 ms', last_error = coalesce(last_error, 'no answer yet'), held_since = null
-    where ctid = (
+    where ctid = coalesce((
+        select ctid from {schema}.outbox_tasks
+        where queue = p_queue and seq >= v_ready_seqs[1] and settled_at is null and available_at is null and status = 'PENDING'
+          and priority > 0 and aggregate_type = 'outbox-job' and {schema}.outbox_has_urgent_jobs_index_v1()
+          and xmax <> all(v_watch.watch::xid[]) and age(xmax) not between -10000 and 0
+        order by -priority, seq limit 1 for no key update skip locked), (
         select ctid from {schema}.outbox_tasks
         where queue = p_queue and seq >= v_ready_seqs[1] and settled_at is null and available_at is null and status = 'PENDING'
           and xmax <> all(v_watch.watch::xid[]) and age(xmax) not between -10000 and 0
-        order by seq limit 1 for no key update skip locked)
+        order by seq limit 1 for no key update skip locked))
       and aggregate_type = 'outbox-job' and lost_count <= 0
       and {schema}.outbox_payload_size_v1(payload, payload_bytes)
         + octet_length(concat(aggregate_id, event_type, content_type, headers, destination)) <= c_max_result_bytes

@@ -25,6 +25,7 @@ declare
     p_is_jobs, p_batch_size, p_max_rows, p_max_key_rows, p_max_bytes, p_turn, p_cursor.unclaimable_rows);
   v_first_block_no bigint;
   v_last_block_no bigint;
+  v_urgent_due_jobs tid[];
   v_retries tid[];
   v_scan record; -- outbox_claim_scan_v1 describes the fields.
   v_changed_since timestamptz;
@@ -38,15 +39,36 @@ begin
   next_block_from := least(v_first_block_no, v_last_block_no + 1);
   p_cursor.block_from := next_block_from; next_search_from := p_cursor.search_from;
 
-  -- 2. Scan. The general path also parks the rows that have to wait.
+  -- 2. Scan. Urgent jobs get a batch of their own. The general path also parks the rows that have to wait.
   if not p_is_jobs and not p_cursor.is_full_scan and p_cursor.seq_from > 0 then
     v_scan := {schema}.outbox_claim_fast_path_v1(p_queue, v_plan, p_cursor, v_first_block_no is not null);
   end if;
-  if v_scan is null then
-    if v_plan.turn = 'due' then
-      select * into next_search_from, v_retries
-      from {schema}.outbox_find_due_rows_v1(p_queue, 'retry', v_plan.batch_size, p_cursor.due_from, p_cursor.search_from);
+  if v_scan is null and v_plan.turn = 'due' then
+    select * into next_search_from, v_retries
+    from {schema}.outbox_find_due_rows_v1(p_queue, 'retry', v_plan.batch_size, p_cursor.due_from, next_search_from);
+  end if;
+  if p_is_jobs and p_is_admitted then
+    -- Due ones get the turn of retries, and that of followers if no key is unblocked. Failing jobs therefore starve no other kind.
+    if p_turn = 'retry' or p_turn = 'follower' and (
+        select no from {schema}.outbox_blocked_keys where queue = p_queue and no >= next_block_from and released
+        order by no limit 1) is null then
+      select * into next_search_from, v_urgent_due_jobs
+      from {schema}.outbox_find_due_rows_v1(p_queue, 'urgent job', p_max_rows, p_cursor.due_from, next_search_from);
     end if;
+    -- Usually no job is urgent, and this check costs much less than a selection.
+    if v_urgent_due_jobs is not null or (
+        select seq from {schema}.outbox_tasks
+        where queue = p_queue and settled_at is null and available_at is null
+          and priority > 0 and aggregate_type = 'outbox-job' and {schema}.outbox_has_urgent_jobs_index_v1()
+          and seq >= (select case when p_cursor.is_full_scan then 0 else scan_from end from {schema}.outbox_scan_start_v1(
+            p_cursor.seq_from, p_cursor.due_from, p_cursor.watch, p_cursor.watch_from, p_cursor.watch_due_from))
+        order by -priority, seq limit 1) is not null then
+      v_scan := {schema}.outbox_claim_urgent_jobs_v1(p_queue, v_plan, p_cursor, v_urgent_due_jobs,
+        p_retries => case when p_turn = 'retry' then v_retries end);
+      if v_scan.batch is null then v_scan := null; end if;
+    end if;
+  end if;
+  if v_scan is null then
     v_scan := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_cursor, v_retries, v_first_block_no is not null, p_failed_blocks);
     if v_scan.is_stale then outcome := 'Busy'; has_new_cursor := false; return; end if;
     if v_last_block_no - v_first_block_no > v_plan.max_block_age then
