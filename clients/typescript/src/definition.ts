@@ -16,7 +16,7 @@ export interface DefinitionOptions {
   type: string;
   /** Overrides the queue's retry limit. */
   maxRetries?: number | undefined;
-  /** In queues with `ordering = "none"`, a priority above 0 goes first. */
+  /** A priority above 0 goes first, for jobs without a key and in queues with `ordering = "none"`. */
   priority?: number | undefined;
   /** The seconds after which a job is cancelled and its attempt fails. Overrides the worker's timeout. */
   timeout?: number | undefined;

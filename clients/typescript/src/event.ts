@@ -14,7 +14,7 @@ interface CommonOptions extends SchemaOption {
   delay?: number | undefined;
   /** The earliest time of delivery, instead of a `delay`. With a time in the past, the job is ready at once. */
   runAt?: Date | undefined;
-  /** In queues with `ordering = "none"`, a priority above 0 goes first. */
+  /** A priority above 0 goes first, for jobs without a key and in queues with `ordering = "none"`. */
   priority?: number | undefined;
   /** Overrides the queue's retry limit. */
   maxRetries?: number | undefined;

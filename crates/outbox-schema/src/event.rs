@@ -188,8 +188,8 @@ impl NewEvent {
         Self { max_retries: Some(max_retries), ..self }
     }
 
-    /// Sets the priority. Events with a priority above 0 are delivered first, highest first. Only queues with
-    /// `ordering = "none"` use priorities.
+    /// Sets the priority. Events with a priority above 0 are delivered first, highest first. In an ordered
+    /// queue, which is the default, only jobs without an ordering key have priorities.
     #[must_use]
     pub fn priority(self, priority: i16) -> Self {
         Self { priority, ..self }

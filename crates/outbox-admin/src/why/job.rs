@@ -128,7 +128,7 @@ pub(super) fn long_run_advice(view: &View, queue: &str, job: Uuid) -> String {
 fn priority_ignored(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
     (stats.priority_ignored > 0).then(|| {
         let title = format!("Queue {:?} ignores the priority of {}", stats.queue, counted(stats.priority_ignored, "job"));
-        let text = "Priorities apply only with ordering = \"none\". Change the queue's policy, or put urgent jobs in a queue of their own.";
+        let text = "A job with an ordering key keeps its place in an ordered queue. Enqueue urgent jobs without a key, or set ordering = \"none\" in the queue's policy.";
         let reason = Reason::new(ReasonCode::PriorityIgnored, Severity::Notice, title, text.to_owned());
         reason.command(&CommandLine::new("jobs").operand(&stats.queue))
     })

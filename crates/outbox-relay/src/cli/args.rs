@@ -542,7 +542,7 @@ pub(super) struct EnqueueArgs {
     #[arg(long, value_name = "N")]
     pub(super) max_retries: Option<u32>,
 
-    /// Events with a higher priority are delivered first (only in queues with ordering = "none")
+    /// A priority above 0 goes first, for jobs without an ordering key and in queues with ordering = "none"
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
     pub(super) priority: i16,
 }

@@ -31,7 +31,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
     warn_about_likely_mistakes(settings, &args);
-    let prioritized_queue = (args.priority > 0).then(|| args.queue.clone());
+    let has_key = args.aggregate_type.as_deref().is_some_and(|name| name != KEYLESS_JOB_TYPE);
+    let has_sink = settings.queues.iter().any(|queue| queue.policy.name == args.queue);
+    let prioritized_queue = (args.priority > 0 && (has_key || has_sink)).then(|| args.queue.clone());
     let event = event(args)?;
     event.validate().map_err(|error| match error {
         EnqueueError::NotJson(cause) => {
@@ -51,8 +53,8 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
         && timeout(LOOKUP_TIMEOUT, ordering(settings, &queue)).await == Ok(Some(Ordering::Key))
     {
         out::warning(format_args!(
-            "--priority has no effect, because queue {queue:?} keeps each key in order. Set its ordering = \"none\", or \
-             use a queue of its own for urgent work."
+            "--priority has no effect, because queue {queue:?} keeps each key in order. There, only jobs without an \
+             ordering key have priorities. Set its ordering = \"none\", or use a queue of its own for urgent work."
         ));
     }
     match enqueued {

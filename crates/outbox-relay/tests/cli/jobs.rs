@@ -185,18 +185,20 @@ fn jobs_move_into_and_out_of_a_paused_job_queue() {
 #[test]
 fn enqueue_warns_about_a_priority_that_the_queue_ignores() {
     let sandbox = Sandbox::migrated();
-    let warns = |queue, priority| {
-        let outcome = sandbox.run(&["enqueue", "--queue", queue, "--type", "a", "--priority", priority]);
+    let with_key = ["--aggregate-type", "User", "--aggregate-id", "1"];
+    let warns = |queue, priority, key: &[&str]| {
+        let outcome = sandbox
+            .run(&[&["enqueue", "--queue", queue, "--type", "a", "--priority", priority], key].concat());
         assert_eq!(outcome.code, 0, "{outcome:?}");
         outcome.stderr.contains("--priority has no effect")
     };
-    assert!(warns("default", "1") && !warns("default", "0"));
-    assert!(!warns("mail", "1"), "the queue's first worker has yet to choose the ordering");
+    assert!(warns("default", "1", &[]) && !warns("default", "0", &[]));
+    assert!(!warns("mail", "1", &with_key), "the queue's first worker has yet to choose the ordering");
     for (ordering, is_ignored) in [("key", true), ("none", false)] {
         let ordering = format!("--set=queues.mail.ordering={ordering}");
         sandbox
             .run(&["work", "mail", "--once", "--set=queues.mail.workers=true", &ordering, "--", "true"])
             .success();
-        assert_eq!(warns("mail", "1"), is_ignored);
+        assert_eq!((warns("mail", "1", &with_key), warns("mail", "1", &[])), (is_ignored, false));
     }
 }

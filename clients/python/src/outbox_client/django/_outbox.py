@@ -11,7 +11,7 @@ from .._handler import Handler
 
 SETTINGS = ("CONFIG", "ENGINE", "TOKEN", "URL")
 
-# Tasks get queues of their own, because their priorities need a policy that ignores ordering keys.
+# Tasks get queues of their own, because their stored policies have `ordering = "none"`.
 TASK_QUEUE_PREFIX = "tasks-"
 
 
