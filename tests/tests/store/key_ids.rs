@@ -108,7 +108,10 @@ fn create_file(directory: &TempDir, script: &str) -> Result<PathBuf> {
 }
 
 fn id_in(file: &Path) -> Result<Uuid> {
-    Ok(outbox_schema::rusqlite::id_for_key(&rusqlite::Connection::open(file)?, "default", KEY)?)
+    let connection = rusqlite::Connection::open(file)?;
+    // This creates a second `sqlite_sequence`.
+    connection.execute_batch("CREATE TEMP TABLE scratch (id INTEGER PRIMARY KEY AUTOINCREMENT)")?;
+    Ok(outbox_schema::rusqlite::id_for_key(&connection, "default", KEY)?)
 }
 
 #[tokio::test]
