@@ -13,6 +13,8 @@ from processes import TIMEOUT
 from servers import ROOT
 
 RELEASE = "477eae71"
+# This client has the same code for ids as that of 0.1.4.
+ARCHIVE = Path(__file__).with_name("released") / "python-c840a1a1.zip"
 
 # Each program enqueues an event with a key, and prints its id or "duplicate".
 PYTHON_PROGRAM = """
@@ -42,8 +44,7 @@ each_database = pytest.mark.parametrize("kind", ["postgres", "sqlite", "sqlite-s
 @pytest.fixture
 def enqueue(language, node_app):
     def run(database, key, *, is_released=False):
-        archive = Path(__file__).with_name("released") / f"python-{RELEASE}.zip"
-        environment = os.environ | ({"PYTHONPATH": str(archive)} if is_released else {})
+        environment = os.environ | ({"PYTHONPATH": str(ARCHIVE)} if is_released else {})
         command = ["node", "--input-type=module", "-e", NODE_PROGRAM]
         if is_released or language == "python":
             command = [sys.executable, "-c", PYTHON_PROGRAM]
