@@ -2,17 +2,15 @@
 
 pub mod sources;
 
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use rusqlite::config::DbConfig;
 use tempfile::TempDir;
 
 use crate::fixture::{Database, Engine};
-use crate::postgres::{Options, psql, shared};
+use crate::postgres::{psql, shared};
 
 /// The folders of the saved databases, oldest first.
 pub const RELEASES: [&str; 7] =
@@ -42,11 +40,7 @@ pub async fn restore(release: &str, engine: Engine, directory: &Path) -> Result<
         return Ok(format!("sqlite://{}", file.display()));
     }
     let url = shared().create_database().await?;
-    let program = Options::installed()?.bin.join("psql");
-    let load = [OsStr::new("-q"), "-v".as_ref(), "ON_ERROR_STOP=1".as_ref(), "-f".as_ref()];
-    let loaded =
-        Command::new(program).args(load).arg(released(release, "postgres.sql")).arg(&url).output()?;
-    ensure!(loaded.status.success(), "{}", String::from_utf8_lossy(&loaded.stderr));
+    psql(&url, &std::fs::read_to_string(released(release, "postgres.sql"))?)?;
     Ok(url)
 }
 

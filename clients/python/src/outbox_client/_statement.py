@@ -25,8 +25,8 @@ class Statement:
     sqlite: tuple[str, Parameters]
     # If set, the statement needs a transaction, and this is the error for a connection without one.
     autocommit_error: str | None = None
-    # The SQL has `{schema}` before the names of other objects that are in this schema. `{database}` is the same,
-    # but defaults to SQLite's `main`, so that a temporary table cannot hide the object.
+    # The SQL has `{schema}` before the names of other objects that are in this schema. `{database}` is the
+    # same, but defaults to SQLite's `main`, so that a temporary table cannot hide the object.
     schema: str | None = None
 
     def render(self, dialect: str, style: Style) -> tuple[str, Parameters]:

@@ -117,16 +117,28 @@ async fn the_documented_upgrade_keeps_every_release_replicating() -> Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_recovers_if_its_publisher_was_migrated_first() -> Result<()> {
     let server = start_server()?;
+    let replication = Replication::start(&server, "477eae71").await?;
+    replication.publisher.cli.succeeds(&["migrate", "up"])?;
+    replication.follow_the_manual()?;
+    replication.switch_over().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscriber_recovers_if_it_has_received_the_records_of_later_migrations() -> Result<()> {
+    let server = start_server()?;
     let mut replication = Replication::start(&server, RELEASE_WITH_DEFERRED_BLOCKS).await?;
     let Replication { publisher, subscriber } = &mut replication;
-    // With these rows, the migration's own transaction would already fail on the subscriber.
+    // With these rows, or without the new table, the migration's own transaction would already fail on the subscriber.
     sql(&mut publisher.db, "truncate outbox_queues, outbox_claims, outbox_tasks, outbox_blocked_keys")
+        .await?;
+    sql(&mut subscriber.db, "create table outbox_identity (id_offset bigint, created_at timestamptz)")
         .await?;
     // The changelog of 0.1.2 had this step.
     sql(&mut subscriber.db, "alter table outbox_tries add worker text").await?;
     publisher.cli.succeeds(&["migrate", "up"])?;
     sql(&mut publisher.db, "insert into outbox_queues (queue) values ('default')").await?;
     until_true(&mut subscriber.db, "select max(version) > 40 from outbox_migrations").await?;
+    sql(&mut subscriber.db, "drop table outbox_identity").await?;
     ensure!(subscriber.cli.succeeds(&["migrate", "status"])?.contains("behind"));
     subscriber.cli.fails(&["check"], &["migration 40"])?;
     replication.follow_the_manual()?;

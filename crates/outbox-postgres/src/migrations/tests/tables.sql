@@ -9,10 +9,10 @@ select t.relname::text, concat_ws(E'\n',
         'GENERATED ' || case attidentity when 'a' then 'ALWAYS' when 'd' then 'BY DEFAULT' end || ' AS IDENTITY')
       from pg_attribute left join pg_attrdef on adrelid = attrelid and adnum = attnum
       where attrelid = t.oid and attnum > 0 and not attisdropped order by attnum)
-    -- Since PostgreSQL 18, this catalog also has the NOT NULL constraints.
+    -- This catalog also has constraint triggers and, since PostgreSQL 18, the NOT NULL constraints.
     || array(
       select format('CONSTRAINT %s %s', conname, pg_get_constraintdef(oid, true))
-      from pg_constraint where conrelid = t.oid and contype <> 'n' order by conname),
+      from pg_constraint where conrelid = t.oid and contype not in ('n', 't') order by conname),
     E',\n  '), ' WITH (' || array_to_string(t.reloptions, ', ') || ')'),
   (select string_agg(pg_get_indexdef(i.oid, 0, true) || ';', E'\n' order by i.relname)
     from pg_index join pg_class i on i.oid = indexrelid where indrelid = t.oid and not indisprimary))
