@@ -24,11 +24,8 @@ def conn(outbox):
 
 
 def test_idempotent_ids_match_the_shared_vectors(outbox, conn):
-    set_offset = "UPDATE sqlite_sequence SET seq = ? WHERE name = 'outbox_identity'"
     for case in VECTORS["idempotent_ids"]:
-        outbox.query(
-            "UPDATE outbox_identity SET id_offset = ?" if outbox.is_postgres else set_offset, case["offset"]
-        )
+        outbox.query("INSERT INTO outbox_identity VALUES (?)", case["offset"])
         options = {"idempotency_key": case["key"], "schema": outbox.schema}
         assert enqueue(conn, "Order", "101", queue=case["queue"], **options) == case["id"]
         assert enqueue_job(conn, case["queue"], "welcome", **options) is None

@@ -97,6 +97,13 @@ CREATE TABLE IF NOT EXISTS outbox_identity (
     id_offset INTEGER PRIMARY KEY AUTOINCREMENT CHECK (id_offset BETWEEN 0 AND 281474976710655)
 );
 
+-- A new row replaces the offset, so that a data-only restore brings the original's.
+CREATE TRIGGER IF NOT EXISTS outbox_replace_offset BEFORE INSERT ON outbox_identity
+BEGIN
+    DELETE FROM outbox_identity;
+    UPDATE sqlite_sequence SET seq = NEW.id_offset WHERE name = 'outbox_identity';
+END;
+
 -- A source that is already complete, or has had events, keeps its ids.
 INSERT INTO outbox_identity (id_offset)
 SELECT random() & 281474976710655

@@ -25,8 +25,7 @@ after(close);
 
 test("idempotent ids match the shared vectors", async () => {
   for (const { queue, key, offset, id } of vectors.idempotent_ids) {
-    if (isPostgres) await query(`UPDATE ${table("outbox_identity")} SET id_offset = ${offset}`);
-    else await query(`UPDATE sqlite_sequence SET seq = ${offset} WHERE name = 'outbox_identity'`);
+    await query(`INSERT INTO ${table("outbox_identity")} VALUES (${offset})`);
     assert.equal(await enqueue(conn, "Order", "101", {}, { queue, idempotencyKey: key, schema }), id);
     assert.equal(await enqueueJob(conn, queue, "welcome", {}, { idempotencyKey: key, schema }), null);
     assert.equal((await getJob(conn, id, { schema })).queue, queue);

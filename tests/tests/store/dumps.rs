@@ -39,17 +39,18 @@ async fn schema_only(from: &str) -> String {
 #[tokio::test]
 async fn a_restore_keeps_every_id_and_seq() -> anyhow::Result<()> {
     const DATA: &str = "--data-only -t outbox_tasks -t outbox_identity";
-    let new = Outbox::new().await?;
-    // These are migrated before the second original.
-    let mut targets = Vec::new();
-    for options in [DATA.to_owned(), format!("{DATA} --rows-per-insert=3")].iter().cycle().take(4) {
-        targets.push((options.clone(), installed(shared()).await?.url));
-    }
-    for mut original in [new, upgraded("").await?] {
+    for is_upgraded in [false, true] {
+        let older = installed(shared()).await?.url;
+        let mut original = if is_upgraded { upgraded("").await? } else { installed(shared()).await? };
         for _ in 0..3 {
             original.overtake(&event("?"), "commit").await?;
         }
-        for (options, url) in targets.drain(..2).chain([(String::new(), shared().create_database().await?)]) {
+        for (options, url) in [
+            (DATA.to_owned(), older),
+            (format!("{DATA} --rows-per-insert=3"), installed(shared()).await?.url),
+            (format!("{DATA} --disable-triggers"), installed(shared()).await?.url),
+            (String::new(), shared().create_database().await?),
+        ] {
             dump_and_restore(&original.url, &options, &url);
             let mut copy = Outbox::open(url).await?;
             assert_eq!(identities(&mut copy).await?, identities(&mut original).await?, "{options}");

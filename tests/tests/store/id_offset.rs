@@ -76,8 +76,8 @@ async fn an_applications_function_enqueues_with_a_key_for_a_role_without_privile
 async fn a_logical_subscriber_has_the_publishers_ids_and_seqs() -> Result<()> {
     // Creating a replication slot waits for every transaction on the server.
     let server = Postgres::start(Options { fsync: false, ..Options::installed()? })?;
-    let mut publisher = installed(&server).await?;
     let mut subscriber = installed(&server).await?;
+    let mut publisher = installed(&server).await?;
     publisher.overtake(&event("?"), "commit").await?;
     sql(&mut publisher.db, "create publication outbox for table outbox_tasks, outbox_identity").await?;
     sql(&mut publisher.db, "select pg_create_logical_replication_slot('mirror', 'pgoutput')").await?;

@@ -120,7 +120,7 @@ async fn every_call_stores_the_ids_of_the_shared_vectors_on_postgres() -> Result
     let setup = r#"SET search_path = "my ""out box"; GRANT SELECT (id) ON outbox_tasks TO PUBLIC"#;
     sqlx::raw_sql(setup).execute(&mut db.owner).await?;
     for IdCase { queue, key, offset, id } in vectors().idempotent_ids {
-        sqlx::query("UPDATE outbox_identity SET id_offset = $1").bind(offset).execute(&mut db.owner).await?;
+        sqlx::query("INSERT INTO outbox_identity VALUES ($1)").bind(offset).execute(&mut db.owner).await?;
         for call in CALLS {
             for expected in [Enqueued::Inserted(id.parse()?), Enqueued::Duplicate(id.parse()?)] {
                 let enqueued = on_postgres(call, &db.url, "my \"out box", event(&queue, &key)).await?;
@@ -142,7 +142,7 @@ async fn every_call_stores_the_ids_of_the_shared_vectors_on_sqlite() -> Result<(
     let file = create_file(&directory, &outbox_sqlite::migrations_sql())?;
     let owner = rusqlite::Connection::open(&file)?;
     for IdCase { queue, key, offset, id } in vectors().idempotent_ids {
-        owner.execute("UPDATE sqlite_sequence SET seq = ? WHERE name = 'outbox_identity'", [offset])?;
+        owner.execute("INSERT INTO outbox_identity VALUES (?)", [offset])?;
         for call in CALLS {
             for expected in [Enqueued::Inserted(id.parse()?), Enqueued::Duplicate(id.parse()?)] {
                 assert_eq!(

@@ -47,7 +47,6 @@ async fn only_one_change_of_a_revision_is_saved() {
 #[tokio::test]
 async fn a_tick_gets_the_databases_offset_and_a_manual_run_keeps_its_id() {
     on_each_engine(async |h| {
-        h.sql("DELETE FROM outbox_identity").await;
         h.sql("INSERT INTO outbox_identity (id_offset) VALUES (281474976710655)").await;
         let store = h.store().await;
         let schedules = store.schedules().unwrap();
