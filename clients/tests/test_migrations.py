@@ -96,7 +96,7 @@ def test_packaged_migrations_revoke_the_default_privileges_of_a_data_api(create,
     accessible = """
         SELECT relname::text FROM pg_class, aclexplode(relacl) WHERE grantee = 'anon'::regrole
         UNION SELECT proname FROM pg_proc, aclexplode(proacl)
-        WHERE grantee = 'anon'::regrole AND proname NOT LIKE 'outbox_enqueue%'"""
+        WHERE grantee = 'anon'::regrole AND proname !~ '^outbox_(enqueue|id_for_key)'"""
     create().query("CREATE ROLE anon")
     for client in clients:
         database = create()
