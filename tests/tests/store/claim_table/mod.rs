@@ -158,10 +158,13 @@ async fn work_beside_ignored_priorities(db: &Database, kind: Kind) -> Vec<u64> {
     for backlog in [200, 2000] {
         let mut queue = Queue::new(db, kind).await;
         queue.insert(Rows::Urgent(2), backlog, State::New, "backlog").await;
+        // The first claims add a level to the indexes that the queues share, so they come before all measurements.
+        for _ in 0..3 {
+            work_per_claim(db, &mut queue).await;
+        }
         queues.push(queue);
     }
     for queue in &mut queues {
-        work_per_claim(db, queue).await;
         work.push(work_per_claim(db, queue).await);
     }
     db.clear().await;
