@@ -2,11 +2,11 @@
 
 import sys
 from urllib.parse import urlsplit
+from uuid import uuid7
 
 import django
 from django.conf import settings
 from django.db import models, router, transaction
-from uuid6 import uuid7
 
 
 def database(url):

@@ -2,10 +2,10 @@
 
 import json
 import sys
+from uuid import uuid7
 
 from peewee import BigIntegerField, Model, TextField
 from playhouse.db_url import connect
-from uuid6 import uuid7
 
 db = connect(sys.argv[1])
 

@@ -1,10 +1,10 @@
 """Places an order with SQLAlchemy 2, on PostgreSQL or SQLite: python with_sqlalchemy.py URL ORDER [--rollback]"""
 
 import sys
+from uuid import uuid7
 
 from sqlalchemy import JSON, BigInteger, Text, Uuid, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
-from uuid6 import uuid7
 
 
 class Base(DeclarativeBase):

@@ -1,11 +1,11 @@
 """Places an order with Tortoise 1, on PostgreSQL or SQLite: python with_tortoise.py URL ORDER [--rollback]"""
 
 import sys
+from uuid import uuid7
 
 from tortoise import Tortoise, fields, run_async
 from tortoise.models import Model
 from tortoise.transactions import in_transaction
-from uuid6 import uuid7
 
 
 class Order(Model):
