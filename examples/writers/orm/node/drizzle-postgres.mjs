@@ -1,8 +1,8 @@
 // Places an order with Drizzle on PostgreSQL: node drizzle-postgres.mjs URL ORDER [--rollback]
+import { randomUUIDv7 } from "node:crypto";
 import { TransactionRollbackError } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { bigint, json, pgTable, text, uuid } from "drizzle-orm/pg-core";
-import { v7 as uuidv7 } from "uuid";
 
 const orders = pgTable("orders", {
   id: text().primaryKey(),
@@ -21,7 +21,7 @@ const outboxTasks = pgTable("outbox_tasks", {
 /** Inserts the order and tells of it, in this transaction. */
 async function placeOrder(tx, orderId, totalCents) {
   await tx.insert(orders).values({ id: orderId, totalCents });
-  const id = uuidv7();
+  const id = randomUUIDv7();
   await tx.insert(outboxTasks).values({
     id,
     aggregateType: "Order",

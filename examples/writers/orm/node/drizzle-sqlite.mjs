@@ -1,14 +1,14 @@
 // Places an order with Drizzle on SQLite: node drizzle-sqlite.mjs FILE ORDER [--rollback]
+import { randomUUIDv7 } from "node:crypto";
 import { TransactionRollbackError } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/better-sqlite3";
 import { integer, sqliteTable, text } from "drizzle-orm/sqlite-core";
-import { v7 as uuidv7 } from "uuid";
 
 const orders = sqliteTable("orders", { id: text().primaryKey(), totalCents: integer("total_cents").notNull() });
 
 /** Only what is written. */
 const outboxTasks = sqliteTable("outbox_tasks", {
-  id: text().notNull().$defaultFn(uuidv7),
+  id: text().notNull().$defaultFn(randomUUIDv7),
   aggregateType: text("aggregate_type").notNull(),
   aggregateId: text("aggregate_id").notNull(),
   eventType: text("event_type"),
@@ -19,7 +19,7 @@ const outboxTasks = sqliteTable("outbox_tasks", {
 /** Inserts the order and tells of it, in this transaction. */
 function placeOrder(tx, orderId, totalCents) {
   tx.insert(orders).values({ id: orderId, totalCents }).run();
-  const id = uuidv7();
+  const id = randomUUIDv7();
   tx.insert(outboxTasks)
     .values({
       id,

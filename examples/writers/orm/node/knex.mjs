@@ -1,13 +1,13 @@
 // Places an order with Knex 3, on PostgreSQL or SQLite: node knex.mjs URL|FILE ORDER [--rollback]
+import { randomUUIDv7 } from "node:crypto";
 import knex from "knex";
-import { v7 as uuidv7 } from "uuid";
 
 const [place, orderId, ...flags] = process.argv.slice(2);
 
 /** Inserts the order and tells of it, in this transaction. */
 async function placeOrder(transaction, orderId, totalCents) {
   await transaction("orders").insert({ id: orderId, total_cents: totalCents });
-  const id = uuidv7();
+  const id = randomUUIDv7();
   await transaction("outbox_tasks").insert({
     id,
     aggregate_type: "Order",

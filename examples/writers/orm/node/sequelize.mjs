@@ -1,6 +1,6 @@
 // Places an order with Sequelize 6, on PostgreSQL or SQLite: node sequelize.mjs URL ORDER [--rollback]
+import { randomUUIDv7 } from "node:crypto";
 import { DataTypes, Sequelize } from "sequelize";
-import { v7 as uuidv7 } from "uuid";
 
 const [url, orderId, ...flags] = process.argv.slice(2);
 const db = new Sequelize(url, { logging: false });
@@ -15,7 +15,7 @@ const Order = db.define(
 const OutboxTask = db.define(
   "OutboxTask",
   {
-    id: { type: DataTypes.UUID, primaryKey: true, defaultValue: () => uuidv7() },
+    id: { type: DataTypes.UUID, primaryKey: true, defaultValue: () => randomUUIDv7() },
     aggregateType: { type: DataTypes.TEXT, field: "aggregate_type" },
     aggregateId: { type: DataTypes.TEXT, field: "aggregate_id" },
     eventType: { type: DataTypes.TEXT, field: "event_type" },

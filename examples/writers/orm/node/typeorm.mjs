@@ -1,6 +1,6 @@
 // Places an order with TypeORM, on PostgreSQL or SQLite: node typeorm.mjs URL|FILE ORDER [--rollback]
+import { randomUUIDv7 } from "node:crypto";
 import { DataSource, EntitySchema } from "typeorm";
-import { v7 as uuidv7 } from "uuid";
 
 const [place, orderId, ...flags] = process.argv.slice(2);
 const postgres = place.startsWith("postgres://");
@@ -31,7 +31,7 @@ const OutboxTask = new EntitySchema({
 /** Inserts the order and tells of it, in the manager's transaction. */
 async function placeOrder(manager, orderId, totalCents) {
   await manager.insert(Order, { id: orderId, totalCents });
-  const id = uuidv7();
+  const id = randomUUIDv7();
   // Not save: with the id of an event that is there already it overwrites that event.
   await manager.insert(OutboxTask, {
     id,
