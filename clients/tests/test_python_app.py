@@ -6,8 +6,9 @@ import signal
 import subprocess
 import sys
 from contextlib import closing
-from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pydantic
 import pytest
@@ -185,7 +186,7 @@ def test_options_are_stored_and_mistakes_write_nothing(outbox):
         return order_id, job.event_type
 
     assert send(7) == (7, "receipt")
-    tomorrow = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=1)
+    tomorrow = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     with closing(outbox.connect()) as conn:
         for call, message in [
             (lambda: send.enqueue(conn, "7"), "payload: expected int"),
@@ -216,18 +217,55 @@ def test_an_optional_parameter_gets_the_job_only_by_its_name_or_annotation():
     def by_annotation(_, context: Job | None = None):
         return context
 
-    def by_postponed_annotation(_, context: "Optional[Job]" = None):  # noqa: F821
+    def by_postponed_annotation(_, context: "Optional[Job]" = None):  # noqa: F821, UP037
+        return context
+
+    def by_deferred_annotation(_, context: Optional[Job] = None):  # noqa: F821
+        return context
+
+    type MaybeJob = Job | None
+
+    def by_alias(_, context: MaybeJob = None):
         return context
 
     def close_account(_, erase_data: bool = False):
         return erase_data
 
     app = Outbox()
-    for function in [by_name, by_annotation, by_postponed_annotation, lambda _, required: required]:
+    annotated = [by_annotation, by_postponed_annotation, by_deferred_annotation, by_alias]
+    for function in [by_name, *annotated, lambda _, required: required]:
         assert isinstance(app.job(queue="mail")(function)(7), Job)
     assert app.job(queue="mail")(close_account)(7) is False
     app.cron("@daily", queue="mail", name="purge")(lambda dry_run=False: dry_run)
     assert app._handlers["mail"]["purge"].function(Job.for_test()) is False
+
+
+def test_an_annotation_can_name_a_class_that_is_defined_later_or_only_for_a_type_checker(sqlite):
+    app = Outbox()
+
+    @app.job(queue="mail")
+    def total(prices: list[Price] | None, job: Job) -> OnlyForTypeChecker:  # noqa: F821
+        return sum(price.cents for price in prices)
+
+    @app.job(queue="mail")
+    def unresolved(price: OnlyForTypeChecker):  # noqa: F821
+        pass
+
+    def scale(factor, price: Price):
+        return factor * price.cents
+
+    double = app.job(queue="mail", type="double")(partial(scale, 2))
+
+    @dataclass
+    class Price:
+        cents: int
+
+    with closing(sqlite.connect()) as conn:
+        with pytest.raises(TypeError, match="unresolved: cannot resolve the payload's annotation"):
+            unresolved.enqueue(conn, 1)
+        total.enqueue(conn, [Price(1), Price(2)])
+        double.enqueue(conn, Price(4))
+        assert [job.result for job in testing.drain(app, conn)] == [3, 8]
 
 
 def test_a_job_needs_no_payload(sqlite):
@@ -253,7 +291,7 @@ def test_a_job_needs_no_payload(sqlite):
 def test_many_jobs_are_stored_like_single_ones_or_not_at_all(outbox):
     send = Outbox(schema=outbox.schema).job(queue="mail", type="send", max_retries=3)(lambda _: None)
     payloads = [None, "%s ? $1 \0 \ud800 é \\u0000", {"a": [2**70, 0.1]}, *range(3000)]
-    run_at = datetime.now(timezone.utc) + timedelta(days=1)
+    run_at = datetime.now(UTC) + timedelta(days=1)
     options = {"key": ("Order", 7), "headers": {"a": "b"}, "run_at": run_at, "priority": -2}
     with closing(outbox.connect()) as conn:
         for arguments, extra, message in [

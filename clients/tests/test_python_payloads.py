@@ -9,12 +9,11 @@ import traceback
 from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from typing import Annotated, Literal, NewType, TypedDict
+from typing import Annotated, Literal, Never, NewType, NotRequired, ReadOnly, TypedDict
 from uuid import UUID
 
 import pydantic
 import pytest
-from typing_extensions import NotRequired
 
 from outbox_client._payload_type import PayloadType
 
@@ -38,7 +37,34 @@ class Size(enum.Enum):
 
 class Options(TypedDict):
     gift: bool
-    note: "NotRequired[str]"
+    note: "NotRequired[str]"  # noqa: UP037
+
+
+class Parcel(TypedDict, closed=True):
+    line: ReadOnly[Line]
+    note: "ReadOnly[NotRequired[str]]"  # noqa: UP037
+
+
+class Prices(TypedDict, extra_items=ReadOnly["Decimal"]):
+    currency: str
+
+
+class SalePrices(Prices):
+    pass
+
+
+class Empty(TypedDict, extra_items=Never):
+    pass
+
+
+type Tree = Line | list[Tree]
+type Pair[Item] = tuple[Item, Item]
+type Unresolved = Missing  # noqa: F821
+
+
+@dataclass
+class Box[Item]:
+    item: Item
 
 
 class Customer(pydantic.BaseModel, strict=True):
@@ -49,7 +75,7 @@ class Customer(pydantic.BaseModel, strict=True):
 @dataclass
 class Line:
     price: Decimal
-    parts: list["Line"] = field(default_factory=list)
+    parts: list["Line"] = field(default_factory=list)  # noqa: UP037
 
 
 @dataclass
@@ -68,6 +94,11 @@ class Refund:
         (dict[int, set[Size]], {7: {Size.PRICED}}, {"7": ["1.5"]}),
         (dict[Size, Literal[1, "a"]], {Size.SMALL: "a"}, {"s": "a"}),
         (Options, {"gift": True}, {"gift": True}),
+        (Parcel, {"line": Line(Decimal(1))}, {"line": {"price": "1", "parts": []}}),
+        (Prices, {"currency": "EUR", "tea": Decimal(2)}, {"currency": "EUR", "tea": "2"}),
+        (SalePrices, {"currency": "EUR", "tea": Decimal(1)}, {"currency": "EUR", "tea": "1"}),
+        (Tree, [[Line(Decimal(1))]], [[{"price": "1", "parts": []}]]),
+        (set[frozendict[int, Decimal]], {frozendict({7: Decimal(1)})}, [{"7": "1"}]),
         (
             Line | None,
             Line(Decimal("0.10"), [Line(Decimal(2))]),
@@ -112,6 +143,7 @@ def test_a_model_arrives_with_the_same_set_fields():
     for kind, fields in [
         (Update, {"name": None}),
         (Update, nested),
+        (pydantic.RootModel[frozendict[str, Address]], {"home": {"city": "a"}}),
         (pydantic.RootModel[list[Update]], [{}]),
     ]:
         assert arrival(kind.model_validate(fields)).model_dump(exclude_unset=True) == fields
@@ -154,6 +186,14 @@ def test_an_error_names_the_field_without_its_value():
         (encode, {1: secret, "1": 2}, object, "payload: has two keys that are the same"),
         (encode, (1, 2), tuple[int], "payload: must have 1 items, not 2"),
         (encode, {"gift": True, secret: 1}, Options, "payload: has a key that Options does not declare"),
+        (encode, {secret: 1}, Empty, "payload: has a key that Empty does not declare"),
+        (encode, {"currency": "EUR", secret: secret}, Prices, "payload[...]: expected Decimal, got str"),
+        (encode, {"currency": "EUR", 1: Decimal(1)}, Prices, "payload key: expected str, got int"),
+        (encode, {secret: 1}, frozendict[str, int], "payload: expected frozendict, got dict"),
+        (encode, (1, 2), Pair[int], "payload: the generic type Pair cannot be stored"),
+        (encode, Box(1), Box[int], "payload: the generic type Box cannot be stored"),
+        (encode, Box(1), Box, "payload.item: the generic type Item cannot be stored"),
+        (encode, [1], list[Unresolved], "cannot resolve the annotations of Unresolved: name 'Missing'"),
         (
             encode,
             Refund(Decimal(1)),

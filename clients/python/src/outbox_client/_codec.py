@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections import abc
 from contextlib import suppress
 from types import NoneType
-from typing import Any
+from typing import Any, TypeVar
 
 from . import _codec_pydantic as pydantic
 from ._codec_scalars import SCALARS, decode_scalar, encode_scalar, is_plain_json, wrong_type
@@ -56,6 +56,11 @@ class _Converter(ABC):
         return getattr(self, shape.form)(value, shape, path)
 
     def unsupported(self, value: Any, shape: Shape, path: str) -> Any:
+        if getattr(shape.kind, "__type_params__", None) or isinstance(shape.kind, TypeVar):
+            raise TypeError(
+                f"{path}: the generic type {shape.name} cannot be stored as JSON; "
+                "use a class or alias without type parameters, or a Pydantic model"
+            )
         raise TypeError(
             f"{path}: the type {shape.name} cannot be stored as JSON; "
             "use an id, a dataclass or a Pydantic model"
@@ -88,7 +93,7 @@ class _Converter(ABC):
             raise ValueError(f"{path}: must have {len(shapes)} items, not {len(values)}")
         return [self.convert(value, shapes[index], f"{path}[{index}]") for index, value in enumerate(values)]
 
-    def mapping(self, value: Any, shape: Shape, path: str) -> dict[Any, Any]:
+    def mapping(self, value: Any, shape: Shape, path: str) -> abc.Mapping[Any, Any]:
         if not isinstance(value, abc.Mapping):
             raise wrong_type(path, "dict", value)
         (key_shape, item_shape), key_path, item_path = shape.arguments, f"{path} key", f"{path}[...]"
@@ -103,11 +108,18 @@ class _Converter(ABC):
         for name in shape.required_fields:
             if name not in value:
                 raise ValueError(f"{path}.{name}: is missing; pass it, or make it optional in {shape.name}")
-        return {
+        fields = {
             name: self.convert(value[name], field, f"{path}.{name}")
             for name, field in shape.fields.items()
             if name in value
         }
+        if shape.extra_items:
+            for key, item in value.items():
+                if not isinstance(key, str):
+                    raise wrong_type(f"{path} key", "str", key)
+                if key not in fields:
+                    fields[key] = self.convert(item, shape.extra_items, f"{path}[...]")
+        return fields
 
     @abstractmethod
     def untyped(self, value: Any, shape: Shape, path: str) -> Any: ...
@@ -168,7 +180,9 @@ class _Encoder(_Converter):
             raise wrong_type(path, shape.kind.__name__, value)
         return self.items(value, shape, path)
 
-    def mapping(self, value: Any, shape: Shape, path: str) -> dict[Any, Any]:
+    def mapping(self, value: Any, shape: Shape, path: str) -> abc.Mapping[Any, Any]:
+        if shape.kind is frozendict and not isinstance(value, frozendict):
+            raise wrong_type(path, "frozendict", value)
         data = super().mapping(value, shape, path)
         if len(data) < len(value):
             raise ValueError(f"{path}: has two keys that are the same in JSON; use keys of one type")
@@ -242,6 +256,10 @@ class _Decoder(_Converter):
         except TypeError:
             raise TypeError(f"{path}: has an item that arrives unhashable, so it cannot be a set") from None
 
+    def mapping(self, value: Any, shape: Shape, path: str) -> abc.Mapping[Any, Any]:
+        items = super().mapping(value, shape, path)
+        return frozendict(items) if shape.kind is frozendict else items
+
     def key(self, value: Any, shape: Shape, path: str) -> Any:
         try:
             return self.convert(value, shape, path)
@@ -255,7 +273,7 @@ class _Decoder(_Converter):
     def member(self, value: Any, shape: Shape, path: str) -> Any:
         try:
             return shape.kind(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             pass
         # The enum's values may have a type that JSON lacks.
         return self.choice(value, shape, path)

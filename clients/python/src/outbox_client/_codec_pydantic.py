@@ -157,4 +157,4 @@ def _children(value: Any) -> Iterable[tuple[Any, Any]]:
         return enumerate(value)
     if is_model(type(value)) or dataclasses.is_dataclass(value):
         value = getattr(value, "__dict__", {})
-    return value.items() if isinstance(value, dict) else ()
+    return value.items() if isinstance(value, dict | frozendict) else ()

@@ -1,13 +1,13 @@
 """Parses an annotation once, so that converting a payload does not inspect it again for each value."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import inspect
+import sys
 import types
 import typing
 from collections import abc
+from contextlib import contextmanager
 from copy import copy
 from datetime import datetime
 from functools import cache, cached_property
@@ -18,9 +18,11 @@ from ._payload_tree import is_model
 
 # The class that each annotation of an array is decoded as.
 ARRAYS = {list: list, abc.Sequence: list, tuple: tuple, set: set, frozenset: frozenset, abc.Set: frozenset}
-MAPPINGS = (dict, abc.Mapping)
+MAPPINGS = (dict, abc.Mapping, frozendict)
 
-Form = Literal[
+_QUALIFIERS = (typing.Annotated, typing.Required, typing.NotRequired, typing.ReadOnly, typing.Final)
+
+type Form = Literal[
     "untyped",
     "union",
     "choice",
@@ -39,7 +41,7 @@ class Shape:
     """An annotation without its wrappers. Its parts are parsed on demand, because types can be recursive."""
 
     def __init__(self, annotation: Any) -> None:
-        self.annotation = _unwrap(annotation)
+        self.annotation = unwrap(annotation)
         self.kind: Any = get_origin(self.annotation) or self.annotation
         self.form = _form(self.annotation, self.kind)
         # A value of exactly this class needs no conversion.
@@ -80,13 +82,15 @@ class Shape:
                 for field in dataclasses.fields(self.kind)
                 if field.init and field.default is field.default_factory is dataclasses.MISSING
             ]
-        # With postponed annotations, __required_keys__ does not reflect these markers.
-        markers = {name: _marker(annotation) for name, annotation in _field_types(self.kind).items()}
+        required = self.kind.__required_keys__
         return [
-            name
-            for name, marker in markers.items()
-            if marker == "Required" or (marker != "NotRequired" and name in self.kind.__required_keys__)
+            name for name, each in _field_types(self.kind).items() if _is_required(each, name in required)
         ]
+
+    @cached_property
+    def extra_items(self) -> Shape | None:
+        """The type of the undeclared keys of a `TypedDict`, if it allows any."""
+        return _extra_items(self.kind) if self.form == "typed_dict" else None
 
     @cached_property
     def can_change(self) -> bool:
@@ -101,7 +105,9 @@ class Shape:
                 if _can_change_itself(shape):
                     return True
                 pending += shape.fields.values() if shape.form in _RECORDS else shape.arguments
-            except (NameError, TypeError):
+                if shape.extra_items:
+                    pending.append(shape.extra_items)
+            except NameError, TypeError:
                 # A part that cannot be resolved is an error only for a payload that uses it.
                 return True
         return False
@@ -113,7 +119,7 @@ _RECORDS = ("dataclass", "typed_dict")
 def _form(annotation: Any, kind: Any) -> Form:
     if kind in (Any, object):
         return "untyped"
-    if kind in (typing.Union, types.UnionType):
+    if kind is typing.Union:
         return "union"
     if kind is Literal:
         return "choice"
@@ -184,36 +190,59 @@ def _constructor_code(kind: Any) -> object:
     return code and (code.co_code, code.co_consts, code.co_names, code.co_varnames)
 
 
-def _unwrap(annotation: Any) -> Any:
+def unwrap(annotation: Any) -> Any:
     """Removes the wrappers that do not change how a value is stored."""
     if annotation is None:
         return types.NoneType
-    if get_origin(annotation) is typing.Annotated or _marker(annotation):
-        return _unwrap(get_args(annotation)[0])
+    if get_origin(annotation) in _QUALIFIERS:
+        return unwrap(get_args(annotation)[0])
     if isinstance(annotation, typing.NewType):
-        return _unwrap(annotation.__supertype__)
-    if type(annotation).__name__ == "TypeAliasType":
-        return _unwrap(annotation.__value__)
+        return unwrap(annotation.__supertype__)
+    if isinstance(annotation, typing.TypeAliasType):
+        with _resolving(annotation):
+            return unwrap(annotation.__value__)
     return annotation
 
 
-def _marker(annotation: Any) -> str | None:
-    """Compares names, because Python 3.10 has most of these only in typing_extensions."""
-    name = getattr(get_origin(annotation), "_name", None)
-    return name if name in ("Required", "NotRequired", "ReadOnly", "Final") else None
+def _is_required(annotation: Any, default: bool) -> bool:
+    """`__required_keys__` does not reflect the qualifiers in an annotation that is a string."""
+    while (qualifier := get_origin(annotation)) in _QUALIFIERS:
+        if qualifier in (typing.Required, typing.NotRequired):
+            return qualifier is typing.Required
+        annotation = get_args(annotation)[0]
+    return default
+
+
+def _extra_items(kind: Any) -> Shape | None:
+    if getattr(kind, "__closed__", None):
+        return None
+    if (annotation := getattr(kind, "__extra_items__", typing.NoExtraItems)) is typing.NoExtraItems:
+        # A subclass inherits the extra items, but its attribute does not show them.
+        return next(filter(None, map(_extra_items, getattr(kind, "__orig_bases__", ()))), None)
+    holder = types.SimpleNamespace(__annotations__={"value": annotation})
+    with _resolving(kind):
+        shape = Shape(typing.get_type_hints(holder, vars(sys.modules[kind.__module__]))["value"])
+    return None if shape.kind is typing.Never else shape
 
 
 @cache
 def _field_types(kind: type) -> dict[str, Any]:
-    try:
+    with _resolving(kind):
         hints = typing.get_type_hints(kind, include_extras=True)
-    except NameError as error:
-        raise TypeError(
-            f"cannot resolve the annotations of {kind.__name__}: {error}; define or import it at module level"
-        ) from None
     if dataclasses.is_dataclass(kind):
         return {field.name: hints[field.name] for field in dataclasses.fields(kind) if field.init}
     return hints
+
+
+@contextmanager
+def _resolving(owner: type | typing.TypeAliasType) -> abc.Iterator[None]:
+    try:
+        yield
+    except NameError as error:
+        raise TypeError(
+            f"cannot resolve the annotations of {owner.__name__}: {error}; "
+            "define or import it at module level"
+        ) from None
 
 
 ANY = Shape(Any)

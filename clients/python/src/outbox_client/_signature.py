@@ -3,11 +3,13 @@
 import inspect
 import re
 import typing
+from annotationlib import Format
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
 from ._job import Job
+from ._shape import unwrap
 
 
 def payload_parameter(function: Callable[..., object]) -> inspect.Parameter | None:
@@ -44,13 +46,15 @@ def resolve(function: Callable[..., object], parameter: inspect.Parameter) -> An
     """Evaluates one annotation, because the others may use names that only a type checker imports."""
     if parameter.annotation is parameter.empty:
         return Any
-    holder = SimpleNamespace(__annotations__={"value": parameter.annotation})
+    # Reading the signature again finds the classes that have been defined since.
+    annotation = _signature(function).parameters[parameter.name].annotation
+    holder = SimpleNamespace(__annotations__={"value": annotation})
     return typing.get_type_hints(holder, getattr(inspect.unwrap(function), "__globals__", {}))["value"]
 
 
 def resolve_if_possible(function: Callable[..., object], parameter: inspect.Parameter) -> Any:
     try:
-        return resolve(function, parameter)
+        return unwrap(resolve(function, parameter))
     except Exception:
         return None
 
@@ -66,14 +70,19 @@ def _name(function: Callable[..., object]) -> str:
     return getattr(function, "__name__", "handler")
 
 
+def _signature(function: Callable[..., object]) -> inspect.Signature:
+    """An annotation can name a class that is defined later, or that only a type checker imports."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
 def _positional(function: Callable[..., object]) -> list[inspect.Parameter]:
-    parameters = inspect.signature(function).parameters.values()
+    parameters = _signature(function).parameters.values()
     return [each for each in parameters if each.kind not in (each.KEYWORD_ONLY, each.VAR_KEYWORD)]
 
 
 def _accepts(function: Callable[..., object], arguments: list[str]) -> bool:
     try:
-        inspect.signature(function).bind(*arguments)
+        _signature(function).bind(*arguments)
     except TypeError:
         return False
     return True
