@@ -29,7 +29,7 @@ class WorkerProcess:
         self.name, self.pid = product.name, self._process.pid
         self._watchdog = threading.Timer(RUN_TIMEOUT, self._process.kill)
 
-    def __enter__(self) -> "WorkerProcess":
+    def __enter__(self) -> WorkerProcess:
         self._watchdog.start()
         return self
 

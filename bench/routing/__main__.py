@@ -17,7 +17,7 @@ from .measure import ALL_FAULTS, ONE_QUEUE, TWO_TARGETS, Figures
 from .outbox import Setup
 from .receivers import Behaviour
 
-Variants = dict[str, Callable[[], Figures]]
+type Variants = dict[str, Callable[[], Figures]]
 
 
 def variants(setup: Setup, options: argparse.Namespace) -> Variants:

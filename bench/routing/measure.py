@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from .outbox import Outbox, Setup, new_outbox
 from .receivers import Behaviour, Receivers, start_receivers
 
-Figures = dict[str, float]
+type Figures = dict[str, float]
 
 ONE_QUEUE = """
 queues.default.sink = "a"

@@ -82,7 +82,7 @@ class Outbox:
         return (self.directory / "log").read_text()
 
     @contextmanager
-    def relay(self) -> Iterator["Relay"]:
+    def relay(self) -> Iterator[Relay]:
         with self.start("run") as process:
             try:
                 deadline = time.monotonic() + START_TIMEOUT

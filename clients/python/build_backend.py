@@ -5,7 +5,7 @@ import os
 import runpy
 import shutil
 import tempfile
-from contextlib import contextmanager
+from contextlib import chdir, contextmanager
 from pathlib import Path
 
 from flit_core import buildapi
@@ -29,14 +29,10 @@ def build_sdist(sdist_directory, config_settings=None):
 @contextmanager
 def _copy_with_sql():
     """Changes to a copy of the project, so that no bundle is left in the checkout to become stale."""
-    project = Path.cwd()
     loader = runpy.run_path(str(PACKAGE / "_packaged_sql.py"))
     bundle = json.dumps(loader["load"]())
     with tempfile.TemporaryDirectory() as copy:
-        shutil.copytree(project, copy, ignore=shutil.ignore_patterns(".*", "dist"), dirs_exist_ok=True)
-        os.chdir(copy)
-        try:
+        shutil.copytree(Path.cwd(), copy, ignore=shutil.ignore_patterns(".*", "dist"), dirs_exist_ok=True)
+        with chdir(copy):
             (PACKAGE / loader["BUNDLE"].name).write_text(bundle, "utf-8")
             yield
-        finally:
-            os.chdir(project)

@@ -7,12 +7,11 @@ import os
 import random
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypedDict
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pydantic
-from typing_extensions import TypedDict
 
 FIRST_SEED = int(os.environ.get("OUTBOX_TEST_SEED", "1"))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("OUTBOX_TEST_CASES", "100")))

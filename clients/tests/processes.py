@@ -112,7 +112,7 @@ def read(path):
     """Returns an empty text for a process or thread that has ended."""
     try:
         return path.read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""
 
 

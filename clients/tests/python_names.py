@@ -3,7 +3,7 @@
 import dis
 import importlib
 import inspect
-import re
+import typing
 
 import django
 from django.conf import settings
@@ -22,7 +22,7 @@ def parameters(name, function):
     for position, parameter in enumerate(each for each in signature if each.name not in ("self", "cls")):
         if parameter.kind is parameter.VAR_KEYWORD:
             if parameter.annotation is not object:
-                options = function.__globals__[re.fullmatch(r"Unpack\[(\w+)]", parameter.annotation)[1]]
+                (options,) = typing.get_args(parameter.annotation)
                 yield from (f"{name}({option}=)" for option in options.__annotations__)
             continue
         if parameter.kind is not parameter.POSITIONAL_ONLY:

@@ -27,32 +27,31 @@ DATABASES["jobs"] = {"ENGINE": "django.db.backends.postgresql", "PASSWORD": %r, 
 """
 
 TASKS = """
-import django, importlib, pathlib
-from exceptiongroup import ExceptionGroup
+import pathlib
+from django.tasks import task
 from outbox_client import Permanent
 from outbox_client.django import outbox
 from .models import Order
 
 outbox.queue("tasks-slow", retry={"initial": "10ms"})
-api = importlib.import_module("django.tasks" if django.VERSION >= (6, 0) else "django_tasks")
 
-@api.task
+@task
 def note(name, *, repeat=1):
     with open("notes", "a") as notes:
         print(name, file=notes)
     return name * repeat or None
 
-@api.task(takes_context=True, queue_name="slow")
+@task(takes_context=True, queue_name="slow")
 async def flaky(context):
     if context.attempt == 1:
         raise KeyError("first attempt")
     return [context.attempt, context.task_result.id, await Order.objects.acount()]
 
-@api.task
+@task
 def broken():
     raise Permanent("for good")
 
-@api.task
+@task
 def grouped():
     raise ExceptionGroup("tasks", [Permanent("for good")])
 
@@ -91,11 +90,12 @@ pathlib.Path("ids").write_text(json.dumps([result.id for result in results]))
 CHECK_RESULTS = """
 import json, pathlib, pytest
 from django.db import connection
+from django.tasks import default_task_backend, exceptions, signals
 from outbox_client import testing
 from outbox_client.django import outbox
-from shop.tasks import api, grouped, note
+from shop.tasks import grouped, note
 
-low, high, big, later, flaky, broken = map(api.default_task_backend.get_result, json.load(open("ids")))
+low, high, big, later, flaky, broken = map(default_task_backend.get_result, json.load(open("ids")))
 assert (low.return_value, low.args, low.kwargs, low.attempts) == ("lowlow", ["low"], {"repeat": 2}, 1)
 assert low.enqueued_at <= low.finished_at
 assert (high.return_value, high.task.priority) == (None, 9)
@@ -107,7 +107,7 @@ assert [error.exception_class for error in flaky.errors] == [KeyError]
 assert 'raise KeyError("first attempt")' in flaky.errors[0].traceback
 assert broken.status == "FAILED" and [error.traceback for error in broken.errors] == ["for good"]
 for unknown in ["nonsense", "00000000-0000-0000-0000-000000000000"]:
-    with pytest.raises(api.exceptions.TaskResultDoesNotExist):
+    with pytest.raises(exceptions.TaskResultDoesNotExist):
         note.get_result(unknown)
 
 testing.reset(connection)
@@ -117,7 +117,6 @@ result.refresh()
 assert result.return_value == "drained"
 
 finished = []
-signals = __import__(api.__name__ + ".signals").signals
 signals.task_finished.connect(lambda task_result, **_: finished.append(task_result.status), weak=False)
 grouped.enqueue()
 assert [job.state for job in testing.drain(outbox, connection, raise_errors=False)] == ["failed"]

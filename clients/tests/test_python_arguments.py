@@ -7,7 +7,7 @@ import math
 import sqlite3
 import uuid
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -84,7 +84,7 @@ def test_every_option_is_stored(outbox, conn):
 
 
 def test_a_past_time_is_ready_and_ids_become_text(outbox, conn):
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for aggregate_id, options in [
         (101, {"delay": timedelta(seconds=-1)}),
         (uuid.UUID(int=1), {"run_at": now - timedelta(seconds=1)}),
@@ -103,7 +103,7 @@ def test_invalid_arguments_leave_the_transaction_usable(outbox, conn):
     for name, values in {
         "payload": [math.nan, [math.inf], {1, 2}],
         "delay": [math.nan, "1"],
-        "run_at": [datetime(2027, 1, 1), 1, datetime.max.replace(tzinfo=timezone.utc)],
+        "run_at": [datetime(2027, 1, 1), 1, datetime.max.replace(tzinfo=UTC)],
         "priority": [32768, 0.5, True],
         "max_retries": [-1],
         "headers": [[("a", "b")]],

@@ -4,7 +4,6 @@ import asyncio
 import itertools
 import signal
 import sqlite3
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -210,7 +209,7 @@ def test_an_explicit_transaction_counts_in_autocommit_mode(outbox):
     if outbox.is_postgres:
         with psycopg2_cursor(outbox, autocommit=True) as (_, conn), conn:
             assert once(conn, "billing", "c", schema=outbox.schema)
-    if sys.version_info >= (3, 12) and not outbox.is_postgres:
+    if not outbox.is_postgres:
         with closing(sqlite3.connect(outbox.path, autocommit=True)) as conn:
             with pytest.raises(ValueError, match="autocommit mode"):
                 once(conn, "billing", "b")

@@ -8,15 +8,14 @@ from collections import deque
 from collections.abc import Mapping, Sequence, Set
 from contextlib import closing
 from dataclasses import InitVar, dataclass, field
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeAliasType, TypedDict
 from uuid import UUID, uuid4
 
 import pydantic
 import pytest
 from pydantic import BaseModel, Field, create_model
-from typing_extensions import TypeAliasType, TypedDict
 
 from deployment import Deployment
 from outbox_client import testing
@@ -24,7 +23,6 @@ from outbox_client._shape import Shape
 from payload_generator import BERLIN, REPEATED_HOUR, SEEDS, Colour, TypedValues, describe
 
 SECRET = "s3cret"
-Item = TypeVar("Item")
 
 
 @pytest.fixture
@@ -46,7 +44,7 @@ def test_a_random_payload_arrives_as_declared_or_is_refused_only_if_it_could_cha
                 expected = describe(value)
                 try:
                     deployment.job.enqueue(conn, value)
-                except (TypeError, ValueError):
+                except TypeError, ValueError:
                     assert types.has_lossy_part
                     assert deployment.receive(conn) == []
                     refused += 1
@@ -170,7 +168,7 @@ def assigned(instance, value):
 OTHER_VALUE = "payload.value: the handler would receive another value"
 NOT_STORED = "payload.value: is not stored"
 NINE = time(9, tzinfo=BERLIN)
-SAME_INSTANT = REPEATED_HOUR[0].astimezone(timezone.utc)
+SAME_INSTANT = REPEATED_HOUR[0].astimezone(UTC)
 
 
 @pytest.mark.parametrize(
@@ -246,8 +244,8 @@ class Array:
 
 @dataclass
 class Node:
-    children: "list[Node]"
-    parent: "Node | None" = field(init=False, default=None)
+    children: list[Node]
+    parent: Node | None = field(init=False, default=None)
     size: int = field(init=False)
     array: Array = field(init=False, default_factory=Array)
     lock: Any = field(init=False, default_factory=threading.Lock)
@@ -263,7 +261,7 @@ class Session(BaseModel):
     _user: UUID = pydantic.PrivateAttr(default_factory=uuid4)
 
 
-class Page(BaseModel, Generic[Item]):
+class Page[Item](BaseModel):
     items: list[Item]
 
 
@@ -329,7 +327,7 @@ def test_the_check_does_not_let_a_constructor_change_the_callers_data(conn):
 @dataclass(frozen=True, slots=True)
 class Tree:
     at: datetime
-    branches: "list[Tree]" = field(default_factory=list, kw_only=True)
+    branches: list[Tree] = field(default_factory=list, kw_only=True)
 
 
 def test_only_an_annotation_whose_values_can_change_is_checked():

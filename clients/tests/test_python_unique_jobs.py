@@ -5,7 +5,7 @@ import json
 import os
 import sys
 from contextlib import closing
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import psycopg
 import pytest
@@ -156,7 +156,7 @@ def test_a_worker_runs_a_burst_once_and_stores_the_limit_per_key(outbox, start):
     schema = outbox.schema
     settings = {"database": outbox.url, "engine": os.environ["OUTBOX_BIN"], "schema": schema}
     (outbox.directory / "jobs.py").write_text(JOBS.format(settings=settings))
-    past = [{"run_at": datetime(year, 1, 1, tzinfo=timezone.utc)} for year in (1960, 2020)]
+    past = [{"run_at": datetime(year, 1, 1, tzinfo=UTC)} for year in (1960, 2020)]
     with closing(outbox.connect()) as conn:
         ids = [
             enqueue_job(conn, "search", "reindex", request, unique_key="doc:42", schema=schema, **options)

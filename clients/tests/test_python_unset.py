@@ -53,7 +53,7 @@ def test_random_payloads_keep_their_values_and_set_fields_or_are_refused(conn):
             expected = describe(value)
             try:
                 producer.job.enqueue(conn, value)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 continue
             # A default that does not survive JSON is not recorded, so the worker must have the same one.
             receiver = worker if survives_json(annotation, value) else producer

@@ -19,7 +19,6 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy
-from exceptiongroup import ExceptionGroup
 
 from mock_relay import MockRelay
 from outbox_client import Job, Permanent, Snooze, Worker, WorkerError, _connection, enqueue_job
@@ -215,7 +214,6 @@ def test_a_result_is_stored_whole_or_replaced_by_the_cause(mock, caplog):
     assert "s3cret" not in caplog.text
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs ExceptionGroup")
 def test_an_error_message_includes_causes_and_groups(mock):
     worker = Worker(mock.url, "mail")
 

@@ -4,7 +4,7 @@ import json
 import sqlite3
 import subprocess
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -53,7 +53,7 @@ def write(conn, name):
     Outbox().job(queue="mail", type="send")(lambda _: None).enqueue_many(conn, ["first", "second"])
     enqueue_job(conn, "mail", "send", "unique", unique_key="shared")
     enqueue_job(conn, "mail", "send", "delayed", delay=timedelta(days=1))
-    enqueue_job(conn, "mail", "send", "scheduled", run_at=datetime.now(timezone.utc) + timedelta(days=1))
+    enqueue_job(conn, "mail", "send", "scheduled", run_at=datetime.now(UTC) + timedelta(days=1))
 
 
 @pytest.fixture

@@ -35,18 +35,17 @@ TASKS = {"default": {"BACKEND": "outbox_client.django.backend.OutboxBackend"}}
 """
 
 DJANGO_TASKS = """
-import django, importlib
-api = importlib.import_module("django.tasks" if django.VERSION >= (6, 0) else "django_tasks")
+from django.tasks import task
 
-@api.task
+@task
 def first():
     second.enqueue()
 
-@api.task
+@task
 async def second():
     await third.aenqueue()
 
-@api.task
+@task
 def third():
     print("the chain has ended")
 """

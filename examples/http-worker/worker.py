@@ -15,7 +15,7 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 API = (sys.argv[1] if len(sys.argv) > 1 else "http://127.0.0.1:9466") + "/v1"
 HEADERS = {"Authorization": "Bearer " + os.environ["WORKER_TOKEN"]}

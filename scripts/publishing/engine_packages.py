@@ -23,7 +23,7 @@ PT_INTERP = 3
 MACH_O_PREFIX = b"\xcf\xfa\xed\xfe\x0c\x00\x00\x01"
 
 # The content of each file in a package, by its path.
-Files = dict[str, bytes]
+type Files = dict[str, bytes]
 
 
 @dataclass

@@ -13,7 +13,7 @@ ROOT = HERE.parent.parent
 CHART = os.environ["OUTBOX_TEST_CHART"]
 OUTBOX = os.environ["OUTBOX_BIN"]
 
-Manifest = dict[str, Any]
+type Manifest = dict[str, Any]
 
 
 class RenderError(Exception):

@@ -1,7 +1,5 @@
 """An application's job definitions, and the worker that runs them."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
@@ -10,11 +8,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import Any, Literal, Unpack, cast
 
 from . import _codec as codec
 from . import _validate as validate
-from ._definition import JobDecorator, JobDefinition, Result, preserve_async
+from ._definition import JobDecorator, JobDefinition, preserve_async
 from ._engine_options import Database
 from ._enqueue import CommonOptions
 from ._group import WorkerGroup
@@ -22,12 +20,6 @@ from ._handler import Handler, Middleware, check_middleware
 from ._job import Job
 from ._policy import QueuePolicy, queue_table
 from ._signature import takes_job
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-M = TypeVar("M", bound=Middleware)
-CronHandler = TypeVar("CronHandler", bound=Callable[[], object] | Callable[[Job], object])
 
 
 @dataclass(frozen=True)
@@ -101,7 +93,7 @@ class Outbox:
             "priority": validate.integer("priority", priority, -32768, 32767),
         }
 
-        def define(function: Callable[..., Result]) -> JobDefinition[Any, Result]:
+        def define[Result](function: Callable[..., Result]) -> JobDefinition[Any, Result]:
             job_type = _job_type("type", type, function)
             definition: JobDefinition[Any, Result] = JobDefinition(
                 function, queue, job_type, defaults, lambda: self._connection().schema
@@ -112,7 +104,7 @@ class Outbox:
 
         return cast(JobDecorator, define)
 
-    def cron(
+    def cron[CronHandler: Callable[[], object] | Callable[[Job], object]](
         self,
         expression: str,
         *,
@@ -150,7 +142,7 @@ class Outbox:
 
         return define
 
-    def use(self, middleware: M) -> M:
+    def use[M: Middleware](self, middleware: M) -> M:
         """Wraps each job in the context manager that `middleware(job)` returns. The first is outermost."""
         check_middleware(middleware)
         self._middleware.append(middleware)

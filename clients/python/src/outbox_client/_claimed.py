@@ -27,8 +27,8 @@ class ClaimedJob:
         queue: str,
         fields: dict[str, Any],
         requested_at: float,
-        on_outcome: Callable[["ClaimedJob"], None],
-        on_late_end: Callable[["ClaimedJob"], None],
+        on_outcome: Callable[[ClaimedJob], None],
+        on_late_end: Callable[[ClaimedJob], None],
     ) -> None:
         self.queue, self.fields, self.control = queue, fields, JobControl()
         self.token: str = fields["token"]
@@ -134,17 +134,17 @@ class ClaimedJob:
         job_id, job_type = self.fields["id"], self.fields["event_type"]
         log.log(level, message + ": id=%s type=%r cause=%r", job_id, job_type, str(cause), exc_info=error)
 
-    def _with_task(self, action: "Callable[[asyncio.Task[Any]], None]") -> None:
+    def _with_task(self, action: Callable[[asyncio.Task[Any]], None]) -> None:
         if task := self.task:
             with suppress(RuntimeError):  # The loop has been closed.
                 task.get_loop().call_soon_threadsafe(action, task)
 
-    def _cancel_task(self, task: "asyncio.Task[Any]") -> None:
+    def _cancel_task(self, task: asyncio.Task[Any]) -> None:
         if task.cancel():
             self.control.has_seen_cancellation = True
 
 
-def _close(task: "asyncio.Task[Any]") -> None:
+def _close(task: asyncio.Task[Any]) -> None:
     if task.cancel() and (coroutine := task.get_coro()):
         # The task fails when it resumes the closed coroutine. Reading that error keeps it out of the log.
         task.add_done_callback(lambda _: task.cancelled() or task.exception())

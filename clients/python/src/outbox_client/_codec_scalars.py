@@ -20,11 +20,6 @@ def _unchanged(value: object) -> object:
     return value
 
 
-def _parse_datetime(text: str) -> datetime:
-    # Other languages write a Z, which Python 3.10 does not accept.
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
-
-
 # A subclass comes before its base class: bool before int, and datetime before date.
 SCALARS: dict[type, _Scalar] = {
     NoneType: _Scalar(NoneType, _unchanged, _unchanged),
@@ -39,7 +34,7 @@ SCALARS: dict[type, _Scalar] = {
     ),
     UUID: _Scalar(str, str, UUID),
     Decimal: _Scalar(str, str, Decimal),
-    datetime: _Scalar(str, datetime.isoformat, _parse_datetime),
+    datetime: _Scalar(str, datetime.isoformat, datetime.fromisoformat),
     date: _Scalar(str, date.isoformat, date.fromisoformat),
     time: _Scalar(str, time.isoformat, time.fromisoformat),
     timedelta: _Scalar(float, timedelta.total_seconds, lambda seconds: timedelta(seconds=seconds)),
@@ -83,7 +78,7 @@ def decode_scalar(data: object, kind: type, path: str) -> object:
         raise wrong_type(path, scalar.json_type.__name__, data)
     try:
         return scalar.decode(data)
-    except (ArithmeticError, ValueError):
+    except ArithmeticError, ValueError:
         raise ValueError(f"{path}: is not a valid {kind.__name__}") from None
 
 

@@ -4,8 +4,6 @@
 instant in the hour that the clocks repeat.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import math
@@ -35,7 +33,7 @@ _LOST_ZONE = "a time keeps only a fixed UTC offset; pass the time zone's name se
 _OTHER_SET_FIELDS = "the handler would see other fields as set; set all fields of this model"
 
 # The innermost model around a value, as it was sent and received, and the name of its field.
-_Owner = tuple[Any, Any, str] | None
+type _Owner = tuple[Any, Any, str] | None
 
 
 class Comparison:
@@ -192,7 +190,7 @@ class Comparison:
         if owner is None:
             try:
                 return self._encode(sent) == self._encode(received)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 return None
         model, other, name = owner
         if (key := (id(model), id(other), name)) not in self._field_verdicts:

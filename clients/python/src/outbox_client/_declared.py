@@ -1,7 +1,5 @@
 """Finds the declared types of each place in a payload, so that a comparison knows where `Any` applies."""
 
-from __future__ import annotations
-
 from collections import abc
 from collections.abc import Callable, Iterable
 from functools import cached_property, lru_cache

@@ -18,7 +18,7 @@ def decode_response(text: str) -> Any:
     """
     try:
         return json.loads(text)
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         pass
     parts: list[str] = []
     depth = copied = 0

@@ -1,14 +1,12 @@
 """A job type with its handler, the type of its payload and its default options."""
 
-from __future__ import annotations
-
 import inspect
 import typing
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, update_wrapper
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Protocol, Unpack, cast, overload
 from uuid import UUID
 
 from . import _codec as codec
@@ -32,19 +30,11 @@ from ._payload_tree import classes, is_model, without_root
 from ._payload_type import PayloadType
 from ._statement import Statement
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-Payload = TypeVar("Payload")
-Result = TypeVar("Result")
-_Payload_contra = TypeVar("_Payload_contra", contravariant=True)
-_Result_co = TypeVar("_Result_co", covariant=True)
-
 # Differs from None, which is a payload.
 _OMITTED: Any = object()
 
 # A type checker takes a handler's only parameter for the payload, even if it is the Job.
-_WithoutPayload: TypeAlias = "JobDefinition[None, Result] | JobDefinition[Job, Result]"
+type _WithoutPayload[Result] = JobDefinition[None, Result] | JobDefinition[Job, Result]
 
 
 class BatchOptions(SharedOptions, total=False):
@@ -55,7 +45,7 @@ class DefinitionOptions(BatchOptions, CommonOptions, total=False):
     unique_key: str | int | UUID | None
 
 
-class JobDefinition(Generic[Payload, Result]):
+class JobDefinition[Payload, Result]:
     """What `Outbox.job` turns a function into. Only that decorator creates these objects."""
 
     queue: str
@@ -176,7 +166,7 @@ class JobDefinition(Generic[Payload, Result]):
         payload_type = self._payload_type
         try:
             payload = payload_type.decode(job.payload, record)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             # Another deployment may be able to decode the payload, so a failure is not permanent.
             if job.payload is not None or not self._has_default:
                 raise
@@ -248,7 +238,7 @@ class JobDefinition(Generic[Payload, Result]):
 
 if TYPE_CHECKING:
 
-    class DefinitionWithDefault(JobDefinition[Payload, Result]):
+    class DefinitionWithDefault[Payload, Result](JobDefinition[Payload, Result]):
         """Lets a type checker accept a call without a payload."""
 
         def __call__(self, payload: Payload = ..., job: Job | None = None, /) -> Result: ...
@@ -260,21 +250,21 @@ if TYPE_CHECKING:
         ) -> str | None: ...
 
 
-class _HandlerWithDefault(Protocol[_Payload_contra, _Result_co]):
-    def __call__(self, payload: _Payload_contra = ..., /) -> _Result_co: ...
+class _HandlerWithDefault[Payload, Result](Protocol):
+    def __call__(self, payload: Payload = ..., /) -> Result: ...
 
 
 class JobDecorator(Protocol):
     @overload
-    def __call__(  # type: ignore[overload-overlap]
+    def __call__[Payload, Result](
         self, function: _HandlerWithDefault[Payload, Result], /
     ) -> DefinitionWithDefault[Payload, Result]: ...
     @overload
-    def __call__(
+    def __call__[Payload, Result](
         self, function: Callable[[Payload], Result] | Callable[[Payload, Job], Result], /
     ) -> JobDefinition[Payload, Result]: ...
     @overload
-    def __call__(self, function: Callable[[], Result], /) -> JobDefinition[None, Result]: ...
+    def __call__[Result](self, function: Callable[[], Result], /) -> JobDefinition[None, Result]: ...
 
 
 def preserve_async(function: object, handle: Callable[[Job], object]) -> Callable[[Job], object]:

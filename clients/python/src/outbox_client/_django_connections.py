@@ -91,13 +91,12 @@ async def own_thread() -> AsyncIterator[None]:
 
 def _is_in_atomic(connection: Any) -> bool:
     """Ignores the blocks of a `TestCase`, so that a test behaves like production."""
-    # Django has this list since 4.1.
-    return any(not block._from_testcase for block in getattr(connection, "atomic_blocks", ()))
+    return any(not block._from_testcase for block in connection.atomic_blocks)
 
 
 def _was_used(connection: Any) -> bool:
     """`_clean_up` requests a health check, which Django performs at the connection's next use."""
-    return bool(getattr(connection, "health_check_done", True))
+    return bool(connection.health_check_done)
 
 
 def _has_transaction(connection: Any) -> bool:
@@ -146,5 +145,4 @@ def _is_configured() -> bool:
 def _connections() -> list[Any]:
     if not _is_configured():
         return []
-    options = {"initialized_only": True} if sys.modules["django"].VERSION >= (4, 1) else {}
-    return list(sys.modules["django.db"].connections.all(**options))
+    return list(sys.modules["django.db"].connections.all(initialized_only=True))

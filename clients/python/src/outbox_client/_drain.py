@@ -84,7 +84,7 @@ class Drain:
             await self._update(job, _COMPLETE, [receipt])
         return await self._read(info)
 
-    def _job(self, info: JobInfo, headers: dict[str, str]) -> "_DrainedJob":
+    def _job(self, info: JobInfo, headers: dict[str, str]) -> _DrainedJob:
         limit = self._app._policies.get(info.queue, {}).get("max_retries", _MAX_RETRIES)
         max_retries = validate.integer("max_retries", limit, 0, 2**32)
         key_type, key_id = info.key or (KEYLESS_JOB_TYPE, info.id)

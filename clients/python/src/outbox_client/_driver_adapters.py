@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from ._statement import Parameters, Style
 
-Row = tuple[Any, ...]
+type Row = tuple[Any, ...]
 
 
 class Result(NamedTuple):

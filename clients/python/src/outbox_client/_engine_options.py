@@ -16,7 +16,7 @@ PROTOCOL = 1
 _worker_numbers = itertools.count(1)
 
 # A framework passes a function, which returns its current settings.
-Database = str | os.PathLike[str] | Callable[[], str | os.PathLike[str]]
+type Database = str | os.PathLike[str] | Callable[[], str | os.PathLike[str]]
 
 
 class EngineOptions:

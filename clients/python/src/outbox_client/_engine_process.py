@@ -22,7 +22,7 @@ _LEVELS = {"ERROR": logging.ERROR, "WARN": logging.WARNING, "INFO": logging.INFO
 _OUTPUT_TIMEOUT = 10.0
 
 # Takes the number of the request, and the error if due work is left.
-OnDrained = Callable[[int, str | None], None]
+type OnDrained = Callable[[int, str | None], None]
 
 
 class EngineProcess:
@@ -127,7 +127,7 @@ def _parse_log_line(line: str) -> tuple[int, str]:
     try:
         fields = json.loads(line)
         level, message = _LEVELS.get(fields.pop("level").upper(), logging.DEBUG), fields.pop("message")
-    except (AttributeError, LookupError, TypeError, ValueError):
+    except AttributeError, LookupError, TypeError, ValueError:
         return logging.WARNING, line
     details = " ".join(
         f"{name}={value!r}" for name, value in fields.items() if name not in ("timestamp", "target")

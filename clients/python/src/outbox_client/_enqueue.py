@@ -1,18 +1,13 @@
 """Enqueues events and jobs on the caller's connection."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict, Unpack
 from uuid import UUID
 
 from ._drivers import execute, execute_async, fetch_async, query, query_async, write
 from ._event import Insert, KeyedInsert, insert_event, insert_job
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class SharedOptions(TypedDict, total=False):

@@ -4,14 +4,13 @@ import hashlib
 import itertools
 import json
 import math
-import os
 import re
 import sys
 import time
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
-from uuid import UUID, uuid4
+from uuid import UUID, uuid4, uuid7
 
 from . import _tracing as tracing
 from . import _validate as validate
@@ -135,7 +134,7 @@ def insert_event(
     columns: Parameters = [None, stored] if isinstance(stored, bytes) else [stored, None]
     table = qualified(schema, "outbox_tasks")
     if key is None:
-        event_id = _random_id()
+        event_id = str(uuid7())
         postgresql = _postgresql_insert(_POSTGRESQL_ID), [event_id, *values, *columns]
         sqlite = _sqlite_insert("?"), [event_id, *values, stored]
         return Insert(event_id, Statement(table, postgresql, sqlite))
@@ -201,18 +200,7 @@ def _encode_payload(payload: object) -> str | bytes | None:
     return data.decode()
 
 
-def _random_id() -> str:
-    return _uuid((time.time_ns() // 1_000_000).to_bytes(6, "big") + os.urandom(10), version=7)
-
-
 def _hash_parts(queue: str, key: str) -> Parameters:
     """Returns the parameters of `_SQLITE_KEY_ID`."""
-    key_hash = _uuid(hashlib.sha256(f"{queue}\0{key}".encode()).digest(), version=8)
+    key_hash = str(UUID(bytes=hashlib.sha256(f"{queue}\0{key}".encode()).digest()[:16], version=8))
     return [key_hash[:24], str(int(key_hash[24:], 16))]
-
-
-def _uuid(source: bytes, version: int) -> str:
-    data = bytearray(source[:16])
-    data[6] = data[6] & 0x0F | version << 4
-    data[8] = data[8] & 0x3F | 0x80
-    return str(UUID(bytes=bytes(data)))

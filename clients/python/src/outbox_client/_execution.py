@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from queue import SimpleQueue
 
@@ -112,7 +112,7 @@ class Executor:
             return handler
         if not settings.snoozes_unknown_types:
             fix = "register one with Worker.handler"
-        elif datetime.now(timezone.utc) - job.created_at < _MAX_UNKNOWN_TYPE_AGE:
+        elif datetime.now(UTC) - job.created_at < _MAX_UNKNOWN_TYPE_AGE:
             return None
         else:
             fix = "define the job in a module that the worker imports"

@@ -12,7 +12,7 @@ from ._job import Job
 from ._outcome import unwrap_group
 from ._receipt import EncodeResult, to_json
 
-Middleware = Callable[[Job], AbstractContextManager[object]]
+type Middleware = Callable[[Job], AbstractContextManager[object]]
 
 _MIDDLEWARE_FIX = "use contextlib.contextmanager, which wraps async handlers too"
 

@@ -1,12 +1,11 @@
 """The job that a handler receives, and the exceptions with which a handler chooses an outcome."""
 
 import base64
-import re
 import uuid
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from . import _unset_header as unset_header
@@ -76,7 +75,7 @@ class Job:
         self.attempt: int = fields["attempt"]
         self.max_attempts: int = fields["max_attempts"]
         self.lost_count: int = fields["lost_count"]
-        self.created_at: datetime = _parse_utc(fields["created_at"])
+        self.created_at: datetime = datetime.fromisoformat(fields["created_at"])
         binary = fields.get("payload_base64")
         self.payload: Any = fields["payload"] if binary is None else base64.b64decode(binary)
         self._control = control
@@ -97,7 +96,7 @@ class Job:
         lost_count: int = 0,
         created_at: datetime | None = None,
         cancelled: bool = False,
-    ) -> "Job":
+    ) -> Job:
         """Returns a job that you can pass to a handler in a unit test. Its `ack` runs no SQL."""
         job_id = id or str(uuid.uuid4())
         fields = {
@@ -111,7 +110,7 @@ class Job:
             "attempt": attempt,
             "max_attempts": max_attempts,
             "lost_count": lost_count,
-            "created_at": (created_at or datetime.now(timezone.utc)).astimezone(timezone.utc).isoformat(),
+            "created_at": (created_at or datetime.now(UTC)).astimezone(UTC).isoformat(),
             "payload": payload,
         }
         return cls(fields, JobControl(cancelled=cancelled, is_test=True))
@@ -164,9 +163,3 @@ class Job:
         except BaseException:
             self._control.acked = False
             raise
-
-
-def _parse_utc(text: str) -> datetime:
-    # In Python 3.10, fromisoformat accepts neither the Z nor every number of decimal places.
-    microsecond = int(re.sub(r"\D", "", text[19:])[:6].ljust(6, "0"))
-    return datetime.fromisoformat(text[:19]).replace(microsecond=microsecond, tzinfo=timezone.utc)

@@ -3,7 +3,7 @@
 import json
 import re
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
@@ -14,7 +14,7 @@ from ._session import AsyncSession, BlockingSession, Session, run_blocking
 from ._statement import Parameters, Statement, qualified
 from ._unset_header import application_headers
 
-State = Literal["waiting", "running", "retrying", "completed", "failed", "cancelled"]
+type State = Literal["waiting", "running", "retrying", "completed", "failed", "cancelled"]
 
 # The relay stores these texts as the `last_error` of a job that has not failed.
 SNOOZED = "snoozed by the worker"
@@ -24,7 +24,7 @@ _CLAIMED = "no answer yet"
 MERGED_INTO = "merged into "
 _MERGE_RECEIPT = re.compile(MERGED_INTO + "([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TIMES = ("available_at", "created_at", "settled_at")
 
 # Drivers can be set up to convert JSON, UUIDs and times, so the query returns only text, integers and bytes.
@@ -196,5 +196,5 @@ def _result(receipt: str) -> object:
 def _json_or(text: str, fallback: object) -> object:
     try:
         return json.loads(text)
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         return fallback

@@ -4,14 +4,12 @@ import inspect
 import re
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from uuid import UUID
 
 from . import _validate as validate
 from ._drivers import execute, execute_async
 from ._statement import SQLITE_NOW, Parameters, Statement, qualified
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _MAX_KEY_BYTES = 1024
 _CONSUMER = re.compile(r"[A-Za-z0-9_.-]+")
@@ -21,7 +19,7 @@ _INSERT = """INSERT INTO {target} (event_id, processed_at) SELECT ?, %s
     WHERE NOT EXISTS (SELECT 1 FROM {target} WHERE event_id = ?) ON CONFLICT (event_id) DO NOTHING"""
 
 
-def _require_consumer(function: F) -> F:
+def _require_consumer[F: Callable[..., Any]](function: F) -> F:
     """For a call without the consumer's name, Python's own error would report `event_id` as missing."""
 
     @wraps(function)

@@ -68,9 +68,7 @@ def unwrap_group(error: BaseException) -> BaseException:
 
 
 def _members(error: BaseException) -> Sequence[BaseException]:
-    # Python 3.10 has exception groups only as a backport, so there is no class to check.
-    is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
-    return getattr(error, "exceptions", ()) if is_group else ()
+    return error.exceptions if isinstance(error, BaseExceptionGroup) else ()
 
 
 def _summary(error: BaseException) -> str:

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 # A script in parts, each with the version of the migration that it holds, or 0.
-Script = list[tuple[int, str]]
+type Script = list[tuple[int, str]]
 
 BUNDLE = Path(__file__).with_name("packaged_sql.json")
 

@@ -5,17 +5,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from functools import lru_cache
 from itertools import repeat
 from types import NoneType
-from typing import Any, TypeVar
-
-_Result = TypeVar("_Result")
+from typing import Any
 
 # The JSON keys and indexes that lead to a value.
-Location = tuple[str | int, ...]
+type Location = tuple[str | int, ...]
 
 _LEAF_TYPES = frozenset([str, int, float, bool, NoneType, bytes])
 
 
-def cache_by_class(function: Callable[[Any], _Result]) -> Callable[[Any], _Result]:
+def cache_by_class[Result](function: Callable[[Any], Result]) -> Callable[[Any], Result]:
     """The cache is bounded, because an application can create classes while it runs."""
     return lru_cache(maxsize=1024)(function)
 

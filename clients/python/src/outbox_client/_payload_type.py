@@ -50,7 +50,7 @@ def _refusing_other_errors(field: str) -> Iterator[None]:
     """The application's validators can raise anything, and their messages can contain values."""
     try:
         yield
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise
     except RecursionError:
         raise codec.nested_too_deeply(field) from None

@@ -7,7 +7,7 @@ from typing import Literal, TypedDict
 from . import _validate as validate
 
 # A text is a duration of outbox.toml, such as "30s" or "forever".
-Duration = float | timedelta | str
+type Duration = float | timedelta | str
 
 _DURATIONS = {"lease", "keep_for", "failed_keep_for", "alert_after_waiting", "alert_after_running"}
 _DURATIONS |= {"initial", "max"}

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass
 
-EncodeResult = Callable[[object], str]
+type EncodeResult = Callable[[object], str]
 
 _MAX_RESULT_BYTES = 64 * 1024
 

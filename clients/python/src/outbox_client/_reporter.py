@@ -22,7 +22,7 @@ _MAX_RETRY_DELAY = 1.0
 # A quarter of the relay's limit, because a proxy may have a lower one.
 _MAX_BATCH_BYTES = 256 * 1024
 
-_Batch = dict[ClaimedJob, dict[str, object]]
+type _Batch = dict[ClaimedJob, dict[str, object]]
 
 
 class Reporter:

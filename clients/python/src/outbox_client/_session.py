@@ -1,13 +1,11 @@
 """Lets one coroutine function serve both a blocking function and its async form."""
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _drivers as drivers
 from ._driver_adapters import Row
 from ._statement import Dialect, Statement
-
-T = TypeVar("T")
 
 
 class BlockingSession:
@@ -46,10 +44,10 @@ class AsyncSession:
         await drivers.execute_script_async(self.conn, script)
 
 
-Session = BlockingSession | AsyncSession
+type Session = BlockingSession | AsyncSession
 
 
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that never suspends. Django rejects queries on a thread that has an event loop."""
     try:
         coroutine.send(None)

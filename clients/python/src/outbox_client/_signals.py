@@ -38,7 +38,7 @@ class _Listener:
 class _State:
     listeners: list[_Listener] = field(default_factory=list)
     previous_handlers: dict[int, Any] = field(default_factory=dict)
-    task_to_interrupt: "asyncio.Task[Any] | None" = None
+    task_to_interrupt: asyncio.Task[Any] | None = None
 
 
 _state = _State()
@@ -69,7 +69,7 @@ def on_stop_signal(stop: Callable[[], None], *, has_host: bool) -> Iterator[None
             _restore_handlers()
 
 
-def interrupt_task(task: "asyncio.Task[Any]") -> None:
+def interrupt_task(task: asyncio.Task[Any]) -> None:
     """Raises an exception in a task that blocks the main thread, if the workers handle signals."""
     if signal.getsignal(signal.SIGINT) is _handle and sys.platform != "win32":
         _state.task_to_interrupt = task

@@ -8,10 +8,10 @@ from typing import Literal
 
 from . import _validate as validate
 
-Parameters = list[str | bytes | None]
-Dialect = Literal["postgresql", "sqlite"]
+type Parameters = list[str | bytes | None]
+type Dialect = Literal["postgresql", "sqlite"]
 # How a driver writes its placeholders.
-Style = Literal["?", "%s", ":name", "$1"]
+type Style = Literal["?", "%s", ":name", "$1"]
 
 SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)"
 

@@ -22,9 +22,9 @@ class Node(TypedDict, total=False):
     defaults: dict[str, Any]
     # The other unset fields of a model.
     unset: list[str]
-    fields: dict[str, "Node"]
+    fields: dict[str, Node]
     # A single node applies to every item. The keys of a dict can be private, so only their order is used.
-    items: list["Node"]
+    items: list[Node]
 
 
 class Record(TypedDict, total=False):
@@ -68,7 +68,7 @@ def parse(text: str | None, job_type: str) -> Record:
     try:
         record: Record = json.loads(text if text.startswith("{") else zlib.decompress(base64.b64decode(text)))
         return record if record["type"] == job_type else {}
-    except (KeyError, TypeError, ValueError, zlib.error):
+    except KeyError, TypeError, ValueError, zlib.error:
         raise invalid() from None
 
 

@@ -20,11 +20,11 @@ log = logging.getLogger("outbox_client")
 _EMPTY_VALUES: tuple[object, ...] = (None, "", [], {})
 
 # Converts JSON values to the payload's type.
-Decode = Callable[[Any], Any]
+type Decode = Callable[[Any], Any]
 
 # Some of the JSON fields of each model.
-_Fields = dict[Location, dict[str, Any]]
-_Models = dict[Location, Any]
+type _Fields = dict[Location, dict[str, Any]]
+type _Models = dict[Location, Any]
 
 
 def decode_with_unset(data: object, decode: Decode, record: Record) -> Any:
@@ -33,7 +33,7 @@ def decode_with_unset(data: object, decode: Decode, record: Record) -> Any:
     try:
         unset = UnsetFields(record["root"], data)
         edited = {key for key, _ in unset.checksums().items() - record["checksums"].items()}
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise invalid() from None
     return unset.restore(decode, edited)
 
@@ -58,7 +58,7 @@ class UnsetFields:
         # Pydantic does not validate defaults, so a recorded one is passed in only where that is necessary.
         try:
             value, data = decode(self._data), self._data
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             # A field may have lost its default, or a validator may reject the new one.
             value, data = decode(self._complete_data), self._complete_data
         models = tree.models(value, self._data)

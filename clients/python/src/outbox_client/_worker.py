@@ -3,16 +3,12 @@
 import os
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import TypeVar
 
 from . import _validate as validate
 from ._group import WorkerGroup
 from ._handler import Handler, Middleware, check_middleware
 from ._job import Job
 from ._receipt import to_json
-
-H = TypeVar("H", bound=Callable[[Job], object])
-M = TypeVar("M", bound=Middleware)
 
 
 class Worker(WorkerGroup):
@@ -70,7 +66,7 @@ class Worker(WorkerGroup):
             metrics=metrics,
         )
 
-    def handler(self, job_type: str) -> Callable[[H], H]:
+    def handler[H: Callable[[Job], object]](self, job_type: str) -> Callable[[H], H]:
         """Returns a decorator that registers a function or async function for the jobs of this type."""
         job_type = validate.text("job_type", job_type, 255)
 
@@ -82,7 +78,7 @@ class Worker(WorkerGroup):
 
         return register
 
-    def use(self, middleware: M) -> M:
+    def use[M: Middleware](self, middleware: M) -> M:
         """Adds a function that takes a job and returns a context manager, inside which the handler runs.
 
         It wraps plain and async handlers. The first middleware that you add is the outermost.

@@ -8,7 +8,6 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import closing
-from typing import TypeVar
 
 from ._app import Outbox
 from ._drain import Drain, select_unfinished
@@ -20,8 +19,6 @@ from ._session import AsyncSession, BlockingSession, Session, run_blocking
 from ._statement import Statement, qualified
 
 __all__ = ["drain", "drain_async", "enqueued", "enqueued_async", "reset", "reset_async"]
-
-T = TypeVar("T")
 
 
 def enqueued(conn: object, *, queue: str | None = None, schema: str | None = None) -> list[JobInfo]:
@@ -116,7 +113,7 @@ async def _reset(db: Session, schema: str | None) -> None:
         await db.execute(Statement(qualified(schema, table), (sql, []), (sql, [])))
 
 
-async def _sync_to_async(function: Callable[[], T]) -> T:
+async def _sync_to_async[T](function: Callable[[], T]) -> T:
     result: T = await sys.modules["asgiref.sync"].sync_to_async(function)()
     return result
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-import django
 from django.conf import settings
 from django.core import checks
 from django.db import connections
@@ -22,8 +21,6 @@ def check_settings(**_: object) -> list[object]:
 
 
 def check_sqlite(**_: object) -> list[object]:
-    if django.VERSION < (5, 1):  # The option does not exist.
-        return []
     return [
         checks.Warning(
             f"Transactions on the SQLite database {conn.alias!r} can fail with 'database is locked' "

@@ -6,25 +6,26 @@ from datetime import datetime
 from typing import Any
 
 from django.conf import settings
+from django.tasks import TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
 from django.utils import timezone
 
 from .._drivers import query
 from .._job_info import JobInfo
 from .._receipt import NotStored
 from .._statement import Statement
-from . import _task_api as api
 
 _STATUSES = {
-    "waiting": api.Status.READY,
-    "retrying": api.Status.READY,
-    "running": api.Status.RUNNING,
-    "completed": api.Status.SUCCESSFUL,
-    "failed": api.Status.FAILED,
-    "cancelled": api.Status.FAILED,
+    "waiting": TaskResultStatus.READY,
+    "retrying": TaskResultStatus.READY,
+    "running": TaskResultStatus.RUNNING,
+    "completed": TaskResultStatus.SUCCESSFUL,
+    "failed": TaskResultStatus.FAILED,
+    "cancelled": TaskResultStatus.FAILED,
 }
 
 
-class Result(api.TaskResult):
+class Result(TaskResult):
     __slots__ = ()
 
     @property
@@ -102,6 +103,4 @@ def _errors(conn: object, job: JobInfo) -> list[str]:
 def _task_error(text: str) -> object:
     """Finds the class on the line after the last frame. `Permanent` and timeouts store no traceback."""
     path = ["Exception", *re.findall(r"^  .*\n([\w.]+)(?:: |$)", text, re.MULTILINE)][-1]
-    return api.base.TaskError(
-        exception_class_path=path if "." in path else f"builtins.{path}", traceback=text
-    )
+    return TaskError(exception_class_path=path if "." in path else f"builtins.{path}", traceback=text)

@@ -8,12 +8,14 @@ from typing import Any
 from django.conf import settings
 from django.core import checks
 from django.db import DEFAULT_DB_ALIAS, connections
+from django.tasks import TaskResultStatus, signals
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.utils import timezone
 
 from .. import _codec as codec
 from .._enqueue import enqueue_job
 from .._job_info import get_job
-from . import _task_api as api
 from ._outbox import TASK_QUEUE_PREFIX, outbox
 from ._task_handler import find_task
 from ._task_result import Result, new_result, stored_result, update
@@ -21,7 +23,7 @@ from ._task_result import Result, new_result, stored_result, update
 __all__ = ["OutboxBackend"]
 
 
-class OutboxBackend(api.BaseTaskBackend):
+class OutboxBackend(BaseTaskBackend):
     """Enqueues tasks in the current transaction of the database in `OPTIONS["DATABASE"]`."""
 
     supports_defer = supports_async_task = supports_get_result = supports_priority = True
@@ -54,13 +56,13 @@ class OutboxBackend(api.BaseTaskBackend):
     def enqueue(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object]) -> Result:
         self.validate_task(task)
         if find_task(task.module_path) is None:
-            raise api.InvalidTask(
+            raise InvalidTask(
                 f"A worker could not find {task.module_path}. "
                 "Declare it with @task at the top level of its module."
             )
         payload = {"args": args, "kwargs": kwargs}
         # This converts the arguments, and rejects those that are not JSON.
-        result = new_result(task, "", payload, api.Status.READY, 0, enqueued_at=timezone.now())
+        result = new_result(task, "", payload, TaskResultStatus.READY, 0, enqueued_at=timezone.now())
         is_naive = task.run_after is not None and timezone.is_naive(task.run_after)
         job_id = enqueue_job(
             connections[self._database],
@@ -72,7 +74,7 @@ class OutboxBackend(api.BaseTaskBackend):
             run_at=timezone.make_aware(task.run_after) if is_naive else task.run_after,
         )
         update(result, id=job_id)
-        api.signals.task_enqueued.send(type(self), task_result=result)
+        signals.task_enqueued.send(type(self), task_result=result)
         return result
 
     def get_result(self, result_id: str) -> Result:
@@ -80,8 +82,8 @@ class OutboxBackend(api.BaseTaskBackend):
         with suppress(ValueError):  # The id is not a UUID.
             job = get_job(conn, result_id)
         if job is None or not job.queue.startswith(TASK_QUEUE_PREFIX):
-            raise api.TaskResultDoesNotExist(result_id)
+            raise TaskResultDoesNotExist(result_id)
         if (task := find_task(job.event_type or "")) is None:
-            raise api.InvalidTask(f"Cannot find {job.event_type}. Import its module from an app's tasks.py.")
+            raise InvalidTask(f"Cannot find {job.event_type}. Import its module from an app's tasks.py.")
         queue_name = job.queue.removeprefix(TASK_QUEUE_PREFIX)
         return stored_result(conn, replace(task, backend=self.alias, queue_name=queue_name), job)

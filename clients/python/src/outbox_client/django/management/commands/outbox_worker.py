@@ -90,7 +90,7 @@ def _wait_for_database(alias: str, once: bool) -> tuple[Database, str | None]:
         try:
             database, schema = _engine_database_before(alias, deadline) if once else engine_database(alias)
             break
-        except futures.TimeoutError:
+        except TimeoutError:
             raise CommandError(f"cannot connect to the database {alias!r}: {cause}") from None
         except OperationalError as error:
             cause = str(error)
