@@ -1,6 +1,6 @@
 module outbox/bench/goqite
 
-go 1.25.0
+go 1.27
 
 require (
 	github.com/mattn/go-sqlite3 v1.14.53

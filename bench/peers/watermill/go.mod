@@ -1,6 +1,6 @@
 module outbox/bench/watermill
 
-go 1.25.0
+go 1.27
 
 require (
 	github.com/ThreeDotsLabs/watermill-sql/v4 v4.1.2

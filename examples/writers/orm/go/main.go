@@ -8,8 +8,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"gorm.io/driver/postgres"
 	"gorm.io/driver/sqlite"
 	"gorm.io/gorm"
@@ -30,23 +30,22 @@ type OutboxTask struct {
 }
 
 // BeforeCreate gives the event its identity, which GORM leaves at 00000000-0000-….
-func (task *OutboxTask) BeforeCreate(*gorm.DB) (err error) {
-	if task.ID == uuid.Nil {
-		task.ID, err = uuid.NewV7()
+func (task *OutboxTask) BeforeCreate(*gorm.DB) error {
+	if task.ID == uuid.Nil() {
+		task.ID = uuid.NewV7()
 	}
-	return err
+	return nil
 }
 
 // placeOrder inserts the order and tells of it, in the caller's transaction.
 func placeOrder(tx *gorm.DB, orderID string, totalCents int64) (uuid.UUID, error) {
 	if err := tx.Create(&Order{ID: orderID, TotalCents: totalCents}).Error; err != nil {
-		return uuid.Nil, err
+		return uuid.Nil(), err
 	}
-	eventType := "OrderCreated"
 	task := OutboxTask{
 		AggregateType: "Order",
 		AggregateID:   orderID,
-		EventType:     &eventType,
+		EventType:     new("OrderCreated"),
 		Payload:       fmt.Sprintf(`{"total_cents": %d}`, totalCents),
 	}
 	// Not Save: with the id of an event that is there already it overwrites that event.
