@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # Run this in the repository root:
 #   docker build -f deploy/docker/Dockerfile -t outbox .
-ARG RUST=1.95.0
+ARG RUST=1.100.1
 ARG DEBIAN=bookworm
 # Extra Cargo features, such as kafka-kerberos.
 ARG FEATURES=

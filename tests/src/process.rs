@@ -136,7 +136,8 @@ fn find_binary(name: &str, variable: &str, build: &str) -> anyhow::Result<PathBu
         return Ok(path.into());
     }
     let exe = std::env::current_exe()?;
-    let path = exe.ancestors().nth(2).context("the test binary is not in a target directory")?.join(name);
+    let build_directory = exe.ancestors().find(|directory| directory.ends_with("build"));
+    let path = build_directory.context("the test binary is not in a target directory")?.with_file_name(name);
     ensure!(path.exists(), "no {name} at {}: build it with `{build}`, or set {variable}", path.display());
     Ok(path)
 }

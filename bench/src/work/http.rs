@@ -114,7 +114,7 @@ pub(crate) struct Api {
 impl Api {
     pub(crate) fn new(port: u16, token: &Token) -> Result<Self> {
         // reqwest needs a TLS provider even for plain HTTP. This fails only if one is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        outbox_sinks::install_crypto_provider();
         let client = Client::builder().http1_only().no_proxy().build()?;
         Ok(Self { client, port, token: token.value().to_owned() })
     }

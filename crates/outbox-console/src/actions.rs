@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
-use minijinja::context;
 use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::runner::{Plan, Runner};
@@ -18,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::confirm::{ChangeRequest, Params, bad_request, has_shown, params, question};
 use super::fields::{invalid_value, url};
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 use super::{done, schedule};

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 
 use axum::extract::Query;
-use minijinja::context;
 use outbox_admin::action_kind::ActionKind;
 use outbox_admin::actions::outcome::{can_undo, proposed_change, skipped, summary, undone_action};
 use outbox_admin::actions::runner::action_store;
@@ -17,7 +16,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::fields::invalid_value;
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 

@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use axum::response::Response;
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::status::backlog::{Backlog, Share};
 use outbox_admin::status::backlog_text::{ShareRow, describe_history};
@@ -12,7 +12,7 @@ use outbox_store::{EventFilter, EventState};
 use super::confirm::Params;
 use super::fields::{Fields, url};
 use super::queue;
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
 /// The changes that apply to any waiting work, each with its label.

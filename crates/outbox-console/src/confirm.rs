@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::actions::bulk::{self, Selection};
 use outbox_admin::actions::outcome::{proposed_change, required_state};
 use outbox_admin::command_line::CommandLine;
@@ -16,7 +16,7 @@ use outbox_admin::input::typed_time::TypedTime;
 use outbox_store::{Change, ChangeKind, EventFilter};
 
 use super::fields::{Fields, invalid_value};
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 

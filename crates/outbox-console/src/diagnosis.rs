@@ -1,6 +1,6 @@
 //! Prepares a diagnosis for a page: the headline and its colour, the problems with their fixes, and the notes.
 
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::counted;
 use outbox_admin::status::view::View;
@@ -8,7 +8,7 @@ use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
 use outbox_admin::why::verdict::{NOT_STALLED, Verdict};
 
-use super::render::Banner;
+use super::render::{Banner, context};
 use super::vocabulary::Vocabulary;
 
 /// The verdict on some queues, and the reasons that concern them.

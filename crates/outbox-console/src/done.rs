@@ -2,7 +2,6 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use minijinja::context;
 use outbox_admin::action_kind::ActionKind;
 use outbox_admin::actions::outcome::skipped;
 use outbox_admin::command_line::CommandLine;
@@ -10,7 +9,7 @@ use outbox_admin::format::{capitalized, sentence};
 use outbox_store::{Action, ActionState, ChangeKind};
 
 use super::audit::{self, Entry};
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
 /// Returns the path of the page of action `no`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use axum::response::Response;
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::actions::endpoints::Repair;
 use outbox_admin::endpoint_list::{
     EndpointList, EndpointSearch, event_types_summary, parse_state, state_since, waiting_summary,
@@ -16,7 +16,7 @@ use outbox_store::routing::{EndpointCounts, EndpointHealth, EndpointState};
 use time::OffsetDateTime;
 
 use super::fields::invalid_value;
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
 /// Maximum number of endpoints on the page.

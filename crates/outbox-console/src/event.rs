@@ -2,7 +2,8 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use minijinja::{Value, context};
+use minijinja::Value;
+use minijinja::value::Serde;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::copies::{Copies, ListedCopy};
 use outbox_admin::format::{number, timestamp};
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use super::history::steps;
 use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::rows::{Row, icon, split_error, type_name};
 use super::vocabulary::Vocabulary;
@@ -45,7 +46,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
     let (words, key) = (Vocabulary::of(&view, [&found.history.event.queue]), own_key(&found.history.event));
     let story = steps(&found.history, words);
     let latest_output = story.iter().rposition(|step| !step.output.is_empty()).map(|index| index + 1);
-    let story = Value::from_serialize(story);
+    let story = Value::from(Serde(story));
     // Only the history shows the output that follows an error's first line.
     let event = &mut found.history.event;
     event.last_error = event.last_error.as_deref().map(|error| split_error(error).0.to_owned());

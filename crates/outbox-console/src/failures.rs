@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use axum::extract::Query;
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events_waiting, number};
 use outbox_admin::input::filter::own_key;
@@ -15,7 +15,7 @@ use time::OffsetDateTime;
 use super::charts::spark;
 use super::confirm::effect;
 use super::fields::Fields;
-use super::render::{Banner, PageResult};
+use super::render::{Banner, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 

@@ -1,6 +1,6 @@
 //! The overview page: current problems, their fixes and the status of each queue.
 
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, events};
 use outbox_admin::status::view::View;
@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::charts::{spark, throughput};
 use super::diagnosis::Diagnosis;
-use super::render::{Banner, PageResult};
+use super::render::{Banner, PageResult, context};
 use super::request::ConsoleRequest;
 use super::traffic::Traffic;
 use super::vocabulary::{Vocabulary, used_queues};

@@ -1,6 +1,6 @@
 //! The Jobs page: the job queues with their counts, and all workers and schedules.
 
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, number};
 use outbox_admin::status::job_tables::{self, WORKER_HEADINGS};
@@ -13,7 +13,7 @@ use outbox_admin::why::verdict::Verdict;
 
 use super::diagnosis::Diagnosis;
 use super::phases;
-use super::render::{Banner, PageResult};
+use super::render::{Banner, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 

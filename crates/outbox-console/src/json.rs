@@ -100,7 +100,7 @@ fn string_length(text: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use serde_json::{Value, json};
 
     use super::*;

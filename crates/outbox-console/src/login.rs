@@ -6,10 +6,10 @@ use axum::extract::{Form, Query, Request};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use minijinja::context;
 
 use super::auth::{Denied, expired_cookie, session_cookie};
 use super::render;
+use super::render::context;
 use super::request::ConsoleRequest;
 use super::throttle::QUEUE_TIMEOUT;
 use super::token::AccessToken;

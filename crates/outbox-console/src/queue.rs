@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::Response;
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, latency, number};
 use outbox_admin::status::job_queue::JobQueueView;
@@ -16,7 +16,7 @@ use outbox_runtime::status::DurationHistogram;
 
 use super::confirm::Params;
 use super::diagnosis::Diagnosis;
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::traffic::Traffic;
 use super::vocabulary::Vocabulary;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, latency};
 use outbox_admin::status::view::View;
@@ -10,7 +10,7 @@ use outbox_runtime::status::{RelayState, RelayView};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::render::{Banner, PageResult};
+use super::render::{Banner, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 

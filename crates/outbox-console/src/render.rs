@@ -2,7 +2,8 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use minijinja::value::{Rest, ViaDeserialize};
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::Rest;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value};
 use outbox_admin::format::{capitalized, duration, number, sentence, since};
 use outbox_store::StoreError;
@@ -25,6 +26,18 @@ const MACHINE: &[BorrowedFormatItem<'_>] =
 /// Longer words are shortened in headings, buttons and tables.
 const MAX_WORD_CHARS: usize = 80;
 
+/// Works like [`minijinja::context!`], but borrows its values and converts them with Serde.
+macro_rules! context {
+    (@value $name:ident) => { $name };
+    (@value $name:ident $value:expr) => { $value };
+    ($($name:ident $(=> $value:expr)?),* $(, ..$rest:expr)? $(,)?) => {
+        minijinja::context! {
+            $($name => minijinja::value::Serde(&context!(@value $name $($value)?))),* $(, ..$rest)?
+        }
+    };
+}
+pub(super) use context;
+
 /// The compiled templates.
 pub(super) struct Pages(Environment<'static>);
 
@@ -34,8 +47,8 @@ impl Pages {
         // Event data is untrusted, so every template escapes its values.
         templates.set_auto_escape_callback(|_| AutoEscape::Html);
         templates.set_undefined_behavior(UndefinedBehavior::Lenient);
-        templates.set_trim_blocks(true);
-        templates.set_lstrip_blocks(true);
+        let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
+        templates.set_syntax(syntax.expect("the delimiters are the defaults"));
         for (name, text) in [
             ("base.html", include_str!("pages/base.html")),
             ("parts.html", include_str!("pages/parts.html")),
@@ -73,8 +86,8 @@ impl Pages {
             let is_today = from_unix(at).date() == OffsetDateTime::now_utc().date();
             time_element(from_unix(at), &format(from_unix(at), if is_today { CLOCK } else { DAY_CLOCK }))
         });
-        templates.add_function("ago", |at: i64, suffix: Rest<ViaDeserialize<String>>| {
-            let suffix = suffix.first().map_or(" ago", |suffix| suffix.0.as_str());
+        templates.add_function("ago", |at: i64, suffix: Rest<String>| {
+            let suffix = suffix.first().map_or(" ago", String::as_str);
             time_element(
                 from_unix(at),
                 &format!("{}{suffix}", duration(since(OffsetDateTime::now_utc(), from_unix(at)))),

@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::actions::bulk::operator_name;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::command_line::context::add_to_message;
@@ -17,7 +17,7 @@ use outbox_store::StoreError;
 use time::OffsetDateTime;
 
 use super::auth::header_text;
-use super::render::{Banner, PageError, html};
+use super::render::{Banner, PageError, context, html};
 use super::settings::parse_base_path;
 use super::state::Console;
 

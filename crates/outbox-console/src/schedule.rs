@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use axum::response::Response;
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::schedules::{run_now, set_paused};
 use outbox_admin::command_line::CommandLine;
@@ -18,7 +18,7 @@ use outbox_runtime::status::{ScheduleState, ScheduleView};
 
 use super::confirm::Params;
 use super::fields::url;
-use super::render::{Banner, PageError, PageResult};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
 const MAX_RUNS: u32 = 50;

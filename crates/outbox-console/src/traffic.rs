@@ -1,11 +1,13 @@
 //! Adds up the last hour of the processes' reports, and lays it out as a chart with axes.
 
-use minijinja::{Value, context};
+use minijinja::Value;
 use outbox_admin::format::number;
 use outbox_admin::status::backlog_text::{history, history_label};
 use outbox_admin::status::view::View;
 use outbox_runtime::status::MINUTES;
 use time::OffsetDateTime;
+
+use super::render::context;
 
 /// The number of minutes between the labels of the time axis, and in a row of the chart's table.
 const TICK_MINUTES: usize = 15;

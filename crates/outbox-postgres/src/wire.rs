@@ -129,8 +129,8 @@ impl Timestamps {
 /// length prefix.
 fn elements(array: &[u8]) -> impl Iterator<Item = i64> {
     const HEADER: usize = 20;
-    let elements = array.get(HEADER..).unwrap_or_default().chunks_exact(12);
-    elements.filter_map(|element| element[4..].try_into().ok()).map(i64::from_be_bytes)
+    let (elements, _) = array.get(HEADER..).unwrap_or_default().as_chunks::<12>();
+    elements.iter().map(|&[_, _, _, _, value @ ..]| i64::from_be_bytes(value))
 }
 
 fn empty_array(element: u32) -> Box<[u8]> {

@@ -51,7 +51,6 @@ impl Program {
     ///
     /// Call this once, from a `main` that is not `async`. It starts its own runtime and sets up logging.
     /// It also installs *ring* as the cryptography provider of rustls, unless `main` has already installed one.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         pin_mmap_threshold();

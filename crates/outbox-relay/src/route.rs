@@ -2,6 +2,7 @@
 
 mod mistakes;
 
+use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior};
 use outbox_routing::fields::{self, Fields, first_line, unknown_field};
 use outbox_store::Event;
@@ -95,7 +96,7 @@ impl DestinationTemplate {
     }
 
     fn render_fields(&self, fields: &Fields<'_>) -> Result<String, minijinja::Error> {
-        self.environment.get_template(TEMPLATE)?.render(fields)
+        self.environment.get_template(TEMPLATE)?.render(Serde(fields))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 use std::sync::{Arc, LazyLock};
 
+use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, Expression, Value, context};
 use outbox_store::{Event, QueuePolicy};
 use regex_lite::Regex;
@@ -130,8 +131,7 @@ impl FanOutTarget {
 }
 
 fn values(fields: Fields<'_>, headers: &[(&str, &str)]) -> Value {
-    let headers: Value = headers.iter().copied().collect();
-    context! { headers, ..Value::from_serialize(fields) }
+    context! { headers => Value::from_pairs(headers.iter().copied()), ..Serde(fields) }
 }
 
 /// Describes a target that forgets its jobs, and therefore cannot recognise a repeated copy.

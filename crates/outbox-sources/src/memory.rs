@@ -10,7 +10,7 @@ use outbox_store::StoreError;
 use outbox_store::sources::{Batch, ImportedEvent, RowKey, RowProgress, SourceState, SourceStore};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
 use crate::source::{

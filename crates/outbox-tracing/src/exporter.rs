@@ -1,19 +1,17 @@
 //! Runs the exporter of `opentelemetry-otlp`, which encodes, compresses and retries the exports.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use opentelemetry_otlp::retry::RetryPolicy;
-use opentelemetry_otlp::{
-    Compression, OTEL_EXPORTER_OTLP_ENDPOINT_DEFAULT, Protocol, WithExportConfig, WithHttpConfig,
-};
+use opentelemetry_otlp::{Compression, Protocol, RetryPolicy, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 use tokio::runtime::Runtime;
 
 use crate::dropped::SpanCounts;
-use crate::settings::ExportSettings;
-use crate::transport::{RETRY_POLICY, Transport};
+use crate::settings::{DEFAULT_ENDPOINT, ExportSettings};
+use crate::transport::Transport;
 
 pub(crate) struct Exporter {
     otlp: opentelemetry_otlp::SpanExporter,
@@ -30,7 +28,13 @@ impl Exporter {
         resource: &Resource,
         counts: &Arc<SpanCounts>,
     ) -> Result<Self, String> {
-        let mut otlp = otlp_exporter(transport, RETRY_POLICY)?;
+        // The pauses add up to about 8 seconds, which covers a restart of the collector.
+        let retry = RetryPolicy::recommended()
+            .with_max_retries(6)
+            .with_initial_delay(Duration::from_millis(250))
+            .with_max_delay(Duration::from_secs(2))
+            .with_max_jitter(Duration::from_millis(250));
+        let mut otlp = otlp_exporter(transport, retry)?;
         otlp.set_resource(resource);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -63,7 +67,7 @@ impl std::fmt::Debug for Exporter {
 /// Sends one export without spans.
 pub(crate) async fn probe(settings: &ExportSettings) -> Result<(), String> {
     let transport = Transport::new(settings)?;
-    let otlp = otlp_exporter(&transport, RetryPolicy { max_retries: 0, ..RETRY_POLICY })?;
+    let otlp = otlp_exporter(&transport, RetryPolicy::disabled())?;
     export(&otlp, &transport, Vec::new()).await.map(drop)
 }
 
@@ -85,7 +89,9 @@ fn otlp_exporter(
         .with_http()
         .with_protocol(Protocol::HttpBinary)
         // The transport has the real URL. The library would quote it in errors, with any password.
-        .with_endpoint(OTEL_EXPORTER_OTLP_ENDPOINT_DEFAULT)
+        .with_endpoint(DEFAULT_ENDPOINT)
+        // This bounds all attempts together. The transport bounds each one.
+        .with_timeout(Duration::MAX)
         .with_retry_policy(retry)
         .with_http_client(transport.clone());
     if transport.takes_gzip() {

@@ -6,10 +6,7 @@
 use std::time::Duration;
 
 use opentelemetry::KeyValue;
-use opentelemetry_otlp::{
-    OTEL_EXPORTER_OTLP_ENDPOINT_DEFAULT, OTEL_EXPORTER_OTLP_PROTOCOL_HTTP_PROTOBUF,
-    OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
-};
+use opentelemetry_otlp::{OTEL_EXPORTER_OTLP_PROTOCOL_HTTP_PROTOBUF, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::{EnvResourceDetector, ResourceDetector};
 use percent_encoding::percent_decode_str;
@@ -24,6 +21,7 @@ use crate::options::DEFAULT_SERVICE_NAME;
 const FROM_ENVIRONMENT: &str = "env";
 const TRACES_PATH: &str = "/v1/traces";
 
+pub(crate) const DEFAULT_ENDPOINT: &str = "http://localhost:4318";
 const DEFAULT_TIMEOUT_MILLIS: u32 = 10_000;
 const DEFAULT_EXPORT_INTERVAL_MILLIS: u32 = 1000;
 const DEFAULT_MAX_QUEUED_SPANS: u32 = 8192;
@@ -129,10 +127,8 @@ pub(crate) fn resource(options: &TracingOptions, relay: &str) -> Resource {
 
 /// Returns the URL to which an OpenTelemetry SDK in this environment would post its spans.
 fn environment_url() -> Result<Url, String> {
-    let Variable { name, value } = exporter_variable("ENDPOINT").unwrap_or_else(|| Variable {
-        name: String::new(),
-        value: OTEL_EXPORTER_OTLP_ENDPOINT_DEFAULT.to_owned(),
-    });
+    let Variable { name, value } = exporter_variable("ENDPOINT")
+        .unwrap_or_else(|| Variable { name: String::new(), value: DEFAULT_ENDPOINT.to_owned() });
     let url = http_url(&value).ok_or_else(|| {
         format!(
             "tracing.endpoint is \"env\", but {name} is not an HTTP URL: use the collector's OTLP/HTTP address, such as \

@@ -1,5 +1,4 @@
-//! The HTTP client of the OTLP exporter. It decides which headers leave the process, and corrects the points in which
-//! `opentelemetry-otlp` departs from the protocol.
+//! The HTTP client of the OTLP exporter. It decides which headers leave the process, and records the result of each request.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -8,8 +7,6 @@ use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
-use opentelemetry_otlp::retry::{RetryErrorType, RetryPolicy};
-use opentelemetry_otlp::retry_classification::http::classify_http_error;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use parking_lot::Mutex;
 use prost::Message;
@@ -20,20 +17,10 @@ use reqwest::{Client, StatusCode, Url};
 use crate::environment::exporter_names;
 use crate::settings::ExportSettings;
 
-/// The pauses add up to about 8 seconds, which covers a restart of the collector.
-pub(crate) const RETRY_POLICY: RetryPolicy =
-    RetryPolicy { max_retries: 6, initial_delay_ms: 250, max_delay_ms: 2000, jitter_ms: 250 };
-
 /// Many servers close a connection after 5 idle seconds, and a request at that moment would fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
-
-/// The library honours `Retry-After` only with this status, so it stands for every failure that is retried.
-const RETRY: StatusCode = StatusCode::TOO_MANY_REQUESTS;
-
-/// The library also retries redirects and all server errors, so this status stands for every final failure.
-const GIVE_UP: StatusCode = StatusCode::BAD_REQUEST;
 
 #[derive(Clone)]
 pub(crate) struct Transport {
@@ -41,8 +28,8 @@ pub(crate) struct Transport {
     url: Url,
     headers: HeaderMap,
     sends_environment_headers: bool,
-    /// The library fails to start if a compression variable has any value but `gzip`, even the standard `none`. Only
-    /// selecting gzip overrides the variable, so the transport has to undo that compression.
+    /// The library has its own rules for the compression variables. Only selecting gzip overrides them, so the
+    /// transport may have to undo that compression.
     takes_gzip: bool,
     sends_gzip: bool,
     is_shutting_down: Arc<AtomicBool>,
@@ -53,6 +40,7 @@ pub(crate) struct Transport {
 impl Transport {
     pub(crate) fn new(settings: &ExportSettings) -> Result<Self, String> {
         // This fails only if a provider is already installed.
+        #[expect(deprecated, reason = "all TLS clients share ring")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         // A redirect would take the headers to another server.
         let builder = Client::builder()
@@ -125,15 +113,18 @@ impl HttpClient for Transport {
                 (StatusCode::OK, Ok(rejected_spans(response).await))
             }
             Ok(response) => {
-                if let Some(delay) = response.headers().get(RETRY_AFTER).and_then(retry_after_seconds) {
+                if let Some(delay) = response.headers().get(RETRY_AFTER) {
                     reply = reply.header(RETRY_AFTER, delay);
                 }
-                let is_retryable = matches!(response.status().as_u16(), 429 | 502..=504);
-                (if is_retryable { RETRY } else { GIVE_UP }, Err(format!("HTTP {}", response.status())))
+                (response.status(), Err(format!("HTTP {}", response.status())))
             }
             Err(error) => {
-                let is_retryable = !self.is_shutting_down.load(Ordering::Relaxed);
-                (if is_retryable { RETRY } else { GIVE_UP }, Err(cause(&error.without_url())))
+                // The library retries only the second of these.
+                let status = match self.is_shutting_down.load(Ordering::Relaxed) {
+                    true => StatusCode::BAD_REQUEST,
+                    false => StatusCode::BAD_GATEWAY,
+                };
+                (status, Err(cause(&error.without_url())))
             }
         };
         *self.last_result.lock() = Some(result);
@@ -144,17 +135,6 @@ impl HttpClient for Transport {
 impl std::fmt::Debug for Transport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Transport").finish_non_exhaustive()
-    }
-}
-
-/// Returns the `Retry-After` for the library, which uses it instead of the backoff even if it is shorter. No
-/// delay therefore selects the backoff, and any other is raised to the longest backoff.
-fn retry_after_seconds(header: &HeaderValue) -> Option<u64> {
-    match classify_http_error(RETRY.as_u16(), header.to_str().ok()) {
-        RetryErrorType::Throttled(delay) if !delay.is_zero() => {
-            Some(delay.as_secs().max(RETRY_POLICY.max_delay_ms.div_ceil(1000)))
-        }
-        _ => None,
     }
 }
 
@@ -174,16 +154,4 @@ async fn rejected_spans(mut response: reqwest::Response) -> usize {
 /// Returns the innermost error, because the outer ones only say that a request has failed.
 fn cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), cause)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_never_shortens_the_backoff() {
-        let headers = ["0", "Sat, 01 Jan 2000 00:00:00 GMT", "soon", "1", "30"];
-        let delays = headers.map(|header| retry_after_seconds(&HeaderValue::from_static(header)));
-        assert_eq!(delays, [None, None, None, Some(2), Some(30)]);
-    }
 }

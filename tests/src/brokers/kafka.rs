@@ -133,7 +133,7 @@ impl Kafka {
             ["NameAuthorizer", "TokenValidator"]
                 .map(|class| format!("{}/kafka/{class}.java", env!("CARGO_MANIFEST_DIR"))),
         );
-        let output = javac.output().context("cannot start javac: install default-jdk-headless")?;
+        let output = javac.output().context("cannot start javac: install Java 25")?;
         ensure!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
         let properties = format!(
             "{TOKEN_PROPERTIES}ssl.keystore.type=PEM\nssl.keystore.location={}\n\

@@ -10,7 +10,7 @@ use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::cli::{connect, sql};
 use outbox_tests::fixture::{Engine, Fixture};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 use uuid::Uuid;
 

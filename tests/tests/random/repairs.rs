@@ -11,7 +11,7 @@ use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::seed;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 

@@ -17,7 +17,7 @@ use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::{HANG_TIMEOUT, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 use uuid::Uuid;

@@ -6,7 +6,7 @@ use outbox_store::contract::Harness;
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 use uuid::Uuid;
 

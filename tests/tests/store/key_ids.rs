@@ -242,7 +242,7 @@ fn a_deferred_sqlite_transaction_waits_for_another_writer() -> Result<()> {
     static IS_WAITING: AtomicBool = AtomicBool::new(false);
     let directory = TempDir::new()?;
     let file = create_file(&directory, SOURCE_2)?;
-    let (other, producer) = (rusqlite::Connection::open(&file)?, rusqlite::Connection::open(&file)?);
+    let (other, mut producer) = (rusqlite::Connection::open(&file)?, rusqlite::Connection::open(&file)?);
     other.execute_batch(
         "BEGIN; INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '1')",
     )?;

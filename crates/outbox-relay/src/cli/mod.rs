@@ -69,7 +69,6 @@ use out::Format;
 const BLOCKING_TASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses the command line, runs the command and returns its exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     outbox_sinks::install_crypto_provider();
     let mut cli = Cli::from_environment();

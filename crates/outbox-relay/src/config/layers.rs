@@ -57,7 +57,7 @@ pub(super) struct Layer {
 
 impl Layer {
     pub(super) fn has_queues_or_schedules(&self) -> bool {
-        ["queues", "schedules"].iter().any(|table| self.dict.contains_key(*table))
+        ["queues", "schedules"].iter().any(|table| self.dict.contains_key(table))
             || self.get(&["workers", "queues"].map(str::to_owned)).is_some()
     }
 
@@ -98,7 +98,7 @@ impl Layer {
         for table in tables::with_free_names() {
             let Some(Value::Dict(_, known)) = file.dict.get(table) else { continue };
             let Some(Value::Dict(_, named)) = self.dict.get_mut(table) else { continue };
-            for name in named.keys().filter(|name| !known.contains_key(*name)).cloned().collect::<Vec<_>>() {
+            for name in named.keys().filter(|name| !known.contains_key(name)).cloned().collect::<Vec<_>>() {
                 let mut matching = known.keys().filter(|known| plain(known) == plain(&name));
                 if let (Some(spelling), None) = (matching.next(), matching.next())
                     && let Some(values) = named.remove(&name)

@@ -97,9 +97,7 @@ pub(super) fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
             ["a whole number that is not negative, without quotes", "a whole number that is not negative"]
         }
         "f32" | "f64" => ["a number without quotes, such as 6.0", "a number, such as 6.0"],
-        "an integer or string" | "parsable string" | "integer overflow" => {
-            [r#"a size such as "16MiB""#, "a size such as 16MiB"]
-        }
+        expected if expected.contains("byte size") => [r#"a size such as "16MiB""#, "a size such as 16MiB"],
         expected if expected.contains("duration") => {
             let examples = if in_file {
                 r#" in quotes, such as "20s", "5m" or "4h""#

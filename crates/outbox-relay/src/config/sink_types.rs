@@ -44,11 +44,11 @@ impl CustomType {
             if let Some(fields) = fields
                 && let Some(unknown) = table.keys().find(|key| !fields.contains(&key.as_str()))
             {
-                return Err(figment::Error::unknown_field(unknown, fields).into());
+                return Err(figment::Error::unknown_field(unknown, fields));
             }
             deserialize::<O>(table.clone())?;
             let is_secret = |option: &str| OptionKind::of_field::<O>(option) == OptionKind::Secret;
-            SinkSpec::custom(name, create, &table, is_secret).map_err(|error| Box::new(error.into()))
+            SinkSpec::custom(name, create, &table, is_secret).map_err(figment::Error::from)
         };
         Self { name, parse: Box::new(parse), option_kind: OptionKind::of_field::<O> }
     }

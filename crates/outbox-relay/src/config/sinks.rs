@@ -57,7 +57,7 @@ impl LoadedConfig {
         if table.get("type").and_then(Value::as_str).is_some_and(|kind| kind.eq_ignore_ascii_case("http"))
             && self.take_choice(name, &mut table, "endpoints")?.is_some_and(|Flag(is_set)| is_set)
         {
-            let excluded = EndpointOptions::EXCLUDED.into_iter().find(|option| table.contains_key(*option));
+            let excluded = EndpointOptions::EXCLUDED.into_iter().find(|option| table.contains_key(option));
             if let Some(option) = excluded.or((!envelope.is_raw()).then_some("envelope")) {
                 return Err(format!(
                     "sinks.{name}.{option} cannot be combined with `endpoints = true`: remove it"
@@ -109,8 +109,8 @@ impl LoadedConfig {
         let Some(value) = table.remove(option) else { return Ok(None) };
         let parsed = value.deserialize().or_else(|error| {
             match value.as_str().and_then(|text| spelling::respell(text, &error)) {
-                Some(respelled) => respelled.deserialize().map_err(Box::new),
-                None => Err(Box::new(error)),
+                Some(respelled) => respelled.deserialize(),
+                None => Err(error),
             }
         });
         parsed.map(Some).map_err(|error| self.sink_problem(sink, &[option], &error))

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use super::format::FileConfig;
 
 /// The result of parsing a table.
-pub(super) type Parsed<T> = Result<T, Box<figment::Error>>;
+pub(super) type Parsed<T> = Result<T, figment::Error>;
 
 pub(super) fn deserialize<T: DeserializeOwned>(table: Dict) -> Parsed<T> {
-    Ok(T::deserialize(&Value::from(table))?)
+    T::deserialize(&Value::from(table))
 }
 
 /// Returns the names of the top-level tables.
@@ -44,9 +44,9 @@ pub(super) fn keys_of<T>(
     mut values: Dict,
     path: &[String],
 ) -> &'static [&'static str] {
-    values.insert("?".to_owned(), "".into());
+    values.insert("?", "");
     let root = path.iter().rfold(values, |inner, name| Dict::from([(name.clone(), Value::from(inner))]));
-    match parse(root).map_err(|error| error.kind) {
+    match parse(root).as_ref().map_err(|error| &error.kind) {
         Err(ErrorKind::UnknownField(_, allowed)) => allowed,
         _ => &[],
     }

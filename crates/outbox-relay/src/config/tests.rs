@@ -155,6 +155,8 @@ fn type_errors_describe_the_allowed_values() {
         ("[queues.default]\nlease = \"60x\"", ["queues.default.lease", "\"20s\""]),
         ("[queues.default]\nretry = { factor = \"x\" }", ["queues.default.retry.factor", "a number"]),
         ("[queues.default]\nbatch_bytes = \"16XB\"", ["queues.default.batch_bytes", "\"16MiB\""]),
+        ("[queues.default]\nbatch_bytes = -1", ["queues.default.batch_bytes", "non-negative"]),
+        ("[queues.default]\nbatch_bytes = true", ["queues.default.batch_bytes", "\"16MiB\""]),
         ("[queues.default]\non_failed = \"stop\"", ["queues.default.on_failed", "\"skip\", \"block\""]),
         ("[queues.default]\nordering = \"keys\"", ["queues.default.ordering", "did you mean \"key\"?"]),
         ("queues = 3", ["queues", "a table"]),

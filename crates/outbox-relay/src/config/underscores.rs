@@ -19,7 +19,7 @@ pub(super) fn suggest(layer: &Layer, path: &[String]) -> Option<String> {
     let mut value = layer.get(path).filter(|_| layer.origin == Origin::Environment)?;
     // The error is about the first unknown table, but the variable's name may continue after it.
     let mut written = path.to_vec();
-    while let Some((key, inner)) = value.as_dict().and_then(Dict::first_key_value) {
+    while let Some((key, inner)) = value.as_dict().and_then(|dict| dict.iter().next()) {
         written.push(key.clone());
         value = inner;
     }

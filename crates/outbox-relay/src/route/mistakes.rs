@@ -4,6 +4,7 @@
 //! the event's. If the sink still rejects the result, the template is the cause. These functions never stop a
 //! valid destination from being used. They only explain the invalid ones.
 
+use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior};
 use outbox_sinks::internal::InternalSink;
 use outbox_store::Event;
@@ -116,7 +117,7 @@ fn review_branch(
         template.undeclared_variables(false).iter().all(|name| name == "queue" || name == STORE);
     let is_predictable = is_constant || !has_complex_expression(source);
     let render = |value: &str| match is_predictable {
-        true => template.render(replacing(*sample, ALL_FIELDS, value)),
+        true => template.render(Serde(replacing(*sample, ALL_FIELDS, value))),
         false => render_text(&environment, sample, value),
     };
     // A complex expression may produce any of its string constants.
@@ -171,7 +172,7 @@ fn render_text(
 ) -> Result<String, minijinja::Error> {
     let (mut environment, placeholder) = (environment.clone(), placeholder.to_owned());
     environment.set_formatter(move |output, _, _| Ok(output.write_str(&placeholder)?));
-    environment.get_template(TEMPLATE)?.render(fields)
+    environment.get_template(TEMPLATE)?.render(Serde(fields))
 }
 
 /// Checks the result of rendering. A sink that needs no destination gets none if rendering fails.

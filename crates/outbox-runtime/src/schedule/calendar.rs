@@ -87,7 +87,7 @@ impl Calendar {
 mod tests {
     use rand::rngs::StdRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use time::macros::datetime;
 
     use super::*;

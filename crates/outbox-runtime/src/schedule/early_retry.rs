@@ -41,7 +41,7 @@ impl EarlyRetry {
                 .filter(|known| known.id == id && known.retry_count == retry_count);
             let regular = known.unwrap_or(Backoff { id, retry_count, due_at: retry.due_at });
             let counts = now >= regular.due_at;
-            stored.state.backoff = Some(regular).filter(|_| !counts);
+            stored.state.backoff = (!counts).then_some(regular);
             Self { retry, counts }
         }))
     }

@@ -50,7 +50,7 @@ impl FromIterator<OffsetDateTime> for TickSet {
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -23,7 +23,7 @@ use async_trait::async_trait;
 use outbox_store::{
     Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, Event, QueuePolicy, Remainder, StoreError,
 };
-use rand::Rng;
+use rand::RngExt;
 use rusqlite::{Connection, params};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};

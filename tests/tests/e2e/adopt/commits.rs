@@ -7,7 +7,7 @@ use outbox_tests::fixture::Engine;
 use outbox_tests::seed;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert, on_both_engines};
 

@@ -14,7 +14,7 @@ use outbox_tests::process::Relay;
 use outbox_tests::{HANG_TIMEOUT, seed};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 

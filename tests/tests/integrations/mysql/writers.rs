@@ -12,7 +12,7 @@ use outbox_tests::checker::{self, Attempt, Outcome, Report};
 use processed_events::EventMeta;
 use processed_events::rusqlite::{ProcessedEvents, SeqGuard};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sqlx::mysql::MySqlDatabaseError;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
 use outbox_tests::fixture::{Engine, Fixture};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
 use super::{Broker, Received, relay_config};

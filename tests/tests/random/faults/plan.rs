@@ -6,7 +6,7 @@ use outbox_tests::clock::Direction;
 use outbox_tests::proxy::Condition;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Returns the duration that the environment sets for soak tests, or else `default_secs`.
 pub(crate) fn soak_duration_or(default_secs: u64) -> Duration {

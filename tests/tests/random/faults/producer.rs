@@ -8,7 +8,7 @@ use outbox_tests::checker::{Attempt, Outcome};
 use outbox_tests::fixture::Database;
 use outbox_tests::writers::{event_type, tenant};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

@@ -8,7 +8,7 @@ use outbox_tests::proxy::Condition;
 use outbox_tests::writers::Load;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::failing_rows::ROWS_PER_KIND;
 use super::fan_out;

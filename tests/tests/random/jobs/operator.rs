@@ -8,7 +8,7 @@ use outbox_schema::NewEvent;
 use outbox_tests::fixture::Fixture;
 use outbox_tests::scripted_job::ScriptedJob;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 use tokio::time::sleep;

@@ -6,7 +6,7 @@ use outbox_tests::clock::Direction;
 use outbox_tests::fixture::Engine;
 use outbox_tests::proxy::Condition;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::operator::JOB_TIME;
 use crate::faults::plan::soak_duration_or;

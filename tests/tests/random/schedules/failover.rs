@@ -8,7 +8,7 @@ use outbox_tests::process::Relay;
 use outbox_tests::schedules::{EVERY_SECOND, expect_every_tick};
 use outbox_tests::seed;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use time::OffsetDateTime;
 use tokio::time::sleep;
 

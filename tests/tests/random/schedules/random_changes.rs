@@ -12,7 +12,7 @@ use outbox_tests::schedules::{Site, schedule, tick_of};
 use outbox_tests::{HANG_TIMEOUT, seed};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 

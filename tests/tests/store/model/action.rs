@@ -1,7 +1,7 @@
 //! Applies a change as a durable action: in small batches, and with other processes taking over at random.
 
 use outbox_store::{ActionLease, ActionState, ActionUpdate, Change, NewAction};
-use rand::Rng;
+use rand::RngExt;
 use uuid::Uuid;
 
 use super::case::Case;

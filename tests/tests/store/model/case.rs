@@ -11,7 +11,7 @@ use outbox_store::schedules::WaitingRetry;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
 use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use time::OffsetDateTime;
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@ use outbox_store::jobs::{JobReport, JobStatus, JobToken, JobsClaimed, LeasedJob,
 use outbox_store::limits::QueueLimits;
 use outbox_store::stored_error::SNOOZED;
 use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::case::{Case, STEADY_STEPS};

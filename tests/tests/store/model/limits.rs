@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use outbox_store::RateLimit;
 use outbox_store::limits::QueueLimits;
-use rand::Rng;
+use rand::RngExt;
 
 use super::case::Case;
 use super::reference::QUEUES;

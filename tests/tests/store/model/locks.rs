@@ -1,7 +1,7 @@
 //! An application's transaction that locks waiting rows during a claim. Only their own keys may wait for it.
 
 use outbox_store::contract::Writer;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 
 use super::case::Case;
@@ -20,8 +20,7 @@ impl Case<'_> {
         let rows = self.model.rows.iter();
         let waiting =
             rows.filter(|(_, entry)| entry.state == State::Pending && !entry.key.starts_with(UNIQUE_PREFIX));
-        let rows =
-            waiting.map(|(&seq, entry)| (seq, entry.key.clone())).choose_multiple(&mut self.rng, count);
+        let rows = waiting.map(|(&seq, entry)| (seq, entry.key.clone())).sample(&mut self.rng, count);
         self.log_step(format!("a transaction locks {rows:?} for one claim"));
         let mut transaction = self.h.begin().await;
         for (seq, _) in &rows {

@@ -1,7 +1,7 @@
 //! Generates random operator commands and plain SQL updates, and applies them to the reference model.
 
 use outbox_store::Change;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::reference::{Entry, QUEUES, State};
@@ -18,7 +18,7 @@ pub(super) enum ManualChange {
 }
 
 impl ManualChange {
-    pub(super) fn random(rng: &mut impl Rng) -> Self {
+    pub(super) fn random(rng: &mut impl RngExt) -> Self {
         let queue = QUEUES.choose(rng).expect("QUEUES is not empty");
         match rng.random_range(0..20) {
             0 => Self::Command(Change::Retry),

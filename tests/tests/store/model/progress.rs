@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 use outbox_store::contract::{Available, NewRow, Row, When, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Ordering, RateLimit};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::case::{Case, HOUR};
@@ -201,7 +201,7 @@ async fn most_urgent_jobs(case: &mut Case<'_>, kind: Available, rows: &[Row]) ->
 }
 
 /// Returns new and delayed jobs without a key that have random priorities. Some fail once, and some always.
-fn urgent_jobs(rng: &mut impl Rng) -> Vec<NewRow> {
+fn urgent_jobs(rng: &mut impl RngExt) -> Vec<NewRow> {
     let job = |n| {
         let mark = ["", "", FLAKY_MARK, FAILING_MARK][rng.random_range(0..4)];
         let job = keyless(&format!("{KEYLESS_PREFIX}{mark}urgent-{n}")).priority(rng.random_range(1..4));
@@ -211,7 +211,7 @@ fn urgent_jobs(rng: &mut impl Rng) -> Vec<NewRow> {
 }
 
 /// Returns failing and flaky keys, then more new rows than a scan reads, and then as many delayed rows.
-fn backlog(rng: &mut impl Rng, window: usize) -> Vec<NewRow> {
+fn backlog(rng: &mut impl RngExt, window: usize) -> Vec<NewRow> {
     let mut keys = Vec::new();
     for (prefix, count, rows) in [(FAILING_MARK, rng.random_range(1..5), 2), (FLAKY_MARK, 2, 5)] {
         keys.extend((0..count * rows).map(|n| format!("{prefix}{}", n % count)));

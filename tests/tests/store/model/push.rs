@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use outbox_store::contract::{Relay, published};
 use outbox_store::lines::{LineId, Wake, Woken, join_line};
 use outbox_store::{Claim, Claimed, Ordering, Remainder, Settled, Verdict};
-use rand::Rng;
+use rand::RngExt;
 
 use super::case::{Case, HOUR, STEADY_STEPS};
 use super::locks::MAX_CLAIMS_BESIDE_LOCKS;

@@ -7,7 +7,7 @@ use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::Payload;
 use outbox_store::contract::{Available, NewRow, Row, When};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
-use rand::Rng;
+use rand::RngExt;
 use time::OffsetDateTime;
 
 use super::case::{Case, HOUR};

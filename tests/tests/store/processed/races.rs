@@ -3,7 +3,7 @@
 use processed_events::{Outcome, ProcessedError};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
 use super::client::{Client, Database, LIBRARIES};

@@ -8,7 +8,7 @@ use outbox_runtime::status::{BacklogTrend, JobsReport, MIN_BACKLOG_AGE, RelayRep
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{JobPolicy, JobQueueStats, OutstandingRow, OutstandingWork, QueueStats, RelayHeartbeat};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use time::OffsetDateTime;
 use uuid::Uuid;
 

@@ -115,7 +115,7 @@ fn destination_error(route: &ResolvedQueue, sink: &dyn InternalSink, event: &Eve
     let (queue, template) = (&route.policy.name, route.template().ok()??);
     let error = match template.render(queue, event) {
         Ok(destination) => sink.validate_destination(&destination).err(),
-        Err(error) => Some(error).filter(|_| sink.needs_destination()),
+        Err(error) => sink.needs_destination().then_some(error),
     };
     error.filter(|_| template.is_event_at_fault(queue, event, sink))
 }

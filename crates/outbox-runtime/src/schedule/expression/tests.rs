@@ -1,7 +1,7 @@
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::field::Field;
 use super::*;

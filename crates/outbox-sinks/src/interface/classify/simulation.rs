@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use outbox_store::Event;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

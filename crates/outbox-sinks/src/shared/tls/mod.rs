@@ -12,5 +12,11 @@ mod pem;
 pub fn install_crypto_provider() {
     // This fails only if a provider is already installed.
     #[cfg(feature = "_crypto-provider")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = crypto_provider().install_default();
+}
+
+#[cfg(feature = "_crypto-provider")]
+#[expect(deprecated, reason = "all TLS clients share ring, although it has no post-quantum key exchange")]
+pub(crate) fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

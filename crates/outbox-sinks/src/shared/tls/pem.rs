@@ -53,7 +53,7 @@ pub(crate) fn is_key_mismatch(
     key: PrivateKeyDer<'static>,
     certificates: Vec<CertificateDer<'static>>,
 ) -> bool {
-    let both = CertifiedKey::from_der(certificates, key, &rustls::crypto::ring::default_provider());
+    let both = CertifiedKey::from_der(certificates, key, &super::crypto_provider());
     matches!(both, Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)))
 }
 

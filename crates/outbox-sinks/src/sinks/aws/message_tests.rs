@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use outbox_store::Event;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

@@ -274,7 +274,9 @@ mod tests {
         crate::shared::tls::install_crypto_provider();
         let made = rcgen::generate_simple_self_signed(vec!["<img src=x>".to_owned()]).unwrap();
         let key = rustls::pki_types::PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config =
+            rustls::ServerConfig::builder_with_provider(crate::shared::tls::crypto_provider().into());
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let config = config.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}/", listener.local_addr().unwrap());

@@ -21,7 +21,7 @@ use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::{self, Secret, SecretUrl};
 use crate::shared::sending::pool::Pool;
 use crate::shared::tls::files::{TlsFiles, TlsPem};
-use crate::shared::tls::install_crypto_provider;
+use crate::shared::tls::{crypto_provider, install_crypto_provider};
 
 /// The default for `ack_timeout`.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -243,7 +243,9 @@ fn tls(pem: &TlsPem) -> Result<ClientConfig, rustls::Error> {
         Some(_) => pem.authorities(),
         None => rustls_native_certs::load_native_certs().certs,
     });
-    let config = ClientConfig::builder().with_root_certificates(trusted);
+    let config = ClientConfig::builder_with_provider(crypto_provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(trusted);
     match pem.identity() {
         Some((certificate, key)) => config.with_client_auth_cert(certificate, key),
         None => Ok(config.with_no_client_auth()),
@@ -301,7 +303,8 @@ mod tests {
     /// Starts a fake `handshake_first` server that accepts one client, and returns its port.
     fn tls_first(certificate: CertificateDer<'static>, key: PrivateKeyDer<'static>) -> u16 {
         crate::shared::tls::install_crypto_provider();
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(crypto_provider().into());
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let config = config.with_single_cert(vec![certificate], key).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();

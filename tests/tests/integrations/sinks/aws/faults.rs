@@ -10,7 +10,7 @@ use outbox_tests::process::Relay;
 use outbox_tests::proxy::Condition;
 use outbox_tests::writers::{Load, write_postgres, write_sqlite};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

@@ -147,7 +147,7 @@ impl SlowTargets {
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use tokio::time::advance;
 
     use super::*;
