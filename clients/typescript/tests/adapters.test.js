@@ -112,8 +112,7 @@ for (const [name, { db, adapt, transaction }] of Object.entries(libraries)) {
     };
     const writeAll = (tx) => Promise.all([0, 1, 2, 3].map((index) => (calls[index] = write(tx, index))));
     await fails(() => transaction(writeAll), rollback);
-    // postgres.js never settles the queries that were queued behind its ROLLBACK.
-    if (!name.includes("postgres.js")) await Promise.allSettled(calls);
+    await Promise.allSettled(calls);
     assert.deepEqual(await enqueued(adapt(db), { schema }), []);
     assert.ok(await transaction(async (tx) => once(adapt(tx), "billing", `race ${name}`, { schema })));
   });
@@ -195,8 +194,10 @@ for (const name of isPostgres ? ["Drizzle with pg", "Drizzle with postgres.js", 
     const write = (tx) => enqueueJob(adapt(tx), "mail", "a", {}, { schema });
     let ended;
     await fails(() => transaction((tx) => write((ended = tx)).then(() => Promise.reject(rollback))), rollback);
+    // postgres.js rejects the statement before the server can test for the transaction.
+    const message = name.includes("postgres.js") ? /UNSAFE_TRANSACTION: The transaction has ended/ : /the transaction has ended/;
     const id = await transaction(async (tx) => {
-      await fails(() => write(ended), /the transaction has ended/);
+      await fails(() => write(ended), message);
       return write(tx);
     });
     assert.deepEqual((await enqueued(adapt(db), { schema })).map((job) => job.id), [id]);
