@@ -1,6 +1,6 @@
 // Compiles src twice: to ES modules in dist, and to CommonJS in dist/cjs.
 //
-// Where Node can require an ES module, the export condition "module-sync" makes `require` and `import` share one copy.
+// In Node, the export condition "module-sync" makes `require` and `import` share the ES modules. Jest needs CommonJS.
 
 import { execFileSync } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";

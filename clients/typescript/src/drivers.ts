@@ -37,7 +37,7 @@ export function execute<T>(conn: Connection, build: (defaultSchema: string | und
 /** Calls `action` immediately. Unless the connection is synchronous, an error from `action` rejects the promise. */
 export function withDriver<T>(conn: Connection, action: (driver: Driver) => MaybePromise<T>): MaybePromise<T> {
   const driver = driverFor(conn);
-  return driver.executor ? new Promise<T>((resolve) => resolve(action(driver))) : action(driver);
+  return driver.executor ? Promise.try(action, driver) : action(driver);
 }
 
 export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybePromise<T> {

@@ -1,6 +1,6 @@
 // Builds the statement that inserts an event. The row and its limits match the outbox-schema crate.
 
-import { createHash, randomBytes, randomUUID } from "node:crypto";
+import { createHash, randomUUID, randomUUIDv7 } from "node:crypto";
 import { types } from "node:util";
 
 import type { StoredPayload } from "./payload.js";
@@ -93,7 +93,7 @@ export function insertEvent(
     `${postgres}, $10::text, $11::text::json, $12::bytea, ${id} WHERE ${condition} ON CONFLICT DO NOTHING`;
   const sqliteInsert = (id: string) => `${sqlite}, ?, ?, ${id} WHERE true ON CONFLICT (id) DO NOTHING`;
   if (key === null) {
-    const id = randomId();
+    const id = randomUUIDv7();
     return {
       postgres: [(condition) => postgresInsert("$13::text::uuid", condition), [...postgresValues, id]],
       sqlite: [sqliteInsert("?"), [...values, payload, id]],
@@ -107,7 +107,7 @@ export function insertEvent(
   const counters = qualified(schema ?? "main", "sqlite_sequence");
   const offset = `coalesce((SELECT seq FROM ${counters} WHERE name = 'outbox_identity'), 0)`;
   const sqliteId = `? || printf('%012x', (CAST(? AS INTEGER) + ${offset}) & 281474976710655)`;
-  const hash = uuid(createHash("sha256").update(`${queue}\0${key}`).digest(), 8);
+  const hash = uuidV8(createHash("sha256").update(`${queue}\0${key}`).digest());
   const hashParts = [hash.slice(0, 24), String(parseInt(hash.slice(24), 16))];
   return {
     // Returning the column `id` would need the SELECT privilege.
@@ -139,7 +139,7 @@ export function insertJobs(
   const chunks: Buffer[] = [Buffer.alloc(1)];
   let position = 2;
   const rows = payloads.map((payload) => {
-    const ids = [randomId(), key?.[1] ?? randomUUID()] as const;
+    const ids = [randomUUIDv7(), key?.[1] ?? randomUUID()] as const;
     if (!Buffer.isBuffer(payload)) return [...ids, payload] as const;
     chunks.push(payload);
     position += payload.length;
@@ -217,14 +217,8 @@ function availableAt({ delay, runAt }: CommonOptions, isUnique: boolean) {
   };
 }
 
-function randomId(): string {
-  const bytes = randomBytes(16);
-  bytes.writeUIntBE(Date.now(), 0, 6);
-  return uuid(bytes, 7);
-}
-
-function uuid(bytes: Buffer, version: number): string {
-  bytes[6] = (bytes.readUInt8(6) & 0x0f) | (version << 4);
+function uuidV8(bytes: Buffer): string {
+  bytes[6] = (bytes.readUInt8(6) & 0x0f) | 0x80;
   bytes[8] = (bytes.readUInt8(8) & 0x3f) | 0x80;
   return bytes.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }

@@ -1,7 +1,7 @@
 // Turns what a handler has thrown into the error that is stored with the job. Only names, messages and stack traces are
 // used, because an error's other properties may hold secrets.
 
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 
 import { Permanent } from "./errors.js";
 import { nack, type Outcome } from "./messages.js";
@@ -20,7 +20,7 @@ export function failure(error: unknown): Outcome {
 
 /** `instanceof` alone misses the errors of another realm, such as those of Node itself under Jest. */
 export function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }
 
 /** Returns the error and everything that `cause` and `errors` lead to, once each. */

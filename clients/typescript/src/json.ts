@@ -1,5 +1,5 @@
-// JSON that keeps integers exact. Node 20 can neither write nor read a raw number, so such numbers pass through
-// JSON.stringify and JSON.parse as strings with a random prefix.
+// JSON that keeps integers exact. Such numbers pass through JSON.stringify and JSON.parse as strings with a random
+// prefix. JSON.rawJSON is slower for payloads with many of them, and a reviver is slower for all large payloads.
 
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";

@@ -2,22 +2,7 @@
 // The command `outbox` of the published package. Its engines cannot provide that command: pnpm and Yarn link only the
 // commands of direct dependencies, and npm 10 removes the link when it skips the other platforms' engines.
 
-import { spawn } from "node:child_process";
-import { constants } from "node:os";
-import { isatty } from "node:tty";
-
 import { findBinary, LAUNCHER_FAILURE, PROBE_VARIABLE } from "./engine-binary.js";
-
-function launch(binary: string, args: string[]): void {
-  // Since Node.js 22.15, the binary can replace this process.
-  (process as { execve?: (file: string, args: string[], env: object) => never }).execve?.(binary, [binary, ...args], process.env);
-  const child = spawn(binary, args, { stdio: "inherit" }).on("error", fail);
-  child.on("exit", (code, signal) => process.exit(signal ? 128 + constants.signals[signal] : code));
-  for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"] as const) {
-    // A terminal sends Ctrl-C to both processes, and a second signal would end a graceful shutdown.
-    process.on(signal, () => (signal === "SIGINT" && isatty(0)) || child.kill(signal));
-  }
-}
 
 function fail(error: unknown): never {
   console.error(error instanceof Error ? error.message : error);
@@ -26,7 +11,9 @@ function fail(error: unknown): never {
 
 if (process.env[PROBE_VARIABLE]) fail(LAUNCHER_FAILURE);
 try {
-  launch(findBinary(null), process.argv.slice(2));
+  const binary = findBinary(null);
+  if (!process.execve) fail("cannot start outbox: it does not run on Windows; use WSL");
+  process.execve(binary, [binary, ...process.argv.slice(2)], process.env);
 } catch (error) {
   fail(error);
 }

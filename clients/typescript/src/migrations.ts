@@ -51,7 +51,7 @@ export async function migrate(conn: Connection, options: SchemaOption = {}): Pro
     if (ownsTransaction) await db.run("COMMIT", []);
   } catch (error) {
     // Some errors roll the transaction back, so that this fails too.
-    if (ownsTransaction) await (async () => db.run("ROLLBACK", []))().catch(() => undefined);
+    if (ownsTransaction) await Promise.try(() => db.run("ROLLBACK", [])).catch(() => undefined);
     throw error;
   }
 }

@@ -10,7 +10,7 @@ import { Execution } from "./execution.js";
 import { Flags } from "./flags.js";
 import type { Handlers } from "./handlers.js";
 import { parse } from "./json.js";
-import { limited, type Log, logFatal } from "./log.js";
+import { limited, type Log, logFatal, messageOf } from "./log.js";
 import { ACK, type ClaimedJob, type FromThread, REQUEUE, type Settings, type ToThread } from "./messages.js";
 import { releasePermit } from "./poison.js";
 import threadPath from "./thread-path.cjs";
@@ -53,7 +53,7 @@ export class Session {
     try {
       await new Promise<void>((resolve, reject) => {
         this.#thread.on("error", (cause) => {
-          const error = new WorkerError(`the worker thread failed: ${cause.message}`, { cause });
+          const error = new WorkerError(`the worker thread failed: ${messageOf(cause)}`, { cause });
           logFatal(this.log, error);
           reject(error);
         });

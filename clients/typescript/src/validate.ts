@@ -8,7 +8,7 @@ export function limit(field: string, actual: number, maximum: number, unit = "by
 
 export function text(field: string, value: unknown, maxBytes: number, { empty = false, lines = false } = {}): string {
   if (typeof value !== "string") throw new TypeError(`${field}: must be a string, not ${typeName(value)}`);
-  if (/\p{Surrogate}/u.test(value)) throw new RangeError(`${field}: must not contain an unpaired surrogate`);
+  if (!value.isWellFormed()) throw new RangeError(`${field}: must not contain an unpaired surrogate`);
   limit(field, Buffer.byteLength(value), maxBytes);
   if (value === "" && !empty) throw new RangeError(`${field}: must not be empty`);
   if (value.includes("\0") || (!lines && /[\r\n]/.test(value))) {

@@ -96,8 +96,8 @@ export class Worker {
     if (this.#hasRun) throw new Error("a worker can run only once; create another Worker");
     if (this.#isStopping) return;
     this.#hasRun = true;
-    let onStopped = () => {};
-    this.#stopped = new Promise((resolve) => (onStopped = resolve));
+    const stopped = Promise.withResolvers<void>();
+    this.#stopped = stopped.promise;
     const releaseSignals = (options.handleSignals ?? true) ? handleSignals(() => void this.stop(), this.#log) : undefined;
     try {
       await this.#schedules.applySchemas();
@@ -110,7 +110,7 @@ export class Worker {
     } finally {
       releaseSignals?.();
       // The caller of `run` sees its result first, because the caller of `stop` may end the process.
-      setImmediate(onStopped);
+      setImmediate(stopped.resolve);
     }
   }
 

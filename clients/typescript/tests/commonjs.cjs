@@ -1,4 +1,4 @@
-// Runs a job with the CommonJS build, which Jest 29 and older versions of Node load.
+// Runs a job with the CommonJS build, which Jest loads.
 
 const assert = require("node:assert/strict");
 const { log } = require("node:console");

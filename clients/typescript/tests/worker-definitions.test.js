@@ -181,8 +181,8 @@ test("more outcomes than fit into one request are all recorded", async (t) => {
   await query("BEGIN");
   for (let index = 0; index < 150; index++) await enqueueJob(conn, "bulk", "burst", index);
   await query("COMMIT");
-  let [started, release] = [0];
-  const allStarted = new Promise((resolve) => (release = resolve));
+  let started = 0;
+  const { promise: allStarted, resolve: release } = Promise.withResolvers();
   worker.handler("burst", async ({ payload }) => {
     if (++started === 150) release(worker.stop());
     await allStarted;
