@@ -312,7 +312,11 @@ def test_many_jobs_are_stored_like_single_ones_or_not_at_all(outbox):
 
 
 def test_once_runs_the_jobs_that_other_queues_enqueue_and_waits_for_a_rate_limit(outbox, start):
-    connect = f"psycopg.connect({outbox.url!r})" if outbox.is_postgres else "sqlite3.connect('outbox.db', 30)"
+    connect = (
+        f"psycopg.connect({outbox.url!r})"
+        if outbox.is_postgres
+        else "sqlite3.connect('outbox.db', timeout=30)"
+    )
     chain = f"""
 import psycopg, sqlite3
 app.queue("steps", rate_limit="2/s", rate_burst=1)
