@@ -105,9 +105,6 @@ async fn node_pg() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_better_sqlite3() -> Result<()> {
     let Some(build_dir) = build_dir("node") else { return Ok(()) };
-    if !compiled_better_sqlite3(&build_dir) {
-        return Ok(());
-    }
     let command = vec!["node".into(), build_dir.join("sqlite.mjs")];
     Writer { engine: Engine::Sqlite, command, null_literal: Some("null"), url: file_of, privileges: INSERT }
         .run()
@@ -158,13 +155,13 @@ orms! {
     tortoise_on_postgres: Postgres, python_orm("with_tortoise.py"), |url| url.replace("postgres:", "asyncpg:"), INSERT;
     tortoise_on_sqlite: Sqlite, python_orm("with_tortoise.py"), unchanged, INSERT;
     typeorm_on_postgres: Postgres, node_orm("typeorm.mjs"), unchanged, INSERT;
-    typeorm_on_sqlite: Sqlite, node_orm_on_sqlite("typeorm.mjs"), file_of, INSERT;
+    typeorm_on_sqlite: Sqlite, node_orm("typeorm.mjs"), file_of, INSERT;
     prisma_on_postgres: Postgres, node_orm("prisma.mjs"), unchanged, INSERT_AND_READ;
     sequelize_on_postgres: Postgres, node_orm("sequelize.mjs"), unchanged, INSERT_AND_READ;
     knex_on_postgres: Postgres, node_orm("knex.mjs"), unchanged, INSERT;
-    knex_on_sqlite: Sqlite, node_orm_on_sqlite("knex.mjs"), file_of, INSERT;
+    knex_on_sqlite: Sqlite, node_orm("knex.mjs"), file_of, INSERT;
     drizzle_on_postgres: Postgres, node_orm("drizzle-postgres.mjs"), unchanged, INSERT;
-    drizzle_on_sqlite: Sqlite, node_orm_on_sqlite("drizzle-sqlite.mjs"), file_of, INSERT;
+    drizzle_on_sqlite: Sqlite, node_orm("drizzle-sqlite.mjs"), file_of, INSERT;
     hibernate_on_postgres: Postgres, hibernate(), jdbc, INSERT;
     hibernate_on_sqlite: Sqlite, hibernate(), |url| format!("jdbc:sqlite:{}", file_of(url)), INSERT;
     gorm_on_postgres: Postgres, gorm(), unchanged, INSERT;
@@ -204,19 +201,6 @@ fn python_orm(program: &str) -> Option<Vec<PathBuf>> {
 
 fn node_orm(program: &str) -> Option<Vec<PathBuf>> {
     Some(vec!["node".into(), build_dir("orm/node")?.join(program)])
-}
-
-fn node_orm_on_sqlite(program: &str) -> Option<Vec<PathBuf>> {
-    compiled_better_sqlite3(&build_dir("orm/node")?).then(|| node_orm(program))?
-}
-
-/// Returns whether the native better-sqlite3 driver was compiled. If not, records the test as skipped.
-fn compiled_better_sqlite3(build_dir: &Path) -> bool {
-    let compiled = build_dir.join("node_modules/better-sqlite3/build").exists();
-    if !compiled {
-        outbox_tests::skip("better-sqlite3 could not be compiled");
-    }
-    compiled
 }
 
 /// Returns the command that runs the Hibernate example. The JVM flags are tuned for a short-lived program and

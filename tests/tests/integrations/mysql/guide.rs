@@ -195,7 +195,8 @@ async fn hibernate_updates_the_order_before_it_inserts_the_event() -> Result<()>
         execute(&mut shop.admin, sql).await?;
     }
     let path = format!("{0}/classes:{0}/libs/*", build_dir.display());
-    let url = format!("jdbc:mariadb://127.0.0.1:{}/{}?user=root", shared().port(), shop.database);
+    let url =
+        format!("jdbc:mariadb://127.0.0.1:{}/{}?user=root&sslMode=disable", shared().port(), shop.database);
     output_of(child_command("java").args(["-cp", &path, "HibernateMySqlWriter", &url, "101"]))?;
     let event = shop.deliver_one().await?;
     ensure!(event["event_type"] == "5000" && event["payload"]["total_cents"] == 5000, "delivered {event}");
