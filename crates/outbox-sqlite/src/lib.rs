@@ -11,7 +11,8 @@
 //! need one.
 //!
 //! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
-//! limit is bound.
+//! limit is bound. A statement that reads `outbox_due` must repeat that index's upper bound, and puts its own bound
+//! first, without `BETWEEN`. Otherwise SQLite may scan up to the index's bound.
 
 mod admin;
 mod adoption;

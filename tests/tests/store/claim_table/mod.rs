@@ -29,6 +29,8 @@ const RECORDED_GROWTH: &[(Engine, Condition, Kind, f64)] = &[
     (Sqlite, Backlog(State::Future), kind(AckingWorker, Ordered, Rows::FewKeys), 3.0),
     // Only with the larger backlog, the claim that completes the change also has the turn that searches for urgent due jobs.
     (Sqlite, ChangeTo(Ordered), kind(Worker, Policy::PerKey, Rows::FewKeys), 1.35),
+    // Only with the larger backlog, the second claim also has a full window. Still larger backlogs cost no more.
+    (Sqlite, ChangeTo(Policy::PerKey), kind(Worker, Policy::PerKey, Rows::ManyKeys), 1.31),
     // Counting the running rows reads the deleted claims.
     (Postgres, OldSnapshot, kind(Relay, Policy::MaxInFlight, Rows::ManyKeys), 1.3),
     (Postgres, OldSnapshot, kind(Worker, Policy::MaxInFlight, Rows::ManyKeys), 1.3),

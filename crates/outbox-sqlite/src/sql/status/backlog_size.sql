@@ -21,7 +21,7 @@ SELECT min(?2, count(*) + (SELECT size FROM last_ready) + (SELECT size - due FRO
       AND seq < (SELECT first_seq FROM last_ready WHERE size = 1000)
     UNION ALL
     SELECT 1 FROM outbox_tasks INDEXED BY outbox_due
-    WHERE queue = ?1 AND settled_at IS NULL AND available_at < 9223372036854775807 AND available_at <= ?3
+    WHERE queue = ?1 AND settled_at IS NULL AND available_at <= ?3 AND available_at < 9223372036854775807
     UNION ALL
     SELECT 1 FROM outbox_blocked_keys AS b CROSS JOIN outbox_tasks AS t INDEXED BY outbox_parked
     WHERE b.queue = ?1 AND b.aggregate_type NOT GLOB 'endpoint:*'
