@@ -18,6 +18,8 @@ func (g *gateway) issueToken(w http.ResponseWriter, r *http.Request) {
 	case "reject":
 		respond(w, http.StatusBadRequest, object{"error": "invalid_grant"})
 	default:
+		// Google's libraries accept a metadata server's token only with this header.
+		w.Header().Set("Metadata-Flavor", "Google")
 		respond(w, http.StatusOK, object{
 			"access_token":      current.Token,
 			"token_type":        "Bearer",

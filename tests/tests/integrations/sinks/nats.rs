@@ -92,7 +92,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
         "tls {{ ca_file: \"{ca}\", cert_file: \"{cert}\", key_file: \"{key}\", verify: true }}\nallow_non_tls: true"
     ))?;
     let sink = format!("type = \"nats\"\nurl = \"tls://localhost:{}\"", server.nats.port());
-    tls::run(&server, &sink, files.path()).await
+    tls::run_with_hostname_error(&server, &sink, files.path(), "is not valid for").await
 }
 
 /// Anonymous clients cannot publish to `orders`, so a delivery proves that the relay used its credentials.

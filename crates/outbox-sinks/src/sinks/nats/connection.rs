@@ -170,6 +170,8 @@ fn with_sink_options(
 /// Formats a connection error, and suggests `tls_first` if the server sent no `INFO` greeting. A server with
 /// `handshake_first` disconnects clients that wait for the greeting before starting TLS.
 fn describe(error: &str) -> String {
+    // The client's advice names its own functions, such as `tls_server_name()`, which are not options of the sink.
+    let error = error.split_once("; tls_").map_or(error, |(cause, _)| cause);
     let hint = match error.contains("expected INFO") {
         true => "; if the server has `handshake_first`, add `?tls_first=true` to `url`",
         false => "",
@@ -266,6 +268,12 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_does_not_suggest_a_function_of_the_client() {
+        let cause = r#"the certificate of "tls://a" is not valid for "a": it is issued for "b""#;
+        assert_eq!(describe(&format!("{cause}; tls_server_name() sets the name")), cause);
+    }
 
     #[test]
     fn the_subject_is_parsed_from_a_permissions_violation() {
