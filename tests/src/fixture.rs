@@ -367,6 +367,9 @@ fn write_config(directory: &TempDir, url: &str, template: &str, name: &str, list
     let path = directory.path().join(format!("{name}.toml"));
     let own =
         format!("[store]\nurl = \"{url}\"\n[relay]\nname = \"{name}\"\n[http]\nlisten = \"{listen}\"\n");
-    fs::write(&path, [own, template.replace("RELAY", name)].concat())?;
+    // An earlier command may be reading the file, and must not find it empty.
+    let staged = directory.path().join(Uuid::now_v7().to_string());
+    fs::write(&staged, [own, template.replace("RELAY", name)].concat())?;
+    fs::rename(&staged, &path)?;
     Ok(path)
 }

@@ -1,10 +1,13 @@
 //! Injects two sequences of faults concurrently: one for the relays, and one for the servers and the network.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::clock::CLOCK_STEP;
 use outbox_tests::fixture::Fixture;
+use outbox_tests::proxy::Condition;
 use tokio::time::sleep;
 
 use super::limit_overrides::Operator;
@@ -190,6 +193,21 @@ pub(super) async fn repeat_full_disk_until_noticed(system: &System) -> Result<()
         fill_disk_for(&system.servers, Duration::from_secs(1)).await?;
     }
     Ok(())
+}
+
+/// Drops the broker's responses until an event has arrived twice. A planned fault can fall into a period in which no
+/// relay sends.
+pub(super) async fn drop_responses_until_duplicate(system: &System) -> Result<()> {
+    let end = Instant::now() + HANG_TIMEOUT;
+    loop {
+        let delivered = system.delivered().await?;
+        if delivered.iter().collect::<HashSet<_>>().len() < delivered.len() {
+            return Ok(());
+        }
+        ensure!(Instant::now() < end, "inconclusive: dropped responses caused no duplicates");
+        system.servers.broker_link.disrupt(Condition::DropResponses, Duration::from_secs(1)).await;
+        sleep(LEASE).await;
+    }
 }
 
 /// Fills the disk for long enough that a sweep tries to delete rows. Truncates the WAL first, because SQLite

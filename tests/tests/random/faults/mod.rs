@@ -109,6 +109,7 @@ async fn soak(system: &mut System, scenario: &Scenario, seed: u64) -> Result<()>
     eprintln!("{engine:?}: {faults} faults");
     if scenario.sink == Sink::Redis {
         inject::repeat_full_disk_until_noticed(system).await?;
+        inject::drop_responses_until_duplicate(system).await?;
         wait_for_safety_scans(system, scenario.duration).await?;
     }
     stop.cancel();
@@ -193,7 +194,7 @@ async fn check_deliveries(system: &System, scenario: &Scenario, attempts: &[Atte
     }
     if scenario.sink == Sink::Redis {
         ensure!(report.committed > 500, "inconclusive: too few events");
-        check_faults_had_effect(system, report.duplicates)?;
+        check_faults_had_effect(system)?;
     }
     Ok(())
 }
@@ -220,14 +221,12 @@ fn check_scans(system: &System) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the faults had an effect. Every busy run suspends relays with events in flight and drops
-/// broker responses, so a run should produce duplicates and expired claims. A run that does not is
-/// inconclusive.
-fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
+/// Checks that the faults had an effect. Every busy run suspends relays with events in flight, so a run
+/// without expired claims is inconclusive.
+fn check_faults_had_effect(system: &System) -> Result<()> {
     let expired = system.logged("claim expired; its events were requeued");
     let full = system.logged("disk is full");
     eprintln!("{expired} claims expired, {full} disk-full errors");
-    ensure!(duplicates > 0, "inconclusive: the faults caused no duplicates");
     ensure!(expired > 0, "inconclusive: no claim expired");
     ensure!(system.servers.disk.is_none() || full > 0, "inconclusive: no relay hit the full disk");
     Ok(())
