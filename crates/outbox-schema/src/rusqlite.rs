@@ -25,7 +25,7 @@
 //! * rusqlite 0.42 and 0.43 use the same `libsqlite3-sys`. If you use 0.42, Cargo can add 0.43 as well, and
 //!   the compiler reports mismatched `Connection` types. To fix this, run
 //!   `cargo update rusqlite@0.43 --precise 0.42.0`.
-//! * The SQLite support in `outbox-worker` requires rusqlite 0.43.
+//! * The SQLite support in `outbox-worker` requires rusqlite 0.39 to 0.43.
 
 use std::collections::HashSet;
 

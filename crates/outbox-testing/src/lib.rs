@@ -30,7 +30,7 @@
 //!
 //! Run the script from `outbox_postgres::migrations_sql("public")` or `outbox_sqlite::migrations_sql()` on
 //! each new test database. Use `batch_execute` in tokio-postgres, and `execute_batch` in rusqlite.
-//! `outbox-sqlite` requires rusqlite 0.43. If either crate conflicts with your driver, use the script of
+//! `outbox-sqlite` requires rusqlite 0.39 to 0.43. If either crate conflicts with your driver, use the script of
 //! `outbox migrate sql`.
 
 mod engine;
