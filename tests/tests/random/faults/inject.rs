@@ -205,7 +205,12 @@ pub(super) async fn drop_responses_until_duplicate(system: &System) -> Result<()
             return Ok(());
         }
         ensure!(Instant::now() < end, "inconclusive: dropped responses caused no duplicates");
-        system.servers.broker_link.disrupt(Condition::DropResponses, Duration::from_secs(1)).await;
+        // A batch begins with a query for the replicas, so an idle relay would lose only that response. On a slow
+        // link, a batch is always in flight.
+        let link = &system.servers.broker_link;
+        link.set_condition(Condition::Slow(Duration::from_millis(50)));
+        sleep(Duration::from_secs(1)).await;
+        link.disrupt(Condition::DropResponses, Duration::from_secs(1)).await;
         sleep(LEASE).await;
     }
 }
