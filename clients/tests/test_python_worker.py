@@ -261,6 +261,11 @@ def test_a_job_for_a_test_needs_no_relay_or_database():
     assert (job.cancelled, Job.for_test(cancelled=True).cancelled) == (False, True)
 
 
+def test_a_job_for_a_test_takes_its_tenant_from_the_header():
+    assert Job.for_test(headers={"x-outbox-source": "acme"}).tenant == "acme"
+    assert Job.for_test().tenant is None
+
+
 def test_an_idle_connection_is_replaced_and_uses_keepalive(mock):
     with closing(Api(_connection.Relay(_connection.Address(mock.url), None))) as api:
         api.report("ack", [{"token": "a"}])

@@ -21,13 +21,13 @@ class Source:
 
     is_postgres = False
 
-    def __init__(self, store):
+    def __init__(self, store, pattern="shop.db"):
         self.path = store.directory / "shop.db"
         self.url = f"sqlite://{self.path}"
         self.path.touch()
         with open(store.directory / "outbox.toml", "a") as config:
             config.write(f"""
-                source.url = '{self.url}'
+                source.url = 'sqlite://{store.directory / pattern}'
                 queues.default.sink = "out"
                 sinks.out = {{ type = "file", path = "events.jsonl" }}
             """)
@@ -99,3 +99,13 @@ def test_committed_events_and_jobs_arrive_unchanged(sqlite, write_with_each_driv
     assert sorted(runs) == sorted(["single", "first", "second"] * len(drivers) + ["unique"])
     waiting = source.query("SELECT payload FROM outbox_tasks ORDER BY seq")
     assert waiting == [('"delayed"',), ('"scheduled"',)] * len(drivers)
+
+
+def test_only_a_job_from_a_tenants_file_has_a_tenant(sqlite, serve):
+    with closing(Source(sqlite, pattern="s*.db").connect()) as conn, conn:
+        enqueue_job(conn, "mail", "show_tenant", "copied")
+    sqlite.add_job("show_tenant", '"direct"')
+    worker = serve(sqlite)
+    worker.wait_until(lambda: worker.output.count("tenant of") == 2)
+    assert 'tenant of copied: "shop"\n' in worker.output
+    assert "tenant of direct: null\n" in worker.output

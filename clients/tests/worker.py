@@ -32,6 +32,12 @@ def show(job):
     say(f"created {job.created_at.timestamp()}")
 
 
+@worker.handler("show_tenant")
+def show_tenant(job):
+    """The Rust worker does not have this handler."""
+    say(f"tenant of {job.payload}: {json.dumps(job.tenant)}")
+
+
 @worker.handler("succeed")
 async def succeed(job):
     pass

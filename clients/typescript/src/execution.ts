@@ -6,7 +6,7 @@ import type { Connection } from "./executor.js";
 import { failure } from "./failure.js";
 import type { Flags } from "./flags.js";
 import type { Handlers } from "./handlers.js";
-import type { AckOptions, Job } from "./job.js";
+import { type AckOptions, type Job, tenantOf } from "./job.js";
 import type { Log } from "./log.js";
 import { attempt } from "./maybe-promise.js";
 import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE, snooze } from "./messages.js";
@@ -111,6 +111,7 @@ export class Execution {
       aggregateId: claimed.aggregate_id,
       payload: binary === undefined ? payload : Buffer.from(binary, "base64"),
       headers: claimed.headers,
+      tenant: tenantOf(claimed.headers),
       attempt: claimed.attempt,
       maxAttempts: claimed.max_attempts,
       lostCount: claimed.lost_count,

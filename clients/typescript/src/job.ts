@@ -24,6 +24,8 @@ export interface Job<Payload = unknown> {
   /** The decoded JSON, a `Buffer` if the payload is not JSON, or `null` if there is none. */
   readonly payload: Payload;
   readonly headers: Readonly<Record<string, string>>;
+  /** The name of the tenant whose database the job came from, or `null` without the header `x-outbox-source`. */
+  readonly tenant: string | null;
   /** Starts at 1. */
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -49,6 +51,10 @@ export interface Job<Payload = unknown> {
 /** Wraps every handler. It must call `next`. It can replace the handler's result or error, but cannot remove the error. */
 export type Middleware = (job: Job, next: () => Promise<unknown>) => unknown;
 
+export function tenantOf(headers: Job["headers"]): string | null {
+  return headers["x-outbox-source"] ?? null;
+}
+
 /** Returns a job to pass to a handler in a unit test. Unless you replace `ack`, it does nothing. */
 export function jobForTest<Payload = null>(fields: Partial<Job<Payload>> = {}): Job<Payload> {
   const id = fields?.id ?? randomUUID();
@@ -61,6 +67,7 @@ export function jobForTest<Payload = null>(fields: Partial<Job<Payload>> = {}): 
     aggregateId: id,
     payload: null as Payload,
     headers: {},
+    tenant: tenantOf(fields?.headers ?? {}),
     attempt: 1,
     maxAttempts: 6,
     lostCount: 0,

@@ -7,7 +7,7 @@ import { after, afterEach, beforeEach, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { defineJob, enqueueJob, getJob, Permanent, Snooze, Worker } from "outbox-client";
-import { drain, enqueued, reset } from "outbox-client/testing";
+import { drain, enqueued, jobForTest, reset } from "outbox-client/testing";
 import * as v from "valibot";
 import { z } from "zod";
 
@@ -168,4 +168,10 @@ test("getJob reports what a real worker recorded", async (context) => {
   }
   await reset(conn, { schema });
   await query("BEGIN");
+});
+
+test("a job for a test takes its tenant from the header, unless one is given", () => {
+  assert.equal(jobForTest({ headers: { "x-outbox-source": "acme" } }).tenant, "acme");
+  assert.equal(jobForTest({ tenant: "globex" }).tenant, "globex");
+  assert.equal(jobForTest().tenant, null);
 });

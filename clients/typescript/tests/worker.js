@@ -59,6 +59,7 @@ worker
     say([...fields, job.attempt, job.maxAttempts, job.lostCount].join(" "));
     say(`created ${job.createdAt.getTime() / 1000}`);
   })
+  .handler("show_tenant", (job) => void say(`tenant of ${job.payload}: ${JSON.stringify(job.tenant)}`))
   .handler("succeed", async () => {})
   .handler("fail", () => {
     throw new Error(`broken \0 \ud800 ${"é".repeat(2_000_000)}`);

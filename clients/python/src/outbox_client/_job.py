@@ -14,6 +14,8 @@ from ._drivers import execute, execute_async
 from ._receipt import EncodeResult, to_json, to_receipt
 from ._statement import Parameters, Statement, qualified
 
+TENANT_HEADER = "x-outbox-source"
+
 ACK_AUTOCOMMIT_ERROR = (
     "so the ack would not commit together with your writes; "
     "begin a transaction first, or return from the handler without calling ack"
@@ -117,6 +119,11 @@ class Job:
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, event_type={self.event_type!r}, attempt={self.attempt})"
+
+    @property
+    def tenant(self) -> str | None:
+        """The name of the tenant whose database the job came from, or `None` without `x-outbox-source`."""
+        return self.headers.get(TENANT_HEADER)
 
     @property
     def cancelled(self) -> bool:
