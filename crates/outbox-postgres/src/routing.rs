@@ -4,9 +4,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
-    DisableRule, ENDPOINTS_AWAITED, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult,
-    EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent,
-    Subscription,
+    DisableRule, ENDPOINTS_AWAITED, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
+    EndpointHistory, EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER,
+    RecordedResults, RoutingStore, SourceEvent, Subscription,
 };
 use outbox_store::stored_error::ENDPOINT_IS_FAILING;
 use outbox_store::{Event, Payload, StoreError};
@@ -177,6 +177,24 @@ impl RoutingStore for Shared {
             .bind(column(endpoints, |endpoint| &*endpoint.id))
             .bind(i64::from(limit));
         read(&self.rows(&self.slow, query).await?, |row| big_count(row, "waiting"))
+    }
+
+    async fn endpoint_history(
+        &self,
+        endpoints: &[EndpointHealth],
+        limit: u32,
+    ) -> Result<Vec<EndpointHistory>, StoreError> {
+        let query = self
+            .query(&self.statements.endpoint_history)
+            .bind(column(endpoints, |endpoint| &*endpoint.queue))
+            .bind(column(endpoints, |endpoint| &*endpoint.id))
+            .bind(i64::from(limit));
+        read(&self.rows(&self.slow, query).await?, |row| {
+            Ok(EndpointHistory {
+                created_at: optional_time(row, "created_at")?,
+                dead_letters: big_count(row, "dead_letters")?,
+            })
+        })
     }
 
     async fn endpoint_health(

@@ -7,7 +7,7 @@ use outbox_runtime::routing::Original;
 use outbox_runtime::trace_context::{TRACEPARENT, TRACESTATE};
 use outbox_sinks::Message;
 use outbox_store::routing::{EndpointHealth, NewCopy, ORIGIN_HEADER, TENANT_HEADER};
-use outbox_store::sources::ROW_SEQ_HEADER;
+use outbox_store::sources::{ROW_SEQ_HEADER, SOURCE_HEADER};
 use outbox_store::{Event, REPLAY_HEADER};
 use serde::Serializer;
 
@@ -95,9 +95,10 @@ impl<'m> Routed<'m> {
         else {
             return Vec::new();
         };
-        // The relay's spans need the trace context, which the sink does not send to the endpoint.
+        // The relay's spans need the trace context, and searches need the source's tenant. The sink sends neither to the endpoint.
         let is_kept = |name: &str| {
-            name == CONTENT_TYPE || [TRACEPARENT, TRACESTATE].iter().any(|own| own.eq_ignore_ascii_case(name))
+            [CONTENT_TYPE, SOURCE_HEADER].contains(&name)
+                || [TRACEPARENT, TRACESTATE].iter().any(|own| own.eq_ignore_ascii_case(name))
         };
         // PostgreSQL could not read the delivery log if a header had a NUL character.
         let kept = own_headers.filter(|(name, value)| is_kept(name) && !value.contains('\0'));

@@ -10,7 +10,7 @@ use outbox_schema::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_DELAY, MAX_HEADERS, MAX_PAYLOAD_BYTES,
     MAX_QUEUE_BYTES, NewEvent, UNIQUE_JOB_TYPE, id_with_offset,
 };
-use outbox_store::sources::{ImportedEvent, ROW_SEQ_HEADER, RowKey, placeholder_headers};
+use outbox_store::sources::{ImportedEvent, ROW_SEQ_HEADER, RowKey, SOURCE_HEADER, placeholder_headers};
 use outbox_store::{Payload, UNSET_FIELDS_HEADER};
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
@@ -19,9 +19,6 @@ use uuid::{Builder, Uuid, Variant, Version};
 use crate::source::{Body, PayloadType, SourceRow};
 
 const DEFAULT_QUEUE: &str = "default";
-
-/// The header with the tenant's name.
-const SOURCE_HEADER: &str = "x-outbox-source";
 
 /// More than the largest valid headers need, even if every character is escaped.
 const MAX_HEADERS_BYTES: usize = 2 << 20;

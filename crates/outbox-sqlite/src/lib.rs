@@ -24,6 +24,7 @@ mod connection;
 mod diagnostics;
 mod error;
 mod file_identity;
+mod fragments;
 mod jobs;
 mod limits;
 mod migrations;

@@ -161,6 +161,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0025_urgent_jobs.sql"),
     },
+    Migration {
+        version: 26,
+        name: "forms_and_failed_at",
+        breaking: false,
+        sql: include_str!("../migrations/0026_forms_and_failed_at.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

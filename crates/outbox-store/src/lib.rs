@@ -54,7 +54,7 @@ pub use admin::audit::{Action, ActionState};
 pub use admin::change::ChangeKind;
 pub use admin::change::{Change, turn_of_claims};
 pub use admin::dead_letters::{FailedEvent, Selection};
-pub use admin::diagnostics::{BlockedKey, OpenClaims, PostponedEvents, RowLock, Session};
+pub use admin::diagnostics::{BlockedKey, Hold, OpenClaims, PostponedEvents, RowLock, Session};
 pub use admin::heartbeat::RelayHeartbeat;
 pub use admin::history::{Delivery, EventHistory, EventTry};
 #[doc(hidden)]

@@ -122,6 +122,16 @@ pub struct EndpointHealth {
     pub paused_until: Option<OffsetDateTime>,
 }
 
+/// What an operator needs to repair an endpoint, besides its health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
+pub struct EndpointHistory {
+    /// When the endpoint was added, unless it has just been deleted.
+    pub created_at: Option<OffsetDateTime>,
+    /// The number of its deliveries that are dead letters.
+    pub dead_letters: u64,
+}
+
 /// The state of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::exhaustive_enums, reason = "this module is internal")]
@@ -282,6 +292,13 @@ pub trait RoutingStore: Send + Sync {
         endpoints: &[EndpointHealth],
         limit: u32,
     ) -> Result<Vec<u64>, StoreError>;
+
+    /// Returns the history of each endpoint, with up to `limit` dead letters counted.
+    async fn endpoint_history(
+        &self,
+        endpoints: &[EndpointHealth],
+        limit: u32,
+    ) -> Result<Vec<EndpointHistory>, StoreError>;
 
     /// Returns up to `limit` endpoints: first the failing ones, longest first, then the disabled ones, and then the rest by id.
     /// Returns nothing if the table does not exist, or the role cannot read it.

@@ -11,6 +11,9 @@ use crate::{Event, Payload, StoreError};
 /// The header with the `seq` of an event's row in the source, which unlike the event's own survives the loss of the store.
 pub const ROW_SEQ_HEADER: &str = "x-outbox-original-seq";
 
+/// The header with the name of the tenant that an event came from.
+pub const SOURCE_HEADER: &str = "x-outbox-source";
+
 /// The store's counter is not raised above this, so that a mistaken `seq` cannot exhaust it.
 const MAX_SEQ: i64 = 1 << 52;
 
@@ -133,7 +136,7 @@ pub trait SourceStore: Send + Sync {
     ///
     /// 1. Replaces the state with `next`, and raises the counter of `seq`.
     /// 2. Records each row that has no record yet, and inserts its event unless that id exists.
-    /// 3. Removes the records of the deleted rows. Nothing else may do so, because the new token must stop every reader that has read
+    /// 3. Removes the records of the deleted rows. Nothing else may do so while the source exists, because the new token must stop every reader that has read
     ///    such a row before its deletion.
     ///
     /// # Errors

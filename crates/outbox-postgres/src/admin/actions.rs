@@ -31,6 +31,18 @@ impl ActionStore for PostgresStore {
         Ok(shared.count(&shared.slow, query).await?.cast_signed())
     }
 
+    async fn hold_queues(&self, lease: ActionLease, queues: &[String]) -> Result<bool, StoreError> {
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_hold_queues).bind(lease.no).bind(lease.runner);
+        shared.boolean(&shared.slow, query.bind(bigint(ACTION_LEASE.as_millis())).bind(queues)).await
+    }
+
+    async fn set_total(&self, lease: ActionLease, total: u64, skipped: u64) -> Result<bool, StoreError> {
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.action_set_total).bind(lease.no).bind(lease.runner);
+        shared.boolean(&shared.slow, query.bind(bigint(total)).bind(bigint(skipped))).await
+    }
+
     async fn add_events(
         &self,
         lease: ActionLease,
@@ -101,6 +113,23 @@ impl ActionStore for PostgresStore {
             .bind(command.map(str::to_owned))
             .bind(i64::from(limit));
         read(&shared.rows(&shared.slow, query).await?, read_action)
+    }
+
+    async fn claim_form(&self, id: Uuid) -> Result<bool, StoreError> {
+        let shared = &self.shared;
+        shared.boolean(&shared.slow, shared.query(&shared.statements.form_claim).bind(id)).await
+    }
+
+    async fn finish_form(&self, id: Uuid, result: Option<&str>) -> Result<(), StoreError> {
+        let shared = &self.shared;
+        let query = shared.query(&shared.statements.form_finish).bind(id).bind(result);
+        shared.rows(&shared.slow, query).await.map(|_| ())
+    }
+
+    async fn form_result(&self, id: Uuid) -> Result<Option<String>, StoreError> {
+        let shared = &self.shared;
+        let rows = shared.rows(&shared.slow, shared.query(&shared.statements.form_result).bind(id)).await?;
+        Ok(read(&rows, |row| row.try_get("result"))?.pop().flatten())
     }
 }
 

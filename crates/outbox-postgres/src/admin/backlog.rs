@@ -1,4 +1,5 @@
-//! Counts and samples the backlog of a queue. These statements can read millions of index entries, so each has a time limit.
+//! Counts and samples a queue's backlog and dead letters. These statements can read millions of index entries, so each has a
+//! time limit.
 
 use std::time::Duration;
 
@@ -45,7 +46,19 @@ pub(super) async fn sample(
     Ok(Some(BacklogSample::from_rows(rows)))
 }
 
-/// Binds the three parameters that each of the statements starts with.
+pub(super) async fn dead_letter_sample(
+    shared: &Shared,
+    queue: &str,
+    size: u32,
+    time_limit: Duration,
+) -> Result<Option<SampledRows>, StoreError> {
+    let query = shared.query(&shared.statements.dead_letter_sample).bind(queue);
+    let query = query.bind(OutstandingWork::MAX_BACKLOG_SIZE).bind(i64::from(size));
+    let Some(rows) = rows_within(shared, query, time_limit).await? else { return Ok(None) };
+    Ok(Some(SampledRows::from_rows(read(&rows, |row| Ok((big_count(row, "total")?, read_stored(row)?)))?)))
+}
+
+/// Binds the three parameters that each statement about a backlog starts with.
 fn scan(shared: &Shared, statement: &SqlStr, queue: &str, window: i64) -> PgQuery {
     shared.query(statement).bind(queue).bind(window).bind(shared.scan_starts.of(queue))
 }

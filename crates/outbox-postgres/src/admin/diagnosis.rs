@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use outbox_store::stored_error::{INTERRUPTED, NO_HANDLER};
 use outbox_store::{
-    BlockedKey, EventState, HeldEvent, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock,
-    Session, StoreError,
+    BlockedKey, EventState, HeldEvent, Hold, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents,
+    RowLock, Session, StoreError,
 };
 use sqlx::Row;
 use sqlx::postgres::PgRow;
@@ -89,9 +89,13 @@ pub(super) async fn open_claims(shared: &Shared, overdue: Duration) -> Result<Ve
     })
 }
 
-pub(super) async fn held_queues(shared: &Shared) -> Result<Vec<String>, StoreError> {
-    read(&shared.rows(&shared.slow, shared.query(&shared.statements.held_queues)).await?, |row| {
-        row.try_get(0)
+pub(super) async fn holds(shared: &Shared) -> Result<Vec<Hold>, StoreError> {
+    read(&shared.rows(&shared.slow, shared.query(&shared.statements.holds)).await?, |row| {
+        Ok(Hold {
+            queue: row.try_get("queue")?,
+            action: row.try_get("action")?,
+            is_running: row.try_get("is_running")?,
+        })
     })
 }
 

@@ -15,9 +15,9 @@ use outbox_store::limits::{LimitChange, LimitedQueue};
 use outbox_store::stored_error::StoredError;
 use outbox_store::{
     Action, ActionStore, AdminStore, BacklogSample, BlockedKey, Change, Delivery, EventFilter, EventHistory,
-    EventState, EventTry, FoundEvents, HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, Payload,
-    PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError,
-    StoredEvent, StoredPayload, find_job_ids, find_jobs, turn_of_claims,
+    EventState, EventTry, FoundEvents, HeldEvent, Hold, JobQueueStats, OpenClaims, OutstandingWork, Payload,
+    PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SampledRows, SeqAdvance, Session, Store,
+    StoreError, StoredEvent, StoredPayload, find_job_ids, find_jobs, turn_of_claims,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -44,9 +44,7 @@ impl AdminStore for PostgresStore {
         }
         let shared = &self.shared;
         if !filter.ids.is_empty() {
-            let mut events = by_id(shared, &filter.ids).await?;
-            events.retain(|event| filter.fits_ignoring_ids(event));
-            return Ok(FoundEvents::of(events, limit, true));
+            return Ok(FoundEvents::of(by_id(self, filter).await?, limit, true));
         }
         if matches_nothing(filter) {
             return Ok(FoundEvents::of(Vec::new(), limit, true));
@@ -77,12 +75,7 @@ impl AdminStore for PostgresStore {
         }
         let shared = &self.shared;
         if !filter.ids.is_empty() {
-            let events = by_id(shared, &filter.ids).await?;
-            return Ok(events
-                .into_iter()
-                .filter(|event| filter.fits_ignoring_ids(event))
-                .map(|event| event.id)
-                .collect());
+            return Ok(by_id(self, filter).await?.into_iter().map(|event| event.id).collect());
         }
         if matches_nothing(filter) {
             return Ok(Vec::new());
@@ -309,8 +302,51 @@ impl AdminStore for PostgresStore {
         diagnosis::held_events(&self.shared, queue, window).await
     }
 
-    async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
-        diagnosis::held_queues(&self.shared).await
+    async fn holds(&self) -> Result<Vec<Hold>, StoreError> {
+        diagnosis::holds(&self.shared).await
+    }
+
+    async fn unordered_queues(&self) -> Result<Vec<String>, StoreError> {
+        let shared = &self.shared;
+        let rows = shared.rows(&shared.slow, shared.query(&shared.statements.unordered_queues)).await?;
+        read(&rows, |row| row.try_get("queue"))
+    }
+
+    async fn dead_letter_sample(
+        &self,
+        queue: &str,
+        size: u32,
+        time_limit: Duration,
+    ) -> Result<Option<SampledRows>, StoreError> {
+        backlog::dead_letter_sample(&self.shared, queue, size, time_limit).await
+    }
+
+    async fn tenants(&self) -> Result<Vec<String>, StoreError> {
+        let shared = &self.shared;
+        read(&shared.rows(&shared.slow, shared.query(&shared.statements.tenants)).await?, |row| {
+            row.try_get("name")
+        })
+    }
+
+    async fn delivery_tenants(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
+        let shared = &self.shared;
+        let rows =
+            shared.rows(&shared.slow, shared.query(&shared.statements.delivery_tenants).bind(ids)).await?;
+        let found: Vec<(Uuid, Option<String>)> =
+            read(&rows, |row| Ok((row.try_get("id")?, row.try_get("tenant")?)))?;
+        Ok(found.into_iter().filter_map(|(id, tenant)| Some((id, tenant?))).collect())
+    }
+
+    async fn delete_finished(&self, ids: &[Uuid]) -> Result<u64, StoreError> {
+        let shared = &self.shared;
+        shared.count(&shared.slow, shared.query(&shared.statements.delete_finished).bind(ids)).await
+    }
+
+    async fn forget_tenant(&self, name: &str, token: i64) -> Result<bool, StoreError> {
+        let shared = &self.shared;
+        shared
+            .boolean(&shared.slow, shared.query(&shared.statements.tenant_forget).bind(name).bind(token))
+            .await
     }
 
     async fn is_read_only(&self) -> Result<bool, StoreError> {
@@ -340,7 +376,8 @@ impl AdminStore for PostgresStore {
 /// Returns whether the filter contradicts itself, or has text with a NUL character, which PostgreSQL rejects.
 fn matches_nothing(filter: &EventFilter) -> bool {
     let Some((key_type, key_id)) = filter.key_parts() else { return true };
-    let texts = [&filter.queue, &filter.event_type, &filter.error, &filter.text, &key_type, &key_id];
+    let texts =
+        [&filter.queue, &filter.event_type, &filter.error, &filter.text, &filter.tenant, &key_type, &key_id];
     texts.into_iter().flatten().any(|text| text.contains('\0'))
 }
 
@@ -375,11 +412,20 @@ fn search(
         .bind(filter.id_prefix())
         .bind(micros(filter.before.map(|(at, _)| at)))
         .bind(filter.before.map(|(_, seq)| seq))
+        .bind(filter.tenant.clone())
 }
 
-async fn by_id(shared: &Shared, ids: &[Uuid]) -> Result<Vec<StoredEvent>, StoreError> {
-    let query = shared.query(&shared.statements.events_by_id).bind(ids);
-    read(&shared.rows(&shared.slow, query).await?, read_stored)
+/// Returns the events that match a filter with ids, in `seq` order.
+async fn by_id(store: &PostgresStore, filter: &EventFilter) -> Result<Vec<StoredEvent>, StoreError> {
+    let shared = &store.shared;
+    let query = shared.query(&shared.statements.events_by_id).bind(&filter.ids);
+    let mut events = read(&shared.rows(&shared.slow, query).await?, read_stored)?;
+    if filter.tenant.is_some() {
+        let mut tenants = store.delivery_tenants(&filter.ids).await?;
+        events.iter_mut().for_each(|event| event.tenant = tenants.remove(&event.id));
+    }
+    events.retain(|event| filter.fits_ignoring_ids(event));
+    Ok(events)
 }
 
 fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {

@@ -70,6 +70,7 @@ pub(crate) const TABLES: &[&str] = &[
     "outbox_source_rows",
     "outbox_source_fan_out",
     "outbox_identity",
+    "outbox_forms",
 ];
 
 /// The relations for customers' webhooks, which are locked after [`TABLES`]. Locking the view also locks `outbox_tasks`.
@@ -192,6 +193,19 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         }),
     },
     Migration { version: 71, name: "0071_functions", breaking: false, change: Change::Functions },
+    migration!(72, "0072_forms", breaking: false, marker: "table outbox_forms", locks: &[]),
+    Migration {
+        version: 73,
+        name: "0073_failed_at",
+        breaking: false,
+        // Only a query that repeats this condition can use the index, so claims keep finding a key's dead letters by its key.
+        change: Change::ConcurrentIndex(Index {
+            name: "outbox_failed_at",
+            sql: "create index concurrently outbox_failed_at on {schema}.outbox_tasks (queue, failed_at, seq) \
+                  where failed_at > '-infinity';",
+        }),
+    },
+    Migration { version: 74, name: "0074_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -240,13 +240,14 @@ impl Survey {
     }
 }
 
-/// Adds the queues that a cancel holds or that were resumed. Work does not stall while an operator holds it back.
+/// Adds the queues that a running action holds or that were resumed. Work does not stall while an operator holds it back.
 async fn add_operator_delays(
     admin: &dyn AdminStore,
     now: OffsetDateTime,
     enabled_for: &mut BTreeMap<String, Duration>,
 ) -> Result<(), StoreError> {
-    enabled_for.extend(admin.held_queues().await?.into_iter().map(|queue| (queue, Duration::ZERO)));
+    let holds = admin.holds().await?.into_iter().filter(|hold| hold.is_running);
+    enabled_for.extend(holds.map(|hold| (hold.queue, Duration::ZERO)));
     // The log starts with the newest entry. Resuming a queue that is not paused must not hide its stall.
     let mut resumed_at = BTreeMap::new();
     for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {

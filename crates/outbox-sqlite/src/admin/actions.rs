@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::change::change_events;
 use crate::error::Error;
+use crate::fragments::with_fragments;
 use crate::rows::{self, query_all};
 
 /// Records a running action and returns its number.
@@ -16,6 +17,24 @@ pub(crate) fn open(conn: &Connection, action: &NewAction, runner: i64) -> Result
     let arguments = params![who, what, filter, command, total, skipped, interval_us, runner, lease_until];
     conn.prepare_cached(include_str!("../sql/actions/action_open.sql"))?.execute(arguments)?;
     Ok(conn.last_insert_rowid())
+}
+
+/// Makes a move hold `queues`, and renews its lease. Returns false if the lease is not valid.
+pub(crate) fn hold_queues(conn: &Connection, lease: ActionLease, queues: &[String]) -> Result<bool, Error> {
+    let arguments = params![lease.no, lease.runner, serde_json::json!(queues).to_string()];
+    conn.execute(include_str!("../sql/actions/action_hold_queues.sql"), arguments)?;
+    update(conn, lease, &ActionUpdate::Renew)
+}
+
+/// Corrects an action's counts. Returns false if the lease is not valid.
+pub(crate) fn set_total(
+    conn: &Connection,
+    lease: ActionLease,
+    total: u64,
+    skipped: u64,
+) -> Result<bool, Error> {
+    let arguments = params![lease.no, lease.runner, total, skipped];
+    Ok(conn.execute(include_str!("../sql/actions/action_set_total.sql"), arguments)? > 0)
 }
 
 /// Appends events to the selection. Returns false if the lease is not valid.
@@ -51,7 +70,7 @@ pub(crate) fn apply_next(
     let next = query_all(
         conn,
         include_str!("../sql/actions/action_next.sql"),
-        [lease.no, lease.runner, limit.into()],
+        [lease.no, lease.runner, limit.into(), rows::now(conn)?],
         |row| {
             let name = rows::text(row, 1)?;
             let change = Change::named(&name, rows::optional_text(row, 2)?.as_deref())
@@ -65,6 +84,10 @@ pub(crate) fn apply_next(
     conn.prepare_cached("UPDATE outbox_actions SET processed = processed + ?2 WHERE no = ?1")?
         .execute(params![lease.no, ids.len()])?;
     conn.prepare_cached(include_str!("../sql/actions/action_unselect.sql"))?.execute([lease.no])?;
+    if change.to().is_some() {
+        // A move's hold changes with its first and its last batch.
+        update_holds(conn, lease.no)?;
+    }
     Ok(Some((ids.len() as u64, changed)))
 }
 
@@ -91,11 +114,18 @@ pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdat
             state.name(),
             update.error(),
             if state == ActionState::Running { rows::after(now, ACTION_LEASE) } else { now },
+            now,
         ])? > 0;
     if is_updated {
-        conn.prepare_cached(include_str!("../sql/actions/action_hold_queues.sql"))?.execute([lease.no])?;
+        update_holds(conn, lease.no)?;
     }
     Ok(is_updated)
+}
+
+fn update_holds(conn: &Connection, action: i64) -> Result<(), Error> {
+    conn.prepare_cached(&with_fragments(include_str!("../sql/actions/holds_update.sql")))?
+        .execute([action])?;
+    Ok(())
 }
 
 /// Returns the events that an action has yet to change, each with its target queue.

@@ -114,6 +114,14 @@ pub(crate) fn change_events(
     Ok(changed)
 }
 
+/// Deletes those of the events that are delivered, discarded or cancelled, and returns their number.
+pub(crate) fn delete_finished(conn: &Connection, ids: &[Uuid]) -> Result<u64, Error> {
+    let mut delete = conn.prepare_cached(
+        "DELETE FROM outbox_tasks WHERE id = ?1 AND status IN ('PUBLISHED', 'FAILED') AND failed_at IS NULL",
+    )?;
+    ids.iter().map(|id| Ok(delete.execute([id.to_string()])? as u64)).sum()
+}
+
 fn target(conn: &Connection, id: &Uuid, now: i64) -> Result<Option<Target>, Error> {
     let mut statement = conn.prepare_cached(include_str!("../sql/actions/change_row.sql"))?;
     let mut found = statement.query(params![id.to_string(), now])?;

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use outbox_store::stored_error::{INTERRUPTED, NO_HANDLER};
 use outbox_store::{
-    BlockedKey, EventState, HeldEvent, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents,
+    BlockedKey, EventState, HeldEvent, Hold, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents,
 };
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 
 use crate::claim::keys::RawText;
 use crate::error::Error;
+use crate::fragments::with_fragments;
 use crate::rows::{self, query_all};
 use crate::stats::queues;
 
@@ -112,10 +113,9 @@ pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<Op
     })
 }
 
-/// Returns the queues from which a running cancel prevents claims.
-pub(crate) fn held_queues(conn: &Connection) -> Result<Vec<String>, Error> {
-    query_all(conn, "SELECT queue FROM outbox_queues WHERE held_until > ?1", [rows::now(conn)?], |row| {
-        rows::text(row, 0)
+pub(crate) fn holds(conn: &Connection) -> Result<Vec<Hold>, Error> {
+    query_all(conn, &with_fragments(include_str!("../sql/actions/holds.sql")), [rows::now(conn)?], |row| {
+        Ok(Hold { queue: rows::text(row, 0)?, action: row.get("no")?, is_running: row.get("is_running")? })
     })
 }
 

@@ -4,16 +4,17 @@ use std::collections::HashMap;
 
 use outbox_store::stored_error::StoredError;
 use outbox_store::{
-    BacklogSample, EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, PhaseCount,
-    SampledRows, StoredEvent, StoredPayload,
+    BacklogSample, EventFilter, EventHistory, EventState, EventTry, FoundEvents, OutstandingWork, Payload,
+    PhaseCount, RowKind, SampledRows, StoredEvent, StoredPayload,
 };
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 use uuid::Uuid;
 
-use super::job_stats;
+use super::{job_stats, tenants};
 use crate::claim::keys::RawText;
 use crate::error::Error;
+use crate::fragments::with_fragments;
 use crate::rows::{self, INFINITY, optional_date, query_all, timestamp};
 use crate::stats::queues;
 
@@ -58,10 +59,14 @@ fn search<T>(
         let mut statement = conn.prepare_cached(include_str!("../sql/status/event_history.sql"))?;
         for id in &filter.ids {
             let mut rows = statement.query([id.to_string()])?;
-            if let Some(row) = rows.next()?
-                && filter.fits_ignoring_ids(&stored_event(row)?)
-            {
-                found.push(read(row)?);
+            if let Some(row) = rows.next()? {
+                let mut event = stored_event(row)?;
+                if filter.tenant.is_some() {
+                    event.tenant = tenants::of_delivery(conn, *id)?;
+                }
+                if filter.fits_ignoring_ids(&event) {
+                    found.push(read(row)?);
+                }
             }
         }
         return Ok((found, true));
@@ -75,9 +80,12 @@ fn search<T>(
         Some(queue) => vec![RawText(queue.clone().into_bytes())],
         None => queues(conn)?,
     };
-    let mut statement = conn.prepare_cached(include_str!("../sql/status/find_events.sql"))?;
-    for queue in &queues {
-        for kind in filter.kinds() {
+    for kind in filter.kinds() {
+        let mut statement = conn.prepare_cached(&with_fragments(match (kind, &key_type) {
+            (RowKind::Failed, None) => include_str!("../sql/status/find_dead_letters.sql"),
+            _ => include_str!("../sql/status/find_events.sql"),
+        }))?;
+        for queue in &queues {
             let mut rows = statement.query(params![
                 kind.name(),
                 queue,
@@ -95,6 +103,7 @@ fn search<T>(
                 filter.before.map(|(at, _)| timestamp(at)),
                 filter.before.map(|(_, seq)| seq),
                 now,
+                filter.tenant,
             ])?;
             while let Some(row) = rows.next()? {
                 is_complete &= !row.get::<_, bool>(0)?;
@@ -138,6 +147,15 @@ pub(crate) fn sample(conn: &Connection, queue: &str, window: i64) -> Result<Back
         Ok((row.get("kind")?, row.get("total")?, stored_event(row)?))
     })?;
     Ok(BacklogSample::from_rows(rows))
+}
+
+/// Counts a queue's dead letters, and picks about `size` of them at random.
+pub(crate) fn dead_letter_sample(conn: &Connection, queue: &str, size: u32) -> Result<SampledRows, Error> {
+    let arguments = params![queue, OutstandingWork::MAX_BACKLOG_SIZE, size];
+    let rows = query_all(conn, include_str!("../sql/status/dead_letter_sample.sql"), arguments, |row| {
+        Ok((row.get("total")?, stored_event(row)?))
+    })?;
+    Ok(SampledRows::from_rows(rows))
 }
 
 /// Counts a queue's events in each phase, scanning at most `window` rows for each.

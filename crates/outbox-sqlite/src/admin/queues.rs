@@ -1,8 +1,13 @@
-//! Unregisters unused queues.
+//! Lists and unregisters queues.
 
 use rusqlite::Connection;
 
 use crate::error::Error;
+use crate::rows::{self, query_all};
+
+pub(crate) fn unordered(conn: &Connection) -> Result<Vec<String>, Error> {
+    query_all(conn, "SELECT queue FROM outbox_queues WHERE NOT ordered", [], |row| rows::text(row, 0))
+}
 
 /// Unregisters a queue unless it has unsettled events or dead letters. Returns whether the queue was
 /// unregistered.

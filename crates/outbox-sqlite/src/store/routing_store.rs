@@ -3,9 +3,9 @@
 use async_trait::async_trait;
 use outbox_store::lines::{Line, LineEntry, LineId, LinePage, PROBE_CANDIDATES, Wake, Woken};
 use outbox_store::routing::{
-    DisableRule, ENDPOINTS_AWAITED, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth, EndpointResult,
-    EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER, RecordedResults, RoutingStore, SourceEvent,
-    Subscription,
+    DisableRule, ENDPOINTS_AWAITED, Endpoint, EndpointCounts, EndpointFilter, EndpointHealth,
+    EndpointHistory, EndpointResult, EndpointState, MAX_RESUMED_ENDPOINTS, NewCopy, PROBE_AFTER,
+    RecordedResults, RoutingStore, SourceEvent, Subscription,
 };
 use outbox_store::stored_error::ENDPOINT_IS_FAILING;
 use outbox_store::{Payload, StoreError};
@@ -250,6 +250,25 @@ impl RoutingStore for SqliteStore {
                 Ok(statement.query_row(values, |row| row.get::<_, u32>(0))?.into())
             };
             endpoints.iter().map(count).collect()
+        })
+        .await
+    }
+
+    async fn endpoint_history(
+        &self,
+        endpoints: &[EndpointHealth],
+        limit: u32,
+    ) -> Result<Vec<EndpointHistory>, StoreError> {
+        let endpoints = endpoints.to_vec();
+        self.read(move |conn| {
+            let mut histories = Vec::new();
+            for EndpointHealth { queue, id, .. } in &endpoints {
+                let sql = include_str!("../sql/routing/endpoint_history.sql");
+                histories.extend(query_all(conn, sql, params![queue, id, limit], |row| {
+                    Ok(EndpointHistory { created_at: optional_date(row, 0)?, dead_letters: row.get(1)? })
+                })?);
+            }
+            Ok(histories)
         })
         .await
     }

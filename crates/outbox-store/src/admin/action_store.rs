@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::{Action, ActionState, Change, StoreError};
 
-/// How long an action counts as running after its process last renewed the lease. A cancel holds its queues for as long.
+/// How long an action counts as running after its process last renewed the lease. A cancel or a move holds its queues for as long.
 pub const ACTION_LEASE: Duration = Duration::from_secs(5);
 
 /// A bulk action that is about to start.
@@ -65,6 +65,8 @@ pub enum ActionUpdate {
     Finish,
     /// Ends the action and deletes the rest of its selection, even if another process is working on it.
     Abort,
+    /// Ends the action with an error, before it has changed any event.
+    Reject(String),
 }
 
 impl ActionUpdate {
@@ -77,7 +79,7 @@ impl ActionUpdate {
     /// Returns whether the action can be resumed afterwards.
     #[must_use]
     pub fn keeps_selection(&self) -> bool {
-        !matches!(self, Self::Finish | Self::Abort)
+        !matches!(self, Self::Finish | Self::Abort | Self::Reject(_))
     }
 
     /// Returns the action's new state.
@@ -86,7 +88,7 @@ impl ActionUpdate {
         match self {
             Self::TakeOver | Self::Renew => ActionState::Running,
             Self::Interrupt | Self::Abort => ActionState::Interrupted,
-            Self::Fail(_) => ActionState::Failed,
+            Self::Fail(_) | Self::Reject(_) => ActionState::Failed,
             Self::Finish => ActionState::Done,
         }
     }
@@ -95,7 +97,7 @@ impl ActionUpdate {
     #[must_use]
     pub fn error(&self) -> Option<&str> {
         match self {
-            Self::Fail(error) => Some(error),
+            Self::Fail(error) | Self::Reject(error) => Some(error),
             _ => None,
         }
     }
@@ -107,6 +109,13 @@ impl ActionUpdate {
 pub trait ActionStore: Send + Sync {
     /// Adds a running action to the audit log, and returns its number.
     async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError>;
+
+    /// Stops claims from `queues` for a move, and renews the lease. From the move's first changed event to its last batch, the hold
+    /// outlasts the lease, because a key's events are then in two queues. If the lease expires before that, it becomes invalid.
+    async fn hold_queues(&self, lease: ActionLease, queues: &[String]) -> Result<bool, StoreError>;
+
+    /// Corrects the counts of [`NewAction`] before any event is added.
+    async fn set_total(&self, lease: ActionLease, total: u64, skipped: u64) -> Result<bool, StoreError>;
 
     /// Appends events to the selection, which protects them from retention, and renews the lease.
     /// If the action is a cancel, relays claim nothing from their queues while it runs.
@@ -139,6 +148,15 @@ pub trait ActionStore: Send + Sync {
         command: Option<&str>,
         limit: u32,
     ) -> Result<Vec<Action>, StoreError>;
+
+    /// Records the id of a form that is about to be carried out. Returns `false` if it is already recorded.
+    async fn claim_form(&self, id: Uuid) -> Result<bool, StoreError>;
+
+    /// Records the page that shows a form's result. `None` removes the form's id, so that it can be claimed again.
+    async fn finish_form(&self, id: Uuid, result: Option<&str>) -> Result<(), StoreError>;
+
+    /// Returns the page that shows a form's result, if one is recorded.
+    async fn form_result(&self, id: Uuid) -> Result<Option<String>, StoreError>;
 
     /// Returns one audit log entry.
     async fn action(&self, no: i64) -> Result<Option<Action>, StoreError> {

@@ -159,6 +159,18 @@ impl PostponedEvents {
     }
 }
 
+/// An unfinished action's hold on a queue, which prevents claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "the stores construct it")]
+pub struct Hold {
+    /// The queue's name.
+    pub queue: String,
+    /// The action's number.
+    pub action: i64,
+    /// Whether a process works on the action. Only a move that has changed some of its events keeps its hold without one.
+    pub is_running: bool,
+}
+
 /// The open claims of one relay or worker process in one queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! A random sample of a queue's unsettled rows.
+//! Random samples of a queue's rows.
 
 use crate::StoredEvent;
 
@@ -13,16 +13,23 @@ pub struct SampledRows {
 }
 
 impl SampledRows {
-    /// The maximum number of rows that a store picks from one index.
+    /// The maximum number of rows that a store picks from one index of a backlog.
     pub const MAX_ROWS: i64 = 10_000;
 
-    /// Returns whether some rows were left out.
+    /// Collects the rows of a store's `dead_letter_sample.sql`, each with the total.
+    #[must_use]
+    pub fn from_rows(rows: Vec<(u64, StoredEvent)>) -> Self {
+        let total = rows.first().map_or(0, |(total, _)| *total);
+        Self { total, events: rows.into_iter().map(|(_, event)| event).collect() }
+    }
+
+    /// Returns whether some rows of a backlog were left out.
     #[must_use]
     pub fn is_partial(&self) -> bool {
         self.total > Self::MAX_ROWS.cast_unsigned()
     }
 
-    /// Returns the number of rows that each picked row stands for.
+    /// Returns the number of rows that each picked row of a backlog stands for.
     #[must_use]
     pub fn weight(&self) -> f64 {
         if self.is_partial() { self.total as f64 / Self::MAX_ROWS as f64 } else { 1.0 }

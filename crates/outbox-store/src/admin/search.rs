@@ -64,7 +64,7 @@ pub enum RowKind {
     /// Rows that are delayed, scheduled for a retry, or waiting for an earlier event with the same key.
     /// Indexed by ordering key.
     Parked,
-    /// Dead letters. Indexed by ordering key.
+    /// Dead letters. Indexed by ordering key, and by the time they failed.
     Failed,
     /// Delivered, discarded and cancelled rows. Indexed by the time they reached that state.
     Settled,
@@ -144,6 +144,8 @@ pub struct EventFilter {
     /// Matches the deliveries to the customer endpoint with this id.
     #[doc(hidden)]
     pub endpoint: Option<String>,
+    /// Matches the events from the source's tenant with this name, and their copies and deliveries.
+    pub tenant: Option<String>,
     /// Matches events whose last error contains this text, ignoring case.
     pub error: Option<String>,
     /// Matches events in one of these states. An empty list matches all states.
@@ -232,13 +234,14 @@ impl EventFilter {
 
     /// Returns how many rows of `kind` to scan in order to find the latest `limit` matches.
     ///
-    /// If the index returns only matching rows, about `limit` rows are enough. Otherwise the result is the
-    /// larger of `window` and `limit`.
+    /// If the index returns only matching rows, about `limit` rows are enough. No window applies to dead letters, because
+    /// one flood must not hide the others. Otherwise the result is the larger of `window` and `limit`.
     #[must_use]
     pub fn looks_at(&self, kind: RowKind, window: i64, limit: i64) -> i64 {
         let is_unfiltered = self.event_type.is_none()
             && self.key.is_none()
             && self.endpoint.is_none()
+            && self.tenant.is_none()
             && self.error.is_none()
             && self.text.is_none()
             && self.states.is_empty();
@@ -247,12 +250,13 @@ impl EventFilter {
                 limit.saturating_add(READY_SCAN_MARGIN).min(window.max(limit))
             }
             RowKind::Settled if is_unfiltered => limit,
+            RowKind::Failed => i64::MAX,
             _ => window.max(limit),
         }
     }
 
     /// Returns whether `event` matches the filter. Ignores `expired` and `attempts_left`, which depend on
-    /// more than the row.
+    /// more than the row. A delivery matches a tenant only if its [`StoredEvent::tenant`] is set.
     #[must_use]
     pub fn fits(&self, event: &StoredEvent) -> bool {
         (self.ids.is_empty() || self.ids.contains(&event.id)) && self.fits_ignoring_ids(event)
@@ -287,6 +291,7 @@ impl EventFilter {
                 .as_ref()
                 .is_none_or(|(kind, id)| event.aggregate_type == *kind && event.aggregate_id == *id)
             && self.endpoint.as_deref().is_none_or(|endpoint| event.endpoint() == Some(endpoint))
+            && self.tenant.as_deref().is_none_or(|tenant| event.possible_tenant() == Some(tenant))
             && self.error.as_ref().is_none_or(has_error)
             && self.wants(event.state)
             && self.phase.is_none_or(|phase| event.phase(OffsetDateTime::now_utc()) == Some(phase))
@@ -309,6 +314,8 @@ pub struct StoredEvent {
     pub aggregate_type: String,
     /// The aggregate id, which is the second part of the ordering key.
     pub aggregate_id: String,
+    /// The source's tenant that the event came from. A search need not set it.
+    pub tenant: Option<String>,
     /// The event's type.
     pub event_type: Option<String>,
     /// The event's current state.
@@ -360,6 +367,7 @@ impl StoredEvent {
             queue: String::new(),
             aggregate_type: String::new(),
             aggregate_id: String::new(),
+            tenant: None,
             event_type: None,
             state: EventState::Waiting,
             created_at,
@@ -401,6 +409,15 @@ impl StoredEvent {
     #[must_use]
     pub fn endpoint(&self) -> Option<&str> {
         self.aggregate_type.strip_prefix(ENDPOINT_KEY_PREFIX)
+    }
+
+    /// Returns the event's tenant, provided that a tenant has this name. It starts the aggregate id, except in a delivery.
+    #[must_use]
+    pub fn possible_tenant(&self) -> Option<&str> {
+        match self.endpoint() {
+            Some(_) => self.tenant.as_deref(),
+            None => Some(self.aggregate_id.split_once('/')?.0),
+        }
     }
 
     /// Returns whether the event waits in its endpoint's line. Its `due_at` then identifies the line, and must not be shown.

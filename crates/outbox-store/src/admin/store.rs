@@ -9,8 +9,8 @@ use uuid::Uuid;
 use crate::limits::{LimitChange, LimitedQueue};
 use crate::{
     Action, ActionStore, BacklogSample, BlockedKey, Change, EventFilter, EventHistory, FoundEvents,
-    HeldEvent, JobQueueStats, OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat,
-    RowLock, SeqAdvance, Session, StoreError, StoredPayload,
+    HeldEvent, Hold, JobQueueStats, OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat,
+    RowLock, SampledRows, SeqAdvance, Session, StoreError, StoredPayload,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -19,7 +19,7 @@ pub trait AdminStore: Send + Sync {
     /// Returns up to `limit` events that match `filter`, newest first.
     ///
     /// If no index covers the filter, the search scans only the latest `window` events of each queue and
-    /// [`RowKind`](crate::RowKind).
+    /// [`RowKind`](crate::RowKind). It always covers all dead letters.
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError>;
 
     /// Returns the ids of all events that match `filter`, in `seq` order. This can be slow on a large table.
@@ -205,11 +205,33 @@ pub trait AdminStore: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns the queues from which a running cancel prevents claims. The default implementation returns an empty
-    /// list.
-    async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Returns the holds with which cancels and moves prevent claims.
+    async fn holds(&self) -> Result<Vec<Hold>, StoreError>;
+
+    /// Returns the queues that were last claimed without ordering.
+    async fn unordered_queues(&self) -> Result<Vec<String>, StoreError>;
+
+    /// Counts up to [`OutstandingWork::MAX_BACKLOG_SIZE`] of a queue's dead letters, and picks about `size` of those at random.
+    /// Returns `None` after `time_limit`.
+    async fn dead_letter_sample(
+        &self,
+        queue: &str,
+        size: u32,
+        time_limit: Duration,
+    ) -> Result<Option<SampledRows>, StoreError>;
+
+    /// Returns the sorted names of the source's tenants, including those whose database no longer exists.
+    async fn tenants(&self) -> Result<Vec<String>, StoreError>;
+
+    /// Returns the source's tenant of each of these deliveries that has one.
+    async fn delivery_tenants(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError>;
+
+    /// Deletes those of the events that are delivered, discarded or cancelled, and returns their number.
+    async fn delete_finished(&self, ids: &[Uuid]) -> Result<u64, StoreError>;
+
+    /// Deletes a tenant's row in `outbox_sources`, and the records of its rows. Returns `false` without a change unless
+    /// the row still has `token`.
+    async fn forget_tenant(&self, name: &str, token: i64) -> Result<bool, StoreError>;
 
     /// Returns whether the database user may read the outbox tables, but not write to any of them. The default
     /// implementation returns `false`.

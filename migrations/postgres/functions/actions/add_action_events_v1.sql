@@ -13,7 +13,7 @@ begin
   perform {schema}.outbox_require_privilege('UPDATE');
   update {schema}.outbox_actions set selected = selected + cardinality(p_ids),
     held_queues = case when what = 'cancel' then array(
-      select unnest(held_queues) union select queue from {schema}.outbox_tasks where id = any(p_ids)) end
+      select unnest(held_queues) union select queue from {schema}.outbox_tasks where id = any(p_ids)) else held_queues end
   where no = p_action and runner = p_runner and command is not null
   returning selected - cardinality(p_ids) into v_first_ordinal;
   if not found then return false; end if;

@@ -12,4 +12,6 @@ as $outbox$
     left join lateral (select seq, created_at from {schema}.outbox_tasks t where t.id = changed_event.id limit 1) event on true
   on conflict do nothing;
   update {schema}.outbox_actions set events = events + cardinality(p_ids) where no = p_action;
+  -- A move's hold changes with its first and its last batch.
+  select {schema}.outbox_update_holds_v1(held_queues) from {schema}.outbox_actions where no = p_action and what = 'move';
 $outbox$;

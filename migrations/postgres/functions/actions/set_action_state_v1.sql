@@ -5,7 +5,8 @@
 -- With the state 'running', p_runner gets or renews the lease. A NULL p_runner ends the action permanently and deletes its
 -- selection.
 --
--- A running cancel suspends claims from its queues until the end of its lease, so the function also updates their held_until.
+-- A cancel or a move holds its queues, so the function also updates their held_until. A move cannot renew a hold that has expired,
+-- because relays may have claimed events meanwhile.
 create or replace function {schema}.outbox_set_action_state_v1(
     p_action bigint, p_expected_runner bigint, p_runner bigint, p_state text, p_error text, p_lease_ms bigint)
   returns boolean language plpgsql security definer
@@ -18,17 +19,11 @@ begin
     lease_until = clock_timestamp() + case when p_state = 'running' then p_lease_ms else 0 end * interval '1 ms',
     command = case when p_runner is not null then command end
   where no = p_action and command is not null and (p_expected_runner is null or runner = p_expected_runner)
+    and (p_expected_runner is null or p_state <> 'running' or what <> 'move' or held_queues is null or events > 0
+      or lease_until > clock_timestamp())
   returning held_queues into v_queues;
   if not found then return false; end if;
   if p_runner is null then delete from {schema}.outbox_action_selection where action = p_action; end if;
-  if v_queues is not null then
-    -- A queue that no relay has served yet may have no row.
-    insert into {schema}.outbox_queues (queue) select * from unnest(v_queues) on conflict do nothing;
-    perform from {schema}.outbox_queues where queue = any(v_queues) order by queue for update;
-    update {schema}.outbox_queues q set held_until = (
-      select max(lease_until) from {schema}.outbox_actions
-      where command is not null and state = 'running' and q.queue = any(held_queues))
-    where queue = any(v_queues);
-  end if;
+  perform {schema}.outbox_update_holds_v1(v_queues);
   return true;
 end $outbox$;

@@ -32,10 +32,11 @@ begin
   get diagnostics v_deleted_events = row_count;
 
   -- End the abandoned actions, and delete their selections. An action is abandoned if it has not run for 7 days, or if its process
-  -- died while it was storing the selection.
+  -- died while it was storing the selection. A move that still holds its queues stays until an operator ends it.
   update {schema}.outbox_actions set command = null, runner = null
   where command is not null
-    and lease_until < now() - case when selected = total then interval '7 days' else interval '10 minutes' end;
+    and lease_until < now() - case when selected = total then interval '7 days' else interval '10 minutes' end
+    and (held_queues is null or {schema}.outbox_hold_end_v1(what, state, events, total - processed, lease_until) is distinct from 'infinity');
   delete from {schema}.outbox_action_selection where ctid = any(array(
     select s.row_location from {schema}.outbox_actions a, lateral (
       select ctid as row_location from {schema}.outbox_action_selection where action = a.no order by ordinal limit 10000) s

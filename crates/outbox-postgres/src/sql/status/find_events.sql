@@ -6,10 +6,10 @@ from (
   union select queue from {schema}.outbox_queues where $1 is null
   union select strange from {schema}.outbox_strange_queues_v1() strange where $1 is null) q
 cross join unnest($2::text[], $10::bigint[]) k(kind, most)
-cross join lateral {schema}.outbox_find_events_v2(q.queue, k.kind, $3::text[],
+cross join lateral {schema}.outbox_find_events_v3(q.queue, k.kind, $3::text[],
   /*unescape*/($4), /*unescape*/($5), /*unescape*/($6), $7,
   timestamptz 'epoch' + $8 * interval '1 microsecond', timestamptz 'epoch' + $9 * interval '1 microsecond', k.most, $11,
-  /*unescape*/($12), $13, timestamptz 'epoch' + $14 * interval '1 microsecond', $15) f
+  /*unescape*/($12), $13, timestamptz 'epoch' + $14 * interval '1 microsecond', $15, $16) f
 left join lateral (
   select id, seq, /*escape*/(queue) as queue, /*escape*/(aggregate_type) as aggregate_type,
     /*escape*/(aggregate_id) as aggregate_id, /*escape*/(event_type) as event_type, status::text, created_at, available_at,

@@ -1,4 +1,4 @@
--- Like find_events.sql, for the kinds of row that make up a phase. If $16 is true, only `match_id` and `match_seq` are read.
+-- Like find_events.sql, for the kinds of row that make up a phase. If $17 is true, only `match_id` and `match_seq` are read.
 --
 -- Each scan follows one index and stops after k.most rows. The planner does not know that limit, so it prefers the plan
 -- that starts fastest, which is the index scan.
@@ -13,6 +13,7 @@ cross join lateral (
     select place, id, seq, created_at, fits_kind and status::text = any($3::text[])
       and ($4::text is null or coalesce(event_type, '') = /*unescape*/($4))
       and ($5::text is null or aggregate_type = /*unescape*/($5) and ($6::text is null or aggregate_id = /*unescape*/($6)))
+      and ($16::text is null or {schema}.outbox_is_of_tenant_v1(id, aggregate_type, aggregate_id, $16))
       and ($7::text is null or strpos(lower(last_error), lower($7)) > 0)
       and ($8::bigint is null or created_at >= timestamptz 'epoch' + $8 * interval '1 microsecond')
       and ($9::bigint is null or created_at < timestamptz 'epoch' + $9 * interval '1 microsecond')
@@ -67,4 +68,4 @@ left join lateral (
     settled_at, failed_at, retry_count, max_retries, lost_count, /*escape*/(last_error) as last_error,
     /*escape*/(left(receipt, 1000)) as receipt,
     held_since is not null as is_snoozed
-  from {schema}.outbox_tasks where ctid = f.place and not $16::boolean offset 0) e on true
+  from {schema}.outbox_tasks where ctid = f.place and not $17::boolean offset 0) e on true

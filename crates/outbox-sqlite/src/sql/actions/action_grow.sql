@@ -3,6 +3,6 @@ UPDATE outbox_actions SET selected = selected + ?3,
     held_queues = CASE WHEN what = 'cancel' THEN (
         SELECT json_group_array(queue) FROM (
             SELECT value AS queue FROM json_each(held_queues)
-            UNION SELECT t.queue FROM json_each(?4) AS e CROSS JOIN outbox_tasks AS t ON t.id = e.value)) END
+            UNION SELECT t.queue FROM json_each(?4) AS e CROSS JOIN outbox_tasks AS t ON t.id = e.value)) ELSE held_queues END
 WHERE no = ?1 AND runner = ?2 AND command IS NOT NULL
 RETURNING selected - ?3

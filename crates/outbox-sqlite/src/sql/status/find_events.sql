@@ -1,16 +1,17 @@
 -- Finds the latest matching events of kind ?1 in queue ?2, scanning at most ?10 rows. The first column is
 -- true if the scan reached that limit. If nothing matches, the result is one row with a NULL seq.
 -- ?12 is the search text and ?13 the id prefix. ?14 and ?15 are the time and seq at which the previous page ended.
--- ?16 is the current time. ?5 and ?6 are an ordering key, or only its aggregate type.
+-- ?16 is the current time. ?5 and ?6 are an ordering key, or only its aggregate type. ?17 is a source's tenant.
+-- Dead letters are searched here only by key. Otherwise, find_dead_letters.sql takes the same arguments.
 WITH seen AS MATERIALIZED (
     -- Running jobs are 'parked' rows. They are also found through their claims, so that a backlog cannot hide them.
     SELECT * FROM (
         SELECT t.seq FROM outbox_claims AS c CROSS JOIN outbox_tasks AS t ON t.seq = c.seq_from AND t.claim_token = c.token
         WHERE ?1 IN ('parked', 'running') AND c.queue = ?2 AND c.job_id IS NOT NULL AND t.status = 'PROCESSING' LIMIT ?10)
     UNION SELECT * FROM (
-        SELECT seq FROM outbox_tasks INDEXED BY outbox_parked
+        SELECT seq FROM outbox_tasks AS t INDEXED BY outbox_parked
         WHERE ?1 = 'parked' AND queue = ?2 AND settled_at IS NULL AND available_at IS NOT NULL
-          AND (?5 IS NULL OR aggregate_type = ?5 AND (?6 IS NULL OR aggregate_id = ?6))
+          AND (?5 IS NULL OR aggregate_type = ?5 AND (?6 IS NULL OR aggregate_id = ?6)) AND (?17 IS NULL OR {is_of_tenant})
         ORDER BY aggregate_type DESC, aggregate_id DESC, seq DESC LIMIT ?10)
     UNION ALL SELECT * FROM (
         SELECT seq FROM outbox_tasks INDEXED BY outbox_ready
@@ -37,8 +38,7 @@ WITH seen AS MATERIALIZED (
         ORDER BY held_since DESC LIMIT ?10)
     UNION ALL SELECT * FROM (
         SELECT seq FROM outbox_tasks INDEXED BY outbox_failed
-        WHERE ?1 = 'failed' AND queue = ?2 AND failed_at IS NOT NULL
-          AND (?5 IS NULL OR aggregate_type = ?5 AND (?6 IS NULL OR aggregate_id = ?6))
+        WHERE ?1 = 'failed' AND queue = ?2 AND failed_at IS NOT NULL AND aggregate_type = ?5 AND (?6 IS NULL OR aggregate_id = ?6)
         ORDER BY aggregate_type DESC, aggregate_id DESC, seq DESC LIMIT ?10)
     UNION ALL SELECT * FROM (
         SELECT seq FROM outbox_tasks INDEXED BY outbox_settled
@@ -56,7 +56,7 @@ fits AS MATERIALIZED (
         WHEN 'retrying' THEN t.retry_count > 0 AND t.held_since IS NULL
         WHEN 'snoozed' THEN t.available_at > ?16 AND t.available_at < 9223372036854775807
         ELSE 1 END
-      AND (?5 IS NULL OR t.aggregate_type = ?5 AND (?6 IS NULL OR t.aggregate_id = ?6))
+      AND (?5 IS NULL OR t.aggregate_type = ?5 AND (?6 IS NULL OR t.aggregate_id = ?6)) AND (?17 IS NULL OR {is_of_tenant})
       AND (?7 IS NULL OR instr(lower(t.last_error), lower(?7)) > 0)
       AND coalesce(t.settled_at, t.created_at) >= coalesce(?8, 0)
       AND coalesce(t.settled_at, t.created_at) < coalesce(?9, 9223372036854775807)

@@ -12,7 +12,7 @@ declare
   v_is_paused boolean;
   v_is_ordered boolean;
 begin
-  -- A running cancel sets held_until, to pause the queue for as long as it lasts.
+  -- A cancel or a move sets held_until, to pause the queue for as long as it lasts.
   select paused or held_until > now(), ordered and block_after_seq is null, limited into v_is_paused, v_is_ordered, is_limited
   from {schema}.outbox_queues where queue = p_queue for update skip locked;
   if not found then

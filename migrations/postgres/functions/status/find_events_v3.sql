@@ -4,17 +4,17 @@
 --
 -- A NULL argument matches everything, and an empty p_type matches events without a type. p_key_type and p_key_id are an ordering
 -- key, or only its aggregate type. p_text matches an aggregate id or part of a type, and p_id_prefix is an alternative to it.
--- p_before_at and p_before_seq identify the last event of the previous page.
+-- p_before_at and p_before_seq identify the last event of the previous page. p_tenant is the name of a source's tenant.
 --
 -- `place` is the row's ctid. `found_at` is the time by which events are sorted, and to which p_since and p_until apply: failed_at
 -- for 'failed' rows, settled_at for 'settled' rows, and otherwise created_at.
 --
 -- No index covers types or errors, so the function scans about p_window rows at most and returns that count in `looked`. If
--- nothing matches, the result is one row with a NULL `place`.
-create or replace function {schema}.outbox_find_events_v2(
+-- nothing matches, the result is one row with a NULL `place`. Without a key, it reads dead letters newest first, until it has p_limit.
+create or replace function {schema}.outbox_find_events_v3(
     p_queue text, p_kind text, p_statuses text[], p_type text, p_key_type text, p_key_id text, p_error text,
     p_since timestamptz, p_until timestamptz, p_window bigint, p_limit bigint,
-    p_text text, p_id_prefix text, p_before_at timestamptz, p_before_seq bigint)
+    p_text text, p_id_prefix text, p_before_at timestamptz, p_before_seq bigint, p_tenant text)
   returns table (looked bigint, place tid, found_at timestamptz) language plpgsql stable
   set search_path = pg_catalog, pg_temp
   -- A custom plan skips the other kinds of row and uses the index of this kind.
@@ -22,6 +22,18 @@ create or replace function {schema}.outbox_find_events_v2(
   set work_mem = '32MB'
 as $outbox$
 begin
+  if p_kind = 'failed' and p_key_type is null then
+    return query select 0::bigint, ctid, failed_at from {schema}.outbox_tasks
+      where queue = p_queue and failed_at > '-infinity' and (p_type is null or coalesce(event_type, '') = p_type)
+        and (p_tenant is null or {schema}.outbox_is_of_tenant_v1(id, aggregate_type, aggregate_id, p_tenant))
+        and (p_error is null or strpos(lower(last_error), lower(p_error)) > 0)
+        and (p_since is null or failed_at >= p_since) and (p_until is null or failed_at < p_until)
+        and (p_text is null or aggregate_id = p_text or strpos(lower(event_type), lower(p_text)) > 0
+          or starts_with(id::text, p_id_prefix))
+        and (p_before_at is null or (failed_at, seq) < (p_before_at, p_before_seq))
+      order by failed_at desc, seq desc limit p_limit;
+    return;
+  end if;
   return query
     with jobs as materialized (
       select token, job_id from {schema}.outbox_claims where p_kind = 'parked' and queue = p_queue and job_id is not null),
@@ -42,6 +54,7 @@ begin
         where p_kind = 'parked' and queue = p_queue and settled_at is null and available_at is not null
           and (status = 'PROCESSING' and claim_token in (select token from jobs)) is not true
           and (p_key_type is null or aggregate_type = p_key_type and (p_key_id is null or aggregate_id = p_key_id))
+          and (p_tenant is null or {schema}.outbox_is_of_tenant_v1(id, aggregate_type, aggregate_id, p_tenant))
         order by aggregate_type desc, aggregate_id desc, seq desc limit p_window)
       union all
       (select ctid, id, seq, failed_at, status, event_type, aggregate_type, aggregate_id, last_error
@@ -63,6 +76,7 @@ begin
       select row_location, event_time, seq from scanned
       where (p_statuses is null or status::text = any(p_statuses)) and (p_type is null or coalesce(event_type, '') = p_type)
         and (p_key_type is null or aggregate_type = p_key_type and (p_key_id is null or aggregate_id = p_key_id))
+        and (p_tenant is null or {schema}.outbox_is_of_tenant_v1(id, aggregate_type, aggregate_id, p_tenant))
         and (p_error is null or strpos(lower(last_error), lower(p_error)) > 0)
         and (p_since is null or event_time >= p_since) and (p_until is null or event_time < p_until)
         and (p_text is null or aggregate_id = p_text or strpos(lower(event_type), lower(p_text)) > 0

@@ -1,0 +1,1 @@
+select {schema}.outbox_claim_form_v1($1)

@@ -1,0 +1,1 @@
+select {schema}.outbox_forget_tenant_v1($1, $2)

@@ -1,0 +1,1 @@
+select name from {schema}.outbox_tenants_v1() name

@@ -1,0 +1,1 @@
+select /*escape*/(queue) as queue from {schema}.outbox_queues where not ordered
