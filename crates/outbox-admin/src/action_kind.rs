@@ -13,9 +13,12 @@ use crate::command_line::CommandLine;
 pub enum ActionKind {
     /// A bulk action that changes events.
     Change(ChangeKind),
+    /// Both steps of `outbox retry` in one action.
+    RetryAll,
     Pause,
     Resume,
     Forget,
+    ForgetTenant,
     AdvanceSeq,
     Policy,
     /// A change or a reset of an override.
@@ -30,7 +33,16 @@ impl ActionKind {
     pub(crate) const MOVE: Self = Self::Change(ChangeKind::Move);
 
     pub fn of(action: &Action) -> Self {
-        let others = [Self::Pause, Self::Resume, Self::Forget, Self::AdvanceSeq, Self::Policy, Self::Limit];
+        let others = [
+            Self::RetryAll,
+            Self::Pause,
+            Self::Resume,
+            Self::Forget,
+            Self::ForgetTenant,
+            Self::AdvanceSeq,
+            Self::Policy,
+            Self::Limit,
+        ];
         let change = Change::named(&action.what, Some("")).map(|change| Self::Change(change.kind()));
         change
             .or_else(|| ScheduleAction::named(&action.what).map(Self::Schedule))
@@ -44,7 +56,9 @@ impl ActionKind {
             Self::Change(change) => change.recorded().name(),
             Self::Pause => Survey::PAUSE_ACTION,
             Self::Resume => Survey::RESUME_ACTION,
+            Self::RetryAll => "retry-all",
             Self::Forget => "forget",
+            Self::ForgetTenant => "forget-tenant",
             Self::AdvanceSeq => "advance-seq",
             Self::Policy => POLICY_ACTION,
             Self::Limit => "limit",
@@ -53,21 +67,21 @@ impl ActionKind {
         }
     }
 
-    /// Returns the change that undoes an action of this kind, if there is one.
-    pub(crate) fn undone_by(self) -> Option<ChangeKind> {
+    pub(crate) fn can_undo(self) -> bool {
         use ChangeKind::*;
         match self {
-            Self::Change(Discard | Cancel | CancelRunning) => Some(Restore),
-            Self::Change(Move) => Some(Move),
+            Self::Change(Discard | Cancel | CancelRunning | Move) => true,
             Self::Change(Retry | RetryNow | Release | Restore | Replay | Copy)
+            | Self::RetryAll
             | Self::Pause
             | Self::Resume
             | Self::Forget
+            | Self::ForgetTenant
             | Self::AdvanceSeq
             | Self::Policy
             | Self::Limit
             | Self::Schedule(_)
-            | Self::Unknown => None,
+            | Self::Unknown => false,
         }
     }
 }

@@ -96,8 +96,8 @@ pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
     // `application_tables` reports these, after a more thorough inspection.
     let problems = reasons.iter().filter(|reason| reason.code != ReasonCode::BrokenAdoption);
     let unpaused = view.survey.schedules.iter().filter(|one| one.state != ScheduleState::Paused);
-    let warnings = unpaused.flat_map(|one| {
-        schedule::warnings(view, one).map(|warning| Finding::note(format!("schedule {}", one.name), warning))
+    let warnings = unpaused.filter_map(|one| {
+        schedule::unserved(view, one).map(|warning| Finding::note(format!("schedule {}", one.name), warning))
     });
     passed.chain(problems.map(Finding::of)).chain(warnings).collect()
 }

@@ -15,7 +15,9 @@ use uuid::Uuid;
 use crate::access::admin;
 use crate::format::number;
 use crate::input::filter::state_label;
+use crate::status::tenants;
 use crate::status::view::{View, with_timeout};
+use crate::why::job_details::hide_result;
 use outbox_runtime::hints::quoted;
 
 pub const HEADINGS: [&str; 4] = ["COPIES IN QUEUE", "ENDPOINT", "STATE", "ID"];
@@ -69,6 +71,12 @@ impl Copies {
         let ids = EventFilter::ids(ids.chain([source.id]).collect());
         let mut copies = with_timeout(admin(store)?.find(&ids, u32::MAX, u32::MAX)).await?.events;
         copies.retain(|copy| copy.id != source.id);
+        tenants::label(admin(store)?, &mut copies).await?;
+        // A copy's own page has its result.
+        copies
+            .iter_mut()
+            .filter(|copy| view.jobs.contains_key(&copy.queue))
+            .for_each(|job| _ = hide_result(job));
         copies.sort_by_key(|copy| {
             (copy.state != EventState::Failed, copy.state == EventState::Delivered, copy.seq)
         });

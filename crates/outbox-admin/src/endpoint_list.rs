@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use outbox_runtime::stalls::MAX_COUNTED_DELIVERIES;
 use outbox_runtime::status::{RelayView, SinkReport};
-use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
+use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointHistory, EndpointState};
 use outbox_store::{Store, StoreError};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -14,11 +14,22 @@ use crate::actions::endpoints::Repair;
 use crate::command_line::CommandLine;
 use crate::format::{number, timestamp};
 use crate::input::filter;
+use crate::status::view::Configured;
 use crate::why::endpoint::missed_events_advice;
 use crate::wrap::shortened;
 
-pub const HEADINGS: [&str; 9] =
-    ["ID", "STATE", "SINCE", "QUEUE", "TENANT", "EVENT TYPES", "WAITING", "NEXT REQUEST", "LAST ERROR"];
+pub const HEADINGS: [&str; 10] = [
+    "ID",
+    "STATE",
+    "SINCE",
+    "QUEUE",
+    "TENANT",
+    "EVENT TYPES",
+    "WAITING",
+    "FAILED",
+    "NEXT REQUEST",
+    "LAST ERROR",
+];
 
 /// Longer tenants and lists of event types are shortened, because one would widen every row.
 const MAX_CELL_CHARS: usize = 64;
@@ -82,9 +93,16 @@ impl EndpointSearch {
             .filter(|queue| RelayView::sink_kind(&relays, queue) != Some(SinkReport::ENDPOINTS))
             .cloned()
             .collect();
+        let waiting = store.waiting_deliveries(&endpoints, MAX_COUNTED_DELIVERIES).await?;
+        let histories = store.endpoint_history(&endpoints, MAX_COUNTED_DELIVERIES).await?;
+        let listed = |((health, waiting), history): ((_, _), EndpointHistory)| ListedEndpoint {
+            repair: Repair::of(&health, history.dead_letters, &table),
+            health,
+            waiting,
+            history,
+        };
         Ok(EndpointList {
-            waiting: store.waiting_deliveries(&endpoints, MAX_COUNTED_DELIVERIES).await?,
-            endpoints,
+            endpoints: endpoints.into_iter().zip(waiting).zip(histories).map(listed).collect(),
             is_complete,
             is_filtered: *self != Self::default(),
             table,
@@ -93,10 +111,26 @@ impl EndpointSearch {
     }
 }
 
+/// An endpoint whose waiting deliveries and dead letters have been counted, each up to [`MAX_COUNTED_DELIVERIES`].
+pub struct ListedEndpoint {
+    pub health: EndpointHealth,
+    pub waiting: u64,
+    pub history: EndpointHistory,
+    pub repair: Option<Repair>,
+}
+
+impl ListedEndpoint {
+    /// Returns the state for people to read. An endpoint with dead letters is not healthy, even if its latest request succeeded.
+    pub fn state_label(&self) -> &'static str {
+        match self.health.state() {
+            EndpointState::Healthy if self.history.dead_letters > 0 => "has dead letters",
+            state => state.name(),
+        }
+    }
+}
+
 pub struct EndpointList {
-    pub endpoints: Vec<EndpointHealth>,
-    /// The number of waiting deliveries of each endpoint, up to [`MAX_COUNTED_DELIVERIES`].
-    waiting: Vec<u64>,
+    pub endpoints: Vec<ListedEndpoint>,
     /// Whether `endpoints` has every match.
     pub is_complete: bool,
     pub is_filtered: bool,
@@ -107,15 +141,9 @@ pub struct EndpointList {
 }
 
 impl EndpointList {
-    /// Returns each endpoint with its number of waiting deliveries.
-    pub fn with_waiting(&self) -> impl Iterator<Item = (&EndpointHealth, u64)> {
-        self.endpoints.iter().zip(self.waiting.iter().copied())
-    }
-
     /// Returns the output of `--format json`. Its keys are stable across releases.
     pub fn as_json(&self) -> Vec<Value> {
-        let object = |(endpoint, waiting): (&EndpointHealth, u64)| {
-            let repair = Repair::of(endpoint, &self.table);
+        let object = |ListedEndpoint { health: endpoint, waiting, history, repair }: &ListedEndpoint| {
             json!({
                 "id": endpoint.id,
                 "queue": endpoint.queue,
@@ -126,30 +154,33 @@ impl EndpointList {
                 "disabled_at": endpoint.disabled_at.map(timestamp),
                 "last_error": endpoint.last_error,
                 "waiting": waiting,
+                "failed": history.dead_letters,
                 "paused_until": endpoint.paused_until.map(timestamp),
                 "sql": repair.as_ref().map(|repair| &repair.sql),
                 "command": repair.as_ref().map(|repair| &repair.command),
             })
         };
-        self.with_waiting().map(object).collect()
+        self.endpoints.iter().map(object).collect()
     }
 
     /// Returns the cells for [`HEADINGS`].
-    pub fn rows(&self) -> Vec<[String; 9]> {
-        let row = |(endpoint, waiting): (&EndpointHealth, u64)| {
+    pub fn rows(&self) -> Vec<[String; 10]> {
+        let row = |listed: &ListedEndpoint| {
+            let endpoint = &listed.health;
             [
                 endpoint.id.clone(),
-                endpoint.state().name().to_owned(),
+                listed.state_label().to_owned(),
                 state_since(endpoint).map_or_else(|| "-".to_owned(), timestamp),
                 endpoint.queue.clone(),
                 shortened(&endpoint.tenant, MAX_CELL_CHARS),
                 event_types_summary(endpoint),
-                waiting_summary(waiting),
+                delivery_count(listed.waiting),
+                delivery_count(listed.history.dead_letters),
                 endpoint.paused_until.map_or_else(|| "-".to_owned(), timestamp),
                 endpoint.last_error.clone().unwrap_or_default(),
             ]
         };
-        self.with_waiting().map(row).collect()
+        self.endpoints.iter().map(row).collect()
     }
 
     /// Explains an empty or truncated list.
@@ -176,28 +207,42 @@ impl EndpointList {
         })
     }
 
-    /// Returns the lines that explain how to repair the first failing and the first disabled endpoint.
+    /// Returns the lines that explain how to repair the first endpoint in each state that needs it.
     pub fn repair_notes(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for state in EndpointState::ALL {
-            let Some(endpoint) = self.endpoints.iter().find(|endpoint| endpoint.state() == state) else {
+            let mut in_state = self.endpoints.iter().filter(|listed| listed.health.state() == state);
+            let Some((id, repair)) =
+                in_state.find_map(|listed| Some((&listed.health.id, listed.repair.as_ref()?)))
+            else {
                 continue;
             };
-            let Some(Repair { sql, command }) = Repair::of(endpoint, &self.table) else { continue };
-            let steps = match sql {
-                Some(_) => "enable it with SQL, and then retry its dead letters",
-                None => "you can end the backoff of its deliveries",
-            };
-            lines.push(format!("Once the {} endpoint {:?} works again, {steps}:", state.name(), endpoint.id));
-            lines.extend(sql.into_iter().chain([command.to_string()]).map(|step| format!("  {step}")));
+            lines.push(match state {
+                EndpointState::Failing => {
+                    format!("Once the failing endpoint {id:?} works again, retry its dead letters and waiting deliveries:")
+                }
+                EndpointState::Disabled => format!(
+                    "Once the disabled endpoint {id:?} works again, enable it with SQL, and then retry its dead letters:"
+                ),
+                EndpointState::Healthy => format!("To send the dead letters of the endpoint {id:?} again:"),
+            });
+            lines.extend(
+                repair
+                    .sql
+                    .iter()
+                    .cloned()
+                    .chain([repair.command.to_string()])
+                    .map(|step| format!("  {step}")),
+            );
         }
         lines
     }
 
     /// Returns the paragraph that follows [`Self::repair_notes`] if an endpoint is disabled.
-    pub fn missed_events_note(&self) -> Option<String> {
-        let disabled = self.endpoints.iter().find(|endpoint| endpoint.state() == EndpointState::Disabled)?;
-        Some(missed_events_advice(&disabled.id))
+    pub fn missed_events_note(&self, configured: &Configured) -> Option<String> {
+        let disabled =
+            self.endpoints.iter().find(|listed| listed.health.state() == EndpointState::Disabled)?;
+        Some(missed_events_advice(configured, Some(&disabled.health)))
     }
 }
 
@@ -219,7 +264,7 @@ pub fn event_types_summary(endpoint: &EndpointHealth) -> String {
     }
 }
 
-/// Formats a number of waiting deliveries, with a plus sign if there may be more.
-pub fn waiting_summary(count: u64) -> String {
+/// Formats a number of deliveries, with a plus sign if there may be more.
+pub fn delivery_count(count: u64) -> String {
     format!("{}{}", number(count), if count >= MAX_COUNTED_DELIVERIES.into() { "+" } else { "" })
 }

@@ -5,6 +5,9 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+/// An estimate is rounded to this many significant digits.
+const SIGNIFICANT_DIGITS: u32 = 3;
+
 /// Formats a number with thousands separators.
 pub fn number(number: u64) -> String {
     let digits = number.to_string();
@@ -16,6 +19,15 @@ pub fn number(number: u64) -> String {
         text.push(digit);
     }
     text
+}
+
+/// Formats an exact number as `1,235`, and an estimate as `~1,240`.
+pub fn figure(count: u64, is_estimate: bool) -> String {
+    if !is_estimate {
+        return number(count);
+    }
+    let unit = 10_u64.pow((count.max(1).ilog10() + 1).saturating_sub(SIGNIFICANT_DIGITS));
+    format!("~{}", number((count + unit / 2) / unit * unit))
 }
 
 /// Formats a count with a noun that has a regular plural: `1 claim`, `2,000 claims`.
@@ -109,6 +121,15 @@ mod tests {
         let spans =
             [0, 59, 60, 3599, 3600, 3700, 7300, 90_000].map(|seconds| duration(Duration::from_secs(seconds)));
         assert_eq!(spans, ["0 ms", "59 s", "1 min", "59 min", "1 h", "1 h 1 min", "2 h", "1 d"]);
+    }
+
+    #[test]
+    fn only_estimates_are_rounded() {
+        assert_eq!(
+            [0, 42, 1235, 399_960].map(|count| figure(count, true)),
+            ["~0", "~42", "~1,240", "~400,000"]
+        );
+        assert_eq!(figure(1235, false), "1,235");
     }
 
     #[test]

@@ -77,6 +77,7 @@ pub fn as_json(view: &View, stats: &QueueStats, state: QueueState) -> serde_json
     let served = served(view, &stats.queue);
     let mut value = json!(stats);
     value["is_estimate"] = json!(view.is_estimate(&stats.queue));
+    value["failed_is_capped"] = json!(view.is_undercounted(&stats.queue));
     value["delivered"] = json!(served.delivered);
     value["delivered_last_minute"] = json!(served.rate);
     value["relays"] = json!(served.relays);
@@ -99,7 +100,7 @@ pub fn row(view: &View, stats: &QueueStats, state: QueueState) -> [String; 11] {
         format!("{}{}", if view.is_estimate(&stats.queue) { "~" } else { "" }, number(stats.pending)),
         number(stats.processing),
         number(served.delivered),
-        number(stats.failed),
+        view.failed_count(Some(&stats.queue)),
         number(stats.blocked_keys),
         stats.oldest_pending_age.map_or_else(|| "-".to_owned(), duration),
         number(served.rate),

@@ -1,73 +1,117 @@
 //! Selects and checks the events of a bulk action, plans the action or its resumption, and aborts it.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use outbox_store::{
     Action, ActionLease, ActionUpdate, AdminStore, Change, ChangeKind, EventFilter, EventState, NewAction,
-    QueuePolicy, Store, StoreError,
+    Phase, Store, StoreError,
 };
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::backfill::Backfill;
+use super::moves::{ALLOW_REORDERING, Move, Subject};
 use super::runner::{Plan, action_store};
 use super::{endpoints, moves, queues, release, restore, retention};
 use crate::access::admin;
 use crate::action_kind::{ActionKind, eligible_states};
 use crate::command_line::CommandLine;
+use crate::format::sentence;
+use crate::input::names::require_known_tenant;
 use crate::status::groups;
 use crate::status::view::{Configured, View};
 
-/// The events that a change applies to, and the messages that the operator must see before the change.
+/// What selects the events of a change.
+#[derive(Clone, Debug, Default)]
+pub struct Criteria {
+    pub filter: EventFilter,
+    /// The id of an error group.
+    pub group: Option<String>,
+    /// Whether `filter.until` is only the time of a confirmation. A move then also takes the later matches that share a key with
+    /// its events.
+    pub is_until_implied: bool,
+}
+
+/// What the operator must see before an action starts.
+#[derive(Default)]
+pub struct Checks {
+    /// Warnings about the target of a move, running jobs and retention.
+    pub warnings: Vec<String>,
+    /// The remaining steps of a move's check.
+    pub(super) moving: Option<Move>,
+}
+
+impl Checks {
+    /// Describes the keys whose order the action would break.
+    pub fn reordering(&self) -> Option<&str> {
+        self.moving.as_ref()?.reordering.as_deref()
+    }
+
+    /// Fails if the action would break the order of keys, unless the operator allows that.
+    pub fn decide_order(&mut self, allows_reordering: bool) -> anyhow::Result<()> {
+        let Some(moving) = &mut self.moving else { return Ok(()) };
+        moving.allows_reordering |= allows_reordering;
+        match &moving.reordering {
+            Some(reordering) if !moving.allows_reordering => return Err(moves::refusal(reordering)),
+            Some(reordering) => self.warnings.push(sentence(reordering)),
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+/// The events that a change applies to.
 #[derive(Default)]
 pub struct Selection {
     /// The events' ids, in `seq` order.
     pub ids: Vec<Uuid>,
     /// Set if the deliveries will fail because their endpoint is disabled.
     pub endpoint_warning: Option<String>,
-    /// Warnings about the delivery order, running jobs and retention.
-    pub warnings: Vec<String>,
+    pub checks: Checks,
 }
 
-/// Selects the events to change, and rejects a mistaken filter or an unsafe change. Both the command line and the web
-/// console rely on these checks. `sink_queues` has the policies of the configured queues that have a sink.
+/// Selects the events to change, and rejects a mistaken filter. Both the command line and the web console rely on these checks.
 pub async fn select(
     store: &dyn Store,
     configured: &Configured,
-    sink_queues: &[QueuePolicy],
     change: &Change,
-    filter: &EventFilter,
-    group: Option<&str>,
+    criteria: &Criteria,
 ) -> anyhow::Result<Selection> {
+    let (admin, filter) = (admin(store)?, &criteria.filter);
     let is_empty_range = filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until);
     ensure!(!is_empty_range, "--since must be earlier than --until");
     if let Some(queue) = &filter.queue {
         queues::require_known_queue(store, configured, queue).await?;
     }
-    let (admin, mut endpoint_warning) = (admin(store)?, None);
-    let mut ids = matching_ids(admin, change, filter, group).await?;
+    require_known_tenant(admin, filter.tenant.as_deref()).await?;
+    let mut ids = matching_ids(admin, change, filter, criteria.group.as_deref()).await?;
     if *change == Change::Release {
         release::retain_held(store, filter, &mut ids).await?;
     }
+    let (mut endpoint_warning, mut checks) = (None, Checks::default());
     if ids.is_empty() {
         endpoints::require_known(store, filter).await?;
     } else {
         endpoint_warning = endpoints::disabled_warning(store, change.kind(), filter).await?;
     }
-    let warnings = match change {
+    match change {
         Change::Move { to } => {
             let view = View::of(store, configured.clone()).await?;
             moves::require_known_target(&view, to)?;
-            Vec::from_iter(moves::check_order(admin, &view, &ids, to).await?)
+            let subject = Subject::Matching { criteria: Box::new(criteria.clone()), to: to.clone() };
+            let (moving, warnings) =
+                Move::check(admin, &view, subject, &[(change.clone(), ids.clone())]).await?;
+            checks = Checks { warnings, moving: Some(moving) };
         }
-        Change::Restore => Vec::from_iter(restore::check_running(admin, &ids).await?),
+        Change::Restore => checks.warnings.extend(restore::check_running(admin, &ids).await?),
         Change::Replay | Change::Copy if filter.ids.is_empty() => {
-            retention::notes(store, sink_queues, filter).await?
+            checks.warnings = retention::notes(store, &configured.policies, filter, &ids).await?;
         }
-        _ => Vec::new(),
-    };
-    Ok(Selection { ids, endpoint_warning, warnings })
+        _ => {}
+    }
+    Ok(Selection { ids, endpoint_warning, checks })
 }
 
 /// Returns the ids of the events to change, in `seq` order. An event must match the filter and be in a state
@@ -124,6 +168,21 @@ pub async fn in_flight(
     Ok(ids_in_group(admin, &filter, group).await?.len() as u64)
 }
 
+/// Counts those of the events `ids` that are not due yet, because they wait for a delay, a backoff or a snooze.
+pub async fn count_not_due(
+    admin: &dyn AdminStore,
+    filter: &EventFilter,
+    ids: &[Uuid],
+) -> Result<u64, StoreError> {
+    let (selected, mut count) = (ids.iter().collect::<HashSet<_>>(), 0);
+    let mut filter = crate::input::filter::resolve_key(admin, filter, u32::MAX).await?;
+    for phase in [Phase::Delayed, Phase::Retrying, Phase::Snoozed] {
+        filter.phase = Some(phase);
+        count += admin.ids(&filter).await?.iter().filter(|id| selected.contains(id)).count() as u64;
+    }
+    Ok(count)
+}
+
 /// Audit log details and the rate limit for a bulk change.
 pub struct BulkOptions<'a> {
     /// The operator's name, for the audit log.
@@ -149,27 +208,41 @@ pub fn interval(rate: Option<f64>) -> Option<Duration> {
     rate.map(|rate| Duration::from_secs_f64(1.0 / rate))
 }
 
-/// Plans an action that applies `change` to the events with these ids, which must be in `seq` order.
-/// `skipped` counts the events that the operator confirmed but that no longer match.
-pub fn plan(change: &Change, mut ids: Vec<Uuid>, skipped: u64, options: &BulkOptions<'_>) -> Plan {
+/// Plans an action that applies `change` to a selection. `skipped` counts the events that the operator confirmed but that no
+/// longer match. A move selects its events again, and skips only those that it then cannot change.
+pub fn plan(change: &Change, selection: Selection, skipped: u64, options: &BulkOptions<'_>) -> Plan {
+    let Selection { mut ids, checks, .. } = selection;
     if change.is_cancel() {
         // The oldest events may be in flight. Cancelling them last gives them time to return to the queue.
         ids.reverse();
     }
-    let mut new = new_action(change.kind(), options);
+    let mut new = new_action(ActionKind::Change(change.kind()), options);
     new.skipped = skipped;
-    Plan::New(new, vec![(change.clone(), ids)])
+    if checks.moving.as_ref().is_some_and(|moving| moving.allows_reordering) {
+        new.filter += &format!(" --{ALLOW_REORDERING}");
+    }
+    Plan::New(new, vec![(change.clone(), ids)], checks.moving)
+}
+
+/// Plans one action that retries dead letters, and then ends the backoff of other events.
+pub fn plan_retry_all(failed: Vec<Uuid>, in_backoff: Vec<Uuid>, options: &BulkOptions<'_>) -> Plan {
+    let groups = vec![(Change::Retry, failed), (Change::RetryNow, in_backoff)];
+    Plan::New(new_action(ActionKind::RetryAll, options), groups, None)
 }
 
 /// Plans an action that creates an endpoint's missing deliveries. The audit log records it as a replay.
 pub fn plan_backfill(backfill: Backfill, options: &BulkOptions<'_>) -> Plan {
-    Plan::Backfill(new_action(ChangeKind::Replay, options), backfill)
+    let mut new = new_action(ActionKind::Change(ChangeKind::Replay), options);
+    // No other replay has this text, so none can take the action for its own.
+    new.command = format!("backfill {}", options.filter);
+    Plan::Backfill(new, backfill)
 }
 
-pub(super) fn new_action(change: ChangeKind, options: &BulkOptions<'_>) -> NewAction {
+pub(super) fn new_action(kind: ActionKind, options: &BulkOptions<'_>) -> NewAction {
     let mut new = NewAction::default();
-    (new.who, new.what) = (options.who.to_owned(), ActionKind::Change(change).name().to_owned());
+    (new.who, new.what) = (options.who.to_owned(), kind.name().to_owned());
     (new.filter, new.command) = (options.filter.to_owned(), options.command.to_owned());
+    new.filter.extend(options.rate.map(|rate| format!(" --rate {rate}")));
     new.interval = interval(options.rate);
     new
 }
@@ -185,25 +258,26 @@ pub async fn unfinished(admin: &dyn AdminStore, command: &str) -> Result<Option<
     Ok(action_store(admin)?.find_actions(i64::MAX, Some(command), 1).await?.pop())
 }
 
-/// Plans to take over an unfinished action. Also returns warnings if moved events could be delivered out of order.
-pub async fn plan_resume(
-    admin: &dyn AdminStore,
-    view: &View,
-    action: &Action,
-) -> anyhow::Result<(Plan, Vec<String>)> {
-    let (store, no, mut warnings) = (action_store(admin)?, action.no, Vec::new());
+/// Checks that an unfinished action can be taken over with [`plan_resume`].
+pub async fn check_resume(admin: &dyn AdminStore, view: &View, action: &Action) -> anyhow::Result<Checks> {
+    let no = action.no;
     ensure!(
         action.can_resume,
         "action {no} cannot be resumed: it is done, was aborted or has expired, or it has no stored selection"
     );
-    if ActionKind::of(action) == ActionKind::MOVE {
-        for group in store.remaining_events(no).await?.chunk_by(|one, other| one.1 == other.1) {
-            let ids: Vec<Uuid> = group.iter().map(|(id, _)| *id).collect();
-            let to = group[0].1.as_deref().unwrap_or_default();
-            warnings.extend(moves::check_order(admin, view, &ids, to).await?);
-        }
+    // Nothing has been claimed since the check of a move that has kept its hold.
+    let has_hold = action.events > 0 && view.holds.iter().any(|hold| hold.action == no);
+    if ActionKind::of(action) != ActionKind::MOVE || has_hold {
+        return Ok(Checks::default());
     }
-    Ok((Plan::Resume(no), warnings))
+    let remaining = moves::remaining(admin, no).await?;
+    let (mut moving, warnings) = Move::check(admin, view, Subject::Remaining(no), &remaining).await?;
+    moving.allows_reordering = action.filter.ends_with(&format!(" --{ALLOW_REORDERING}"));
+    Ok(Checks { warnings, moving: Some(moving) })
+}
+
+pub fn plan_resume(no: i64, checks: Checks) -> Plan {
+    Plan::Resume(no, checks.moving)
 }
 
 /// Stops an unfinished action permanently, even while it is running, and keeps its changes. Returns `false` if it had

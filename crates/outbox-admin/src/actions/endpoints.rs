@@ -3,10 +3,16 @@
 use anyhow::{Context, bail};
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{ChangeKind, EventFilter, Store, StoreError};
+use time::OffsetDateTime;
 
 use crate::access::admin;
 use crate::command_line::CommandLine;
+use crate::input::names::most_similar;
+use crate::status::configured::{Configured, EndpointFeed};
 use crate::status::view::SEARCH_WINDOW;
+
+/// Maximum number of endpoints whose ids are compared with an unknown one.
+const MAX_COMPARED_ENDPOINTS: u32 = 10_000;
 
 /// The steps that resume deliveries to an endpoint once its receiver works again.
 pub struct Repair {
@@ -16,15 +22,30 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Returns `None` for a healthy endpoint. `table` is the name of the endpoints' table in SQL.
-    pub fn of(endpoint: &EndpointHealth, table: &str) -> Option<Self> {
-        let (sql, change) = match endpoint.state() {
-            EndpointState::Healthy => return None,
-            EndpointState::Failing => (None, ChangeKind::RetryNow),
-            EndpointState::Disabled => (Some(enable_sql(&endpoint.id, table)), ChangeKind::Retry),
+    /// Returns `None` for a healthy endpoint without dead letters. `table` is the name of the endpoints' table in SQL.
+    pub fn of(endpoint: &EndpointHealth, dead_letters: u64, table: &str) -> Option<Self> {
+        let sql = match endpoint.state() {
+            EndpointState::Healthy if dead_letters == 0 => return None,
+            EndpointState::Healthy | EndpointState::Failing => None,
+            EndpointState::Disabled => Some(enable_sql(&endpoint.id, table)),
         };
-        Some(Self { sql, command: CommandLine::for_change(change).option("endpoint", &endpoint.id) })
+        Some(Self { sql, command: CommandLine::new("retry").option("endpoint", &endpoint.id) })
     }
+}
+
+/// Returns a filter for each configured fan-out, with which a replay creates the deliveries that the endpoint has missed since a time.
+pub fn backfills(
+    configured: &Configured,
+    endpoint: &EndpointHealth,
+    since: Option<OffsetDateTime>,
+) -> Vec<EventFilter> {
+    let backfill = |feed: &dyn EndpointFeed| {
+        let mut filter = EventFilter::default();
+        (filter.queue, filter.endpoint) = (Some(feed.source().to_owned()), Some(endpoint.id.clone()));
+        filter.since = since.map(OffsetDateTime::truncate_to_second);
+        filter
+    };
+    configured.feeds_of(&endpoint.queue).map(backfill).collect()
 }
 
 fn enable_sql(id: &str, table: &str) -> String {
@@ -37,7 +58,7 @@ async fn find(store: &dyn Store, id: &str) -> Result<Option<EndpointHealth>, Sto
 }
 
 /// Returns the endpoint, or explains why it cannot get new deliveries.
-pub async fn require_enabled(store: &dyn Store, id: &str) -> anyhow::Result<EndpointHealth> {
+pub(super) async fn require_enabled(store: &dyn Store, id: &str) -> anyhow::Result<EndpointHealth> {
     let table = store.routing()?.endpoints_table().await?;
     let endpoint = find(store, id).await?;
     let endpoint = endpoint
@@ -72,7 +93,16 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
             endpoint.queue
         ),
         None => {
-            bail!("found no endpoint {id:?} and no deliveries to it: see `{}`", CommandLine::new("endpoints"))
+            let all =
+                store.routing()?.endpoint_health(&EndpointFilter::default(), MAX_COMPARED_ENDPOINTS).await?;
+            let known: Vec<String> = all.into_iter().map(|endpoint| endpoint.id).collect();
+            let similar = (!known.is_empty())
+                .then(|| format!(". The most similar ids are: {}", most_similar(id, &known)));
+            bail!(
+                "found no endpoint {id:?} and no deliveries to it: see `{}`{}",
+                CommandLine::new("endpoints"),
+                similar.unwrap_or_default()
+            )
         }
     }
 }

@@ -34,7 +34,7 @@ pub async fn read(admin: &dyn AdminStore, queue: &str) -> Result<LimitedQueue, S
 }
 
 /// Overrides those of a known queue's limits that are set in `limits`, on behalf of `who`. Without any, it resets the queue
-/// to its configured limits. Returns the number of the entry in the audit log, or `None` if there was nothing to reset.
+/// to its configured limits. Returns the number of the entry in the audit log, or `None` if there was nothing to change.
 pub async fn set_override(
     store: &dyn Store,
     configured: &Configured,
@@ -48,6 +48,13 @@ pub async fn set_override(
     while started.elapsed() < RETRY_TIME {
         let stored = read(admin, queue).await?;
         let description = if limits != QueueLimits::default() {
+            let is_in_force = stored.overridden.as_ref().is_some_and(|overridden| {
+                limits.max_in_flight.is_none_or(|max| overridden.limits.max_in_flight == Some(max))
+                    && limits.rate_limit.is_none_or(|rate| overridden.limits.rate_limit == Some(rate))
+            });
+            if is_in_force {
+                return Ok(None);
+            }
             compare(limits, "was", stored.limits)
         } else if stored.overridden.is_some() {
             format!("reset to {} (was {})", stored.configured(), stored.limits)

@@ -4,7 +4,8 @@ pub mod backfill;
 pub mod bulk;
 pub mod endpoints;
 pub mod limits;
-mod moves;
+pub mod moves;
+mod order;
 pub mod outcome;
 pub mod queues;
 mod release;
@@ -12,6 +13,7 @@ mod restore;
 mod retention;
 pub mod runner;
 pub mod schedules;
+pub mod tenants;
 pub mod undo;
 
 /// Maximum number of events read per query.

@@ -1,15 +1,184 @@
-//! Checks that moving events to another queue preserves the delivery order within each key.
+//! Prepares a move to another queue, so that it keeps the order of each key.
+//!
+//! A move is checked twice. The first check is for the operator. Claims continue meanwhile, so the move then holds its queues, waits for
+//! the claims that share a key with its events, and selects and checks those events again.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use outbox_store::{AdminStore, EventFilter, EventState};
+use anyhow::{anyhow, bail, ensure};
+use outbox_store::{ActionLease, ActionUpdate, AdminStore, Change, EventFilter, EventState};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::PAGE_SIZE;
-use crate::command_line::CommandLine;
+use super::bulk::{self, Criteria};
+use super::order::Transfer;
+use super::runner::{Groups, action_store};
+use super::{PAGE_SIZE, undo};
 use crate::format::{counted_are, number};
 use crate::status::view::View;
+
+/// The option that lets a move break the order of keys.
+pub const ALLOW_REORDERING: &str = "allow-reordering";
+
+/// How long a move waits for events in flight.
+const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(30);
+const IN_FLIGHT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Maximum number of events that an error names.
+const MAX_NAMED_EVENTS: usize = 5;
+
+/// The events of a move.
+pub(super) enum Subject {
+    Matching {
+        criteria: Box<Criteria>,
+        to: String,
+    },
+    /// Those that the action with this number has moved.
+    Undo(i64),
+    /// Those that the action with this number has yet to move.
+    Remaining(i64),
+}
+
+/// A move that has passed its first check.
+pub struct Move {
+    subject: Subject,
+    /// The queues that keep no order.
+    unordered: BTreeSet<String>,
+    /// The queues to hold first.
+    queues: BTreeSet<String>,
+    /// Describes the keys that the first check has found to lose their order.
+    pub(super) reordering: Option<String>,
+    pub(super) allows_reordering: bool,
+}
+
+impl Move {
+    /// Makes the first check of the events in `groups`. Also returns warnings about their targets.
+    pub(super) async fn check(
+        admin: &dyn AdminStore,
+        view: &View,
+        subject: Subject,
+        groups: &[(Change, Vec<Uuid>)],
+    ) -> anyhow::Result<(Self, Vec<String>)> {
+        view.require_unlocked()?;
+        let unordered = unordered_queues(admin, view).await?;
+        let mut checked =
+            Self { subject, unordered, queues: BTreeSet::new(), reordering: None, allows_reordering: false };
+        let transfers = checked.read(admin, groups).await?;
+        (checked.queues, checked.reordering) = (queues_to_hold(&transfers), reordering(&transfers));
+        let warnings =
+            transfers.iter().flat_map(|transfer| checked.target_warnings(view, transfer)).collect();
+        Ok((checked, warnings))
+    }
+
+    async fn read(
+        &self,
+        admin: &dyn AdminStore,
+        groups: &[(Change, Vec<Uuid>)],
+    ) -> anyhow::Result<Vec<Transfer>> {
+        let mut transfers = Vec::new();
+        for (change, ids) in groups {
+            let to = change.to().unwrap_or_default();
+            let mut transfer = Transfer::read(admin, &self.unordered, ids, to).await?;
+            // Matching events that have arrived since the selection must stay with their keys.
+            if let Subject::Matching { criteria, .. } = &self.subject
+                && transfer.splits_keys()
+            {
+                let mut filter = criteria.filter.clone();
+                filter.until.take_if(|_| criteria.is_until_implied);
+                let matching = bulk::matching_ids(admin, change, &filter, criteria.group.as_deref()).await?;
+                transfer.take_along(&matching.into_iter().collect());
+            }
+            transfers.push(transfer);
+        }
+        Ok(transfers)
+    }
+
+    fn target_warnings(&self, view: &View, transfer: &Transfer) -> Vec<String> {
+        let to = &transfer.to;
+        let jobs = view.jobs.get(to).filter(|_| !transfer.sources.is_empty());
+        let has_sink =
+            |queue: &String| view.sink_kind(queue).is_some() || view.configured.policy(queue).is_some();
+        let warnings = [
+            (
+                jobs.is_some()
+                    && transfer.sources.iter().any(|queue| has_sink(queue) && !view.jobs.contains_key(queue)),
+                "is a job queue, so the events will wait for its workers instead of going to a sink",
+            ),
+            (jobs.is_some_and(|jobs| jobs.workers.is_empty()), "has no running worker"),
+            (transfer.has_order() && self.unordered.contains(to), "does not keep the order of keys"),
+        ];
+        warnings
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, text)| format!("Queue {to:?} {text}."))
+            .collect()
+    }
+
+    /// Holds the queues, and returns the events to move and the number of those to skip. The caller must keep renewing the lease.
+    pub(super) async fn prepare(
+        &self,
+        admin: &dyn AdminStore,
+        lease: ActionLease,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<(Groups, u64)> {
+        let (store, deadline) = (action_store(admin)?, Instant::now() + IN_FLIGHT_TIMEOUT);
+        let mut held = self.queues.clone();
+        loop {
+            let queues = Vec::from_iter(held.iter().cloned());
+            ensure!(
+                store.hold_queues(lease, &queues).await?,
+                "it was aborted, or its hold on the queues has expired"
+            );
+            let (groups, skipped) = self.select(admin, lease).await?;
+            let transfers = self.read(admin, &groups).await?;
+            let needed = queues_to_hold(&transfers);
+            let in_flight: Vec<Uuid> =
+                transfers.iter().flat_map(|transfer| transfer.in_flight.clone()).collect();
+            if !needed.is_subset(&held) {
+                held.extend(needed);
+            } else if !self.allows_reordering && !in_flight.is_empty() {
+                wait_for(admin, in_flight, deadline, stop).await?;
+            } else if let Some(reordering) = reordering(&transfers).filter(|_| !self.allows_reordering) {
+                return Err(refusal(&reordering));
+            } else {
+                let group = |transfer: &Transfer| (Change::Move { to: transfer.to.clone() }, transfer.ids());
+                return Ok((transfers.iter().map(group).collect(), skipped));
+            }
+        }
+    }
+
+    async fn select(&self, admin: &dyn AdminStore, lease: ActionLease) -> anyhow::Result<(Groups, u64)> {
+        match &self.subject {
+            Subject::Matching { criteria, to } => {
+                let change = Change::Move { to: to.clone() };
+                let ids =
+                    bulk::matching_ids(admin, &change, &criteria.filter, criteria.group.as_deref()).await?;
+                Ok((vec![(change, ids)], 0))
+            }
+            Subject::Undo(no) => {
+                // An unfinished move stops here, but keeps its hold until its undo has finished.
+                let (store, original) = (action_store(admin)?, ActionLease::new(*no, lease.runner));
+                if store.update_action(original, &ActionUpdate::TakeOver).await? {
+                    store.update_action(original, &ActionUpdate::Interrupt).await?;
+                }
+                undo::changes(admin, &bulk::find(admin, *no).await?).await
+            }
+            Subject::Remaining(no) => Ok((remaining(admin, *no).await?, 0)),
+        }
+    }
+}
+
+/// Returns the events that a move has yet to change, by target.
+pub(super) async fn remaining(admin: &dyn AdminStore, no: i64) -> anyhow::Result<Groups> {
+    let events = action_store(admin)?.remaining_events(no).await?;
+    let group = |group: &[(Uuid, Option<String>)]| {
+        let to = group[0].1.clone().unwrap_or_default();
+        (Change::Move { to }, group.iter().map(|(id, _)| *id).collect())
+    };
+    Ok(events.chunk_by(|one, other| one.1 == other.1).map(group).collect())
+}
 
 /// Rejects a target queue that is neither configured nor in the database, because the name is probably a
 /// typo.
@@ -23,60 +192,67 @@ pub(super) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Returns a warning if moved events would arrive out of order. That happens when the target queue has
-/// already sent a later event with the same key. Only recently sent events are checked.
-///
-/// # Errors
-/// Fails if a source queue has events in flight, because the moved events could overtake them. For the same
-/// reason, fails if a source queue has a running relay and is not paused.
-pub(super) async fn check_order(
-    admin: &dyn AdminStore,
-    view: &View,
-    ids: &[Uuid],
-    to: &str,
-) -> anyhow::Result<Option<String>> {
-    view.require_unlocked()?;
-    let mut sent = EventFilter::default();
-    (sent.queue, sent.states) = (Some(to.to_owned()), vec![EventState::InFlight, EventState::Delivered]);
-    let mut last_sent = HashMap::new();
-    for event in admin.find(&sent, PAGE_SIZE, PAGE_SIZE).await?.events {
-        let seq = last_sent.entry((event.aggregate_type, event.aggregate_id)).or_default();
-        *seq = event.seq.max(*seq);
-    }
-    let (mut sources, mut late) = (BTreeSet::new(), 0);
-    for page in ids.chunks(PAGE_SIZE as usize) {
-        let mut moving = EventFilter::default();
-        moving.ids = page.to_vec();
-        moving.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];
-        let events = admin.find(&moving, PAGE_SIZE, PAGE_SIZE).await?.events;
-        for event in events.into_iter().filter(|event| event.queue != to) {
-            late += u64::from(last_sent.get(&(event.aggregate_type, event.aggregate_id)) > Some(&event.seq));
-            if sources.insert(event.queue.clone()) {
-                require_idle(view, &event.queue)?;
-            }
-        }
-    }
-    Ok((late > 0).then(|| {
-        format!(
-            "At least {} of these events will arrive out of order: queue {to:?} has already sent later events with the same key.",
-            number(late)
-        )
-    }))
+/// Returns the error for a move that would break the order of keys.
+pub(super) fn refusal(reordering: &str) -> anyhow::Error {
+    anyhow!(
+        "cannot keep the order: {reordering}. Move whole keys, or add --{ALLOW_REORDERING} if their order does not matter"
+    )
 }
 
-fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
-    let Some(queue) = view.queue(name) else { return Ok(()) };
-    let noun = view.noun(name);
-    ensure!(
-        queue.paused || view.serving(name).next().is_none(),
-        "cannot move {noun}s out of queue {name:?} until the queue is paused, because the {noun}s could arrive out of order: \
-         run `{}` first",
-        CommandLine::new("pause").operand(name)
-    );
-    ensure!(
-        queue.processing == 0,
-        "cannot move {noun}s out of queue {name:?}: {} in flight and could be overtaken by the moved {noun}s. Try again when no {noun}s are in flight",
-        counted_are(queue.processing, noun)
-    );
-    Ok(())
+/// A queue's row shows its ordering only after its first claim.
+async fn unordered_queues(admin: &dyn AdminStore, view: &View) -> anyhow::Result<BTreeSet<String>> {
+    let policies =
+        view.configured.policies.iter().filter(|policy| policy.ordering == outbox_store::Ordering::None);
+    let jobs = view.jobs.iter().filter(|(_, jobs)| !jobs.stats.is_ordered()).map(|(name, _)| name);
+    let declared = policies.map(|policy| &policy.name).chain(jobs).cloned();
+    Ok(admin.unordered_queues().await?.into_iter().chain(declared).collect())
+}
+
+/// A target is held too if order matters, because it could send a key's later events between two batches.
+fn queues_to_hold(transfers: &[Transfer]) -> BTreeSet<String> {
+    let targets = transfers.iter().filter(|transfer| transfer.has_order()).map(|transfer| &transfer.to);
+    transfers.iter().flat_map(|transfer| &transfer.sources).chain(targets).cloned().collect()
+}
+
+fn reordering(transfers: &[Transfer]) -> Option<String> {
+    transfers.iter().filter_map(Transfer::reordering).reduce(|first, second| format!("{first}; {second}"))
+}
+
+/// Waits until none of the events is in flight.
+async fn wait_for(
+    admin: &dyn AdminStore,
+    mut ids: Vec<Uuid>,
+    deadline: Instant,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    loop {
+        ensure!(
+            stop.run_until_cancelled(sleep(IN_FLIGHT_POLL_INTERVAL)).await.is_some(),
+            "it was interrupted"
+        );
+        let mut in_flight = Vec::new();
+        for page in ids.chunks(PAGE_SIZE as usize) {
+            let mut filter = EventFilter::ids(page.to_vec());
+            filter.states = vec![EventState::InFlight];
+            in_flight.extend(admin.find(&filter, PAGE_SIZE, PAGE_SIZE).await?.events);
+        }
+        if in_flight.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let named = in_flight
+                .iter()
+                .take(MAX_NAMED_EVENTS)
+                .map(|event| format!("{} (key {})", event.id, event.key()));
+            let others = in_flight.len().saturating_sub(MAX_NAMED_EVENTS) as u64;
+            let others = (others > 0).then(|| format!("and {} more", number(others)));
+            bail!(
+                "after {} seconds, {} still in flight, and the moved events could overtake that work: {}. Repeat the move when it has ended",
+                IN_FLIGHT_TIMEOUT.as_secs(),
+                counted_are(in_flight.len() as u64, "event"),
+                named.chain(others).collect::<Vec<_>>().join(", ")
+            );
+        }
+        ids = in_flight.into_iter().map(|event| event.id).collect();
+    }
 }

@@ -24,7 +24,7 @@ pub fn undone_action(action: &Action) -> Option<i64> {
 
 /// Returns whether the action is of a kind that can be undone.
 pub fn can_undo(action: &Action) -> bool {
-    ActionKind::of(action).undone_by().is_some()
+    ActionKind::of(action).can_undo()
 }
 
 /// Describes a proposed change, such as `Cancel 50 events`.
@@ -61,10 +61,14 @@ pub fn summary(action: &Action) -> String {
             return completed_change(change, action.events + action.skipped);
         }
         ActionKind::Change(change) => change,
+        ActionKind::RetryAll => ChangeKind::Retry,
+        ActionKind::ForgetTenant => return format!("Removed tenant {}", action.filter),
         ActionKind::Pause => return format!("Paused {}", action.filter),
         ActionKind::Resume => return format!("Resumed {}", action.filter),
         ActionKind::Forget => return format!("Removed queue {}", action.filter),
-        ActionKind::Schedule(ScheduleAction::Run) => return format!("Ran schedule {}", action.filter),
+        ActionKind::Schedule(ScheduleAction::Run) => {
+            return format!("Enqueued a run of schedule {}", action.filter);
+        }
         ActionKind::Schedule(ScheduleAction::Pause) => return format!("Paused schedule {}", action.filter),
         ActionKind::Schedule(ScheduleAction::Resume) => return format!("Resumed schedule {}", action.filter),
         ActionKind::AdvanceSeq => return "Advanced the seq counter".to_owned(),
@@ -134,7 +138,7 @@ pub fn skipped(action: &Action) -> Option<String> {
             "were still running, or had been delivered, deleted or changed again since the original action"
         }
         // An event whose backoff has ended by itself, or that was released with its key, needs nothing more.
-        ActionKind::Change(ChangeKind::RetryNow | ChangeKind::Release) => return None,
+        ActionKind::Change(ChangeKind::RetryNow | ChangeKind::Release) | ActionKind::RetryAll => return None,
         ActionKind::CANCEL => "were already delivered or in flight, or had been changed by another action",
         ActionKind::MOVE => "were in flight, or had been delivered, deleted or changed by another action",
         ActionKind::Change(ChangeKind::Restore) => {

@@ -12,7 +12,7 @@ use crate::command_line::CommandLine;
 use crate::status::view::{Configured, View};
 
 /// Maximum number of events deleted per transaction.
-const PURGE_BATCH_SIZE: u32 = 500;
+pub(super) const PURGE_BATCH_SIZE: u32 = 500;
 
 /// Rejects a queue that is neither configured nor in the database, because the name is probably a typo.
 pub async fn require_known_queue(
@@ -47,6 +47,15 @@ pub async fn set_paused(
     who: &str,
 ) -> anyhow::Result<i64> {
     require_known_queue(store, configured, queue).await?;
+    if !paused
+        && let Some(hold) =
+            admin(store)?.holds().await?.iter().find(|hold| hold.queue == queue && !hold.is_running)
+    {
+        bail!(
+            "cannot resume queue {queue:?}: an unfinished move has paused it. First finish the move with `{}`",
+            CommandLine::new("actions resume").operand(hold.action)
+        );
+    }
     store.register_queues(&[queue]).await?;
     store.set_paused(queue, paused).await?;
     let kind = if paused { ActionKind::Pause } else { ActionKind::Resume };

@@ -1,20 +1,34 @@
 //! Warns that retention may have deleted some of the events that an operator wants to replay.
 
+use std::collections::BTreeSet;
+
 use outbox_store::{EventFilter, Published, QueuePolicy, Store, StoreError};
 use time::OffsetDateTime;
+use uuid::Uuid;
 
+use super::PAGE_SIZE;
 use super::queues::job_queues;
+use crate::access::admin;
 use crate::format::timestamp;
 
-/// Returns a note for each queue that may no longer have all the delivered events that a replay selects.
+/// Returns a note for each queue that may no longer have all the delivered events that a replay selects. A key or
+/// an endpoint concerns only the queues of its events `ids`, if it has any.
 pub(super) async fn notes(
     store: &dyn Store,
     sink_queues: &[QueuePolicy],
     filter: &EventFilter,
+    ids: &[Uuid],
 ) -> Result<Vec<String>, StoreError> {
     let stored = job_queues(store).await?;
     let stored = stored.iter().filter_map(|queue| Some(queue.policy().ok()?.for_queue(&queue.name)));
-    let is_selected = |policy: &QueuePolicy| filter.queue.as_ref().is_none_or(|name| *name == policy.name);
+    let mut queues = BTreeSet::from_iter(filter.queue.clone());
+    if queues.is_empty() && (filter.key.is_some() || filter.endpoint.is_some()) {
+        for page in ids.chunks(PAGE_SIZE as usize) {
+            let found = admin(store)?.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
+            queues.extend(found.events.into_iter().map(|event| event.queue));
+        }
+    }
+    let is_selected = |policy: &QueuePolicy| queues.is_empty() || queues.contains(&policy.name);
     let policies = sink_queues.iter().cloned().chain(stored).filter(is_selected);
     Ok(policies.filter_map(|policy| note(&policy, filter.since)).collect())
 }

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::backfill::Backfill;
+use super::moves::Move;
 use super::outcome::{resume_hint, undone_action};
 use super::restore;
 use crate::action_kind::ActionKind;
@@ -38,12 +39,15 @@ pub fn action_store(admin: &dyn AdminStore) -> Result<&dyn ActionStore, StoreErr
         .ok_or_else(|| StoreError::Unfit("this store does not support bulk actions".to_owned()))
 }
 
+/// The events of an action. Each group of ids has its own change.
+pub type Groups = Vec<(Change, Vec<Uuid>)>;
+
 /// An action that has been checked, and that [`Runner::start`] has yet to record or take over.
 pub enum Plan {
-    /// A new action and its selection. Each group of ids has its own change.
-    New(NewAction, Vec<(Change, Vec<Uuid>)>),
+    /// A new action and its selection. A move replaces the selection once it holds its queues.
+    New(NewAction, Groups, Option<Move>),
     /// The number of an unfinished action. Any other process that is working on it will stop.
-    Resume(i64),
+    Resume(i64, Option<Move>),
     /// A new action that creates an endpoint's missing deliveries. It stores no selection, so it cannot be resumed.
     Backfill(NewAction, Backfill),
 }
@@ -57,21 +61,25 @@ pub struct Runner {
     renewed_at: Instant,
     /// Replaces the stored selection.
     backfill: Option<Backfill>,
+    /// A move that has yet to hold its queues.
+    moving: Option<Move>,
+    /// Whether the action's selection has yet to be stored.
+    lacks_selection: bool,
 }
 
 impl Runner {
     /// Records a new action and its selection, or takes over an unfinished action.
     pub async fn start(admin: &dyn AdminStore, plan: Plan) -> anyhow::Result<Self> {
         let (store, runner) = (action_store(admin)?, rand::random());
-        let (mut new, mut groups) = match plan {
-            Plan::New(new, groups) => (new, groups),
-            Plan::Resume(no) => {
+        let (mut new, mut groups, moving) = match plan {
+            Plan::New(new, groups, moving) => (new, groups, moving),
+            Plan::Resume(no, moving) => {
                 let lease = ActionLease::new(no, runner);
                 ensure!(
                     store.update_action(lease, &ActionUpdate::TakeOver).await?,
                     "action {no} has just ended"
                 );
-                return Self::load(store, lease).await;
+                return Ok(Self { moving, ..Self::load(store, lease).await? });
             }
             Plan::Backfill(mut new, backfill) => {
                 new.total = backfill.missing();
@@ -79,19 +87,18 @@ impl Runner {
                 return Ok(Self { backfill: Some(backfill), ..Self::load(store, lease).await? });
             }
         };
-        new.total = new.skipped + groups.iter().map(|(_, ids)| ids.len() as u64).sum::<u64>();
+        new.total = new.skipped + count(&groups);
         for (_, ids) in groups.iter_mut().filter(|(change, _)| *change == Change::Restore) {
             let running: HashSet<_> = restore::running(admin, ids).await?.into_iter().collect();
             new.skipped += ids.extract_if(.., |id| running.contains(id)).count() as u64;
         }
         let lease = ActionLease::new(store.open_action(&new, runner).await?, runner);
         let stored = async {
-            for (change, ids) in &groups {
-                for ids in ids.chunks(SELECTION_CHUNK_SIZE) {
-                    ensure!(store.add_events(lease, ids, change).await?, "action {} was aborted", lease.no);
-                }
+            let lacks_selection = moving.is_some();
+            if !lacks_selection {
+                store_selection(store, lease, &groups).await?;
             }
-            Self::load(store, lease).await
+            anyhow::Ok(Self { moving, lacks_selection, ..Self::load(store, lease).await? })
         };
         let stored = stored.await;
         if stored.is_err() {
@@ -101,10 +108,45 @@ impl Runner {
         stored.context("cannot record the selected events; nothing was changed")
     }
 
+    /// Holds a move's queues, and stores its selection.
+    async fn prepare(
+        &mut self,
+        admin: &dyn AdminStore,
+        moving: &Move,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<()> {
+        let (store, lease, prepared) = (action_store(admin)?, self.lease, CancellationToken::new());
+        let preparing = async {
+            let _guard = prepared.drop_guard_ref();
+            moving.prepare(admin, lease, stop).await
+        };
+        // The next step notices a lost lease.
+        let renewing = async {
+            while prepared.run_until_cancelled(sleep(RENEW_INTERVAL)).await.is_some() {
+                let _ = store.update_action(lease, &ActionUpdate::Renew).await;
+            }
+        };
+        let (groups, skipped) = tokio::join!(preparing, renewing).0?;
+        if self.lacks_selection {
+            store.set_total(lease, skipped + count(&groups), skipped).await?;
+            store_selection(store, lease, &groups).await?;
+            let stored = Self::load(store, lease).await?.action;
+            (self.action.total, self.action.skipped) = (stored.total, stored.skipped);
+        }
+        Ok(())
+    }
+
     async fn load(store: &dyn ActionStore, lease: ActionLease) -> anyhow::Result<Self> {
         let action =
             store.action(lease.no).await?.with_context(|| format!("there is no action {}", lease.no))?;
-        Ok(Self { lease, action, renewed_at: Instant::now(), backfill: None })
+        Ok(Self {
+            lease,
+            action,
+            renewed_at: Instant::now(),
+            backfill: None,
+            moving: None,
+            lacks_selection: false,
+        })
     }
 
     /// Returns the action's record as it was when this process started on it.
@@ -129,13 +171,26 @@ impl Runner {
         progress: &(dyn Fn(u64, u64) + Send + Sync),
     ) -> anyhow::Result<Action> {
         let store = action_store(admin)?;
+        if let Some(moving) = self.moving.take()
+            && let Err(error) = self.prepare(admin, &moving, stop).await
+        {
+            let text = format!("{error:#}");
+            let update =
+                if self.lacks_selection { ActionUpdate::Reject(text) } else { ActionUpdate::Fail(text) };
+            // If this fails too, the lease expires.
+            let _ = store.update_action(self.lease, &update).await;
+            return Err(error.context("nothing was moved"));
+        }
         let ended = async {
             let update = self.change_events(store, stop, progress).await?;
             if update == ActionUpdate::Finish
-                && self.action.skipped == 0
                 && let Some(no) = undone_action(&self.action)
             {
-                admin.undone(no).await?;
+                // An unfinished move has kept its hold until now.
+                store.update_action(ActionLease::new(no, 0), &ActionUpdate::Abort).await?;
+                if self.action.skipped == 0 {
+                    admin.undone(no).await?;
+                }
             }
             store.update_action(self.lease, &update).await
         };
@@ -220,8 +275,24 @@ impl Runner {
         match self.action.interval {
             Some(interval) => interval * events as u32,
             // Its queues are held, so a pause would only delay their other events.
-            None if ActionKind::of(&self.action) == ActionKind::CANCEL => Duration::ZERO,
+            None if matches!(ActionKind::of(&self.action), ActionKind::CANCEL | ActionKind::MOVE) => {
+                Duration::ZERO
+            }
             None => took + turn_of_claims(took, rand::random()),
         }
     }
+}
+
+fn count(groups: &Groups) -> u64 {
+    groups.iter().map(|(_, ids)| ids.len() as u64).sum()
+}
+
+async fn store_selection(store: &dyn ActionStore, lease: ActionLease, groups: &Groups) -> anyhow::Result<()> {
+    for (change, ids) in groups {
+        for ids in ids.chunks(SELECTION_CHUNK_SIZE) {
+            let is_added = store.add_events(lease, ids, change).await?;
+            ensure!(is_added, "action {} was aborted, or its hold on the queues has expired", lease.no);
+        }
+    }
+    Ok(())
 }

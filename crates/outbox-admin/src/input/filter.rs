@@ -24,6 +24,12 @@ pub fn endpoint(text: &str) -> Result<String, &'static str> {
         .ok_or("expected an endpoint's id: 1 to 64 letters, digits, underscores or hyphens")
 }
 
+/// Parses the name of a source's tenant, ignoring surrounding whitespace from copy and paste.
+pub fn tenant(text: &str) -> Result<String, &'static str> {
+    let name = text.trim();
+    (!name.is_empty()).then(|| name.to_owned()).ok_or("expected a tenant's name")
+}
+
 /// Parses a time as [`TypedTime::parse`] does.
 pub fn time(text: &str) -> Result<OffsetDateTime, String> {
     TypedTime::parse(text).map(|time| time.at)
@@ -125,6 +131,7 @@ impl CommandLine {
             .options("type", &filter.event_type)
             .options("key", filter.key.as_ref().map(key_text))
             .options("endpoint", &filter.endpoint)
+            .options("tenant", &filter.tenant)
             .options("error", &filter.error)
             .options("group", group)
             .options("status", filter.phase.map(Phase::name))

@@ -1,5 +1,6 @@
 //! Parses what operators type.
 
 pub mod filter;
+pub mod names;
 pub mod status;
 pub mod typed_time;

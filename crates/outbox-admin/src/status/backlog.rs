@@ -1,4 +1,4 @@
-//! Breaks a queue's waiting work down by type and by key, and its retries by error.
+//! Breaks a queue's waiting work down by type, by key and by tenant, and its retries by error.
 //!
 //! A large backlog is sampled at random. Its oldest or newest rows would miss a flood in the middle.
 
@@ -14,6 +14,7 @@ use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
 use super::groups::{self, Group};
+use super::tenants;
 use super::view::View;
 use crate::input::filter::key_text;
 
@@ -25,6 +26,7 @@ const WINDOWS: [i64; 2] = [OutstandingWork::MAX_BACKLOG_SIZE, 50_000];
 
 const MAX_TYPES: usize = 10;
 const MAX_KEYS: usize = 5;
+const MAX_TENANTS: usize = 10;
 
 /// A type or key with less than one in this many rows is no cause of a backlog. In a sample, it may rank high only by chance.
 const MIN_SHARE_DIVISOR: u64 = 100;
@@ -39,6 +41,8 @@ pub enum Subject {
     /// All keys of a customer's endpoint.
     #[serde(rename = "key", serialize_with = "serialize_endpoint")]
     Endpoint(String),
+    #[serde(rename = "tenant")]
+    Tenant(String),
 }
 
 fn serialize_key<S: Serializer>(key: &(String, String), serializer: S) -> Result<S::Ok, S::Error> {
@@ -64,6 +68,7 @@ impl Subject {
             Self::Type(name) => name.clone().unwrap_or_else(|| "(no type)".to_owned()),
             Self::Key(key) => key_text(key),
             Self::Endpoint(id) => format!("{ENDPOINT_KEY_PREFIX}{id}"),
+            Self::Tenant(name) => name.clone(),
         }
     }
 
@@ -75,12 +80,13 @@ impl Subject {
             Self::Type(name) => filter.event_type = Some(name.clone().unwrap_or_default()),
             Self::Key(key) => filter.key = Some(key.clone()),
             Self::Endpoint(id) => filter.endpoint = Some(id.clone()),
+            Self::Tenant(name) => filter.tenant = Some(name.clone()),
         }
         filter
     }
 }
 
-/// The waiting rows of one type or key.
+/// The waiting rows of one type, key or tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Share {
     #[serde(flatten)]
@@ -88,6 +94,9 @@ pub struct Share {
     pub waiting: u64,
     /// The rows that wait only for their turn, and not for a delay or a backoff.
     pub due: u64,
+    /// The tenant that has most of a type's rows.
+    #[serde(skip)]
+    pub main_tenant: Option<String>,
 }
 
 /// The waiting work of one queue. Its serialized keys are stable across releases.
@@ -97,16 +106,17 @@ pub struct Backlog {
     pub waiting: u64,
     #[serde(skip)]
     pub(super) due: u64,
-    /// Whether the figures of the types and keys are estimates.
+    /// Whether the figures of the types, keys and tenants are estimates.
     pub is_sample: bool,
     /// Whether the counts of the errors are estimates.
     #[serde(skip)]
     pub(super) are_errors_sampled: bool,
     /// Whether the sample was drawn from the whole queue.
     pub is_complete: bool,
-    /// The types and the keys with the most due rows.
+    /// The types, keys and tenants with the most waiting rows.
     pub types: Vec<Share>,
     pub keys: Vec<Share>,
+    pub tenants: Vec<Share>,
     /// The retries, with the largest group first.
     pub errors: Vec<Group>,
 }
@@ -116,14 +126,17 @@ impl Backlog {
     pub async fn of(admin: &dyn AdminStore, view: &View, queue: &str) -> anyhow::Result<Self> {
         let in_flight = view.queue(queue).map_or(0, |stats| stats.processing);
         for window in WINDOWS {
-            if let Some(sample) = admin.backlog_sample(queue, window, SAMPLE_TIMEOUT).await? {
+            if let Some(mut sample) = admin.backlog_sample(queue, window, SAMPLE_TIMEOUT).await? {
+                for rows in [&mut sample.ready, &mut sample.parked, &mut sample.retried] {
+                    tenants::label(admin, &mut rows.events).await?;
+                }
                 return Ok(Self::from_sample(queue, sample, window.cast_unsigned(), in_flight));
             }
         }
         bail!("cannot read the backlog of queue {queue:?} in time: check the database's load, and try again")
     }
 
-    /// Returns the first of `self.types` or `self.keys`, if it has a real share of the due rows.
+    /// Returns the first of the types, keys or tenants, if it has a real share of the due rows.
     pub fn main_share<'s>(&self, shares: &'s [Share]) -> Option<&'s Share> {
         shares.first().filter(|share| is_large(share.due, self.due))
     }
@@ -146,19 +159,27 @@ impl Backlog {
             Some(Subject::Type(event.event_type.clone().filter(|name| !name.is_empty())))
         });
         let mut keys = rank(&rows, Subject::key_of);
+        let mut tenants = rank(&rows, |event| event.tenant.clone().map(Subject::Tenant));
         let due = rows.iter().map(|row| row.due).sum::<f64>().round() as u64;
         // Tomorrow's jobs must not hide a key that fills today's backlog.
         keys.retain(|key| !is_sample || is_large(key.due, due) || is_large(key.waiting, waiting));
         types.truncate(MAX_TYPES);
         keys.truncate(MAX_KEYS);
+        tenants.truncate(MAX_TENANTS);
+        for share in &mut types {
+            let filter = share.subject.filter(queue);
+            share.main_tenant = main_tenant(
+                rows.iter().filter(|row| filter.fits(row.event)).map(|row| (row.event, row.waiting)),
+            );
+        }
         let is_complete = [&ready, &parked, &retried].iter().all(|rows| rows.total < window);
 
         let (are_errors_sampled, weight) = (retried.is_partial(), retried.weight());
         let mut retries = retried.events;
         retries.retain(|event| event.state == EventState::Waiting && groups::is_retry(event));
         retries.sort_by_key(|event| Reverse((event.at(), event.seq)));
-        let mut errors = groups::group(retries);
-        errors.iter_mut().for_each(|group| group.count = (group.count as f64 * weight).round() as u64);
+        let mut errors = groups::group(Vec::new(), retries, weight);
+        errors.iter_mut().for_each(|group| group.is_estimate = are_errors_sampled);
         Self {
             queue: queue.to_owned(),
             waiting,
@@ -168,9 +189,18 @@ impl Backlog {
             is_complete,
             types,
             keys,
+            tenants,
             errors,
         }
     }
+}
+
+/// Returns the tenant that has more than half of the rows, each of which has a weight.
+pub fn main_tenant<'a>(rows: impl Iterator<Item = (&'a StoredEvent, f64)>) -> Option<String> {
+    let mut sums = BTreeMap::<Option<&String>, f64>::new();
+    rows.for_each(|(event, weight)| *sums.entry(event.tenant.as_ref()).or_default() += weight);
+    let half = sums.values().sum::<f64>() / 2.0;
+    sums.into_iter().find(|(_, sum)| *sum > half)?.0.cloned()
 }
 
 fn is_large(part: u64, all: u64) -> bool {
@@ -191,7 +221,8 @@ impl<'a> WeightedRow<'a> {
     }
 }
 
-/// Adds up the rows of each subject, and puts the subject with the most due rows first.
+/// Adds up the rows of each subject, and sorts the subjects by their waiting rows. Tomorrow's jobs must not hide today's
+/// flood, so the subject with the most due rows goes first, unless those are few.
 fn rank(rows: &[WeightedRow<'_>], subject_of: impl Fn(&StoredEvent) -> Option<Subject>) -> Vec<Share> {
     let mut sums = BTreeMap::<Subject, (f64, f64)>::new();
     for row in rows {
@@ -204,8 +235,15 @@ fn rank(rows: &[WeightedRow<'_>], subject_of: impl Fn(&StoredEvent) -> Option<Su
         subject,
         waiting: waiting.round() as u64,
         due: due.round() as u64,
+        main_tenant: None,
     };
     let mut shares: Vec<Share> = sums.into_iter().map(share).collect();
-    shares.sort_by_key(|share| Reverse((share.due, share.waiting)));
+    shares.sort_by_key(|share| Reverse((share.waiting, share.due)));
+    let waiting = rows.iter().map(|row| row.waiting).sum::<f64>().round() as u64;
+    if let Some((index, most_due)) = shares.iter().enumerate().min_by_key(|(_, share)| Reverse(share.due))
+        && is_large(most_due.due, waiting)
+    {
+        shares[..=index].rotate_right(1);
+    }
     shares
 }

@@ -6,18 +6,15 @@ use outbox_store::EventFilter;
 use super::backlog::{Backlog, Share};
 use super::groups::Group;
 use super::view::View;
-use crate::format::{counted, counted_waiting, duration, number};
+use crate::format::{counted, counted_waiting, duration, figure, number};
 
 /// The number of error groups that are shown.
 const MAX_ERRORS: usize = 10;
 
-/// An estimate is rounded to this many significant digits.
-const SIGNIFICANT_DIGITS: u32 = 3;
-
 /// The history in words has the sizes at about these numbers of minutes ago.
 const HISTORY_POINTS: [usize; 4] = [MINUTES - 1, 15, 5, 0];
 
-/// A row of the table of types or of keys.
+/// A row of the table of types, keys or tenants.
 pub struct ShareRow {
     pub name: String,
     pub waiting: String,
@@ -60,7 +57,7 @@ impl Backlog {
         caveats.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
     }
 
-    /// Returns the rows for `self.types` or `self.keys`.
+    /// Returns the rows for the types, keys or tenants.
     pub fn rows(&self, shares: &[Share]) -> Vec<ShareRow> {
         let row = |name, waiting, due, filter| ShareRow {
             name,
@@ -82,18 +79,10 @@ impl Backlog {
         rows
     }
 
-    /// Returns the largest groups of retries, each with its formatted size.
-    pub fn error_rows(&self) -> impl Iterator<Item = (&Group, String)> {
-        self.errors.iter().take(MAX_ERRORS).map(|group| (group, figure(group.count, self.are_errors_sampled)))
+    /// Returns the largest groups of retries.
+    pub fn error_rows(&self) -> impl Iterator<Item = &Group> {
+        self.errors.iter().take(MAX_ERRORS)
     }
-}
-
-fn figure(count: u64, is_estimate: bool) -> String {
-    if !is_estimate {
-        return number(count);
-    }
-    let unit = 10_u64.pow((count.max(1).ilog10() + 1).saturating_sub(SIGNIFICANT_DIGITS));
-    format!("~{}", number((count + unit / 2) / unit * unit))
 }
 
 /// Returns the name of the figure in [`history`].
@@ -127,18 +116,4 @@ pub fn describe_history(view: &View, queue: &str) -> Option<String> {
     let ending = if known.first()?.0 > 1 { " No process has counted it since then." } else { "" };
     let points: Vec<String> = points.into_iter().map(describe).collect();
     Some(format!("{} (peak per minute): {}.{ending}", history_label(), points.join(", ")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_estimates_are_rounded() {
-        assert_eq!(
-            [0, 42, 1235, 399_960].map(|count| figure(count, true)),
-            ["~0", "~42", "~1,240", "~400,000"]
-        );
-        assert_eq!(figure(1235, false), "1,235");
-    }
 }

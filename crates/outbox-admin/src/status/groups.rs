@@ -9,12 +9,11 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::error_text::{common, without_numbers};
+use super::tenants;
 use super::view::SEARCH_WINDOW;
 use crate::command_line::is_copyable;
+use crate::format::figure;
 use crate::input::filter::resolve_key;
-
-/// Maximum number of dead letters that are read for grouping.
-const MAX_GROUPED_EVENTS: u32 = 10_000;
 
 /// The number of events to read per query when searching for the members of a group.
 const PAGE_SIZE: u32 = 1000;
@@ -38,17 +37,32 @@ pub struct Group {
     /// The longest text that all errors in the group share, usable with `--error`.
     pub(crate) common: String,
     pub count: u64,
+    /// Whether `count`, `first` and `last` come from a sample.
+    pub is_estimate: bool,
     #[serde(with = "time::serde::rfc3339")]
     pub first: OffsetDateTime,
     #[serde(with = "time::serde::rfc3339")]
     pub last: OffsetDateTime,
     /// The id of the most recent event.
     pub example: Uuid,
+    /// The events that were read, newest first.
     #[serde(skip)]
     pub events: Vec<StoredEvent>,
+    /// How many of `events` are known to be the group's latest.
+    #[serde(skip)]
+    pub latest: usize,
 }
 
 impl Group {
+    pub(super) fn estimated(self) -> Self {
+        Self { is_estimate: true, ..self }
+    }
+
+    /// Formats the count as `12`, or as `~12,000` if it is an estimate.
+    pub fn figure(&self) -> String {
+        figure(self.count, self.is_estimate)
+    }
+
     /// Returns a filter on this group's queue, event type and error text. The filter makes the suggested
     /// command readable and fast. It can also match other groups, so combine it with the group id.
     pub fn filter(&self, within: &EventFilter) -> EventFilter {
@@ -137,45 +151,56 @@ pub(crate) async fn retain(
     Ok(found)
 }
 
-/// Returns the latest events that match the filter. If `group` is given, only that error group is searched.
+/// Returns the latest events that match the filter, with their tenants. If `group` is given, only that error group is searched.
 pub async fn find(
     admin: &dyn AdminStore,
     filter: &EventFilter,
     group: Option<&str>,
     limit: u32,
 ) -> Result<FoundEvents, StoreError> {
-    let Some(group_id) = group else {
-        return admin.find(&resolve_key(admin, filter, SEARCH_WINDOW).await?, SEARCH_WINDOW, limit).await;
+    let mut found = match group {
+        None => admin.find(&resolve_key(admin, filter, SEARCH_WINDOW).await?, SEARCH_WINDOW, limit).await?,
+        Some(group_id) if filter.states == [EventState::Failed] => {
+            find_dead_letters(admin, filter, group_id, limit).await?
+        }
+        Some(group_id) => {
+            let mut found = FoundEvents::of(Vec::new(), limit, true);
+            for ids in members(admin, filter, group_id).await?.chunks(PAGE_SIZE as usize) {
+                let page = admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
+                found.events.extend(page.events);
+                found = FoundEvents::of(found.events, limit, found.is_complete);
+            }
+            found
+        }
     };
-    let mut found = FoundEvents::of(Vec::new(), limit, true);
-    for ids in members(admin, filter, group_id).await?.chunks(PAGE_SIZE as usize) {
-        found.events.extend(admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events);
-        found = FoundEvents::of(found.events, limit, found.is_complete);
-    }
+    tenants::label(admin, &mut found.events).await?;
     Ok(found)
 }
 
-/// Groups the matching dead letters, largest group first. The returned boolean is false if there were too
-/// many dead letters to read them all.
-pub async fn groups(
+/// Reads dead letters, newest first, until it has `limit` members of the group.
+async fn find_dead_letters(
     admin: &dyn AdminStore,
     filter: &EventFilter,
-    only: Option<&str>,
-) -> Result<(Vec<Group>, bool), StoreError> {
-    let mut failed = resolve_key(admin, filter, MAX_GROUPED_EVENTS).await?;
-    failed.states = vec![EventState::Failed];
-    let found = match only {
-        Some(_) => find(admin, &failed, only, MAX_GROUPED_EVENTS).await?,
-        None => admin.find(&failed, MAX_GROUPED_EVENTS, MAX_GROUPED_EVENTS).await?,
-    };
-    Ok((group(found.events), found.is_complete))
+    group_id: &str,
+    limit: u32,
+) -> Result<FoundEvents, StoreError> {
+    let (mut filter, mut members) = (resolve_key(admin, filter, u32::MAX).await?, Vec::new());
+    loop {
+        let page = admin.find(&filter, u32::MAX, PAGE_SIZE.max(limit)).await?;
+        filter.before = page.events.last().map(|last| (last.at(), last.seq));
+        members.extend(page.events.into_iter().filter(|event| group_id_of(event) == group_id));
+        if page.is_complete || filter.before.is_none() || members.len() > limit as usize {
+            return Ok(FoundEvents::of(members, limit, page.is_complete));
+        }
+    }
 }
 
-/// Groups events, which must be sorted newest first.
-pub(super) fn group(events: Vec<StoredEvent>) -> Vec<Group> {
-    let mut indexes = HashMap::new();
+/// Groups the `latest` events, and a sample of older ones, each of which stands for `weight` events. Both must be sorted newest
+/// first. The largest group comes first.
+pub(super) fn group(latest: Vec<StoredEvent>, sampled: Vec<StoredEvent>, weight: f64) -> Vec<Group> {
+    let (mut indexes, latest_count) = (HashMap::new(), latest.len());
     let mut groups: Vec<Group> = Vec::new();
-    for event in events {
+    for (position, event) in latest.into_iter().chain(sampled).enumerate() {
         let error = event.last_error.clone().unwrap_or_default();
         let key = (event.queue.clone(), event.event_type.clone(), without_numbers(&error));
         let index = *indexes.entry(key).or_insert_with(|| {
@@ -186,17 +211,23 @@ pub(super) fn group(events: Vec<StoredEvent>) -> Vec<Group> {
                 common: common(&error),
                 error,
                 count: 0,
+                is_estimate: false,
                 first: event.at(),
                 last: event.at(),
                 example: event.id,
                 events: Vec::new(),
+                latest: 0,
             });
             groups.len() - 1
         });
         let group = &mut groups[index];
-        group.count += 1;
+        group.latest += usize::from(position < latest_count);
         group.first = group.first.min(event.at());
         group.events.push(event);
+    }
+    for group in &mut groups {
+        group.count =
+            group.latest as u64 + ((group.events.len() - group.latest) as f64 * weight).round() as u64;
     }
     groups.sort_by_key(|group| std::cmp::Reverse((group.count, group.last)));
     groups
@@ -225,7 +256,7 @@ mod tests {
             failed(4, "A", "422 Unprocessable Entity"),
             failed(3, "A", "no order 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90"),
         ];
-        let groups = group(events.clone());
+        let groups = group(events.clone(), Vec::new(), 0.0);
         let found: Vec<_> = groups.iter().map(|group| (group.count, group.common.as_str())).collect();
         let expected = [
             (2, "bytes: the server takes"),

@@ -2,6 +2,8 @@
 
 pub mod backlog;
 pub mod backlog_text;
+pub mod configured;
+pub mod dead_letters;
 pub(crate) mod error_text;
 mod examples;
 pub mod groups;
@@ -12,4 +14,5 @@ pub mod list;
 pub(crate) mod rejected_types;
 pub mod schedule_list;
 pub mod schedule_runs;
+pub mod tenants;
 pub mod view;

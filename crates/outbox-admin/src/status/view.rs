@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outbox_runtime::process::timeout_while_running;
-use outbox_runtime::schedule::ScheduleSummary;
 use outbox_runtime::stalls::{Caller, MAX_COUNTED_DELIVERIES, OwnSource, Subjects, Survey, Symptom};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{
-    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, HeldEvent, JobQueueStats,
+    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, HeldEvent, Hold, JobQueueStats,
     OpenClaims, PostponedEvents, QueueStats, RowLock, Session, Store, StoreError, StoredEvent,
 };
 use time::OffsetDateTime;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+pub use super::configured::Configured;
+use super::dead_letters::DeadLetters;
 use super::examples;
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use super::rejected_types::{self, RejectedType};
@@ -56,23 +57,11 @@ pub(crate) const MAX_NAMED_ENDPOINTS: usize = 5;
 /// Number of rows that are read to decide whether an unserved queue holds jobs.
 const SAMPLE_SIZE: u32 = 10;
 
-/// The time that a snapshot has to count the backlogs that are too large for the statistics.
+/// The time that a snapshot has to count the backlogs that are too large for the statistics, and again for dead letters.
 const COUNTING_TIME: Duration = Duration::from_millis(1500);
 
-/// The parts of this process's configuration that the diagnosis needs.
-#[derive(Clone, Debug)]
-pub struct Configured {
-    /// The names of the configured queues.
-    pub queues: Vec<String>,
-    /// Those of `queues` that have `workers = true`.
-    pub job_queues: Vec<String>,
-    /// The `destination` setting of each queue that has one. It may be a template.
-    pub destinations: BTreeMap<String, String>,
-    pub schedules: BTreeMap<String, ScheduleSummary>,
-    pub sweep_interval: Duration,
-    /// The URL of the source, without its secrets.
-    pub source: Option<String>,
-}
+/// The number of each queue's newest dead letters that a snapshot groups, and the size of its sample of the others.
+const GROUPED_DEAD_LETTERS: u32 = 500;
 
 /// A snapshot of the outbox's status.
 #[derive(Debug)]
@@ -81,6 +70,10 @@ pub struct View {
     pub queues: Vec<QueueStats>,
     /// The queues whose number of waiting rows is an estimate.
     pub(crate) estimated: BTreeSet<String>,
+    /// The dead letters of each queue that has any, unless reading them took too long.
+    pub(crate) dead_letters: BTreeMap<String, DeadLetters>,
+    /// The queues that may have more dead letters than were counted.
+    pub(crate) undercounted: BTreeSet<String>,
     /// The job queues, by name.
     pub jobs: BTreeMap<String, JobQueueView>,
     pub relays: Vec<RelayView>,
@@ -116,8 +109,10 @@ pub struct View {
     pub(crate) examples: BTreeMap<Uuid, StoredEvent>,
     /// The operator actions that are running or can be resumed.
     pub unfinished: Vec<Action>,
-    /// The queues that a running cancel holds.
-    pub held: Vec<String>,
+    /// The holds of cancels and moves.
+    pub holds: Vec<Hold>,
+    /// The sorted names of the source's tenants.
+    pub tenants: Vec<String>,
 }
 
 impl View {
@@ -127,6 +122,8 @@ impl View {
             now: OffsetDateTime::now_utc(),
             queues: Vec::new(),
             estimated: BTreeSet::new(),
+            dead_letters: BTreeMap::new(),
+            undercounted: BTreeSet::new(),
             jobs: BTreeMap::new(),
             relays: Vec::new(),
             survey: Survey::default(),
@@ -148,7 +145,8 @@ impl View {
             snooze_reasons: BTreeMap::new(),
             examples: BTreeMap::new(),
             unfinished: Vec::new(),
-            held: Vec::new(),
+            holds: Vec::new(),
+            tenants: Vec::new(),
         }
     }
 
@@ -178,6 +176,7 @@ impl View {
             }
         }
         view.count_large_backlogs(admin).await?;
+        view.group_dead_letters(admin).await?;
         Ok(view)
     }
 
@@ -193,6 +192,30 @@ impl View {
                 None => false,
             };
             self.estimated.extend((!is_exact).then(|| stats.queue.clone()));
+        }
+        Ok(())
+    }
+
+    /// Groups the dead letters, which also counts them beyond the limit of the statistics. A flood goes last, so that it cannot use
+    /// up the time of the other queues.
+    async fn group_dead_letters(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
+        let deadline = Instant::now() + COUNTING_TIME;
+        let mut queues: Vec<_> = self.queues.iter_mut().filter(|stats| stats.failed > 0).collect();
+        queues.sort_by_key(|stats| stats.failed);
+        for stats in queues {
+            let mut is_exact = stats.failed < admin.stats_count_limit();
+            if let Some(time) = deadline.checked_duration_since(Instant::now()) {
+                let mut filter = EventFilter::default();
+                filter.queue = Some(stats.queue.clone());
+                let read = DeadLetters::read(admin, &filter, None, GROUPED_DEAD_LETTERS, time);
+                if let Some(found) = timeout_while_running(QUERY_TIMEOUT, read).await.transpose()? {
+                    if !is_exact {
+                        (stats.failed, is_exact) = (found.count.max(stats.failed), found.is_complete);
+                    }
+                    self.dead_letters.insert(stats.queue.clone(), found);
+                }
+            }
+            self.undercounted.extend((!is_exact).then(|| stats.queue.clone()));
         }
         Ok(())
     }
@@ -246,8 +269,9 @@ impl View {
             }
         }
         if !self.unfinished.is_empty() {
-            self.held = admin.held_queues().await?;
+            self.holds = admin.holds().await?;
         }
+        self.tenants = admin.tenants().await?;
         Ok(())
     }
 
@@ -439,6 +463,18 @@ impl View {
     /// Formats the number of the queue's waiting rows for a sentence, as `12` or `about 12,000`.
     pub fn waiting_count(&self, queue: &str, count: u64) -> String {
         format!("{}{}", if self.is_estimate(queue) { "about " } else { "" }, number(count))
+    }
+
+    /// Returns whether a queue may have more dead letters than its statistics show.
+    pub fn is_undercounted(&self, queue: &str) -> bool {
+        self.undercounted.contains(queue)
+    }
+
+    /// Formats the number of dead letters in one queue or in all, as `12`, or as `10,000+` if there may be more.
+    pub fn failed_count(&self, only: Option<&str>) -> String {
+        let queues = || self.queues.iter().filter(|stats| only.is_none_or(|only| only == stats.queue));
+        let more = if queues().any(|stats| self.is_undercounted(&stats.queue)) { "+" } else { "" };
+        format!("{}{more}", number(queues().map(|stats| stats.failed).sum()))
     }
 
     /// Returns the running relays that serve a queue.

@@ -3,13 +3,12 @@
 use outbox_store::{Action, ActionState, QueueStats};
 
 use super::code::ReasonCode;
-use super::reason::{Reason, Severity};
-use crate::action_kind::ActionKind;
+use super::reason::{Reason, Remedy, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{duration, events, number, sentence, since};
+use crate::format::{counted_waiting, duration, events, number, sentence, since};
 use crate::status::view::View;
 
-/// Reports the actions that stopped before they had processed all of their events.
+/// Reports the actions that stopped before they had processed all of their events. One that holds queues is reported with those.
 pub(super) fn unfinished_actions(view: &View) -> Vec<Reason> {
     let reason = |action: &Action| {
         let (ending, error) = match (action.state, &action.error) {
@@ -23,26 +22,40 @@ pub(super) fn unfinished_actions(view: &View) -> Vec<Reason> {
             progress(view, action),
             CommandLine::new("actions abort").operand(action.no)
         );
-        let resume = CommandLine::new("actions resume").operand(action.no);
-        Reason::new(ReasonCode::UnfinishedAction, Severity::NeedsAttention, title, text).command(&resume)
+        let resume = Remedy::ResumeAction { action: action.no };
+        Reason::new(ReasonCode::UnfinishedAction, Severity::NeedsAttention, title, text).remedy(resume)
     };
-    view.unfinished.iter().filter(|action| action.state != ActionState::Running).map(reason).collect()
+    let has_no_hold = |action: &&Action| view.holds.iter().all(|hold| hold.action != action.no);
+    view.unfinished
+        .iter()
+        .filter(|action| action.state != ActionState::Running)
+        .filter(has_no_hold)
+        .map(reason)
+        .collect()
 }
 
-/// Explains a queue's delay with a running cancel, which holds the queues of its events until it has finished.
-pub(super) fn running_cancel(view: &View, queue: &QueueStats) -> Option<Reason> {
+/// Explains a queue's delay with the cancel or move that holds it.
+pub(super) fn held_queue(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
-    let is_cancel = |action: &&Action| {
-        action.state == ActionState::Running && ActionKind::of(action) == ActionKind::CANCEL
-    };
-    let action = view.unfinished.iter().find(is_cancel).filter(|_| view.held.contains(&queue.queue))?;
-    let title = format!("Queue {name:?} is held by a running cancel");
-    let text = format!("{} Delivery continues when the cancel ends.", progress(view, action));
-    Some(
-        Reason::new(ReasonCode::ActionRunning, Severity::Notice, title, text)
-            .of(queue)
-            .command(&CommandLine::new("actions")),
-    )
+    let hold = view.holds.iter().filter(|hold| hold.queue == name).min_by_key(|hold| hold.is_running)?;
+    let action @ Action { no, what, .. } = view.unfinished.iter().find(|action| action.no == hold.action)?;
+    if hold.is_running {
+        let title = format!("Queue {name:?} is held by a running {what}");
+        let text = format!("{} Delivery continues when the {what} ends.", progress(view, action));
+        let reason = Reason::new(ReasonCode::ActionRunning, Severity::Notice, title, text);
+        return Some(reason.of(queue).command(&CommandLine::new("actions")));
+    }
+    let cause = format!(
+        "{}{} Delivering now could reorder keys. Finish the move, or move the events back with `{}`.",
+        progress(view, action),
+        action.error.as_deref().map(|error| format!(" Error: {}", sentence(error))).unwrap_or_default(),
+        CommandLine::new("actions undo").operand(no)
+    );
+    let title = format!("Queue {name:?} is paused by an unfinished move");
+    let text = format!("{cause} {}.", counted_waiting(queue.pending + queue.processing, view.noun(name)));
+    let reason = Reason::new(ReasonCode::UnfinishedAction, Severity::Stopped, title, text);
+    let shared_cause = Some(("An unfinished move has paused its queues".to_owned(), cause));
+    Some(Reason { shared_cause, ..reason.of(queue).remedy(Remedy::ResumeAction { action: *no }) })
 }
 
 fn progress(view: &View, action: &Action) -> String {

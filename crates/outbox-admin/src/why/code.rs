@@ -71,6 +71,17 @@ impl ReasonCode {
         )
     }
 
+    /// Returns whether the problem concerns a relay, or its connection to a sink or a database.
+    pub fn is_about_relays(self) -> bool {
+        use ReasonCode::*;
+        let is_about_sink = matches!(self, SinkDown | SinkPartlyDown | Destination | Misconfigured);
+        let is_about_database =
+            matches!(self, DatabaseError | TableLock | SlowDatabase | MissingStandby | SourceStalled);
+        is_about_sink
+            || is_about_database
+            || matches!(self, NoRelay | Unserved | UnresponsiveRelay | Stalled | ExpiredClaims)
+    }
+
     /// Returns whether the problem accounts for a stall in its queue, which then needs no report of its own.
     pub(super) fn explains(self, symptom: Symptom) -> bool {
         use ReasonCode::*;
@@ -78,7 +89,7 @@ impl ReasonCode {
         let is_backlog = matches!(symptom, Waiting | Symptom::Behind);
         match self {
             UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | Stalled | Destination
-            | Misconfigured => is_backlog || matches!(symptom, KeyBlocked | IdleLine),
+            | Misconfigured | UnfinishedAction => is_backlog || matches!(symptom, KeyBlocked | IdleLine),
             DatabaseError | ExpiredClaims | OpenTransaction | UnresponsiveRelay => {
                 is_backlog || matches!(symptom, KeyBlocked | KeyBehindRun)
             }

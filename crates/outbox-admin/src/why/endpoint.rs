@@ -15,11 +15,13 @@ use serde_json::json;
 
 use super::causes::{at_least, names};
 use super::code::ReasonCode;
+use super::dead_letters::{count_failed, describe_errors};
 use super::reason::{Explanation, Reason, Severity};
 use super::relay::similar_queue;
+use crate::actions::endpoints::backfills;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, counted_are, duration, number, sentence, since};
-use crate::status::view::{MAX_NAMED_ENDPOINTS, View};
+use crate::status::view::{Configured, MAX_NAMED_ENDPOINTS, View};
 
 /// Applications can write `last_error` too, so its length has no other limit.
 const MAX_ERROR_BYTES: usize = 300;
@@ -31,11 +33,20 @@ fn replay_command(id: &str) -> CommandLine {
 }
 
 /// Retrying is not the whole repair, because a disabled endpoint gets no deliveries that could be retried.
-pub(crate) fn missed_events_advice(id: &str) -> String {
-    let replay = replay_command(id);
+pub(crate) fn missed_events_advice(configured: &Configured, endpoint: Option<&EndpointHealth>) -> String {
+    let filters =
+        endpoint.map(|endpoint| backfills(configured, endpoint, endpoint.disabled_at)).unwrap_or_default();
+    let commands =
+        filters.iter().map(|filter| format!("`{}`", CommandLine::new("replay").filter(filter, None)));
+    let run = commands.reduce(|first, second| format!("{first} and {second}")).unwrap_or_else(|| {
+        format!(
+            "`{}` with the queue that fans out",
+            replay_command(endpoint.map_or("ID", |endpoint| &endpoint.id))
+        )
+    });
     format!(
-        "To send the events that it missed while it was disabled, also run `{replay}` with the queue that fans out. \
-         If their order matters, pause that queue before you enable the endpoint, and resume it after the replay."
+        "To send the events that it missed while it was disabled, also run {run}. \
+         If their order matters, pause the queue that fans out before you enable the endpoint, and resume it after the replay."
     )
 }
 
@@ -238,7 +249,7 @@ fn disabled(view: &View, queue: &str, summary: EndpointSummary) -> Option<Reason
     let text = format!(
         "{details} A disabled endpoint gets no new events. To enable one, {HOW_TO_ENABLE}. Then retry its failed deliveries with `{}`. {}",
         CommandLine::new("failed retry").option("endpoint", id),
-        missed_events_advice(id)
+        missed_events_advice(&view.configured, endpoints.first().copied().filter(|_| summary.disabled == 1))
     );
     let reason = Reason::new(ReasonCode::EndpointDisabled, Severity::Notice, title, text);
     Some(reason.holding(queue, 0).command(&list_command(queue, EndpointState::Disabled)))
@@ -352,9 +363,10 @@ fn is_relay_error(error: &str) -> bool {
 pub(super) fn failed_deliveries(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     view.survey.endpoints(name).filter(|endpoints| queue.failed > 0 && !endpoints.has_other_dead_letters)?;
-    let title = format!("{} for endpoints in queue {name:?}", counted(queue.failed, "failed event"));
+    let title = format!("{} for endpoints in queue {name:?}", count_failed(view, queue));
     let text = format!(
-        "They have used up their retries, or their endpoint was disabled, deleted or reassigned. To send an endpoint's events again, run `{}`. Otherwise discard them.",
+        "{}They have used up their retries, or their endpoint was disabled, deleted or reassigned. To send an endpoint's events again, run `{}`. Otherwise discard them.",
+        describe_errors(view, name),
         CommandLine::new("failed retry").option("endpoint", "ID")
     );
     let reason = Reason::new(ReasonCode::EndpointDeadLetters, Severity::Notice, title, text);

@@ -61,6 +61,7 @@ pub fn facts(found: &EventDetails, view: &View) -> Vec<[String; 2]> {
     let mut fact = |name: &str, value: Option<&str>| {
         facts.extend(value.map(|value| [name.to_owned(), value.to_owned()]));
     };
+    fact("tenant", event.tenant.as_deref());
     fact("type", event.event_type.as_deref());
     fact("destination", history.destination.as_deref());
     fact(

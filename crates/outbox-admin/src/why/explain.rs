@@ -3,20 +3,23 @@
 use outbox_runtime::status::SinkReport;
 use outbox_store::stored_error::StoredError;
 use outbox_store::{
-    AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, StoreError, StoredEvent,
+    Action, AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, StoreError, StoredEvent,
 };
 
 use super::endpoint::{mention_endpoint, why_in_line};
 use super::fan_out::describe_copies;
 use super::held::why_held;
-use super::job_details::{JobDetails, hide_markers, is_snoozed};
+use super::job_details::{JobDetails, hide_markers, hide_result, is_snoozed};
 use super::limit::queue_limit;
 use super::lock::unlock_advice;
-use super::reason::{Explanation, Reason, Severity};
+use super::reason::{Explanation, Reason};
 use super::rules::reasons;
+use crate::action_kind::ActionKind;
+use crate::actions::runner::action_store;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, duration, events_waiting, number, sentence, since, timestamp};
-use crate::input::filter::{key_text, resolve_key, state_label};
+use crate::input::filter::{key_text, own_key, resolve_key, state_label};
+use crate::status::tenants;
 use crate::status::view::{SEARCH_WINDOW, View, with_timeout};
 
 /// Maximum number of rows to scan when a search for events with the same key cannot use an index.
@@ -53,6 +56,10 @@ pub struct EventDetails {
     pub key: Vec<StoredEvent>,
     /// Whether `key` has all of the key's events that are still in the database.
     pub is_key_complete: bool,
+    /// The audit log's entries for `history.actions`.
+    pub actions: Vec<Action>,
+    /// Whether [`Self::hide_results`] has removed this job's result.
+    pub is_result_hidden: bool,
 }
 
 impl EventDetails {
@@ -63,7 +70,8 @@ impl EventDetails {
         filter.queue = Some(history.event.queue.clone());
         filter.key = Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone()));
         let found = with_timeout(admin.find(&filter, KEY_SEARCH_WINDOW, MAX_KEY_EVENTS)).await?;
-        let (mut key, is_key_complete) = (found.events, found.is_complete);
+        let (mut key, is_key_complete) =
+            (found.events, found.is_complete || own_key(&history.event).is_none());
         if key.iter().all(|event| event.id != id) {
             key.push(history.event.clone());
         }
@@ -71,7 +79,32 @@ impl EventDetails {
         if view.jobs.contains_key(&history.event.queue) {
             key.iter_mut().chain([&mut history.event]).for_each(hide_markers);
         }
-        Ok(Some(Self { history, key, is_key_complete }))
+        tenants::label(admin, &mut key).await?;
+        history.event.tenant = key.iter().find(|event| event.id == id).and_then(|event| event.tenant.clone());
+        let mut actions = Vec::new();
+        for no in &history.actions {
+            actions.extend(action_store(admin)?.action(*no).await?);
+        }
+        Ok(Some(Self { history, key, is_key_complete, actions, is_result_hidden: false }))
+    }
+
+    /// Removes the results of a job, of its earlier runs and of the other jobs with its key.
+    pub fn hide_results(&mut self, view: &View) {
+        if view.jobs.contains_key(&self.history.event.queue) {
+            self.is_result_hidden = hide_result(&mut self.history.event);
+            self.key.iter_mut().for_each(|job| _ = hide_result(job));
+            self.history.deliveries.iter_mut().for_each(|run| run.receipt = None);
+        }
+    }
+
+    /// Returns the action that has turned a discarded event back into a dead letter. That resets its time of failure.
+    pub fn restored_by(&self) -> Option<&Action> {
+        let mut actions =
+            self.actions.iter().rev().filter(|action| ActionKind::of(action) != ActionKind::MOVE);
+        let (last, previous) = actions.next().zip(actions.next())?;
+        let kinds = [previous, last].map(ActionKind::of);
+        let is_restored = kinds == [ChangeKind::Discard, ChangeKind::Restore].map(ActionKind::Change);
+        (is_restored && self.history.event.state == EventState::Failed).then_some(last)
     }
 
     /// Finds the event that best explains the state of a key: its blocking event, a waiting event, or
@@ -181,7 +214,11 @@ impl EventDetails {
                     sentence(error)
                 );
                 let retry = CommandLine::new("failed retry").option("id", event.id).to_string();
-                explanation(format!("{name} failed {ago}, {}", self.describe_attempts()), text, Some(retry))
+                let title = match self.restored_by() {
+                    Some(_) => format!("{name} failed {}, and was restored {ago}", self.describe_attempts()),
+                    None => format!("{name} failed {ago}, {}", self.describe_attempts()),
+                };
+                explanation(title, text, Some(retry))
             }
             EventState::Discarded => {
                 let state = state_label(event);
@@ -226,10 +263,9 @@ impl EventDetails {
 
     fn why_waiting(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
-        let queue_problem = reasons(view).into_iter().find(|reason| {
-            let stops_queue = reason.severity == Severity::Stopped || reason.code.stops_queue();
-            stops_queue && view.affects(reason, &event.queue)
-        });
+        let queue_problem = reasons(view)
+            .into_iter()
+            .find(|reason| reason.stops_queue() && view.affects(reason, &event.queue));
         // An event that was postponed by a sink outage has no cause of its own.
         let (is_outage, error) = match event.last_error.as_deref().map(StoredError::parse) {
             Some(StoredError::SinkIsDown { cause }) => (true, Some(cause)),

@@ -49,6 +49,13 @@ pub fn hide_markers(job: &mut StoredEvent) {
     }
 }
 
+/// Removes the result of a completed job, which can be as sensitive as its payload. The relay's own receipts stay. Returns
+/// whether there was a result.
+pub fn hide_result(job: &mut StoredEvent) -> bool {
+    let is_result = job.state == EventState::Delivered && merged_into(job).is_none();
+    job.receipt.take_if(|_| is_result).is_some()
+}
+
 /// An event in a job queue.
 pub struct JobDetails<'a> {
     pub(super) history: &'a EventHistory,

@@ -8,6 +8,7 @@ mod action;
 mod backlog;
 mod causes;
 pub mod code;
+mod dead_letters;
 pub mod endpoint;
 pub mod event_output;
 pub mod explain;

@@ -29,6 +29,7 @@ pub enum Remedy {
     Move { queue: String, to: String, events: u64 },
     Retry { id: uuid::Uuid },
     ResetLimit { queue: String },
+    ResumeAction { action: i64 },
 }
 
 /// A diagnosed problem and its impact.
@@ -85,6 +86,11 @@ impl Reason {
         self.severity != Severity::Notice || self.code == ReasonCode::Failed
     }
 
+    /// Returns whether the problem holds up a whole queue.
+    pub fn stops_queue(&self) -> bool {
+        self.severity == Severity::Stopped || self.code.stops_queue()
+    }
+
     /// Joins the title and the text into one paragraph.
     pub fn paragraph(&self) -> String {
         format!("{} {}", sentence(&self.title), self.text)
@@ -102,6 +108,7 @@ impl Reason {
             }
             Remedy::Retry { id } => CommandLine::new("failed retry").option("id", id),
             Remedy::ResetLimit { queue } => CommandLine::new("limit").operand(queue).flag("reset", true),
+            Remedy::ResumeAction { action } => CommandLine::new("actions resume").operand(action),
         };
         Self { remedy: Some(remedy), ..self.command(&command) }
     }

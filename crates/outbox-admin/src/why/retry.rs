@@ -262,11 +262,10 @@ fn lost_leases(view: &View, queue: &str) -> Option<String> {
 
 fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Reason {
     let totals = Totals::of(view, &cause.items);
-    let title = format!(
-        "Queue {queue:?}: {} {} unavailable or slow",
-        totals.describe_destinations().unwrap_or_else(|| "a destination".to_owned()),
-        if totals.destinations.len() > 1 { "are" } else { "is" }
-    );
+    let sink = view.relays.iter().find_map(|relay| relay.sink_of(queue));
+    let sink = sink.map_or_else(|| "its sink".to_owned(), |(name, _)| format!("sink {name:?}"));
+    let subject = totals.describe_destinations().map(|destinations| format!(" for {destinations}"));
+    let title = format!("Queue {queue:?}: {sink} is unavailable or slow{}", subject.unwrap_or_default());
     let text = format!(
         "{} snoozed. {}{} The relay keeps retrying, and delivery resumes automatically once the destination is available.{}",
         capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
@@ -280,10 +279,18 @@ fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Rea
 }
 
 /// Returns advice, with a leading space, if each event may be the only one that is sent to its destination. The
-/// relay then cannot tell a poison event from an outage.
+/// relay then cannot tell a poison event from an outage. Without destinations, an outage is the likely cause at first.
 fn poison_advice(view: &View, queue: &str, totals: &Totals<'_>) -> Option<String> {
     let has_template = totals.destinations.is_empty() && view.configured.destinations.contains_key(queue);
     if totals.events > totals.destinations.len().max(1) as u64 && !has_template {
+        return None;
+    }
+    let snoozed_for =
+        view.survey.queues.get(queue).and_then(|progress| Some(progress.work.snoozed.as_ref()?.age));
+    if totals.destinations.is_empty()
+        && !has_template
+        && snoozed_for.is_none_or(|time| time < RETRY_THRESHOLD)
+    {
         return None;
     }
     let head = totals.key.and_then(|key| key.head.as_ref()).filter(|_| totals.events == 1);

@@ -4,13 +4,14 @@
 //! reason per queue and cause. A stall that none of them explains gets a reason of its own.
 
 use anyhow::anyhow;
-use outbox_runtime::stalls::{QueueProgress, Symptom};
+use outbox_runtime::stalls::QueueProgress;
 use outbox_runtime::status::MIN_BACKLOG_AGE;
 use outbox_store::QueueStats;
 
-use super::action::{running_cancel, unfinished_actions};
+use super::action::{held_queue, unfinished_actions};
 use super::backlog::backlog_notice;
 use super::code::ReasonCode;
+use super::dead_letters::failed;
 use super::endpoint::{endpoint_reasons, failed_deliveries, is_oldest_in_line, unserved_endpoints};
 use super::fan_out::mixed_sinks;
 use super::held::held_events;
@@ -24,10 +25,8 @@ use super::retry::retry_reasons;
 use super::schedule;
 use super::sink::sink_down;
 use super::source::stalled_sources;
-use super::stall::{dead_letter_advice, report_stalls};
-use super::worker::failing_host;
-use crate::command_line::CommandLine;
-use crate::format::{counted, counted_waiting, duration, since};
+use super::stall::report_stalls;
+use crate::format::{counted_waiting, duration, since};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
 
@@ -145,10 +144,18 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
             reasons.extend(mixed_sinks(view, queue));
         }
     }
-    reasons.extend(running_cancel(view, queue));
+    reasons.extend(held_queue(view, queue));
     reasons.extend(row_locks(view, queue));
     reasons.extend(key_reasons(view, queue));
-    reasons.extend(retry_reasons(view, queue));
+    // The outage of the whole sink explains why its destinations are unavailable.
+    let is_sink_down = reasons
+        .iter()
+        .any(|reason| reason.code == ReasonCode::SinkDown && reason.severity == Severity::Stopped);
+    reasons.extend(
+        retry_reasons(view, queue)
+            .into_iter()
+            .filter(|reason| !is_sink_down || reason.code != ReasonCode::Destination),
+    );
     reasons.extend(endpoint_reasons(view, queue));
     reasons.extend(failed_deliveries(view, queue).or_else(|| failed(view, queue)));
     reasons
@@ -183,19 +190,6 @@ fn job_queue_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Ve
         return vec![reason];
     }
     job_reasons(view, queue, jobs)
-}
-
-/// Reports the number of dead letters. Events that wait behind a dead letter are reported separately.
-fn failed(view: &View, queue: &QueueStats) -> Option<Reason> {
-    (queue.failed > 0).then(|| {
-        let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
-        let title = format!("{} in queue {name:?}", counted(queue.failed, &format!("failed {noun}")));
-        let mut text = format!("Review the errors, then retry or discard the {noun}s.");
-        let advice = view.survey.stall(name, Symptom::DeadLetters).map(dead_letter_advice);
-        text.extend(advice.into_iter().chain(failing_host(view, name)).map(|advice| format!(" {advice}")));
-        let command = CommandLine::new("failed groups").option("queue", name);
-        Reason::new(ReasonCode::Failed, Severity::Notice, title, text).holding(name, 0).command(&command)
-    })
 }
 
 #[cfg(test)]

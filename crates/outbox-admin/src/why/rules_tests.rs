@@ -43,6 +43,8 @@ fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
 
 fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
     let configured = Configured {
+        policies: Vec::new(),
+        endpoint_feeds: Vec::new(),
         source: None,
         queues: vec!["orders".to_owned()],
         job_queues: Vec::new(),
@@ -168,7 +170,7 @@ fn each_problem_is_reported_with_the_expected_code() {
     let with_cancel = |state, held: &str| {
         let mut view = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
         let mut action = Action::new(1, view.now, "alice".to_owned(), "cancel".to_owned(), String::new());
-        view.held = vec![held.to_owned()];
+        view.holds = vec![outbox_store::Hold { queue: held.to_owned(), action: 1, is_running: true }];
         action.state = state;
         view.unfinished = vec![action];
         view

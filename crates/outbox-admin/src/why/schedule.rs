@@ -11,7 +11,7 @@ use crate::command_line::CommandLine;
 use crate::format::{counted, duration, since, timestamp};
 use crate::status::view::View;
 use outbox_runtime::stalls::{Stall, Symptom};
-use outbox_runtime::status::{RelayView, ScheduleProcess, ScheduleState, ScheduleView};
+use outbox_runtime::status::{ScheduleProcess, ScheduleState, ScheduleView};
 
 /// How long a step of the clock is reported after a schedule has recovered from it.
 const REWIND_NOTICE_TIME: Duration = Duration::from_mins(10);
@@ -24,7 +24,7 @@ pub fn reasons_of(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = 
         conflict(schedule),
         ahead(schedule),
         paused(view, schedule),
-        not_started(schedule).filter(|_| view.relays.iter().any(RelayView::is_alive)),
+        not_started(schedule),
     ];
     found.into_iter().flatten().map(|reason| reason.holding(&schedule.definition.queue, 0))
 }
@@ -140,13 +140,9 @@ fn not_started(schedule: &ScheduleView) -> Option<Reason> {
     Some(reason.command(&CommandLine::new("schedules")))
 }
 
-/// Describes what would keep the schedule's next run from completing, unless [`reasons_of`] reports it already.
-pub(crate) fn warnings(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = String> {
-    let not_started = not_started(schedule).filter(|_| !view.relays.iter().any(RelayView::is_alive));
-    not_started.as_ref().map(Reason::paragraph).into_iter().chain(unserved(view, &schedule.definition.queue))
-}
-
-fn unserved(view: &View, queue: &str) -> Option<String> {
+/// Describes what would keep the schedule's runs from completing, if nothing serves its queue.
+pub fn unserved(view: &View, schedule: &ScheduleView) -> Option<String> {
+    let queue = schedule.definition.queue.as_str();
     let known = view.known_queues();
     if known.contains(&queue) || view.has_legacy_relay() {
         return None;

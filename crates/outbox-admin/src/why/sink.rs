@@ -12,7 +12,7 @@ use super::causes::names;
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{duration, events_waiting, sentence, timestamp};
+use crate::format::{capitalized, duration, events_waiting, sentence, timestamp};
 use crate::status::view::View;
 use outbox_runtime::status::RelayView;
 
@@ -45,7 +45,7 @@ fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
         .any(|known| kind == error_kind_name(Some(known)))
 }
 
-/// Reports a sink that is unavailable to some or all of the queue's relays.
+/// Reports a sink that is unavailable to some or all of the queue's relays. That is only a note while no event waits.
 pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
     let (name, reason) = (queue.queue.as_str(), outage(view, queue)?);
     // Other errors outlast their cause until the relay gets an event, and other relays may take them all.
@@ -53,8 +53,13 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
         sink.error_kind.as_deref() == Some(SinkReport::NETWORK_FAULT)
             || sink.error.as_deref().map(StoredError::parse) == Some(StoredError::ProxyIsDown)
     });
-    (queue.pending + queue.processing > 0 || is_current && reason.code == ReasonCode::SinkPartlyDown)
-        .then(|| with_pause(view, name, reason))
+    let is_problem =
+        queue.pending + queue.processing > 0 || is_current && reason.code == ReasonCode::SinkPartlyDown;
+    Some(with_pause(
+        view,
+        name,
+        Reason { severity: if is_problem { reason.severity } else { Severity::Notice }, ..reason },
+    ))
 }
 
 /// Adds the time of the next request, and advises a retry, if the queue's receiver has requested a pause.
@@ -64,6 +69,8 @@ pub(super) fn with_pause(view: &View, queue: &str, mut reason: Reason) -> Reason
         Duration::from_secs(seconds.into()).checked_sub(relay.heartbeat.silent_for)
     };
     let Some(remaining) = view.serving(queue).filter_map(remaining).min() else { return reason };
+    // The command below is for this queue only.
+    reason.shared_cause = None;
     reason.text += &format!(
         " A receiver has requested a pause (Retry-After), which delays the next request until at least {} (in {}). If it can accept events earlier, retry the queue to end the pause.",
         timestamp(view.now + remaining),
@@ -113,38 +120,35 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
         let reason = Reason::new(ReasonCode::SinkPartlyDown, Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
-    let (title, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
+    let (problem, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
         true => (
-            format!("Queue {name:?}: authentication to sink {sink:?} failed"),
+            format!("authentication to sink {sink:?} failed"),
             "Update the credentials. The relay reloads secret files and tokens automatically. If the credentials are in the configuration or the environment, restart the relay.",
         ),
-        false if report.kind == SinkReport::FAN_OUT => {
-            (format!("Queue {name:?}: fan-out has stopped"), DATABASE_ADVICE)
-        }
+        false if report.kind == SinkReport::FAN_OUT => ("fan-out has stopped".to_owned(), DATABASE_ADVICE),
         false
             if report.kind == SinkReport::ENDPOINTS
                 && StoredError::parse(error) != StoredError::ProxyIsDown =>
         {
-            (format!("Queue {name:?}: sink {sink:?} cannot use outbox_endpoints"), DATABASE_ADVICE)
+            (format!("sink {sink:?} cannot use outbox_endpoints"), DATABASE_ADVICE)
         }
         false => (
-            format!("Queue {name:?}: sink {sink:?} is unavailable"),
+            format!("sink {sink:?} is unavailable"),
             match down.iter().find_map(|(_, _, report, _)| report.pause_seconds) {
                 Some(_) => "Delivery resumes once a request succeeds.",
                 None => "Delivery resumes automatically when the sink recovers.",
             },
         ),
     };
-    let text = format!(
-        "Failing for {outage}: {} {}. The outage does not use up retries. {hint}",
-        sentence(error),
-        events_waiting(queue.pending + queue.processing)
+    let (failure, advice) = (
+        format!("Failing for {outage}: {}", sentence(error)),
+        format!("The outage does not use up retries. {hint}"),
     );
-    Some(
-        Reason::new(ReasonCode::SinkDown, Severity::Stopped, title, text)
-            .of(queue)
-            .command(&CommandLine::new("check")),
-    )
+    let text = format!("{failure} {}. {advice}", events_waiting(queue.pending + queue.processing));
+    let reason =
+        Reason::new(ReasonCode::SinkDown, Severity::Stopped, format!("Queue {name:?}: {problem}"), text);
+    let shared_cause = Some((capitalized(&problem), format!("{failure} {advice}")));
+    Some(Reason { shared_cause, ..reason.of(queue).command(&CommandLine::new("check")) })
 }
 
 /// Returns the queue of the event whose server error or timeout is the only evidence of a sink's outage.

@@ -17,7 +17,8 @@ pub const NOT_STALLED: &str = "Nothing has stalled yet.";
 pub enum Verdict {
     /// Every queue has a running relay that is making progress or has nothing to do.
     Healthy,
-    /// There is no problem yet, but work is held up or an operator has overridden a limit. This has the note's title.
+    /// There is no problem yet, but work is held up, a sink or a schedule does not run, or an operator has overridden a
+    /// limit. This has the note's title.
     Noted(String),
     /// There is no problem yet, but these queues have no relay.
     NoRelay(Vec<String>),
@@ -87,7 +88,10 @@ fn is_headline(view: &View, note: &Reason) -> bool {
             || view.survey.holdups_of(queue).next().is_some()
     };
     match note.code {
-        ReasonCode::LimitOverride => true,
+        ReasonCode::LimitOverride
+        | ReasonCode::SinkDown
+        | ReasonCode::SinkPartlyDown
+        | ReasonCode::ScheduleNotStarted => true,
         ReasonCode::Limited | ReasonCode::NoProgress => note.waiting > 0 && note.queue.iter().any(has_waited),
         _ => note.waiting > 0,
     }
@@ -133,7 +137,7 @@ impl QueueState {
         let implies = |reason: &Reason, state| Self::implied_by(reason.code) == state;
         let has = |state| own().any(|reason| implies(reason, state));
         match () {
-            () if queue.paused => Self::Paused,
+            () if queue.paused || has(Self::Paused) => Self::Paused,
             // A locked table explains every other problem, but a locked row does not.
             () if own().any(|reason| reason.queue.is_none() && implies(reason, Self::Locked)) => Self::Locked,
             () if has(Self::DatabaseError) => Self::DatabaseError,
@@ -153,16 +157,16 @@ impl QueueState {
             TableLock | SlowDatabase | OpenTransaction => Self::Locked,
             DatabaseError | MissingStandby => Self::DatabaseError,
             NoRelay => Self::NoRelay,
+            UnfinishedAction => Self::Paused,
             Destination | Misconfigured => Self::DestinationUnavailable,
             BlockedKey | HeadlessKey => Self::KeysBlocked,
             RetriedKey => Self::Retrying,
             EndpointOutage | SourceStalled => Self::Stalled,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | UnfinishedAction
-            | EndpointDeadLetters | EndpointDelayed | EndpointDisabled | EndpointFailing | Failed
-            | LastAttempt | LimitOverride | LongRunning | PriorityIgnored | Snoozed | WorkersBusy
-            | WorkersIdle => Self::Enabled,
+            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | EndpointDeadLetters
+            | EndpointDelayed | EndpointDisabled | EndpointFailing | Failed | LastAttempt | LimitOverride
+            | LongRunning | PriorityIgnored | Snoozed | WorkersBusy | WorkersIdle => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | MixedConsumers | NoProgress | NoWorker | Paused
             | SinkDown | SinkPartlyDown | Stalled | UnknownQueue | UnresponsiveRelay | Unserved => {
                 Self::Delayed

@@ -2,15 +2,16 @@
 
 use anyhow::anyhow;
 use outbox_admin::access::admin;
+use outbox_admin::actions::bulk::{self, Checks};
 use outbox_admin::actions::runner::Runner;
-use outbox_admin::actions::{bulk, undo};
+use outbox_admin::actions::undo::Undo;
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::status::job_tables::policy_change;
 use outbox_admin::status::view::View;
 use outbox_store::{Action, ActionState, Store};
 
 use super::action_run::{Report, run, words_for_action};
-use super::change_args::ActionsCommand;
+use super::change_args::{ActionsCommand, OrderArgs};
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};
@@ -60,18 +61,30 @@ pub(super) async fn change(
     announce::database(settings);
     let (admin, view) = (admin(&*store)?, View::of(&*store, settings.configured()).await?);
     view.require_unlocked()?;
-    let (plan, warnings) = match command {
-        ActionsCommand::Undo { no } => undo::plan(admin, &view, no, &bulk::operator_name()).await?,
-        ActionsCommand::Resume { no } => {
-            bulk::plan_resume(admin, &view, &bulk::find(admin, no).await?).await?
+    let plan = match command {
+        ActionsCommand::Undo { no, order } => {
+            let mut undo = Undo::check(admin, &view, no).await?;
+            decide(&mut undo.checks, &order)?;
+            undo.plan(admin, &bulk::operator_name()).await?
+        }
+        ActionsCommand::Resume { no, order } => {
+            let mut checks = bulk::check_resume(admin, &view, &bulk::find(admin, no).await?).await?;
+            decide(&mut checks, &order)?;
+            bulk::plan_resume(no, checks)
         }
         ActionsCommand::Abort { no } => return abort(settings, &*store, no, format).await,
     };
-    warnings.into_iter().for_each(out::note);
     let action = run(admin, Runner::start(admin, plan).await?).await?;
     let words = words_for_action(settings, &*store, &action, format).await;
     store.close().await;
     Report::of(action, words).print(format)
+}
+
+/// Rejects a change of the order that the operator has not allowed, and prints the warnings.
+fn decide(checks: &mut Checks, order: &OrderArgs) -> anyhow::Result<()> {
+    checks.decide_order(order.allow_reordering)?;
+    checks.warnings.iter().for_each(out::note);
+    Ok(())
 }
 
 async fn abort(settings: &ResolvedConfig, store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {

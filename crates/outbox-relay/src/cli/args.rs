@@ -13,7 +13,8 @@ use uuid::Uuid;
 use super::adopt::AdoptArgs;
 use super::advance_seq::AdvanceSeqArgs;
 use super::change_args::{
-    ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs, hide_status, retry_status,
+    ActionsArgs, CancelArgs, ChangeArgs, ForgetArgs, MoveArgs, QueueArgs, ReplayArgs, hide_status,
+    retry_status,
 };
 use super::endpoint_list::EndpointsArgs;
 use super::help;
@@ -308,8 +309,8 @@ Example:
     Resume(QueueArgs),
     /// Show, override or reset a queue's rate limit and max_in_flight
     Limit(LimitArgs),
-    /// Remove an unused queue, and delete its delivered, discarded and cancelled events
-    Forget(QueueArgs),
+    /// Remove an unused queue or a tenant, and delete its delivered, discarded and cancelled events
+    Forget(ForgetArgs),
     /// Advance the seq counter after a restore, so that new events do not reuse delivered seq values
     AdvanceSeq(AdvanceSeqArgs),
     /// Inspect the configuration
@@ -363,8 +364,8 @@ impl Command {
             Self::Backlog(args)
             | Self::Limit(LimitArgs { queue: args, .. })
             | Self::Pause(args)
-            | Self::Resume(args)
-            | Self::Forget(args) => args.format,
+            | Self::Resume(args) => args.format,
+            Self::Forget(args) => args.format,
             Self::Failed(command) => match command {
                 FailedCommand::List { format, .. } | FailedCommand::Groups { format, .. } => *format,
                 FailedCommand::Retry(args) | FailedCommand::Discard(args) | FailedCommand::Restore(args) => {

@@ -1,9 +1,9 @@
-//! `outbox backlog`: shows a queue's waiting work by type and by key, and its retries by error.
+//! `outbox backlog`: shows a queue's waiting work by type, by key and by tenant, and its retries by error.
 
 use outbox_admin::access::admin;
 use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::status::backlog::{Backlog, Share};
+use outbox_admin::status::backlog::{Backlog, Share, main_tenant};
 use outbox_admin::status::backlog_text::describe_history;
 use outbox_admin::status::view::View;
 use outbox_store::{ChangeKind, EventFilter};
@@ -29,6 +29,7 @@ pub(super) async fn backlog(settings: &ResolvedConfig, args: &QueueArgs) -> Resu
     describe_history(&view, queue).into_iter().try_for_each(|history| out::paragraph(0, history))?;
     print_shares(&backlog, "TYPE", &backlog.types)?;
     print_shares(&backlog, "KEY", &backlog.keys)?;
+    print_shares(&backlog, "TENANT", &backlog.tenants)?;
     print_errors(&backlog)
 }
 
@@ -41,26 +42,37 @@ fn print_shares(backlog: &Backlog, heading: &str, shares: &[Share]) -> Result<()
     out::line("")?;
     out::table([heading, "WAITING", "DUE"], &rows)?;
     let Some(first) = backlog.main_share(shares) else { return Ok(()) };
-    let filter = first.subject.filter(&backlog.queue);
-    out::line("To list the first group, or to cancel it if that work is unwanted:")?;
+    let mut filter = first.subject.filter(&backlog.queue);
+    filter.tenant = filter.tenant.or_else(|| first.main_tenant.clone());
+    let group = first_group(first.main_tenant.as_deref());
+    out::line(format_args!("To list {group}, or to cancel it if that work is unwanted:"))?;
     print_command(&CommandLine::new("list").filter(&filter, None).option("status", "waiting"))?;
     print_command(&CommandLine::for_change(ChangeKind::Cancel).filter(&filter, None))
 }
 
 fn print_errors(backlog: &Backlog) -> Result<(), Failure> {
     let Some(first) = backlog.errors.first() else { return Ok(()) };
-    let rows = backlog.error_rows().map(|(group, count)| {
+    let rows = backlog.error_rows().map(|group| {
         let event_type = group.event_type.clone().unwrap_or_else(|| "-".to_owned());
-        [group.group_id.clone(), count, event_type, group.error.lines().take(1).collect()]
+        [group.group_id.clone(), group.figure(), event_type, group.error.lines().take(1).collect()]
     });
     out::line("")?;
     out::table(["GROUP", "RETRYING", "TYPE", "ERROR"], &rows.collect::<Vec<_>>())?;
-    out::line("To retry the first group now, or to cancel it:")?;
     let mut filter = EventFilter::default();
     filter.queue = Some(backlog.queue.clone());
+    filter.tenant = main_tenant(first.events.iter().map(|event| (event, 1.0)));
+    out::line(format_args!("To retry {} now, or to cancel it:", first_group(filter.tenant.as_deref())))?;
     [ChangeKind::RetryNow, ChangeKind::Cancel].into_iter().try_for_each(|change| {
         print_command(&CommandLine::for_change(change).filter(&filter, Some(&first.group_id)))
     })
+}
+
+/// Names what the suggested commands select. They spare the other tenants if one has most of the group.
+fn first_group(tenant: Option<&str>) -> String {
+    tenant.map_or_else(
+        || "the first group".to_owned(),
+        |name| format!("the first group's work for tenant {name}"),
+    )
 }
 
 fn print_command(command: &CommandLine) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, IsTerminal};
 
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
-use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::actions::bulk::{self, BulkOptions, Criteria, Selection};
 use outbox_admin::actions::outcome::{missing_ids, proposed_change, summary};
 use outbox_admin::actions::queues::job_queues;
 use outbox_admin::actions::runner::{Runner, action_store};
@@ -14,14 +14,12 @@ use outbox_admin::input::status::Status;
 use outbox_admin::queue_kinds::QueueKinds;
 use outbox_admin::status::view::View;
 use outbox_admin::vocabulary::Vocabulary;
-use outbox_store::{
-    Action, ActionState, AdminStore, Change, EventFilter, EventState, Phase, QueuePolicy, Store,
-};
+use outbox_store::{Action, ActionState, AdminStore, Change, EventFilter, EventState, Phase, Store};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::action_run::{Report, run_until};
-use super::change_args::ChangeArgs;
+use super::change_args::{ChangeArgs, MoveArgs};
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::FilterArgs;
@@ -38,7 +36,13 @@ pub(super) async fn change(
     args: &ChangeArgs,
     rate: Option<f64>,
 ) -> Result<(), Failure> {
-    apply(settings, &[kind], args, rate, false).await
+    apply(settings, &[kind], args, Options { rate, ..Options::default() }).await
+}
+
+/// Runs `outbox move`.
+pub(super) async fn move_events(settings: &ResolvedConfig, args: &MoveArgs) -> Result<(), Failure> {
+    let options = Options { allows_reordering: args.order.allow_reordering, ..Options::default() };
+    apply(settings, &[Change::Move { to: args.to.clone() }], &args.change, options).await
 }
 
 /// Runs `outbox retry`.
@@ -49,7 +53,16 @@ pub(super) async fn retry(settings: &ResolvedConfig, args: &ChangeArgs) -> Resul
         Some(Status::Phase(_)) => &[Change::RetryNow],
         Some(Status::State(_) | Status::Cancelled) => &[Change::Retry],
     };
-    apply(settings, kinds, args, None, true).await
+    apply(settings, kinds, args, Options { lists_actions: true, ..Options::default() }).await
+}
+
+/// The options that only some of the commands have.
+#[derive(Clone, Copy, Default)]
+struct Options {
+    rate: Option<f64>,
+    allows_reordering: bool,
+    /// See [`Report::lists_actions`].
+    lists_actions: bool,
 }
 
 /// Selects the events of all changes, asks for confirmation if necessary, runs an action for each change, and prints the
@@ -58,15 +71,14 @@ async fn apply(
     settings: &ResolvedConfig,
     kinds: &[Change],
     args: &ChangeArgs,
-    rate: Option<f64>,
-    lists_actions: bool,
+    options: Options,
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
     let (admin, events) = (admin(&*store)?, args.filters());
     let mut filter = events.filter(Vec::new());
     filter.phase = args.phase();
-    let request = Request { settings, store: &*store, admin, args, events, filter, rate };
+    let request = Request { settings, store: &*store, admin, args, events, filter, options };
     let (mut steps, words) = unless_locked(admin, request.select(kinds)).await?;
     let (count, proposal) = (steps.iter().map(Step::count).sum(), proposal(&steps, words));
     if args.dry_run {
@@ -82,7 +94,8 @@ async fn apply(
     }
 
     let problem = missing_ids(kinds, &request.filter, count, words).filter(|_| is_new);
-    let mut report = Report { actions: Vec::new(), lists_actions, words, in_flight: 0, problem };
+    let mut report =
+        Report { actions: Vec::new(), lists_actions: options.lists_actions, words, in_flight: 0, problem };
     request.run(steps, &mut report).await?;
     match (kinds, &report.actions[..]) {
         ([kind], _) if is_new => {
@@ -103,8 +116,7 @@ async fn apply(
 /// One of a command's changes, which becomes one action.
 struct Step<'a> {
     kind: &'a Change,
-    /// The events to change, in `seq` order.
-    ids: Vec<Uuid>,
+    selection: Selection,
     /// The unfinished action of an identical command, which is resumed instead of starting a new one.
     unfinished: Option<Action>,
 }
@@ -113,7 +125,7 @@ impl Step<'_> {
     fn count(&self) -> u64 {
         match &self.unfinished {
             Some(action) => action.total.unwrap_or_default() - action.events - action.skipped,
-            None => self.ids.len() as u64,
+            None => self.selection.ids.len() as u64,
         }
     }
 }
@@ -142,7 +154,7 @@ struct Request<'a> {
     args: &'a ChangeArgs,
     events: FilterArgs,
     filter: EventFilter,
-    rate: Option<f64>,
+    options: Options,
 }
 
 impl Request<'_> {
@@ -168,26 +180,32 @@ impl Request<'_> {
         let mut steps = Vec::new();
         for kind in kinds {
             let unfinished = bulk::unfinished(self.admin, &self.identity(kind)).await?;
-            steps.push(Step { kind, ids: Vec::new(), unfinished });
+            steps.push(Step { kind, selection: Selection::default(), unfinished });
         }
         if steps.iter().any(|step| step.unfinished.is_none()) {
             announce::change(&self.events)?;
         }
-        let (configured, policies) = (self.settings.configured(), sink_queues(self.settings));
+        let configured = self.settings.configured();
+        let criteria = Criteria {
+            filter: self.filter.clone(),
+            group: self.events.group.clone(),
+            is_until_implied: false,
+        };
         let (mut endpoint_warning, mut warnings) = (None, Vec::new());
-        for step in &mut steps {
-            if let Some(action) = &step.unfinished {
+        for Step { kind, selection, unfinished } in &mut steps {
+            if let Some(action) = unfinished {
                 let remaining = action_store(self.admin)?.remaining_events(action.no).await?;
-                step.ids = remaining.into_iter().map(|(id, _)| id).collect();
-                continue;
+                selection.ids = remaining.into_iter().map(|(id, _)| id).collect();
+                let view = View::of(self.store, configured.clone()).await?;
+                selection.checks = bulk::check_resume(self.admin, &view, action).await?;
+            } else {
+                *selection = bulk::select(self.store, &configured, kind, &criteria).await?;
             }
-            let selection =
-                bulk::select(self.store, &configured, &policies, step.kind, &self.filter, self.group())
-                    .await?;
-            (step.ids, endpoint_warning) = (selection.ids, endpoint_warning.or(selection.endpoint_warning));
-            warnings.extend(selection.warnings);
+            selection.checks.decide_order(self.options.allows_reordering)?;
+            endpoint_warning = endpoint_warning.or(selection.endpoint_warning.take());
+            warnings.append(&mut selection.checks.warnings);
         }
-        let ids: Vec<Uuid> = steps.iter().flat_map(|step| &step.ids).copied().collect();
+        let ids: Vec<Uuid> = steps.iter().flat_map(|step| &step.selection.ids).copied().collect();
         let words = self.words(if ids.is_empty() { &self.filter.ids } else { &ids }).await?;
         endpoint_warning.into_iter().for_each(out::warning);
         warnings.iter().for_each(|warning| out::note(words.reword_warning(warning)));
@@ -249,7 +267,7 @@ impl Request<'_> {
                 )),
                 None => error,
             };
-            let runner = self.start(step, report.words).await.map_err(name_done_step)?;
+            let runner = self.start(step).await.map_err(name_done_step)?;
             let stop = token.take().map_or_else(signals::shutdown, Ok)?;
             let action = run_until(self.admin, runner, token.insert(stop)).await.map_err(name_done_step)?;
             let is_done = action.state == ActionState::Done;
@@ -267,18 +285,15 @@ impl Request<'_> {
     }
 
     /// Records the step's action, or takes over its unfinished one.
-    async fn start(&self, step: Step<'_>, words: Vocabulary) -> anyhow::Result<Runner> {
-        let Step { kind, ids, unfinished } = step;
+    async fn start(&self, Step { kind, selection, unfinished }: Step<'_>) -> anyhow::Result<Runner> {
         if let Some(action) = unfinished {
-            let view = View::of(self.store, self.settings.configured()).await?;
-            let (plan, warnings) = bulk::plan_resume(self.admin, &view, &action).await?;
-            warnings.iter().for_each(|warning| out::note(words.reword_warning(warning)));
-            return Ok(Runner::start(self.admin, plan).await?.with_interval(bulk::interval(self.rate)));
+            let runner = Runner::start(self.admin, bulk::plan_resume(action.no, selection.checks)).await?;
+            return Ok(runner.with_interval(bulk::interval(self.options.rate)));
         }
         let command = self.with_all(CommandLine::for_change(kind.kind())).filter(&self.filter, self.group());
         let (filter, command) = (&command.options("to", kind.to()).recorded(), &self.identity(kind));
-        let options = BulkOptions { who: &bulk::operator_name(), filter, command, rate: self.rate };
-        Runner::start(self.admin, bulk::plan(kind, ids, 0, &options)).await
+        let options = BulkOptions { who: &bulk::operator_name(), filter, command, rate: self.options.rate };
+        Runner::start(self.admin, bulk::plan(kind, selection, 0, &options)).await
     }
 
     /// Events that a resumed cancel or discard has processed no longer match the filter, so any that do are new.
@@ -336,11 +351,6 @@ pub(super) fn confirm(args: &ChangeArgs, proposal: &str, count: u64) -> Result<(
         "y" | "yes" => Ok(()),
         _ => Err(anyhow!("aborted: nothing was changed").into()),
     }
-}
-
-/// Returns the policies of the configured queues that have a sink.
-pub(super) fn sink_queues(settings: &ResolvedConfig) -> Vec<QueuePolicy> {
-    settings.queues.iter().map(|queue| QueuePolicy::clone(&queue.policy)).collect()
 }
 
 /// Prints a note that a list was truncated. `all` is the total, if it is known.

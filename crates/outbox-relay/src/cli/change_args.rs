@@ -2,6 +2,7 @@
 
 use clap::{Arg, ArgGroup, Args, Subcommand};
 use outbox_admin::actions::bulk;
+use outbox_admin::input::filter;
 use outbox_admin::input::status::{self, Status};
 use outbox_store::Phase;
 use uuid::Uuid;
@@ -11,13 +12,14 @@ use super::selection::{self, FILTER_HEADING, FilterArgs, QueueName};
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.
-const SELECTORS: [&str; 12] = [
+const SELECTORS: [&str; 13] = [
     "operands",
     "ids",
     "queue",
     "event_type",
     "key",
     "endpoint",
+    "tenant",
     "error",
     "group",
     "since",
@@ -126,6 +128,16 @@ pub(super) struct MoveArgs {
     /// The target queue
     #[arg(long, value_name = "NAME")]
     pub(super) to: String,
+
+    #[command(flatten)]
+    pub(super) order: OrderArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct OrderArgs {
+    /// Move the events even if that changes the order in which a key's events are delivered
+    #[arg(long)]
+    pub(super) allow_reordering: bool,
 }
 
 #[derive(Debug, Args)]
@@ -149,12 +161,18 @@ pub(super) enum ActionsCommand {
         /// The action's id, as shown by `outbox actions`
         #[arg(value_name = "ID")]
         no: i64,
+
+        #[command(flatten)]
+        order: OrderArgs,
     },
     /// Finish an action that was interrupted or has failed
     Resume {
         /// The action's id, as shown by `outbox actions`
         #[arg(value_name = "ID")]
         no: i64,
+
+        #[command(flatten)]
+        order: OrderArgs,
     },
     /// Stop an unfinished action permanently, and keep the changes that it has made
     Abort {
@@ -179,4 +197,19 @@ impl QueueArgs {
     pub(super) fn queue(&self) -> &str {
         self.queue.get().expect("clap requires the queue")
     }
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("operand", |operand| operand.required_unless_present_any(["queue", "tenant"])))]
+pub(super) struct ForgetArgs {
+    #[command(flatten)]
+    pub(super) queue: QueueName,
+
+    /// Remove this tenant of a source instead of a queue
+    #[arg(long, value_name = "NAME", value_parser = filter::tenant, conflicts_with_all = ["operand", "queue"])]
+    pub(super) tenant: Option<String>,
+
+    /// Output format
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
 }

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use super::args::ConsoleArgs;
 use super::failure::Failure;
-use super::{change, database, out, signals};
+use super::{database, out, signals};
 use crate::config::console::DEFAULT_LISTEN;
 use crate::config::load::LoadedConfig;
 use crate::config::{ConfigError, ResolvedConfig};
@@ -69,7 +69,7 @@ async fn follow_file(
         }
         contents = latest;
         match reload() {
-            Ok(settings) => console.reconfigure(settings.configured(), change::sink_queues(&settings)).await,
+            Ok(settings) => console.reconfigure(settings.configured()).await,
             Err(error) => {
                 let error = error.problems.join("; ");
                 tracing::warn!(error, "cannot reload the configuration; keeping the previous one");
@@ -91,5 +91,5 @@ pub(super) async fn listen_at(
 ) -> Result<(TcpListener, Arc<Console>), Failure> {
     console.token.read().map_err(ConfigError::from)?;
     let listener = http::bind_as("console.listen", &console.listen).await?;
-    Ok((listener, Console::new(store, console, settings.configured(), change::sink_queues(settings))))
+    Ok((listener, Console::new(store, console, settings.configured())))
 }

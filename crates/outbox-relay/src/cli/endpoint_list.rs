@@ -33,7 +33,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: &EndpointsArgs) -> Res
         Format::Table => {
             out::table(HEADINGS, &list.rows())?;
             out::instructions(&list.repair_notes());
-            list.missed_events_note().into_iter().for_each(out::note);
+            list.missed_events_note(&settings.configured()).into_iter().for_each(out::note);
         }
     }
     list.warnings().chain(list.note()).for_each(out::note);

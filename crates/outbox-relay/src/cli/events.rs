@@ -8,13 +8,14 @@ use outbox_admin::command_line::CommandLine;
 use outbox_admin::copies::{self, Copies};
 use outbox_admin::format::{counted, number, timestamp};
 use outbox_admin::input::filter::{own_key, state_label};
+use outbox_admin::input::names::require_known_tenant;
 use outbox_admin::queue_kinds::QueueKinds;
 use outbox_admin::status::list;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_admin::why::event_output;
 use outbox_admin::why::explain::EventDetails;
-use outbox_admin::why::job_details::hide_markers;
+use outbox_admin::why::job_details::{hide_markers, hide_result};
 use outbox_store::{EventState, Payload, Phase, Store, StoredEvent};
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -36,7 +37,8 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     let mut filter = events.filter(Vec::new());
     (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
     let admin = admin(&*store)?;
-    let (found, kinds) = unless_locked(admin, async {
+    let (mut found, kinds) = unless_locked(admin, async {
+        require_known_tenant(admin, filter.tenant.as_deref()).await?;
         let group = events.group.as_deref();
         let mut found = list::find(admin, &filter, &args.states, group, args.limit).await?;
         if found.events.is_empty() {
@@ -50,6 +52,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     .await?;
     store.close().await;
     let is_job = |event: &StoredEvent| kinds.is_job(&event.queue, &event.aggregate_type);
+    found.events.iter_mut().filter(|event| is_job(event)).for_each(|job| _ = hide_result(job));
     let words = match found.events.is_empty() {
         true => kinds.words_for_queue(filter.queue.as_deref()),
         false => Vocabulary::new(found.events.iter().all(is_job)),
@@ -57,9 +60,13 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     match args.format {
         Format::Json => out::json(&found.events)?,
         Format::Table => {
-            let rows: Vec<[String; 8]> = found.events.iter().map(|event| row(event, is_job(event))).collect();
-            let last = if words == Vocabulary::Job { "ERROR OR RESULT" } else { "ERROR OR RECEIPT" };
-            out::table(["ID", "TIME", "STATE", "QUEUE", "KEY", "TYPE", "FAILURES", last], &rows)?;
+            let rows = found.events.iter().map(|event| row(event, is_job(event)));
+            let last = if words == Vocabulary::Job { "ERROR" } else { "ERROR OR RECEIPT" };
+            let headings = ["ID", "TIME", "STATE", "QUEUE", "TENANT", "KEY", "TYPE", "FAILURES", last];
+            match found.events.iter().any(|event| event.tenant.is_some()) {
+                true => out::table(headings, &rows.collect::<Vec<_>>())?,
+                false => out::table(without_tenant(headings), &rows.map(without_tenant).collect::<Vec<_>>())?,
+            }
         }
     }
     if found.is_complete {
@@ -91,7 +98,11 @@ pub(super) async fn warn_about_unknown_names(
     }
 }
 
-fn row(event: &StoredEvent, is_job: bool) -> [String; 8] {
+fn without_tenant<T>([id, time, state, queue, _, key, event_type, failures, note]: [T; 9]) -> [T; 8] {
+    [id, time, state, queue, key, event_type, failures, note]
+}
+
+fn row(event: &StoredEvent, is_job: bool) -> [String; 9] {
     let phase = event.phase(OffsetDateTime::now_utc()).filter(|_| is_job);
     let note = match event.state {
         EventState::Delivered | EventState::Discarded => &event.receipt,
@@ -102,6 +113,7 @@ fn row(event: &StoredEvent, is_job: bool) -> [String; 8] {
         timestamp(event.at()),
         Vocabulary::new(is_job).reword(phase.map_or(state_label(event), Phase::name)),
         event.queue.clone(),
+        event.tenant.clone().unwrap_or_else(|| "-".to_owned()),
         own_key(event).unwrap_or_else(|| "-".to_owned()),
         event.event_type.clone().unwrap_or_else(|| "-".to_owned()),
         event.retry_count.to_string(),
@@ -123,6 +135,7 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     };
     if !args.payload {
         event_output::remove_payload_header(&mut details);
+        details.hide_results(&view);
     }
     let copies = Copies::of(&*store, &view, &details.history).await?;
     store.close().await;
@@ -184,9 +197,10 @@ fn print(found: &EventDetails, copies: &Copies, view: &View, with_payload: bool)
         if std::str::from_utf8(payload).is_err() {
             out::note("The payload is not UTF-8 text. Use --format json to get its exact bytes.");
         }
-    } else if !history.payload.is_empty() {
+    } else if !history.payload.is_empty() || found.is_result_hidden {
         let bytes = counted(history.payload.len() as u64, "byte");
-        out::note(format_args!("Use --payload to show the payload ({bytes})."));
+        let result = if found.is_result_hidden { " and the result" } else { "" };
+        out::note(format_args!("Use --payload to show the payload ({bytes}){result}."));
     }
     Ok(())
 }

@@ -2,9 +2,11 @@
 
 use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{number, timestamp};
+use outbox_admin::format::timestamp;
 use outbox_admin::input::filter::resolve_key;
+use outbox_admin::input::names::require_known_tenant;
 use outbox_admin::queue_kinds::QueueKinds;
+use outbox_admin::status::dead_letters::DeadLetters;
 use outbox_admin::status::groups::{self, Group};
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_schema::KEYLESS_JOB_TYPE;
@@ -42,7 +44,7 @@ async fn list(
     announce::search(args);
     let (events, all) = unless_locked(admin(&*store)?, async {
         let (selection, all) = select(&*store, args).await?;
-        if all == 0 {
+        if all == Some(0) {
             warn_about_unknown_names(&*store, settings, args).await;
         }
         Ok((store.failed(&selection, limit).await?, all))
@@ -56,15 +58,16 @@ async fn list(
             out::table(["ID", "SEQ", "QUEUE", "KEY", "TYPE", "FAILURES", "FAILED AT", "ERROR"], &rows)?;
         }
     }
-    if all > events.len() as u64 {
-        note_truncated(events.len(), Some(all));
+    if all.map_or(events.len() == limit as usize, |all| all > events.len() as u64) {
+        note_truncated(events.len(), all);
     }
     Ok(())
 }
 
-/// Returns the dead letters that match the options, and their number.
-async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, u64)> {
+/// Returns the dead letters that match the options, and their number unless they are too many to count.
+async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, Option<u64>)> {
     let (admin, filter) = (admin(store)?, args.filter(vec![EventState::Failed]));
+    require_known_tenant(admin, filter.tenant.as_deref()).await?;
     let mut whole_queue = EventFilter::default();
     (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), filter.states.clone());
     let ids = match &args.group {
@@ -75,11 +78,12 @@ async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selecti
             let stats = store.stats().await?;
             let of_queue =
                 stats.iter().filter(|stats| filter.queue.as_ref().is_none_or(|queue| *queue == stats.queue));
-            let count = of_queue.map(|stats| stats.failed).sum();
+            let is_capped = of_queue.clone().any(|stats| stats.failed >= admin.stats_count_limit());
+            let count = (!is_capped).then(|| of_queue.map(|stats| stats.failed).sum());
             return Ok((filter.queue.map_or(Selection::All, Selection::Queue), count));
         }
     };
-    let count = ids.len() as u64;
+    let count = Some(ids.len() as u64);
     Ok((Selection::Ids(ids), count))
 }
 
@@ -105,27 +109,23 @@ async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) 
     announce::search(events);
     let filter = events.filter(Vec::new());
     let admin = admin(&*store)?;
-    let ((groups, is_complete), kinds) = unless_locked(admin, async {
-        let found = groups::groups(admin, &filter, events.group.as_deref()).await?;
-        if found.0.is_empty() {
+    let (found, kinds) = unless_locked(admin, async {
+        require_known_tenant(admin, filter.tenant.as_deref()).await?;
+        let found = DeadLetters::list(admin, &store.stats().await?, &filter, events.group.as_deref()).await?;
+        if found.groups.is_empty() {
             warn_about_unknown_names(&*store, settings, events).await;
         }
         Ok((found, QueueKinds::load(&*store, settings.configured()).await?))
     })
     .await?;
     store.close().await;
+    let groups = &found.groups;
     let mut members = groups.iter().flat_map(|group| &group.events);
     let words = match groups.is_empty() {
         true => kinds.words_for_queue(filter.queue.as_deref()),
         false => Vocabulary::new(members.all(|event| kinds.is_job(&event.queue, &event.aggregate_type))),
     };
-    if !is_complete {
-        out::note(
-            words.reword(
-                "There are too many failed events to group them all. Filter with --queue or --since.",
-            ),
-        );
-    }
+    found.caveats().into_iter().for_each(out::note);
     match format {
         Format::Json => out::json(&groups),
         Format::Table => {
@@ -143,7 +143,7 @@ fn group_row(group: &Group, within: &EventFilter) -> [String; 7] {
     let mut filter = within.clone();
     filter.queue = group.filter(within).queue;
     [
-        number(group.count),
+        group.figure(),
         group.queue.clone(),
         group.event_type.clone().unwrap_or_else(|| "-".to_owned()),
         group.error.clone(),

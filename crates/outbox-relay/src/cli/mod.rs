@@ -20,6 +20,7 @@ mod enqueue;
 mod events;
 mod failed;
 mod failure;
+mod forget;
 mod health_server;
 mod help;
 mod init;
@@ -190,14 +191,12 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             let kind = if args.running { Change::CancelRunning } else { Change::Cancel };
             change::change(&settings, kind, &args.change, None).await
         }
-        Command::Move(args) => {
-            change::change(&settings, Change::Move { to: args.to }, &args.change, None).await
-        }
+        Command::Move(args) => change::move_events(&settings, &args).await,
         Command::Actions(args) => match args.command {
             Some(command) => actions::change(&settings, command, args.format).await,
             None => actions::list(&settings, args.limit, args.format).await,
         },
-        Command::Forget(args) => queues::forget(&settings, &args).await,
+        Command::Forget(args) => forget::forget(&settings, &args).await,
         Command::Adopt(args) => adopt::adopt(&settings, &args).await,
         Command::AdvanceSeq(args) => advance_seq::advance_seq(&settings, &args).await,
         Command::Sweep { format } => sweep::sweep(&settings, format).await,

@@ -1,9 +1,6 @@
-//! `outbox pause`, `resume` and `forget`: the commands that change whole queues.
+//! `outbox pause` and `outbox resume`.
 
-use outbox_admin::access::unless_blocked;
-use outbox_admin::actions::bulk;
-use outbox_admin::actions::queues::{self, Forgotten};
-use outbox_admin::queue_kinds::QueueKinds;
+use outbox_admin::actions::{bulk, queues};
 use serde_json::json;
 
 use super::change_args::QueueArgs;
@@ -29,30 +26,4 @@ pub(super) async fn set_paused(
             out::single_line(format_args!("{queue} {}", if paused { "paused" } else { "resumed" }))
         }
     }
-}
-
-/// Runs `outbox forget`.
-pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Result<(), Failure> {
-    let (store, queue) = (database::migrated(settings).await?, args.queue());
-    announce::database(settings);
-    let kinds = unless_blocked(&*store, QueueKinds::load(&*store, settings.configured())).await?;
-    let words = kinds.words_for_queue(Some(queue));
-    let Forgotten { deleted, is_in_use } =
-        queues::forget(&*store, settings.configured(), queue, &bulk::operator_name()).await?;
-    store.close().await;
-    if is_in_use {
-        out::warning(format_args!(
-            "queue {queue:?} is still in use, so its events are kept and a relay will register it again. Until then, searches find its events only with --queue."
-        ));
-    }
-    if args.format == Format::Json {
-        return out::json(&json!({ "queue": queue, "deleted_events": deleted }));
-    }
-    if deleted > 0 {
-        let deleted = words.count(deleted);
-        out::note(
-            words.reword(&format!("Deleted {deleted} that had been delivered, discarded or cancelled.")),
-        );
-    }
-    out::single_line(format_args!("{queue} removed"))
 }

@@ -87,6 +87,10 @@ pub(super) struct FilterArgs {
     #[arg(help_heading = FILTER_HEADING)]
     pub(super) endpoint: Option<String>,
 
+    /// Match the events and jobs from this tenant of a source, with their copies and deliveries
+    #[arg(long, value_name = "NAME", value_parser = filter::tenant, help_heading = FILTER_HEADING)]
+    pub(super) tenant: Option<String>,
+
     /// Match events whose last error contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     #[arg(help_heading = FILTER_HEADING)]
@@ -118,6 +122,7 @@ impl FilterArgs {
         filter.event_type.clone_from(&self.event_type);
         filter.key.clone_from(&self.key);
         filter.endpoint.clone_from(&self.endpoint);
+        filter.tenant.clone_from(&self.tenant);
         filter.error.clone_from(&self.error);
         filter.since = self.since.as_ref().map(|time| time.at);
         filter.until = self.until.as_ref().map(|time| time.at);

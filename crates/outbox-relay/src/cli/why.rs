@@ -3,6 +3,7 @@
 use anyhow::anyhow;
 use outbox_admin::access::admin;
 use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::number;
 use outbox_admin::input::filter;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
@@ -39,8 +40,8 @@ pub(super) async fn why(
     store.close().await;
     match subject {
         Subject::Queues(only) => print_reasons(&view, found, only, format),
-        Subject::Event(details) => print_event(&view, &details, false, format),
-        Subject::Key(details) => print_event(&view, &details, true, format),
+        Subject::Event(details) => print_event(&view, details, false, format),
+        Subject::Key(details) => print_event(&view, details, true, format),
     }
 }
 
@@ -71,6 +72,13 @@ async fn subject<'a>(
     if let Some(queue) = spellings.into_iter().find(is_queue) {
         return Ok(Subject::Queues(Some(queue)));
     }
+    if let Some(name) = view.tenants.iter().find(|name| *name == what.trim()) {
+        let list = CommandLine::new("list").option("tenant", name);
+        return Err(anyhow!(
+            "{name:?} is a tenant, and not a queue. To see its events and jobs, run `{list}`"
+        )
+        .into());
+    }
     let mut keys: Vec<_> = spellings.into_iter().filter_map(|text| filter::key(text).ok()).collect();
     keys.dedup();
     if keys.is_empty() {
@@ -87,7 +95,8 @@ async fn subject<'a>(
         .into())
 }
 
-fn print_event(view: &View, details: &EventDetails, is_key: bool, format: Format) -> Result<(), Failure> {
+fn print_event(view: &View, mut details: EventDetails, is_key: bool, format: Format) -> Result<(), Failure> {
+    details.hide_results(view);
     let (event, explanation) = (&details.history.event, details.why(view));
     if format == Format::Json {
         let mut value = json!(explanation);

@@ -15,7 +15,7 @@ use outbox_runtime::settings::{
 };
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
-use outbox_store::{Database, JobPolicy};
+use outbox_store::{Database, JobPolicy, QueuePolicy};
 use outbox_sweeper::SweeperSettings;
 use outbox_tracing::{Tracer, TracingOptions};
 
@@ -28,6 +28,7 @@ use super::sink_kind::{ResolvedSink, SinkKind};
 use super::source::{NOT_A_STORE, ResolvedSource};
 use super::workers::WorkersConfig;
 use super::{fan_out, listen, spelling};
+use crate::pipeline::endpoint_feed::endpoint_feeds;
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, ResolvedQueue, check_claim_interval, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
@@ -73,21 +74,24 @@ impl ResolvedConfig {
     }
 
     /// Returns the fan-out of a queue, if it has one.
-    pub(crate) fn fan_out(&self, queue: &str) -> Option<&FanOutSettings> {
+    pub(crate) fn fan_out(&self, queue: &str) -> Option<&Arc<FanOutSettings>> {
         match &self.sinks.get(&fan_out::sink_name(queue))?.kind {
             SinkKind::FanOut(settings) => Some(settings),
             _ => None,
         }
     }
 
-    /// Returns the settings that the diagnosis needs.
+    /// Returns the settings that the diagnosis and the repairs need.
     pub(crate) fn configured(&self) -> Configured {
         let destination =
             |queue: &ResolvedQueue| Some((queue.policy.name.clone(), queue.destination.clone()?));
+        let fan_outs = self.queues.iter().filter_map(|queue| self.fan_out(&queue.policy.name));
         Configured {
             queues: self.queue_names().into_iter().map(str::to_owned).collect(),
             job_queues: self.job_queues.keys().cloned().collect(),
+            policies: self.queues.iter().map(|queue| QueuePolicy::clone(&queue.policy)).collect(),
             destinations: self.queues.iter().filter_map(destination).collect(),
+            endpoint_feeds: fan_outs.flat_map(endpoint_feeds).collect(),
             schedules: ScheduleSummary::by_name(&self.schedules),
             sweep_interval: self.sweep_interval,
             source: self.source.as_ref().map(|source| source.url.to_string()),

@@ -9,6 +9,7 @@
 
 mod availability;
 mod delivery;
+pub(crate) mod endpoint_feed;
 mod process;
 mod state;
 mod store_backoff;

@@ -269,6 +269,8 @@ impl Simulation {
         self.trend = progress.backlog;
 
         let configured = Configured {
+            policies: Vec::new(),
+            endpoint_feeds: Vec::new(),
             source: None,
             queues: Vec::new(),
             job_queues: Vec::new(),

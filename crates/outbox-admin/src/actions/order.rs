@@ -1,0 +1,175 @@
+//! Finds the keys whose order a move would break.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_store::{AdminStore, EventFilter, EventState, Phase, StoreError, StoredEvent};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::PAGE_SIZE;
+use crate::format::counted;
+use crate::status::view::SEARCH_WINDOW;
+
+const UNFINISHED: [EventState; 3] = [EventState::Waiting, EventState::InFlight, EventState::Failed];
+
+type Key = (String, String);
+
+/// Selected events, and what their move to one queue means for the order of their keys.
+#[derive(Default)]
+pub(super) struct Transfer {
+    pub(super) to: String,
+    /// The `seq` and id of each event.
+    events: Vec<(i64, Uuid)>,
+    /// The selected events that no longer exist.
+    missing: Vec<Uuid>,
+    /// The queues that the events are in.
+    pub(super) sources: BTreeSet<String>,
+    /// The lowest `seq` of each key that a source keeps in order, by source.
+    keys: HashMap<String, HashMap<Key, i64>>,
+    /// When the oldest event with such a key was written.
+    oldest: Option<OffsetDateTime>,
+    /// The other waiting and failed events of those keys.
+    left_behind: Vec<StoredEvent>,
+    /// The events of those keys that are in flight.
+    pub(super) in_flight: Vec<Uuid>,
+    /// The keys of which the target has already sent a later event.
+    overtaken: HashSet<Key>,
+}
+
+impl Transfer {
+    /// Reads the events `ids` and the others with their keys. The queues in `unordered` keep no order.
+    pub(super) async fn read(
+        admin: &dyn AdminStore,
+        unordered: &BTreeSet<String>,
+        ids: &[Uuid],
+        to: &str,
+    ) -> Result<Self, StoreError> {
+        let mut transfer = Self { to: to.to_owned(), ..Self::default() };
+        let mut unread: HashSet<Uuid> = ids.iter().copied().collect();
+        let selected = unread.clone();
+        for_each_event(admin, ids, |event| {
+            unread.remove(&event.id);
+            transfer.add(event, unordered);
+        })
+        .await?;
+        transfer.missing.extend(unread);
+        for queue in Vec::from_iter(transfer.keys.keys().cloned()) {
+            let mut filter = EventFilter::default();
+            (filter.queue, filter.states) = (Some(queue), UNFINISHED.to_vec());
+            let mut others = admin.ids(&filter).await?;
+            others.retain(|id| !selected.contains(id));
+            for_each_event(admin, &others, |event| transfer.add_other(event)).await?;
+        }
+        transfer.find_overtaken(admin).await?;
+        Ok(transfer)
+    }
+
+    fn add(&mut self, event: StoredEvent, unordered: &BTreeSet<String>) {
+        self.events.push((event.seq, event.id));
+        if event.queue == self.to || !UNFINISHED.contains(&event.state) {
+            return;
+        }
+        self.sources.insert(event.queue.clone());
+        if !unordered.contains(&event.queue) && has_place_in_order(&event) {
+            self.in_flight.extend((event.state == EventState::InFlight).then_some(event.id));
+            self.oldest = Some(self.oldest.map_or(event.created_at, |oldest| oldest.min(event.created_at)));
+            let keys = self.keys.entry(event.queue).or_default();
+            let first = keys.entry((event.aggregate_type, event.aggregate_id)).or_insert(event.seq);
+            *first = event.seq.min(*first);
+        }
+    }
+
+    fn add_other(&mut self, event: StoredEvent) {
+        let shares_key = self.keys.get(&event.queue).is_some_and(|keys| keys.contains_key(&key_of(&event)));
+        match event.state {
+            _ if !shares_key || !has_place_in_order(&event) => {}
+            EventState::InFlight => self.in_flight.push(event.id),
+            EventState::Waiting | EventState::Failed => self.left_behind.push(event),
+            _ => {}
+        }
+    }
+
+    async fn find_overtaken(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
+        let Some(oldest) = self.oldest else { return Ok(()) };
+        for (state, since) in [(EventState::InFlight, None), (EventState::Delivered, Some(oldest))] {
+            let mut sent = EventFilter::default();
+            (sent.queue, sent.states, sent.since) = (Some(self.to.clone()), vec![state], since);
+            for event in admin.find(&sent, SEARCH_WINDOW, SEARCH_WINDOW).await?.events {
+                let key = key_of(&event);
+                if self.keys.values().any(|keys| keys.get(&key).is_some_and(|first| *first < event.seq)) {
+                    self.overtaken.insert(key);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the move would leave events of its keys in their queue.
+    pub(super) fn splits_keys(&self) -> bool {
+        !self.left_behind.is_empty()
+    }
+
+    /// Adds those of the events `ids` that the move would otherwise leave behind.
+    pub(super) fn take_along(&mut self, ids: &HashSet<Uuid>) {
+        let followers = self.left_behind.extract_if(.., |event| ids.contains(&event.id));
+        self.events.extend(followers.map(|event| (event.seq, event.id)));
+    }
+
+    /// Returns whether any of the events has a key that its queue keeps in order.
+    pub(super) fn has_order(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    /// Returns the ids of the events in `seq` order.
+    pub(super) fn ids(&self) -> Vec<Uuid> {
+        let mut events = self.events.clone();
+        events.sort_unstable();
+        events.into_iter().map(|(_, id)| id).chain(self.missing.iter().copied()).collect()
+    }
+
+    /// Says how many keys the move would deliver out of order, and why.
+    pub(super) fn reordering(&self) -> Option<String> {
+        let split: HashSet<Key> = self.left_behind.iter().map(key_of).collect();
+        let keys = |count: usize| counted(count as u64, "key");
+        let example = split.iter().chain(&self.overtaken).min()?;
+        let causes = [
+            (!split.is_empty()).then(|| {
+                format!("other waiting or failed events of {} would stay behind", keys(split.len()))
+            }),
+            (!self.overtaken.is_empty()).then(|| {
+                format!("queue {:?} has already sent later events of {}", self.to, keys(self.overtaken.len()))
+            }),
+        ];
+        Some(format!(
+            "{}, such as {}/{}, would be delivered out of order: {}",
+            keys(split.union(&self.overtaken).count()),
+            example.0,
+            example.1,
+            causes.into_iter().flatten().collect::<Vec<_>>().join(", and ")
+        ))
+    }
+}
+
+fn key_of(event: &StoredEvent) -> Key {
+    (event.aggregate_type.clone(), event.aggregate_id.clone())
+}
+
+/// A job without a key has no order, and later events may pass a delayed one.
+fn has_place_in_order(event: &StoredEvent) -> bool {
+    let is_delayed =
+        event.last_error.is_none() && event.phase(OffsetDateTime::now_utc()) == Some(Phase::Delayed);
+    event.aggregate_type != KEYLESS_JOB_TYPE && !is_delayed
+}
+
+async fn for_each_event(
+    admin: &dyn AdminStore,
+    ids: &[Uuid],
+    mut visit: impl FnMut(StoredEvent),
+) -> Result<(), StoreError> {
+    for page in ids.chunks(PAGE_SIZE as usize) {
+        let found = admin.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
+        found.events.into_iter().for_each(&mut visit);
+    }
+    Ok(())
+}
