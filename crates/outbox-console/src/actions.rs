@@ -1,26 +1,28 @@
-//! Handles the buttons that change events and queues.
+//! Answers each kind of form with a question or with its action, and has the actions on queues, schedules and earlier actions.
 
 use std::time::Duration;
 
-use axum::extract::Form;
-use axum::http::StatusCode;
-use axum::response::Response;
 use outbox_admin::action_kind::ScheduleAction;
-use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::actions::bulk::{self, Checks};
+use outbox_admin::actions::moves::ALLOW_REORDERING;
+use outbox_admin::actions::outcome::undone_action;
 use outbox_admin::actions::runner::{Plan, Runner};
-use outbox_admin::actions::{limits, queues, undo};
+use outbox_admin::actions::undo::Undo;
+use outbox_admin::actions::{limits, queues, schedules};
 use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{sentence, timestamp};
 use outbox_admin::status::view::View;
+use outbox_store::Action;
 use outbox_store::limits::QueueLimits;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::confirm::{ChangeRequest, Params, bad_request, has_shown, params, question};
-use super::fields::{invalid_value, url};
-use super::render::{Banner, PageError, PageResult, context};
+use super::audit::{self, Entry};
+use super::fields::{InvalidValue, url};
+use super::forms::{Outcome, Params, Question};
+use super::render::{PageError, bad_request, context};
 use super::request::ConsoleRequest;
-use super::vocabulary::Vocabulary;
-use super::{done, schedule};
+use super::{change, done, endpoint_repair, queue};
 
 /// How long a request waits for its action to be recorded. After that, the audit log is shown instead.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,144 +30,210 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for its action to finish. The page of a slower action shows its progress.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Verifies the CSRF token and performs the submitted action.
-pub(super) async fn act(console: ConsoleRequest, Form(pairs): Form<Vec<(String, String)>>) -> PageResult {
-    let params = params(pairs);
-    if !console.settings.actions {
-        let text = "Set console.actions = true to allow changes.";
-        let banner = Banner::new("hand", "This console is read-only.", text);
-        return Ok(console.message(StatusCode::FORBIDDEN, &CommandLine::new("why"), &banner));
-    }
-    if !params.get("page_token").is_some_and(|token| console.auth.is_csrf_token(token)) {
-        let text = "Nothing was changed. Go back, reload the page and try again.";
-        return Err(console.error_page(bad_request("This form has expired.", text)));
-    }
-    console.unlocked_view().await?;
-    // The action has its own task, so it starts even if the client disconnects. An undo must not end after it has
-    // aborted the original action.
-    let own = console.clone();
-    let done = tokio::spawn(async move { perform(&own, &params).await }).await;
-    let done = done.unwrap_or_else(|error| Err(anyhow::Error::from(error).into()));
-    console.invalidate_view().await;
-    done.map_err(|error| console.error_page(error))
-}
-
-async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
-    match params.get("what").map(String::as_str) {
-        Some(what @ ("pause" | "resume")) => set_paused(console, params, what == "pause").await,
-        Some("limit") => set_limits(console, params, requested_limits(params)?).await,
-        Some("reset-limit") => set_limits(console, params, QueueLimits::default()).await,
-        Some(what @ ("undo" | "resume-action")) => undo_or_resume(console, params, what).await,
-        Some("abort") => abort(console, action_number(params)?).await,
-        what => match what.and_then(ScheduleAction::named) {
-            Some(action) => schedule::act(console, action, params).await,
-            None => change(console, params).await,
+/// Changes nothing unless the form `is_sent`. Even then, it asks again if the operator has yet to see something.
+pub(super) async fn answer(
+    console: &ConsoleRequest,
+    params: &Params,
+    is_sent: bool,
+) -> Result<Outcome, PageError> {
+    match params.get("what") {
+        "pause" | "resume" => set_paused(console, params, is_sent).await,
+        "limit" | "reset-limit" => set_limits(console, params, is_sent).await,
+        "undo" => undo(console, params, is_sent).await,
+        "resume-action" => resume(console, params, is_sent).await,
+        "abort" => abort(console, params, is_sent).await,
+        "retry-all" => endpoint_repair::retry(console, params, is_sent).await,
+        "backfill" => endpoint_repair::backfill(console, params, is_sent).await,
+        what => match ScheduleAction::named(what) {
+            Some(action) => change_schedule(console, action, params, is_sent).await,
+            None => change::answer(console, params, is_sent).await,
         },
     }
 }
 
-async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> Result<Response, PageError> {
-    let queue = params.get("queue").map(String::as_str).unwrap_or_default();
-    queues::set_paused(&*console.store, &console.configured(), queue, paused, &console.operator()).await?;
-    Ok(console.redirect(&url("/queue", &[("name", queue.to_owned())])))
+/// Returns the hidden inputs that repeat a form whose field `subject` names what it changes.
+fn repeat(params: &Params, subject: &'static str) -> Vec<(&'static str, String)> {
+    ["what", subject].map(|name| (name, params.get(name).to_owned())).into()
+}
+
+async fn set_paused(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
+    let (what, name) = (params.get("what"), params.get("queue"));
+    let (paused, page) = (what == "pause", queue::path(name));
+    if is_sent {
+        queues::set_paused(&*console.store, &console.configured(), name, paused, &console.operator()).await?;
+        return Ok(Outcome::Done(page));
+    }
+    let (verb, text) = match paused {
+        true => ("Pause", "Its work will wait until you resume the queue."),
+        false => ("Resume", "Relays and workers will claim its work again."),
+    };
+    let question = Question::new(format!("{verb} {name}"), text, CommandLine::new(what).operand(name), page);
+    Ok(Question { hidden: repeat(params, "queue"), ..question }.into())
 }
 
 /// Parses the form that overrides limits. An empty field leaves its limit unchanged.
-fn requested_limits(params: &Params) -> Result<QueueLimits, PageError> {
-    let field = |name: &str| params.get(name).map(|text| text.trim()).filter(|text| !text.is_empty());
-    let rate =
-        field("rate").map(|text| limits::parse_rate(text).map_err(|why| invalid_value("Rate", text, why)));
-    let max = field("max_in_flight")
-        .map(|text| limits::parse_max_in_flight(text).map_err(|why| invalid_value("Concurrency", text, why)));
+fn requested_limits(params: &Params) -> Result<QueueLimits, InvalidValue> {
+    let field = |name: &str| Some(params.get(name).trim()).filter(|text| !text.is_empty());
+    let rate = field("rate")
+        .map(|text| limits::parse_rate(text).map_err(|why| InvalidValue::new("Rate", text, why)));
+    let max = field("max_in_flight").map(|text| {
+        limits::parse_max_in_flight(text).map_err(|why| InvalidValue::new("Concurrency", text, why))
+    });
     match (max.transpose()?, rate.transpose()?) {
-        (None, None) => Err(bad_request("Enter a rate or a concurrency.", "Nothing was changed.")),
+        (None, None) => Err(InvalidValue::new("Rate", "", "enter a rate or a concurrency")),
         (max, rate) => Ok(QueueLimits::new(max, rate)),
     }
 }
 
-async fn set_limits(
+async fn set_limits(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
+    let (name, is_reset) = (params.get("queue"), params.get("what") == "reset-limit");
+    let (requested, page) =
+        (if is_reset { Ok(QueueLimits::default()) } else { requested_limits(params) }, queue::path(name));
+    if is_sent && let Ok(requested) = requested {
+        limits::set_override(&*console.store, &console.configured(), name, requested, &console.operator())
+            .await?;
+        return Ok(Outcome::Done(page));
+    }
+    let (command, hidden) = (CommandLine::new("limit").operand(name), repeat(params, "queue"));
+    if is_reset {
+        let (button, text) =
+            (format!("Reset the limits of {name}"), "The configured limits will apply again.");
+        return Ok(
+            Question { hidden, ..Question::new(button, text, command.flag("reset", true), page) }.into()
+        );
+    }
+    let (button, text) =
+        (format!("Override the limits of {name}"), "An empty field leaves its limit unchanged.");
+    let inputs = context! { limits => context! { rate => params.get("rate"), max_in_flight => params.get("max_in_flight") } };
+    let question = Question::new(button, text, command.option("rate", "RATE"), page);
+    Ok(Question { hidden, inputs, invalid: requested.err(), ..question }.into())
+}
+
+async fn change_schedule(
     console: &ConsoleRequest,
+    action: ScheduleAction,
     params: &Params,
-    requested: QueueLimits,
-) -> Result<Response, PageError> {
-    let queue = params.get("queue").map(String::as_str).unwrap_or_default();
-    limits::set_override(&*console.store, &console.configured(), queue, requested, &console.operator())
-        .await?;
-    Ok(console.redirect(&url("/queue", &[("name", queue.to_owned())])))
+    is_sent: bool,
+) -> Result<Outcome, PageError> {
+    let (store, who, name) = (&*console.store, console.operator(), params.get("schedule"));
+    let page = url("/schedule", &[("name", name.to_owned())]);
+    let (button, text) = match action {
+        ScheduleAction::Run if is_sent => {
+            return Ok(Outcome::Done(done::path(schedules::run_now(store, name, &who).await?.1)));
+        }
+        _ if is_sent => {
+            schedules::set_paused(store, name, action == ScheduleAction::Pause, &who).await?;
+            return Ok(Outcome::Done(page));
+        }
+        ScheduleAction::Run => {
+            (format!("Run {name} now"), "One extra run will be enqueued. The schedule's ticks do not change.")
+        }
+        ScheduleAction::Pause => (format!("Pause {name}"), "The schedule will not fire until you resume it."),
+        ScheduleAction::Resume => {
+            (format!("Resume {name}"), "The schedule will fire again from its next tick.")
+        }
+    };
+    Ok(Question {
+        hidden: repeat(params, "schedule"),
+        ..Question::new(button, text, action.command(name), page)
+    }
+    .into())
 }
 
 fn action_number(params: &Params) -> Result<i64, PageError> {
-    let no = params.get("action").and_then(|no| no.parse().ok());
-    no.ok_or_else(|| bad_request("Action not found.", "Nothing was changed."))
+    params.get("action").parse().map_err(|_| bad_request("Action not found.", "Nothing was changed."))
 }
 
-/// Undoes or resumes an action. If that causes warnings, the operator has to confirm them first.
-async fn undo_or_resume(
-    console: &ConsoleRequest,
-    params: &Params,
-    what: &str,
-) -> Result<Response, PageError> {
-    let (admin, no) = (console.admin()?, action_number(params)?);
+async fn undo(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
     // The safety checks must not rely on the cached snapshot.
-    let view = View::of(&*console.store, console.configured()).await?;
-    let action = bulk::find(admin, no).await?;
-    let (verb, planned) = match what {
-        "undo" => ("Undo", undo::plan(admin, &view, no, &console.operator()).await),
-        _ => ("Resume", bulk::plan_resume(admin, &view, &action).await),
-    };
-    let (plan, warnings) = planned.inspect_err(log_failure)?;
-    if has_shown(params, &warnings) {
-        for warning in warnings {
-            tracing::warn!(action = no, warning, "an action can change the delivery order or repeat a job");
-        }
-        return run_in_background(console, plan).await;
+    let (admin, view) = (console.admin()?, View::of(&*console.store, console.configured()).await?);
+    let mut undo = Undo::check(admin, &view, action_number(params)?).await?;
+    if is_sent && is_accepted(params, &mut undo.checks) {
+        return run_in_background(console, undo.plan(admin, &console.operator()).await?).await;
     }
-    let command = CommandLine::new(&format!("actions {}", verb.to_lowercase())).operand(no);
-    let fields =
-        [("what", what.to_owned()), ("action", no.to_string()), ("warnings", warnings.len().to_string())];
-    let button = format!("{verb} action {no}");
-    let mut banner = Banner::new("warn", format!("{button}?"), "Read the warnings before you confirm.");
-    let words = Vocabulary::of_all(&view);
-    banner.lines.extend(warnings.iter().map(|warning| words.reword_warning(warning)));
-    if what == "undo" && action.can_resume {
-        banner
-            .lines
-            .push(format!("Action {no} was unfinished and has been aborted. Going back does not resume it."));
+    let mut question = about_action(console, params, "Undo", &undo.action, &undo.checks).await?;
+    if undo.action.can_resume {
+        question.banner.lines.insert(1, "It is unfinished, and will be aborted.".to_owned());
     }
-    let values = context! { fields, button, command, back => done::path(no) };
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    Ok(console.page("confirm.html", "", &command, &banner, failed, values))
+    Ok(question.into())
+}
+
+async fn resume(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
+    let (admin, view) = (console.admin()?, View::of(&*console.store, console.configured()).await?);
+    let action = bulk::find(admin, action_number(params)?).await?;
+    let mut checks = bulk::check_resume(admin, &view, &action).await?;
+    if is_sent && is_accepted(params, &mut checks) {
+        return run_in_background(console, bulk::plan_resume(action.no, checks)).await;
+    }
+    Ok(about_action(console, params, "Resume", &action, &checks).await?.into())
 }
 
 /// Aborts an action. If it has already ended, its page shows how.
-async fn abort(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
-    if bulk::abort(console.admin()?, no).await? {
+async fn abort(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
+    let (admin, no) = (console.admin()?, action_number(params)?);
+    if !is_sent {
+        let mut question =
+            about_action(console, params, "Abort", &bulk::find(admin, no).await?, &Checks::default()).await?;
+        question
+            .banner
+            .lines
+            .push("Its changes so far will stay, and it cannot be resumed afterwards.".to_owned());
+        return Ok(question.into());
+    }
+    if bulk::abort(admin, no).await? {
         tracing::info!(action = no, user = console.operator(), "action aborted in the web console");
     }
-    Ok(console.redirect(&done::path(no)))
+    Ok(Outcome::Done(done::path(no)))
 }
 
-async fn change(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
-    let request = ChangeRequest::of(params)?;
-    let flags = request.command().recorded();
-    let command = format!("{} {flags}", request.change.name());
-    // Submitting a form twice must not start a second action, which would replay the events again.
-    if let Some(action) = bulk::unfinished(console.admin()?, &command).await? {
-        return Ok(console.redirect(&done::path(action.no)));
+/// Returns a question that names an earlier action, because the rows of the audit log can shift under the pointer.
+async fn about_action(
+    console: &ConsoleRequest,
+    params: &Params,
+    verb: &str,
+    action: &Action,
+    checks: &Checks,
+) -> Result<Question, PageError> {
+    let (no, view) = (action.no, console.view().await?);
+    let Entry { title, words, command: past, .. } =
+        audit::entries(console, &view, std::slice::from_ref(action)).await?.remove(0);
+    let past = past
+        .filter(|_| undone_action(action).is_none())
+        .map(|command| format!(" Its command was `{command}`."));
+    let text =
+        format!("{} started action {no} at {}: {}", action.who, timestamp(action.at), sentence(&title));
+    let command = CommandLine::new(&format!("actions {}", verb.to_lowercase())).operand(no);
+    let question = Question::new(
+        format!("{verb} action {no}"),
+        &(text + &past.unwrap_or_default()),
+        command,
+        done::path(no),
+    );
+    let mut question = Question { hidden: repeat(params, "action"), ..question };
+    question.banner.lines.extend(checks.warnings.iter().map(|warning| words.reword_warning(warning)));
+    Ok(with_checks(question, params, checks))
+}
+
+/// Returns whether the operator has seen the warnings, and has allowed any reordering.
+pub(super) fn is_accepted(params: &Params, checks: &mut Checks) -> bool {
+    params.has_shown(&checks.warnings) && checks.decide_order(params.get("allow_reordering") == "yes").is_ok()
+}
+
+/// Adds the fields that [`is_accepted`] reads.
+pub(super) fn with_checks(mut question: Question, params: &Params, checks: &Checks) -> Question {
+    question.hidden.push(("warnings", checks.warnings.len().to_string()));
+    if let Some(reordering) = checks.reordering() {
+        question.banner.lines.push(sentence(reordering));
+        question.command = question.command.flag(ALLOW_REORDERING, true);
+        let reordering = context! { is_allowed => params.get("allow_reordering") == "yes" };
+        question.inputs = context! { reordering, ..question.inputs };
     }
-    let selection = request.select(console).await?;
-    let shortfall = request.confirmed_shortfall(selection.ids.len());
-    let Some(skipped) = shortfall.filter(|_| has_shown(params, &selection.warnings)) else {
-        return question(console, &request, &selection).await;
-    };
-    let options =
-        BulkOptions { who: &console.operator(), filter: &flags, command: &command, rate: request.rate };
-    run_in_background(console, bulk::plan(&request.change, selection.ids, skipped, &options)).await
+    question
 }
 
-/// Starts an action and redirects to its page. The action continues after the response is sent.
-async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Response, PageError> {
-    let (own, is_resumed) = (console.clone(), matches!(plan, Plan::Resume(_)));
+/// Starts an action, which continues after the response is sent.
+pub(super) async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Outcome, PageError> {
+    let (own, is_resumed) = (console.clone(), matches!(plan, Plan::Resume(..)));
     let started = tokio::spawn(async move {
         let runner = Runner::start(own.admin()?, plan).await.inspect_err(log_failure)?;
         let no = runner.action().no;
@@ -177,11 +245,13 @@ async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Respo
         };
         anyhow::Ok((no, tokio::spawn(run)))
     });
-    let Ok(started) = timeout(START_TIMEOUT, started).await else { return Ok(console.redirect("/audit")) };
+    let Ok(started) = timeout(START_TIMEOUT, started).await else {
+        return Ok(Outcome::Done("/audit".to_owned()));
+    };
     let (no, run) = started.map_err(anyhow::Error::from)??;
     // The action's page reports the result, including an error.
     let _ = timeout(RESULT_TIMEOUT, run).await;
-    Ok(console.redirect(&done::path(no)))
+    Ok(Outcome::Done(done::path(no)))
 }
 
 fn log_failure(error: &anyhow::Error) {

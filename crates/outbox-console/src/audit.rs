@@ -15,7 +15,8 @@ use outbox_store::{Action, ActionState, EventFilter};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::fields::invalid_value;
+use super::done;
+use super::fields::{InvalidValue, url};
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
@@ -32,7 +33,7 @@ pub(super) async fn page(
 ) -> PageResult {
     let view = console.unlocked_view().await?;
     let error_page = |error| console.error_page(error);
-    let invalid = |text| invalid_value("the page position", text, "expected the id of an action");
+    let invalid = |text| InvalidValue::new("the page position", text, "expected the id of an action").into();
     let before = params
         .get("before")
         .map(|no| no.parse::<i64>().map_err(|_| invalid(no)))
@@ -47,8 +48,7 @@ pub(super) async fn page(
         newest => before.map(|_| "/audit"),
         older => actions.last().filter(|_| has_more).map(|last| format!("/audit?before={}", last.no)),
     };
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    Ok(console.page("audit.html", "audit", &CommandLine::new("actions"), &banner(&actions), failed, values))
+    Ok(console.page("audit.html", "audit", &CommandLine::new("actions"), &banner(&actions), &view, values))
 }
 
 /// Returns up to `limit` entries with a number up to `newest`, newest first.
@@ -120,7 +120,7 @@ pub(super) struct Entry {
     /// The numbers of changed and skipped events, unless the action changed every selected event.
     counts: Option<String>,
     error: Option<String>,
-    command: Option<CommandLine>,
+    pub(super) command: Option<CommandLine>,
     policy: Option<String>,
     undone_at: Option<i64>,
     buttons: Vec<Button>,
@@ -130,7 +130,8 @@ pub(super) struct Entry {
 struct Button {
     label: &'static str,
     command: CommandLine,
-    fields: [(&'static str, String); 2],
+    /// The confirmation page.
+    href: String,
 }
 
 impl Entry {
@@ -143,6 +144,7 @@ impl Entry {
             _ if is_done => summary(action),
             (_, Some(no), _) => format!("Undo action {no}"),
             (.., ActionKind::Change(change)) => proposed_change(change, total),
+            (.., ActionKind::RetryAll) => format!("Retry {}", events(total)),
             _ => format!("{} {}", capitalized(&action.what), events(total)),
         };
         // The titles of other actions contain names.
@@ -193,7 +195,10 @@ fn buttons(action: &Action) -> Vec<Button> {
     let button = |(_, label, subcommand, what): (bool, &'static str, &str, &str)| Button {
         label,
         command: CommandLine::new(&format!("actions {subcommand}")).operand(action.no),
-        fields: [("what", what.to_owned()), ("action", action.no.to_string())],
+        href: url(
+            "/ask",
+            &[("what", what.to_owned()), ("action", action.no.to_string()), ("back", done::path(action.no))],
+        ),
     };
     all.into_iter().filter(|(applies, ..)| *applies).map(button).collect()
 }
@@ -207,6 +212,8 @@ fn past_command(action: &Action) -> CommandLine {
     match ActionKind::of(action) {
         ActionKind::Change(change) => CommandLine::for_change(change).with_recorded(&action.filter),
         ActionKind::Pause | ActionKind::Resume | ActionKind::Forget => command.operand(&action.filter),
+        ActionKind::RetryAll => CommandLine::new("retry").with_recorded(&action.filter),
+        ActionKind::ForgetTenant => CommandLine::new("forget").option("tenant", &action.filter),
         ActionKind::Schedule(what) => what.command(&action.filter),
         ActionKind::AdvanceSeq | ActionKind::Policy | ActionKind::Limit | ActionKind::Unknown => {
             command.with_recorded(&action.filter)

@@ -20,7 +20,11 @@ const SESSION_LIFETIME: Duration = Duration::days(7);
 /// Maximum number of session cookies that a process remembers as verified.
 const MAX_VERIFIED_SESSIONS: usize = 10_000;
 
-const COOKIE_NAME: &str = "outbox_console";
+/// Browsers share cookies between the ports of a host, so each token has its own cookie, whose name starts with this.
+const COOKIE_PREFIX: &str = "outbox_console";
+
+/// Only this many of a request's session cookies are checked, starting with the newest.
+const MAX_SESSIONS: usize = 8;
 
 /// Restricts resources and form targets to the console's own origin, and forbids framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
@@ -106,10 +110,9 @@ impl Auth {
     /// Accepts a session cookie or a bearer token. An empty or unreadable token file denies all access.
     pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<(), Denied> {
         let token = self.token()?;
-        let session = session_of(headers);
-        if let Some(session) = &session
-            && self.is_valid_session(session, &token).await?
-        {
+        let sessions: Vec<String> =
+            sessions_of(headers).into_iter().take(MAX_SESSIONS).map(|(_, session)| session).collect();
+        if self.has_valid_session(&sessions, &token).await? {
             return Ok(());
         }
         if let Some(bearer) = header_text(headers, &header::AUTHORIZATION).strip_prefix("Bearer ")
@@ -117,24 +120,44 @@ impl Auth {
         {
             return Ok(());
         }
-        Err(if session.is_some() { Denied::SessionEnded } else { Denied::NotSignedIn })
+        Err(if sessions.is_empty() { Denied::NotSignedIn } else { Denied::SessionEnded })
     }
 
-    /// Verifies a submitted token, and returns the value of a new session cookie.
-    pub(super) async fn sign_in(&self, given: &str) -> Result<String, Denied> {
+    /// Verifies a submitted token, and returns the `Set-Cookie` values that start a session and delete the oldest others. The
+    /// browser's `Origin` header shows whether it reached the proxy over TLS.
+    pub(super) async fn sign_in(
+        &self,
+        given: &str,
+        base: &str,
+        headers: &HeaderMap,
+    ) -> Result<Vec<String>, Denied> {
         let token = self.token()?;
         if !self.is_token(given, &token).await? {
             return Err(Denied::NotSignedIn);
         }
         let session = new_session(&token, OffsetDateTime::now_utc() + SESSION_LIFETIME);
         self.remember(&session);
-        Ok(session)
+        let secure =
+            if header_text(headers, &header::ORIGIN).starts_with("https://") { "; Secure" } else { "" };
+        let own = cookie_name(&token);
+        let others = sessions_of(headers).into_iter().filter(|(name, _)| *name != own);
+        let deleted = others.skip(MAX_SESSIONS - 1).map(|(name, _)| expired_cookie(&name, base));
+        Ok(deleted
+            .chain([format!("{own}={session}; Path={base}/; HttpOnly; SameSite=Lax{secure}")])
+            .collect())
+    }
+
+    /// Returns the `Set-Cookie` values that delete this console's session.
+    pub(super) fn sign_out(&self, base: &str, headers: &HeaderMap) -> Result<Vec<String>, Denied> {
+        let token = self.token()?;
+        let own = sessions_of(headers).into_iter().filter(|(_, session)| is_signed(session, &token));
+        Ok(own.map(|(name, _)| expired_cookie(&name, base)).collect())
     }
 
     /// Compares the hashes of two tokens, so that timing does not reveal the expected token's length.
     async fn is_token(&self, given: &str, token: &str) -> Result<bool, Throttled> {
         let hash = |text| sign(&self.process_key, "token", text);
-        let is_valid = self.throttle.check(|| constant_time_eq(&hash(given), &hash(token))).await?;
+        let is_valid = self.throttle.check(1, || constant_time_eq(&hash(given), &hash(token))).await?;
         // The throttle also limits the rate of this warning.
         if !is_valid {
             tracing::warn!("the web console rejected a token");
@@ -142,21 +165,16 @@ impl Auth {
         Ok(is_valid)
     }
 
-    async fn is_valid_session(&self, session: &str, token: &str) -> Result<bool, Throttled> {
-        let Some((claims, signature)) = session.rsplit_once('.') else { return Ok(false) };
-        let expires = claims.split_once('.').and_then(|(expires, _)| expires.parse::<i64>().ok());
-        if expires.is_none_or(|expires| expires <= OffsetDateTime::now_utc().unix_timestamp()) {
-            return Ok(false);
+    /// Ignores the cookies' names. Acting on a name before the throttle would confirm the token that it was derived from.
+    async fn has_valid_session(&self, sessions: &[String], token: &str) -> Result<bool, Throttled> {
+        let now = OffsetDateTime::now_utc().unix_timestamp();
+        let current: Vec<&String> = sessions.iter().filter(|session| expiry(session) > Some(now)).collect();
+        let valid = current.iter().find(|session| is_signed(session, token));
+        if current.is_empty() || valid.is_some_and(|session| self.verified_sessions().contains(*session)) {
+            return Ok(valid.is_some());
         }
-        let is_signed = || constant_time_eq(signature, &sign(token.as_bytes(), "session", claims));
-        if self.verified_sessions().contains(session) {
-            return Ok(is_signed());
-        }
-        let is_valid = self.throttle.check(is_signed).await?;
-        if is_valid {
-            self.remember(session);
-        }
-        Ok(is_valid)
+        self.throttle.check(current.len() as u32, || valid.is_some()).await?;
+        Ok(valid.inspect(|session| self.remember(session)).is_some())
     }
 
     fn remember(&self, session: &str) {
@@ -188,23 +206,35 @@ fn new_session(token: &str, expires: OffsetDateTime) -> String {
     format!("{claims}.{}", sign(token.as_bytes(), "session", &claims))
 }
 
-/// Returns the request's session cookie. Browsers send the cookie with the most specific path first.
-fn session_of(headers: &HeaderMap) -> Option<String> {
+fn expiry(session: &str) -> Option<i64> {
+    session.split_once('.')?.0.parse().ok()
+}
+
+fn is_signed(session: &str, token: &str) -> bool {
+    session.rsplit_once('.').is_some_and(|(claims, signature)| {
+        constant_time_eq(signature, &sign(token.as_bytes(), "session", claims))
+    })
+}
+
+fn cookie_name(token: &str) -> String {
+    format!("{COOKIE_PREFIX}_{}", &sign(token.as_bytes(), "cookie", "")[..8])
+}
+
+/// Returns the names and values of the request's session cookies, newest first.
+fn sessions_of(headers: &HeaderMap) -> Vec<(String, String)> {
     let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
-    let cookie = lines.flat_map(Cookie::split_parse).flatten().find(|cookie| cookie.name() == COOKIE_NAME)?;
-    Some(cookie.value().to_owned())
+    let cookies = lines
+        .flat_map(Cookie::split_parse)
+        .flatten()
+        .filter(|cookie| cookie.name().starts_with(COOKIE_PREFIX));
+    let mut sessions: Vec<_> =
+        cookies.map(|cookie| (cookie.name().to_owned(), cookie.value().to_owned())).collect();
+    sessions.sort_by_key(|(_, session)| std::cmp::Reverse(expiry(session)));
+    sessions
 }
 
-/// Returns the `Set-Cookie` value that starts a session. The browser's `Origin` header shows whether it
-/// reached the proxy over TLS.
-pub(super) fn session_cookie(session: &str, base: &str, headers: &HeaderMap) -> String {
-    let secure = if header_text(headers, &header::ORIGIN).starts_with("https://") { "; Secure" } else { "" };
-    format!("{COOKIE_NAME}={session}; Path={base}/; HttpOnly; SameSite=Lax{secure}")
-}
-
-/// Returns the `Set-Cookie` value that deletes the session cookie.
-pub(super) fn expired_cookie(base: &str) -> String {
-    format!("{COOKIE_NAME}=; Path={base}/; Max-Age=0")
+fn expired_cookie(name: &str, base: &str) -> String {
+    format!("{name}=; Path={base}/; Max-Age=0")
 }
 
 /// Adds the security headers to every response.
@@ -241,8 +271,7 @@ mod tests {
         let (auth, now) = (auth(), OffsetDateTime::now_utc());
         let (current, expired) =
             (new_session("t", now + Duration::HOUR), new_session("t", now - Duration::HOUR));
-        assert_eq!(auth.is_valid_session(&current, "t").await, Ok(true));
-        assert_eq!(auth.is_valid_session(&expired, "t").await, Ok(false));
-        assert_eq!(auth.is_valid_session(&format!("9{expired}"), "t").await, Ok(false));
+        assert_eq!(auth.has_valid_session(&[current], "t").await, Ok(true));
+        assert_eq!(auth.has_valid_session(&[format!("9{expired}"), expired], "t").await, Ok(false));
     }
 }

@@ -1,4 +1,6 @@
-//! The page that breaks a queue's waiting work down by type, key and error, with actions on each group.
+//! The page that breaks a queue's waiting work down by type, tenant, key and error, with actions on each group.
+
+use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use axum::response::Response;
@@ -9,7 +11,6 @@ use outbox_admin::status::backlog_text::{ShareRow, describe_history};
 use outbox_admin::status::view::View;
 use outbox_store::{EventFilter, EventState};
 
-use super::confirm::Params;
 use super::fields::{Fields, url};
 use super::queue;
 use super::render::{Banner, PageError, PageResult, context};
@@ -18,7 +19,10 @@ use super::request::ConsoleRequest;
 /// The changes that apply to any waiting work, each with its label.
 const CHANGES: [(&str, &str); 2] = [("cancel", "Cancel"), ("move", "Move")];
 
-pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) -> PageResult {
+pub(super) async fn page(
+    console: ConsoleRequest,
+    Query(params): Query<BTreeMap<String, String>>,
+) -> PageResult {
     let view = console.unlocked_view().await?;
     let name = params.get("queue").map_or("", String::as_str);
     show(&console, &view, name).await.map_err(|error| console.error_page(error))
@@ -26,36 +30,34 @@ pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) 
 
 async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Response, PageError> {
     if !queue::exists(view, name) {
-        return Err(queue::not_found(name));
+        return Err(queue::not_found(view, name));
     }
     let backlog = Backlog::of(console.admin()?, view, name).await?;
     let shares = |shares: &[Share]| -> Vec<Value> {
         let row = |ShareRow { name, waiting, due, filter }| {
-            // In a form, an empty type would select every type.
-            let filter = filter.filter(|filter| filter.event_type.as_deref() != Some(""));
             context! { name, waiting, due, links => filter.map(|filter| links(filter, None)) }
         };
         backlog.rows(shares).into_iter().map(row).collect()
     };
     let mut whole_queue = EventFilter::default();
     whole_queue.queue = Some(name.to_owned());
-    let errors = backlog.error_rows().map(|(group, count)| {
+    let errors = backlog.error_rows().map(|group| {
         let links = links(whole_queue.clone(), Some(&group.group_id));
-        context! { count, event_type => group.event_type, error => group.error, links }
+        context! { count => group.figure(), event_type => group.event_type, error => group.error, links }
     });
     let values = context! {
         name,
         noun => view.noun(name),
         types => shares(&backlog.types),
+        tenants => shares(&backlog.tenants),
         keys => shares(&backlog.keys),
         errors => errors.collect::<Vec<_>>(),
     };
     let mut banner = Banner::new("look", backlog.headline(view), "Reload this page to update it.");
     banner.lines.splice(..0, backlog.caveats().into_iter().chain(describe_history(view, name)));
-    let (command, failed) =
-        (CommandLine::new("backlog").operand(name), view.queues.iter().map(|queue| queue.failed).sum());
+    let command = CommandLine::new("backlog").operand(name);
     let section = if view.jobs.contains_key(name) { "jobs" } else { "now" };
-    Ok(console.page("backlog.html", section, &command, &banner, failed, values))
+    Ok(console.page("backlog.html", section, &command, &banner, view, values))
 }
 
 /// Returns the links to the list of a group's rows, and to the confirmation page of each change.

@@ -1,114 +1,87 @@
-//! Parses a request to change events, and renders its confirmation page.
+//! Confirms and starts a change to events.
 //!
 //! If more events match or more warnings apply after the confirmation page is shown, the operator has to confirm again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use axum::extract::Form;
-use axum::http::StatusCode;
-use axum::response::Response;
-use minijinja::Value;
-use outbox_admin::actions::bulk::{self, Selection};
+use outbox_admin::actions::bulk::{self, BulkOptions, Selection};
 use outbox_admin::actions::outcome::{proposed_change, required_state};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, events_are, number};
-use outbox_admin::input::typed_time::TypedTime;
+use outbox_admin::status::view::View;
 use outbox_store::{Change, ChangeKind, EventFilter};
 
-use super::fields::{Fields, invalid_value};
-use super::render::{Banner, PageError, PageResult, context};
+use super::actions::{is_accepted, run_in_background, with_checks};
+use super::fields::InvalidValue;
+use super::forms::{Outcome, Params, Question};
+use super::render::{Banner, PageError, bad_request, context};
 use super::request::ConsoleRequest;
+use super::scope::Scope;
 use super::vocabulary::Vocabulary;
 
 /// A selection of at most this many events is small enough to look up its queues, and to list its ids in a form.
 const MAX_LOOKED_UP_EVENTS: u32 = 200;
 
-pub(super) type Params = BTreeMap<String, String>;
-
-/// Collects the fields of a form. Each ticked checkbox submits its own `id`, so those are joined by commas.
-pub(super) fn params(pairs: Vec<(String, String)>) -> Params {
-    let (ids, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|(name, _)| name == "id");
-    let ids: Vec<String> = ids.into_iter().map(|(_, id)| id).collect();
-    others.into_iter().chain([("id".to_owned(), ids.join(","))]).collect()
-}
-
-pub(super) fn bad_request(title: &str, text: &str) -> PageError {
-    PageError::Request(StatusCode::BAD_REQUEST, Banner::new("warn", title, text))
-}
-
-/// Returns whether the page that submitted this form has shown as many warnings as apply now.
-pub(super) fn has_shown(params: &Params, warnings: &[String]) -> bool {
-    params.get("warnings").and_then(|count| count.parse().ok()).unwrap_or(0) >= warnings.len()
+pub(super) async fn answer(
+    console: &ConsoleRequest,
+    params: &Params,
+    is_sent: bool,
+) -> Result<Outcome, PageError> {
+    let request = ChangeRequest::of(params)?;
+    let mut selection = request.select(console).await?;
+    if is_sent
+        && let Ok(rate) = request.rate
+        && let Some(skipped) = request.confirmed_shortfall(selection.ids.len())
+        && is_accepted(params, &mut selection.checks)
+    {
+        let filter = &request.command().recorded();
+        let command = &format!("{} {filter}", request.change.name());
+        let options = BulkOptions { who: &console.operator(), filter, command, rate };
+        return run_in_background(console, bulk::plan(&request.change, selection, skipped, &options)).await;
+    }
+    Ok(request.question(console, params, &selection).await?.into())
 }
 
 /// A requested change and the events that it applies to.
-pub(super) struct ChangeRequest {
-    pub(super) change: Change,
+struct ChangeRequest {
+    change: Change,
     /// Maximum number of events to replay per second.
-    pub(super) rate: Option<f64>,
-    fields: Fields,
-    filter: EventFilter,
-    /// The number of events that the operator confirmed.
-    expected: Option<usize>,
-    /// The page that the Back button opens.
-    back: String,
+    rate: Result<Option<f64>, InvalidValue>,
+    scope: Scope,
 }
 
 impl ChangeRequest {
-    pub(super) fn of(params: &Params) -> Result<Self, PageError> {
-        let get = |name: &str| params.get(name).map(String::as_str).unwrap_or_default();
-        let name = if get("what") == "replay" && !get("new_ids").is_empty() { "copy" } else { get("what") };
-        let change = Change::named(name, Some(get("to")))
+    fn of(params: &Params) -> Result<Self, PageError> {
+        let what = params.get("what");
+        let name = if what == "replay" && !params.get("new_ids").is_empty() { "copy" } else { what };
+        let change = Change::named(name, Some(params.get("to")))
             .ok_or_else(|| bad_request("Unknown action.", "Nothing was changed."))?;
-        let rate = if is_replay(&change) { parse_rate(get("rate"))? } else { None };
-        let fields = Fields::from_hidden_inputs(params.clone());
-        let mut filter = fields.filter()?;
-        if filter == EventFilter::default() && fields.group().is_none() && get("all") != "yes" {
-            let title = if get("selection").is_empty() {
-                "Set at least one filter."
-            } else {
-                "No rows are selected."
-            };
-            return Err(bad_request(title, "Nothing was changed."));
-        }
+        let rate = if is_replay(&change) { parse_rate(params.get("rate")) } else { Ok(None) };
+        let mut scope = Scope::of(params)?;
         // Like their commands, these changes take events in two states. A move thus keeps a key together.
         // A phase still applies.
         if change.to().is_some() || change.is_cancel() {
-            filter.states.clear();
+            scope.criteria.filter.states.clear();
         }
-        // Exclude events that arrive while the operator is reading the confirmation page.
-        if filter.until.is_none() && filter.ids.is_empty() {
-            let now = time::OffsetDateTime::now_utc();
-            let until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
-            filter.until = until.filter(|_| filter.since < until);
-        }
-        let back = match (get("back"), &filter.ids[..]) {
-            (back, _) if back.starts_with("/event") || back.starts_with("/backlog?") => back.to_owned(),
-            (_, [id]) => format!("/event/{id}"),
-            _ => fields.url("/events", &[]),
-        };
-        Ok(Self {
-            change,
-            rate,
-            fields,
-            filter,
-            expected: get("expect").parse::<u32>().ok().map(|count| count as usize),
-            back,
-        })
+        Ok(Self { change, rate, scope })
     }
 
-    /// Selects and checks the events. The result has all of its warnings in `warnings`.
-    pub(super) async fn select(&self, console: &ConsoleRequest) -> Result<Selection, PageError> {
-        let (change, filter, group) = (&self.change, &self.filter, self.fields.group());
+    fn filter(&self) -> &EventFilter {
+        &self.scope.criteria.filter
+    }
+
+    /// Selects and checks the events. The result has all of its warnings in `checks`.
+    async fn select(&self, console: &ConsoleRequest) -> Result<Selection, PageError> {
         if self.needs_target() {
             // The move is checked on the next page, when its target is known.
-            let ids = bulk::matching_ids(console.admin()?, change, filter, group).await?;
+            let ids =
+                bulk::matching_ids(console.admin()?, &self.change, self.filter(), self.scope.fields.group())
+                    .await?;
             return Ok(Selection { ids, ..Selection::default() });
         }
-        let (store, configured) = (&*console.store, &console.configured());
         let mut selection =
-            bulk::select(store, configured, &console.sink_queues(), change, filter, group).await?;
-        selection.warnings.extend(selection.endpoint_warning.take().as_deref().map(capitalized));
+            bulk::select(&*console.store, &console.configured(), &self.change, &self.scope.criteria).await?;
+        selection.checks.warnings.extend(selection.endpoint_warning.take().as_deref().map(capitalized));
         Ok(selection)
     }
 
@@ -116,153 +89,165 @@ impl ChangeRequest {
         self.change.to().is_some_and(str::is_empty)
     }
 
-    /// Returns how many of the confirmed events are no longer among the `count` matches, or `None` if the
-    /// operator has yet to confirm.
-    ///
-    /// Fewer matches need no new confirmation. Otherwise an operator could never cancel events that a relay is
-    /// delivering, because their number keeps falling.
-    pub(super) fn confirmed_shortfall(&self, count: usize) -> Option<u64> {
-        match self.expected {
-            _ if count == 0 || self.needs_target() => None,
-            Some(expected) => expected.checked_sub(count).map(|missing| missing as u64),
+    /// The buttons on the page of one event need no confirmation.
+    fn confirmed_shortfall(&self, count: usize) -> Option<u64> {
+        match self.scope.expected {
+            _ if self.needs_target() => None,
             None => (count == 1 && self.change.to().is_none()).then_some(0),
+            Some(_) => self.scope.confirmed_shortfall(count),
         }
     }
 
-    pub(super) fn command(&self) -> CommandLine {
+    fn command(&self) -> CommandLine {
         CommandLine::for_change(self.change.kind())
-            .filter(&self.filter, self.fields.group())
+            .filter(self.filter(), self.scope.fields.group())
             .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
     }
 
     /// Returns the hidden inputs that repeat this request for the selected events.
-    fn hidden_fields(&self, Selection { ids, warnings, .. }: &Selection) -> Vec<(&'static str, String)> {
-        let (mut filter, count) = (self.filter.clone(), ids.len());
+    fn hidden_fields(&self, Selection { ids, .. }: &Selection) -> Vec<(&'static str, String)> {
+        let mut hidden = self.scope.hidden_fields();
         // Other jobs can enter a phase in the meantime. For example, as many others may be running by then.
-        if filter.phase.is_some() && count <= MAX_LOOKED_UP_EVENTS as usize {
-            filter.ids.clone_from(ids);
+        if self.filter().phase.is_some()
+            && self.filter().ids.is_empty()
+            && ids.len() <= MAX_LOOKED_UP_EVENTS as usize
+        {
+            hidden.push(("id", ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")));
         }
-        let mut hidden = Fields::from_filter(&filter, self.fields.group()).non_empty();
-        hidden.retain(|(name, _)| *name != "status" || self.filter.phase.is_some());
         // The form's checkbox decides between a replay and a copy.
-        let what = if is_replay(&self.change) { "replay" } else { self.change.name() };
-        hidden.extend([("what", what.to_owned()), ("back", self.back.clone())]);
+        hidden.push(("what", if is_replay(&self.change) { "replay" } else { self.change.name() }.to_owned()));
         if !self.needs_target() {
-            hidden.extend([("expect", count.to_string()), ("warnings", warnings.len().to_string())]);
+            hidden.push(("expect", ids.len().to_string()));
             hidden.extend(self.change.to().map(|to| ("to", to.to_owned())));
         }
         hidden
     }
 
-    /// Explains times that may have been misread, and matching events that the change leaves in flight.
-    async fn notes(&self, console: &ConsoleRequest, words: Vocabulary) -> Result<Vec<String>, PageError> {
-        let mut notes = Vec::new();
-        for (name, text) in [("Since", &self.fields.since), ("Until", &self.fields.until)] {
-            let warnings = TypedTime::parse(text).map(|time| time.warnings(None)).unwrap_or_default();
-            notes.extend(warnings.iter().map(|warning| format!("{name} {text:?} {warning}.")));
+    async fn question(
+        self,
+        console: &ConsoleRequest,
+        params: &Params,
+        selection: &Selection,
+    ) -> Result<Question, PageError> {
+        let (view, count, filter) = (console.view().await?, selection.ids.len(), self.filter());
+        let mut queues = BTreeSet::from_iter(filter.queue.clone());
+        if queues.is_empty() && (1..=MAX_LOOKED_UP_EVENTS as usize).contains(&count) {
+            let selected = EventFilter::ids(selection.ids.clone());
+            let found = console.admin()?.find(&selected, MAX_LOOKED_UP_EVENTS, MAX_LOOKED_UP_EVENTS).await?;
+            queues.extend(found.events.into_iter().map(|event| event.queue));
         }
-        let count =
-            bulk::in_flight(console.admin()?, &self.change, &self.filter, self.fields.group()).await?;
+        let words = Vocabulary::of(&view, &queues);
+        let mut proposal = words.reword(&proposed_change(self.change.kind(), count as u64));
+        proposal.extend(self.change.to().filter(|to| !to.is_empty()).map(|to| format!(" to {to}")));
+        let mut banner = self.banner(count, &proposal, words);
+        banner.lines.extend(self.scope.describe(words));
+        banner.lines.extend(self.notes(console, selection, words).await?);
+        let targets = self.needs_target().then(|| targets(&view, &queues));
+        let mut button =
+            (count > 0).then(|| if targets.is_some() { "Continue".to_owned() } else { proposal });
+        if targets.as_ref().is_some_and(Vec::is_empty) && button.take().is_some() {
+            banner = Banner::new(
+                "look",
+                "Cannot move this selection.",
+                "There is no other queue. Add one to the configuration.",
+            );
+        }
+        let replay = context! { rate => params.get("rate"), new_ids => self.change == Change::Copy };
+        let question = Question {
+            banner,
+            command: self.command().options("rate", self.rate.iter().flatten().map(ToString::to_string)),
+            has_dry_run: true,
+            button,
+            hidden: self.hidden_fields(selection),
+            inputs: context! { targets, noun => words, replay => is_replay(&self.change).then_some(replay) },
+            back: params.back().unwrap_or_else(|| match &filter.ids[..] {
+                [id] => format!("/event/{id}"),
+                _ => self.scope.fields.url("/events", &[]),
+            }),
+            invalid: self.rate.err(),
+        };
+        Ok(with_checks(question, params, &selection.checks))
+    }
+
+    /// Returns the warnings, and counts the matching events that are not due or are in flight.
+    async fn notes(
+        &self,
+        console: &ConsoleRequest,
+        selection: &Selection,
+        words: Vocabulary,
+    ) -> Result<Vec<String>, PageError> {
+        let (admin, mut notes) = (console.admin()?, Vec::new());
+        if self.change.is_cancel() || self.change.to().is_some() {
+            let count = bulk::count_not_due(admin, self.filter(), &selection.ids).await?;
+            notes.extend(
+                (count > 0).then(|| words.reword(&format!("Of these, {} not due yet.", events_are(count)))),
+            );
+        }
+        let count = bulk::in_flight(admin, &self.change, self.filter(), self.scope.fields.group()).await?;
         if count > 0 && self.change != Change::CancelRunning {
             notes.push(words.reword(&format!("{} in flight and cannot be changed.", events_are(count))));
         }
+        notes.extend(selection.checks.warnings.iter().map(|text| words.reword_warning(text)));
         Ok(notes)
     }
 
-    fn banner(&self, selection: &Selection, proposal: &str, words: Vocabulary) -> Banner {
-        let count = selection.ids.len() as u64;
-        let mut banner = match self.expected.filter(|expected| *expected < selection.ids.len()) {
+    fn banner(&self, count: usize, proposal: &str, words: Vocabulary) -> Banner {
+        if count == 0 {
+            let text = format!("Nothing was changed. {}", applies_to(&self.change));
+            return Banner::new("look", words.reword("No matching events."), words.reword(&text));
+        }
+        let mut banner = match self.scope.expected.filter(|expected| *expected < count) {
             Some(expected) => {
                 let title = format!(
                     "The filter now matches {} instead of {}.",
-                    words.count(count),
+                    words.count(count as u64),
                     number(expected as u64)
                 );
                 Banner::new("warn", title, "Nothing was changed. Confirm again to continue.")
             }
-            None => {
-                Banner::new("warn", format!("{proposal}?"), words.reword(effect(self.change.kind(), count)))
-            }
+            None => Banner::new(
+                "warn",
+                format!("{proposal}?"),
+                words.reword(effect(self.change.kind(), count as u64)),
+            ),
         };
-        let unaffected = (self.filter.ids.len() as u64).saturating_sub(count);
+        let unaffected = self.filter().ids.len().saturating_sub(count) as u64;
         if unaffected > 0 {
             let text = format!("{} of the selected events will not change.", number(unaffected));
             banner.lines.push(words.reword(&format!("{text} {}", applies_to(&self.change))));
-        } else if self.change.to().is_some() && self.filter.ids.is_empty() && self.filter.phase.is_none() {
+        } else if self.change.to().is_some() && self.filter().ids.is_empty() && self.filter().phase.is_none()
+        {
             banner.lines.push(words.reword(&applies_to(&self.change)));
         }
         banner
     }
 }
 
+/// Returns the queues that the events of `sources` can move to, each with a note on what serves it.
+fn targets(view: &View, sources: &BTreeSet<String>) -> Vec<(String, &'static str)> {
+    let known: BTreeSet<_> =
+        view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues).collect();
+    let note = |name: &String| match view.jobs.get(name) {
+        Some(jobs) if jobs.workers.is_empty() => "job queue, no worker is running",
+        Some(_) => "job queue",
+        None if view.serving(name).next().is_none() => "no relay is running",
+        None => "",
+    };
+    let others = known.into_iter().filter(|name| sources.len() != 1 || !sources.contains(*name));
+    others.map(|name| (name.clone(), note(name))).collect()
+}
+
 fn is_replay(change: &Change) -> bool {
     matches!(change, Change::Replay | Change::Copy)
 }
 
-fn parse_rate(text: &str) -> Result<Option<f64>, PageError> {
+pub(super) fn parse_rate(text: &str) -> Result<Option<f64>, InvalidValue> {
     match text.trim() {
         "" => Ok(None),
-        rate => bulk::parse_rate(rate).map(Some).map_err(|expected| invalid_value("Rate", text, expected)),
+        rate => {
+            bulk::parse_rate(rate).map(Some).map_err(|expected| InvalidValue::new("Rate", text, expected))
+        }
     }
-}
-
-/// Shows the confirmation page. Selected rows arrive in a POST request, because their ids do not fit in a URL.
-pub(super) async fn page(console: ConsoleRequest, Form(pairs): Form<Vec<(String, String)>>) -> PageResult {
-    console.unlocked_view().await?;
-    let error_page = |error| console.error_page(error);
-    let request = ChangeRequest { expected: None, ..ChangeRequest::of(&params(pairs)).map_err(error_page)? };
-    let selection = request.select(&console).await.map_err(error_page)?;
-    question(&console, &request, &selection).await.map_err(error_page)
-}
-
-/// Renders the confirmation page with the number of matching events.
-pub(super) async fn question(
-    console: &ConsoleRequest,
-    request: &ChangeRequest,
-    selection: &Selection,
-) -> Result<Response, PageError> {
-    let (view, count) = (console.view().await?, selection.ids.len());
-    let mut queues = Vec::from_iter(request.filter.queue.clone());
-    if queues.is_empty() && (1..=MAX_LOOKED_UP_EVENTS as usize).contains(&count) {
-        let selected = EventFilter::ids(selection.ids.clone());
-        let found = console.admin()?.find(&selected, MAX_LOOKED_UP_EVENTS, MAX_LOOKED_UP_EVENTS).await?;
-        queues.extend(found.events.into_iter().map(|event| event.queue));
-    }
-    let words = Vocabulary::of(&view, queues);
-    let command = request.command().options("rate", request.rate.map(|rate| rate.to_string()));
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let equivalent = command.clone().flag("dry-run", true);
-    let notes = request.notes(console, words).await?;
-    let render = |template, mut banner: Banner, values: Value| {
-        banner.lines.extend(selection.warnings.iter().map(|text| words.reword_warning(text)));
-        banner.lines.extend(notes);
-        console.page(template, "", &equivalent, &banner, failed, context! { back => request.back, ..values })
-    };
-    if count == 0 {
-        let text = format!("Nothing was changed. {}", applies_to(&request.change));
-        let banner = Banner::new("look", words.reword("No matching events."), words.reword(&text));
-        return Ok(render("message.html", banner, context! {}));
-    }
-    let mut proposal = words.reword(&proposed_change(request.change.kind(), count as u64));
-    let targets = request.needs_target().then(|| {
-        let known = view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues);
-        known.filter(|name| Some(*name) != request.filter.queue.as_ref()).collect::<BTreeSet<_>>()
-    });
-    if targets.as_ref().is_some_and(BTreeSet::is_empty) {
-        return Err(bad_request("Cannot move this selection.", "There is no other queue."));
-    }
-    if let Some(to) = request.change.to().filter(|to| !to.is_empty()) {
-        proposal = format!("{proposal} to {to}");
-    }
-    let values = context! {
-        fields => request.hidden_fields(selection),
-        button => if targets.is_some() { "Continue" } else { &proposal },
-        targets,
-        noun => words,
-        replay => is_replay(&request.change).then(|| context! { rate => request.rate, new_ids => request.change == Change::Copy }),
-        command,
-    };
-    Ok(render("confirm.html", request.banner(selection, &proposal, words), values))
 }
 
 /// Explains which events a change can apply to.
@@ -271,7 +256,7 @@ fn applies_to(change: &Change) -> String {
 }
 
 /// Returns the text that explains a change's consequences when the operator is asked to confirm.
-pub(super) fn effect(change: ChangeKind, count: u64) -> &'static str {
+fn effect(change: ChangeKind, count: u64) -> &'static str {
     match (change, count) {
         (ChangeKind::Retry, 1) => "This event will be queued for delivery with the same id.",
         (ChangeKind::Retry, _) => {
@@ -304,7 +289,7 @@ pub(super) fn effect(change: ChangeKind, count: u64) -> &'static str {
             "This event will move to the target queue. Until it is delivered, you can undo the move in the audit log."
         }
         (ChangeKind::Move, _) => {
-            "These events will move to the target queue in order. Until they are delivered, you can undo the move in the audit log."
+            "These events will move to the target queue. Until they are delivered, you can undo the move in the audit log."
         }
     }
 }

@@ -27,6 +27,11 @@ impl Diagnosis {
         Self { verdict, problems: merge_repeated(problems), notes: merge_repeated(notes) }
     }
 
+    /// Returns whether the diagnosis, and not the page's own summary, must be the headline.
+    pub(super) fn is_headline(&self) -> bool {
+        self.verdict != Verdict::Healthy
+    }
+
     /// Returns the verdict as a banner. `summary` follows the headline if there is nothing to fix.
     pub(super) fn banner(&self, words: Vocabulary, summary: String) -> Banner {
         let headline = self.verdict.headline();
@@ -42,8 +47,8 @@ impl Diagnosis {
         }
     }
 
-    /// Returns the problems for `diagnosis.html`. The first has no title if the headline already contains it.
-    pub(super) fn problems(&self, view: &View) -> Vec<Value> {
+    /// Returns the values for `diagnosis.html`. The first problem has no title if the headline already contains it.
+    pub(super) fn values(&self, view: &View) -> Value {
         let headline = self.verdict.headline();
         let problem = |(index, reason): (usize, &Reason)| {
             context! {
@@ -52,12 +57,10 @@ impl Diagnosis {
                 ..values(view, reason)
             }
         };
-        self.problems.iter().enumerate().map(problem).collect()
-    }
-
-    /// Returns the notes for `diagnosis.html`.
-    pub(super) fn notes(&self, view: &View) -> Vec<Value> {
-        self.notes.iter().map(|reason| values(view, reason)).collect()
+        context! {
+            problems => self.problems.iter().enumerate().map(problem).collect::<Vec<_>>(),
+            notes => self.notes.iter().map(|reason| values(view, reason)).collect::<Vec<_>>(),
+        }
     }
 }
 
@@ -94,6 +97,10 @@ fn button(view: &View, remedy: &Remedy) -> Value {
         Remedy::ResetLimit { queue } => context! {
             label => format!("Reset the limits of {queue}"),
             fields => [("what", "reset-limit"), ("queue", queue.as_str())],
+        },
+        Remedy::ResumeAction { action } => context! {
+            label => format!("Resume action {action}"),
+            fields => [("what", "resume-action".to_owned()), ("action", action.to_string())],
         },
         Remedy::Retry { id } => context! {
             label => "Retry",

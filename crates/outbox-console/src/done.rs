@@ -2,13 +2,15 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use outbox_admin::action_kind::ActionKind;
-use outbox_admin::actions::outcome::skipped;
+use outbox_admin::action_kind::{ActionKind, ScheduleAction};
+use outbox_admin::actions::outcome::{skipped, undone_action};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, sentence};
 use outbox_store::{Action, ActionState, ChangeKind};
 
 use super::audit::{self, Entry};
+use super::fields::url;
+use super::queue;
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
@@ -20,7 +22,6 @@ pub(super) fn path(no: i64) -> String {
 pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> PageResult {
     let no: i64 = no.parse().map_err(|_| console.not_found())?;
     let view = console.unlocked_view().await?;
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let found = audit::find(&console, no, 1).await.map_err(|error| console.error_page(error))?;
     let Some(action) = found.first().filter(|action| action.no == no) else {
         let banner = Banner::new("look", "Action not found.", "The audit log has no entry with this ID.");
@@ -29,7 +30,27 @@ pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> Pag
     let entry =
         audit::entries(&console, &view, &found).await.map_err(|error| console.error_page(error))?.remove(0);
     let banner = banner(action, &entry);
-    Ok(console.page("done.html", "", &CommandLine::new("actions"), &banner, failed, context! { entry }))
+    Ok(console.page(
+        "done.html",
+        "",
+        &CommandLine::new("actions"),
+        &banner,
+        &view,
+        context! { entry, links => links(action, &entry) },
+    ))
+}
+
+/// Returns labelled links to what the action was about.
+fn links(action: &Action, entry: &Entry) -> Vec<(String, String)> {
+    let named = |option| entry.command.iter().flat_map(move |command| command.values(option));
+    let queues = named("queue").chain(named("to")).map(|name| (format!("Queue {name}"), queue::path(name)));
+    let endpoints =
+        named("endpoint").map(|id| (format!("Endpoint {id}"), url("/endpoints", &[("id", id.to_owned())])));
+    let schedule = matches!(ActionKind::of(action), ActionKind::Schedule(_)).then(|| {
+        (format!("Schedule {}", action.filter), url("/schedule", &[("name", action.filter.clone())]))
+    });
+    let undone = undone_action(action).map(|no| (format!("Action {no}"), path(no)));
+    queues.chain(endpoints).chain(schedule).chain(undone).collect()
 }
 
 fn banner(action: &Action, entry: &Entry) -> Banner {
@@ -46,6 +67,7 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
                 true => {
                     "Resume the action to change the remaining events, or abort it to leave them as they are."
                 }
+                false if action.events == 0 => "Nothing was changed.",
                 false => "The remaining events were not changed.",
             };
             (format!("{}: {}.", entry.state, entry.title), text)
@@ -67,6 +89,8 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
 fn result(action: &Action) -> &'static str {
     match ActionKind::of(action) {
         ActionKind::Limit => "The queue's page shows the limits that are in force now.",
+        ActionKind::Schedule(ScheduleAction::Run) => "The schedule's page shows the result of the run.",
+        ActionKind::ForgetTenant => "The store has no record of this tenant any more.",
         _ if action.events == 0 => "No events were changed.",
         ActionKind::Change(ChangeKind::Discard | ChangeKind::Cancel) if action.events == 1 => {
             "This event will not be delivered."

@@ -5,19 +5,26 @@ use std::collections::BTreeMap;
 use axum::extract::Query;
 use axum::response::Response;
 use minijinja::Value;
-use outbox_admin::actions::endpoints::Repair;
+use minijinja::value::merge_maps;
+use outbox_admin::actions::endpoints::backfills;
+use outbox_admin::command_line::CommandLine;
 use outbox_admin::endpoint_list::{
-    EndpointList, EndpointSearch, event_types_summary, parse_state, state_since, waiting_summary,
+    EndpointList, EndpointSearch, ListedEndpoint, delivery_count, event_types_summary, parse_state,
+    state_since,
 };
 use outbox_admin::format::{capitalized, counted, duration, number, since};
 use outbox_admin::input::filter;
 use outbox_admin::status::view::{View, with_timeout};
-use outbox_store::routing::{EndpointCounts, EndpointHealth, EndpointState};
+use outbox_admin::why::rules::reasons;
+use outbox_store::EventFilter;
+use outbox_store::routing::{EndpointCounts, EndpointState};
 use time::OffsetDateTime;
 
-use super::fields::invalid_value;
+use super::diagnosis::Diagnosis;
+use super::fields::{Fields, InvalidValue, require_known_names, url};
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
+use super::vocabulary::Vocabulary;
 
 /// Maximum number of endpoints on the page.
 const MAX_ENDPOINTS: u32 = 200;
@@ -27,48 +34,58 @@ pub(super) async fn page(
     Query(params): Query<BTreeMap<String, String>>,
 ) -> PageResult {
     let view = console.unlocked_view().await?;
-    list(&console, &view, &params).await.map_err(|error| console.error_page(error))
+    let counts = async { with_timeout(console.store.routing()?.endpoint_counts()).await };
+    let counts = counts.await.map_err(|error| console.error_page(error.into()))?;
+    let names: Vec<_> = counts.iter().map(|counts| &counts.queue).collect();
+    let form = context! { fields => params, names, states => EndpointState::ALL.map(EndpointState::name) };
+    let page = list(&console, &view, &params, &counts, form.clone()).await;
+    page.map_err(|error| console.form_error("endpoints.html", "endpoints", &view, error, form))
 }
 
 async fn list(
     console: &ConsoleRequest,
     view: &View,
     params: &BTreeMap<String, String>,
+    counts: &[EndpointCounts],
+    form: Value,
 ) -> Result<Response, PageError> {
     let search = parse_search(params)?;
     let list = with_timeout(search.run(&*console.store, MAX_ENDPOINTS)).await?;
-    let counts = with_timeout(console.store.routing()?.endpoint_counts()).await?;
-    let values = context! {
-        endpoints => list.with_waiting().map(|(endpoint, waiting)| row(endpoint, waiting, &list.table)).collect::<Vec<_>>(),
-        fields => context! {
-            id => search.id,
-            queue => search.queue,
-            tenant => search.tenant,
-            status => search.state.map(EndpointState::name),
-        },
-        names => counts.iter().map(|counts| &counts.queue).collect::<Vec<_>>(),
-        states => EndpointState::ALL.map(EndpointState::name),
-    };
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    Ok(console.page(
-        "endpoints.html",
-        "endpoints",
-        &search.command(),
-        &banner(&list, &counts),
-        failed,
-        values,
-    ))
+    if list.endpoints.is_empty() {
+        let mut named = EventFilter::default();
+        (named.queue, named.endpoint) = (search.queue.clone(), search.id.clone());
+        require_known_names(console, &named).await?;
+    }
+    let (mut banner, reasons) = (banner(&list, counts), reasons(view));
+    // Deliveries also stop if their fan-out does.
+    let targets = counts.iter().map(|counts| counts.queue.as_str()).filter(|_| !list.is_filtered);
+    let queues = targets.flat_map(|queue| {
+        [queue].into_iter().chain(view.configured.feeds_of(queue).map(|feed| feed.source()))
+    });
+    let diagnosis =
+        queues.map(|queue| Diagnosis::of(view, &reasons, Some(queue))).find(Diagnosis::is_headline);
+    if let Some(diagnosis) = &diagnosis {
+        let own = std::mem::replace(&mut banner, diagnosis.banner(Vocabulary::Event, String::new()));
+        banner.lines.extend([own.title].into_iter().chain(own.lines));
+    }
+    let endpoints: Vec<_> = list.endpoints.iter().map(|listed| row(view, listed)).collect();
+    let problems = diagnosis.map_or_else(|| context! {}, |diagnosis| diagnosis.values(view));
+    let values = context! { endpoints, ..merge_maps([form, problems]) };
+    Ok(console.page("endpoints.html", "endpoints", &search.command(), &banner, view, values))
 }
 
-fn parse_search(params: &BTreeMap<String, String>) -> Result<EndpointSearch, PageError> {
-    let get = |name: &str| params.get(name).filter(|value| !value.is_empty());
-    let id = get("id").map(|id| filter::endpoint(id).map_err(|why| invalid_value("ID", id, why)));
+/// Ignores the whitespace around typed text. A link with `exact` keeps that of its tenant.
+fn parse_search(params: &BTreeMap<String, String>) -> Result<EndpointSearch, InvalidValue> {
+    let exact = |name: &str| params.get(name).map(String::as_str).filter(|value| !value.is_empty());
+    let typed = |name: &str| exact(name).map(str::trim).filter(|value| !value.is_empty());
+    let id = typed("id").map(|id| filter::endpoint(id).map_err(|why| InvalidValue::new("Endpoint", id, why)));
     let state =
-        get("status").map(|state| parse_state(state).map_err(|why| invalid_value("State", state, why)));
+        typed("status").map(|state| parse_state(state).map_err(|why| InvalidValue::new("State", state, why)));
     Ok(EndpointSearch {
         id: id.transpose()?,
-        queue: get("queue").cloned(),
-        tenant: get("tenant").cloned(),
+        queue: exact("queue").map(str::to_owned),
+        tenant: if params.contains_key("exact") { exact("tenant") } else { typed("tenant") }
+            .map(str::to_owned),
         state: state.transpose()?,
     })
 }
@@ -90,9 +107,10 @@ fn banner(list: &EndpointList, counts: &[EndpointCounts]) -> Banner {
         number(failing),
         number(disabled)
     );
+    let needs_repair = list.endpoints.iter().any(|listed| listed.repair.is_some());
     let mut banner = match (list.is_filtered, list.endpoints.len() as u64) {
         (false, _) => Banner::new(
-            if failing > 0 { "warn" } else { "ok" },
+            if needs_repair || list.warnings().next().is_some() { "warn" } else { "ok" },
             summary,
             "Failing and disabled endpoints are listed first.",
         ),
@@ -114,24 +132,33 @@ fn banner(list: &EndpointList, counts: &[EndpointCounts]) -> Banner {
     banner
 }
 
-fn row(endpoint: &EndpointHealth, waiting: u64, table: &str) -> Value {
-    let (icon, cls) = match endpoint.state() {
-        EndpointState::Healthy => ("ok", "ok"),
-        EndpointState::Failing => ("warn", "warn"),
-        EndpointState::Disabled => ("bad", "bad"),
+fn row(view: &View, listed: &ListedEndpoint) -> Value {
+    let ListedEndpoint { health: endpoint, waiting, history, repair } = listed;
+    let icon = match endpoint.state() {
+        EndpointState::Healthy if repair.is_none() => "ok",
+        EndpointState::Healthy | EndpointState::Failing => "warn",
+        EndpointState::Disabled => "bad",
     };
+    let backfill = |filter: EventFilter| {
+        let href = Fields::from_filter(&filter, None).url("/ask", &[("what", "backfill".to_owned())]);
+        context! { href, queue => filter.queue, command => CommandLine::new("replay").filter(&filter, None) }
+    };
+    // The table does not keep the time of a disabling that has ended.
+    let backfills = backfills(&view.configured, endpoint, endpoint.disabled_at.or(history.created_at));
+    let retry = url("/ask", &[("what", "retry-all".to_owned()), ("endpoint", endpoint.id.clone())]);
     context! {
         icon,
-        cls,
         id => endpoint.id,
         queue => endpoint.queue,
         tenant => endpoint.tenant,
         types => event_types_summary(endpoint),
-        state => capitalized(endpoint.state().name()),
+        state => capitalized(listed.state_label()),
         since => state_since(endpoint).map(OffsetDateTime::unix_timestamp),
-        waiting => waiting_summary(waiting),
+        waiting => delivery_count(*waiting),
+        failed => delivery_count(history.dead_letters),
+        backfills => backfills.into_iter().map(backfill).collect::<Vec<_>>(),
         next_request => endpoint.paused_until.map(|end| duration(since(end, OffsetDateTime::now_utc()))),
         error => endpoint.last_error,
-        repair => Repair::of(endpoint, table).map(|repair| context! { sql => repair.sql, command => repair.command }),
+        repair => repair.as_ref().map(|repair| context! { sql => repair.sql, command => repair.command, href => retry }),
     }
 }

@@ -38,13 +38,15 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
         .await
         .map_err(|error| console.error_page(error.into()))?
         .ok_or_else(missing)?;
+    if !console.settings.payloads {
+        found.hide_results(&view);
+    }
     let copies = Copies::of(&*console.store, &view, &found.history)
         .await
         .map_err(|error| console.error_page(error.into()))?;
-    let copy_row =
-        |copy: &ListedCopy| context! { endpoint => copy.endpoint, row => Row::of(&view, &copy.event, None) };
+    let copy_row = |copy: &ListedCopy| context! { endpoint => copy.endpoint, row => Row::of(&console, &view, &copy.event, None) };
     let (words, key) = (Vocabulary::of(&view, [&found.history.event.queue]), own_key(&found.history.event));
-    let story = steps(&found.history, words);
+    let story = steps(&found, words);
     let latest_output = story.iter().rposition(|step| !step.output.is_empty()).map(|index| index + 1);
     let story = Value::from(Serde(story));
     // Only the history shows the output that follows an error's first line.
@@ -54,8 +56,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
     event.is_behind &= key.is_some();
     let (why, event) = (found.why(&view), &found.history.event);
     let banner = Banner::new(icon(event.state).0, why.title.clone(), why.text.clone());
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let chain: Vec<Row> = found.key.iter().map(|other| Row::of(&view, other, None)).collect();
+    let chain: Vec<Row> = found.key.iter().map(|other| Row::of(&console, &view, other, None)).collect();
     let job = found.job(&view);
     let values = context! {
         id => id.to_string(),
@@ -66,6 +67,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
         latest_output,
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
         key,
+        tenant => event.tenant,
         chain,
         chain_note => found.key_note(),
         copies => copies.listed.iter().map(copy_row).collect::<Vec<_>>(),
@@ -80,7 +82,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
         audit_entries => found.history.actions,
     };
     let equivalent = CommandLine::new("show").operand(id).flag("payload", console.settings.payloads);
-    Ok(console.page("event.html", "", &equivalent, &banner, failed, values))
+    Ok(console.page("event.html", "", &equivalent, &banner, &view, values))
 }
 
 #[derive(Serialize)]
@@ -176,6 +178,8 @@ fn facts(found: &EventDetails, words: Vocabulary) -> Vec<(&'static str, String)>
     facts.extend(history.destination.clone().map(|value| ("Destination", value)));
     let is_result = words == Vocabulary::Job && event.state == EventState::Delivered;
     let receipt = event.receipt.clone().filter(|_| merged_into(event).is_none());
+    let receipt =
+        receipt.or_else(|| found.is_result_hidden.then(|| "Hidden by console.payloads = false".to_owned()));
     facts.extend(receipt.map(|value| (if is_result { "Result" } else { "Receipt" }, value)));
     facts
 }

@@ -1,21 +1,23 @@
 //! The Failed page: dead letters grouped by error, with buttons to retry or discard each group.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use axum::extract::Query;
+use axum::response::Response;
 use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{events_waiting, number};
+use outbox_admin::format::events_waiting;
 use outbox_admin::input::filter::own_key;
-use outbox_admin::status::groups::{self, Group};
+use outbox_admin::status::dead_letters::DeadLetters;
+use outbox_admin::status::groups::Group;
+use outbox_admin::status::view::View;
 use outbox_store::{ChangeKind, EventFilter};
 use serde::Serialize;
 use time::OffsetDateTime;
 
 use super::charts::spark;
-use super::confirm::effect;
-use super::fields::Fields;
-use super::render::{Banner, PageResult, context};
+use super::fields::{Fields, require_known_names};
+use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 
@@ -29,72 +31,85 @@ pub(super) async fn page(
     console: ConsoleRequest,
     Query(params): Query<BTreeMap<String, String>>,
 ) -> PageResult {
-    let error_page = |error| console.error_page(error);
+    let view = console.unlocked_view().await?;
     let page = params.get("page").and_then(|page| page.parse::<usize>().ok()).unwrap_or(1);
     let fields = Fields::from_user_input(params);
-    let filter = fields.filter().map_err(error_page)?;
-    let view = console.unlocked_view().await?;
-    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
-    let (mut groups, is_complete) = groups::groups(admin, &filter, fields.group())
-        .await
-        .map_err(|error| console.error_page(error.into()))?;
+    let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
+    let form = context! { fields, names, here => "/failures" };
+    let page = list(&console, &view, &fields, page, form.clone()).await;
+    page.map_err(|error| console.form_error("failures.html", "failures", &view, error, form))
+}
+
+async fn list(
+    console: &ConsoleRequest,
+    view: &View,
+    fields: &Fields,
+    page: usize,
+    form: Value,
+) -> Result<Response, PageError> {
+    let filter = fields.filter()?;
+    let found = DeadLetters::list(console.admin()?, &view.queues, &filter, fields.group()).await?;
+    if found.count == 0 {
+        require_known_names(console, &filter).await?;
+    }
     let behind: HashMap<uuid::Uuid, u64> =
         view.blocked.iter().filter_map(|key| Some((key.head.as_ref()?.0, key.waiting))).collect();
     let holds = |group: &Group| group.events.iter().filter_map(|event| behind.get(&event.id)).sum::<u64>();
-    // If other events are waiting behind a group's dead letters, list that group first.
-    groups.sort_by_key(|group| holds(group) == 0);
-    let count: u64 = groups.iter().map(|group| group.count).sum();
-    let holding = groups.iter().filter(|group| holds(group) > 0).count();
-    let words = Vocabulary::of(&view, filter.queue.iter().chain(groups.iter().map(|group| &group.queue)));
-    let banner = banner(count, holding, is_complete, filter == EventFilter::default(), words);
-    let now = OffsetDateTime::now_utc();
+    // The first page has the newest error and each queue's largest group, however many groups another queue has.
+    let (newest, mut queues) = (found.newest().map(|group| &group.group_id), HashSet::new());
+    let mut groups: Vec<(&Group, u64)> = found.groups.iter().map(|group| (group, holds(group))).collect();
+    groups.sort_by_cached_key(|(group, holds)| {
+        (*holds == 0, !queues.insert(&group.queue) && Some(&group.group_id) != newest)
+    });
+    let words =
+        Vocabulary::of(view, filter.queue.iter().chain(found.groups.iter().map(|group| &group.queue)));
+    let is_blocking = groups.first().is_some_and(|(_, holds)| *holds > 0);
+    let banner = banner(&found, is_blocking, fields.non_empty().is_empty(), words);
     let pages = groups.len().div_ceil(PAGE_SIZE).max(1);
     let page = page.clamp(1, pages);
     let link = |page: usize| fields.url("/failures", &[("page", page.to_string())]);
-    let (previous, next) = ((page > 1).then(|| link(page - 1)), (page < pages).then(|| link(page + 1)));
-    let shown: Vec<GroupRow> = groups
-        .iter()
-        .skip((page - 1) * PAGE_SIZE)
-        .take(PAGE_SIZE)
-        .enumerate()
-        .map(|(index, group)| {
-            let words = Vocabulary::of(&view, [&group.queue]);
-            GroupRow::of(group, &filter, holds(group), now, index == 0, words)
-        })
-        .collect();
-    let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
+    let back = fields.url("/failures", &[]);
+    let row = |(group, holds): &(&Group, u64)| GroupRow {
+        is_newest: groups.len() > 1 && Some(&group.group_id) == newest,
+        ..GroupRow::of(group, &filter, *holds, &back, Vocabulary::of(view, [&group.queue]))
+    };
+    let values = context! {
+        groups => groups.iter().skip((page - 1) * PAGE_SIZE).take(PAGE_SIZE).map(row).collect::<Vec<_>>(),
+        previous => (page > 1).then(|| link(page - 1)),
+        next => (page < pages).then(|| link(page + 1)),
+        is_sampled => found.groups.iter().any(|group| group.is_estimate),
+        ..form
+    };
     let equivalent = CommandLine::new("failed groups").filter(&filter, fields.group());
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { groups => shown, previous, next, fields, names, here => "/failures" };
-    Ok(console.page("failures.html", "failures", &equivalent, &banner, failed, values))
+    Ok(console.page("failures.html", "failures", &equivalent, &banner, view, values))
 }
 
-fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool, words: Vocabulary) -> Banner {
-    if count == 0 {
-        let title = if is_all { "No failed events." } else { "No matching failed events." };
-        return Banner::new(
-            "ok",
-            words.reword(title),
-            words.reword("Events that have failed permanently appear here."),
-        );
-    }
-    let more = if is_complete { "" } else { "More than " };
-    let others = if holding == 0 { "" } else { " Later events are blocked." };
-    let title = format!("{more}{} failed.{others}", words.count(count));
-    let text =
-        "Review each group, then retry or discard it. Groups that block other events are listed first.";
-    Banner::new("warn", words.reword(&title), words.reword(text))
-}
-
-/// A Retry or Discard button for a group of dead letters, with its confirmation form.
-#[derive(Serialize)]
-struct GroupAction {
-    label: String,
-    question: String,
-    text: String,
-    button: String,
-    command: CommandLine,
-    fields: Vec<(&'static str, String)>,
+fn banner(found: &DeadLetters, is_blocking: bool, is_all: bool, words: Vocabulary) -> Banner {
+    let (icon, title, text) = match found.count {
+        0 if is_all => {
+            ("ok", "No failed events.".to_owned(), "Events that have failed permanently appear here.")
+        }
+        0 => (
+            "look",
+            "No matching failed events.".to_owned(),
+            "Other events may have failed. Clear the filters to see them.",
+        ),
+        count => {
+            let qualifier = if !found.is_complete {
+                "At least "
+            } else if found.is_estimate {
+                "About "
+            } else {
+                ""
+            };
+            let others = if is_blocking { " Later events are blocked." } else { "" };
+            let text = "Review each group, then retry or discard it. Groups that block other events are listed first.";
+            ("warn", format!("{qualifier}{} failed.{others}", words.count(count)), text)
+        }
+    };
+    let mut banner = Banner::new(icon, words.reword(&title), words.reword(text));
+    banner.lines.extend(found.caveats());
+    banner
 }
 
 #[derive(Serialize)]
@@ -108,9 +123,9 @@ struct Row {
 #[derive(Serialize)]
 struct GroupRow {
     group_id: String,
-    noun: Vocabulary,
-    open: bool,
-    count: u64,
+    count: String,
+    is_estimate: bool,
+    is_newest: bool,
     error: String,
     event_type: String,
     queue: String,
@@ -120,79 +135,68 @@ struct GroupRow {
     last: i64,
     command: CommandLine,
     all: String,
-    asks: Vec<GroupAction>,
+    /// The label and the confirmation page of each change.
+    changes: [(String, String); 2],
     events: Vec<Row>,
+    /// Whether `events` are the group's latest, and not from a sample.
+    are_latest: bool,
 }
 
 impl GroupRow {
-    fn of(
-        group: &Group,
-        search: &EventFilter,
-        holds: u64,
-        now: OffsetDateTime,
-        open: bool,
-        words: Vocabulary,
-    ) -> Self {
-        // Exclude events that fail after the page is rendered, because the operator has not seen them.
-        let mut search = search.clone();
-        search.until.get_or_insert(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
-        let (these, filter) = (words.reword(&these(group.count)), group.filter(&search));
+    fn of(group: &Group, search: &EventFilter, holds: u64, back: &str, words: Vocabulary) -> Self {
+        let filter = group.filter(search);
         let selection = Fields::from_filter(&filter, Some(&group.group_id));
-        let command = |what| CommandLine::for_change(what).filter(&filter, Some(&group.group_id));
-        let event_type = group.event_type.clone().unwrap_or_else(|| "(no type)".to_owned());
-        let fields = |what: ChangeKind| {
-            let mut fields = selection.non_empty();
-            let own = [("what", what.name().to_owned()), ("expect", group.count.to_string())];
-            fields.extend(own);
-            fields
+        let these = match group.count {
+            _ if group.is_estimate => "this group".to_owned(),
+            1 => words.reword("this event"),
+            _ => format!("these {}", group.figure()),
         };
-        let ask = |what: ChangeKind, verb: &str| GroupAction {
-            label: format!("{verb} {these}"),
-            question: format!("{verb} {} of type {event_type}?", words.count(group.count)),
-            text: words.reword(effect(what, group.count)),
-            button: format!("{verb} {}", words.count(group.count)),
-            command: command(what),
-            fields: fields(what),
+        let change = |(verb, what): (&str, ChangeKind)| {
+            (
+                format!("{verb} {these}"),
+                selection.url("/ask", &[("what", what.name().to_owned()), ("back", back.to_owned())]),
+            )
         };
-        let hours = (0..24).map(|hour| {
-            let (from, to) = (now - time::Duration::hours(24 - hour), now - time::Duration::hours(23 - hour));
-            group.events.iter().filter(|event| event.at() >= from && event.at() < to).count() as u64
-        });
         let row = |event: &outbox_store::StoredEvent| Row {
             id: event.id.to_string(),
             key: own_key(event),
             at: event.at().unix_timestamp(),
             tries: event.retry_count,
         };
+        let listed = if group.latest > 0 { &group.events[..group.latest] } else { &group.events };
         Self {
-            noun: words,
-            open,
-            count: group.count,
+            count: group.figure(),
+            is_estimate: group.is_estimate,
+            is_newest: false,
             error: if group.error.is_empty() {
                 "No error was recorded".to_owned()
             } else {
                 group.error.clone()
             },
             group_id: group.group_id.clone(),
-            event_type: event_type.clone(),
+            event_type: group.event_type.clone().unwrap_or_else(|| "(no type)".to_owned()),
             queue: group.queue.clone(),
             holds: (holds > 0).then(|| words.reword(&events_waiting(holds))),
-            hours: Value::from_safe_string(spark(
-                &hours.collect::<Vec<_>>(),
-                3.0,
-                "Failures in the last 24 hours",
-                "",
-            )),
+            hours: Value::from_safe_string(spark(&per_hour(group), 3.0, "Failures in the last 24 hours", "")),
             first: group.first.unix_timestamp(),
             last: group.last.unix_timestamp(),
-            command: command(ChangeKind::Retry),
+            command: CommandLine::for_change(ChangeKind::Retry).filter(&filter, Some(&group.group_id)),
             all: selection.url("/events", &[]),
-            asks: vec![ask(ChangeKind::Retry, "Retry"), ask(ChangeKind::Discard, "Discard")],
-            events: group.events.iter().take(MAX_EVENTS_PER_GROUP).map(row).collect(),
+            changes: [("Retry", ChangeKind::Retry), ("Discard", ChangeKind::Discard)].map(change),
+            events: listed.iter().take(MAX_EVENTS_PER_GROUP).map(row).collect(),
+            are_latest: group.latest > 0,
         }
     }
 }
 
-fn these(count: u64) -> String {
-    if count == 1 { "this event".to_owned() } else { format!("these {}", number(count)) }
+/// Counts the group's failures in each of the last 24 hours, oldest first. A sampled event stands for several.
+fn per_hour(group: &Group) -> [u64; 24] {
+    let (now, mut hours) = (OffsetDateTime::now_utc(), [0; 24]);
+    let weight = (group.count - group.latest as u64) / (group.events.len() - group.latest).max(1) as u64;
+    for (index, event) in group.events.iter().enumerate() {
+        if let Some(hour) = 23_usize.checked_sub((now - event.at()).whole_hours().max(0) as usize) {
+            hours[hour] += if index < group.latest { 1 } else { weight };
+        }
+    }
+    hours
 }

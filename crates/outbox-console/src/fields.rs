@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use outbox_admin::format::{capitalized, sentence, timestamp};
 use outbox_admin::input::filter;
+use outbox_admin::input::names::require_known;
 use outbox_admin::input::status::Status;
-use outbox_store::{EventFilter, Phase};
+use outbox_store::{EventFilter, Phase, StoreError};
 use serde::Serialize;
 
-use super::render::{Banner, PageError};
+use super::render::PageError;
+use super::request::ConsoleRequest;
 
 /// The unparsed fields of the search form.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -18,7 +20,10 @@ pub(super) struct Fields {
     pub(super) queue: String,
     #[serde(rename = "type")]
     pub(super) event_type: String,
+    /// Selects the work without a type, because an empty field selects every type.
+    untyped: String,
     pub(super) key: String,
+    pub(super) tenant: String,
     endpoint: String,
     pub(super) error: String,
     group: String,
@@ -49,7 +54,9 @@ impl Fields {
             id: take("id"),
             queue: take("queue"),
             event_type: take("type"),
+            untyped: take("untyped"),
             key: take("key"),
+            tenant: take("tenant"),
             endpoint: take("endpoint"),
             error: take("error"),
             group: take("group"),
@@ -67,6 +74,8 @@ impl Fields {
             queue: text(&filter.queue),
             event_type: text(&filter.event_type),
             key: filter.key.as_ref().map(filter::key_text).unwrap_or_default(),
+            untyped: if filter.event_type.as_deref() == Some("") { "yes" } else { "" }.to_owned(),
+            tenant: text(&filter.tenant),
             endpoint: text(&filter.endpoint),
             error: text(&filter.error),
             group: group.unwrap_or_default().to_owned(),
@@ -82,24 +91,25 @@ impl Fields {
     }
 
     /// Parses the fields into a filter.
-    pub(super) fn filter(&self) -> Result<EventFilter, PageError> {
+    pub(super) fn filter(&self) -> Result<EventFilter, InvalidValue> {
         let text = |value: &String| (!value.is_empty()).then(|| value.clone());
-        let time = |name: &str, value: &String| match value.as_str() {
+        let time = |name, value: &String| match value.as_str() {
             "" => Ok(None),
-            value => filter::time(value).map(Some).map_err(|why| invalid_value(name, value, &why)),
+            value => filter::time(value).map(Some).map_err(|why| InvalidValue::new(name, value, &why)),
         };
         let mut found = EventFilter::default();
         for id in self.id.split(',').filter(|id| !id.is_empty()) {
             let id = id.trim();
-            found.ids.push(id.parse().map_err(|_| invalid_value("ID", id, "expected a UUID"))?);
+            found.ids.push(id.parse().map_err(|_| InvalidValue::new("ID", id, "expected a UUID"))?);
         }
         found.queue = text(&self.queue);
-        found.event_type = text(&self.event_type);
+        found.event_type = text(&self.event_type).or_else(|| text(&self.untyped).map(|_| String::new()));
+        found.tenant = text(&self.tenant);
         if !self.key.is_empty() {
-            found.key = Some(filter::key(&self.key).map_err(|why| invalid_value("Key", &self.key, why))?);
+            found.key = Some(filter::key(&self.key).map_err(|why| InvalidValue::new("Key", &self.key, why))?);
         }
         if !self.endpoint.is_empty() {
-            let invalid = |why| invalid_value("Endpoint", &self.endpoint, why);
+            let invalid = |why| InvalidValue::new("Endpoint", &self.endpoint, why);
             found.endpoint = Some(filter::endpoint(&self.endpoint).map_err(invalid)?);
             if found.key.is_some() {
                 return Err(invalid(
@@ -109,7 +119,7 @@ impl Fields {
         }
         found.error = text(&self.error);
         if !self.status.is_empty() {
-            let invalid = |why: &str| invalid_value("State", &self.status, why);
+            let invalid = |why: &str| InvalidValue::new("State", &self.status, why);
             match Status::parse(&self.status).map_err(|why| invalid(&why))? {
                 Status::Cancelled => return Err(invalid("search for discarded, which includes cancelled")),
                 status => status.narrow(&mut found),
@@ -126,7 +136,9 @@ impl Fields {
             ("id", &self.id),
             ("queue", &self.queue),
             ("type", &self.event_type),
+            ("untyped", &self.untyped),
             ("key", &self.key),
+            ("tenant", &self.tenant),
             ("endpoint", &self.endpoint),
             ("error", &self.error),
             ("group", &self.group),
@@ -156,7 +168,7 @@ pub(super) fn status_name(filter: &EventFilter) -> Option<&'static str> {
 }
 
 /// The unparsed search fields for jobs. As on the command line, they cannot select events for a change.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(super) struct JobFields {
     expired: String,
     attempts_left: String,
@@ -175,32 +187,79 @@ impl JobFields {
     }
 
     /// Parses the fields and adds them to `filter`.
-    pub(super) fn narrow(&self, mut filter: EventFilter) -> Result<EventFilter, PageError> {
+    pub(super) fn narrow(&self, mut filter: EventFilter) -> Result<EventFilter, InvalidValue> {
         filter.expired = match self.expired.as_str() {
             "" => false,
             "yes" => true,
-            other => return Err(invalid_value("Lease", other, "expected expired=yes")),
+            other => return Err(InvalidValue::new("Lease", other, "expected expired=yes")),
         };
         if !self.attempts_left.is_empty() {
             let invalid =
-                |_| invalid_value("Attempts left", &self.attempts_left, "expected a number, such as 1");
+                |_| InvalidValue::new("Attempts left", &self.attempts_left, "expected a number, such as 1");
             filter.attempts_left = Some(self.attempts_left.parse().map_err(invalid)?);
         }
         Ok(filter)
     }
 }
 
-pub(super) fn invalid_value(name: &str, value: &str, why: &str) -> PageError {
-    let banner =
-        Banner::new("warn", format!("Invalid value for {name}: {value}"), sentence(&capitalized(why)));
-    PageError::Request(StatusCode::BAD_REQUEST, banner)
+/// A field of a form that the user has to correct.
+#[derive(Serialize)]
+pub(super) struct InvalidValue {
+    /// The templates show `text` beside the field with this label.
+    label: &'static str,
+    pub(super) title: String,
+    pub(super) text: String,
+    #[serde(skip)]
+    pub(super) status: StatusCode,
 }
 
-pub(super) fn url(page: &str, fields: &[(&'static str, String)]) -> String {
+impl InvalidValue {
+    pub(super) fn new(label: &'static str, value: &str, why: &str) -> Self {
+        let (title, text) = (format!("Invalid value for {label}: {value}"), sentence(&capitalized(why)));
+        Self { label, title, text, status: StatusCode::BAD_REQUEST }
+    }
+}
+
+/// Rejects a filter whose queue, tenant or endpoint does not exist.
+pub(super) async fn require_known_names(
+    console: &ConsoleRequest,
+    filter: &EventFilter,
+) -> Result<(), PageError> {
+    let mut checked = EventFilter::default();
+    for (label, name) in
+        [("Queue", &filter.queue), ("Tenant", &filter.tenant), ("Endpoint", &filter.endpoint)]
+    {
+        let Some(name) = name else { continue };
+        let field = match label {
+            "Queue" => &mut checked.queue,
+            "Tenant" => &mut checked.tenant,
+            _ => &mut checked.endpoint,
+        };
+        *field = Some(name.clone());
+        match require_known(&*console.store, &console.configured(), &checked).await {
+            Ok(()) => {}
+            Err(error) if error.is::<StoreError>() => return Err(error.into()),
+            Err(error) => {
+                let (title, status) = (format!("{label} not found: {name}"), StatusCode::NOT_FOUND);
+                return Err(InvalidValue {
+                    title,
+                    status,
+                    ..InvalidValue::new(label, name, &error.to_string())
+                }
+                .into());
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn url(page: &str, fields: &[(&str, String)]) -> String {
     let encoded = |text: &str| {
         percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
     };
-    let query: Vec<String> =
-        fields.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
+    let query: Vec<String> = fields
+        .iter()
+        .map(|(name, value)| format!("{}={}", encoded(name).replace("%5F", "_"), encoded(value)))
+        .collect();
     if query.is_empty() { page.to_owned() } else { format!("{page}?{}", query.join("&")) }
 }

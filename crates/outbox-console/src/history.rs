@@ -1,8 +1,9 @@
 //! Builds the history on an event's page, with the error and output of each failed attempt.
 
 use outbox_admin::format::timestamp;
+use outbox_admin::why::explain::EventDetails;
+use outbox_store::EventState;
 use outbox_store::stored_error::StoredError;
-use outbox_store::{EventHistory, EventState};
 use serde::Serialize;
 use time::OffsetDateTime;
 
@@ -28,8 +29,8 @@ impl<'a> Step<'a> {
 }
 
 /// Returns the steps, oldest first.
-pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> {
-    let event = &history.event;
+pub(super) fn steps(found: &EventDetails, words: Vocabulary) -> Vec<Step<'_>> {
+    let (history, event) = (&found.history, &found.history.event);
     let mut steps = vec![Step::new(event.created_at, "new", "Enqueued".to_owned(), "")];
     // Count backwards, because old attempts are deleted, and an operator's retry resets the count.
     for (index, attempt) in history.tries.iter().enumerate() {
@@ -54,9 +55,14 @@ pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> 
     let (summary, output) =
         split_error(event.last_error.as_deref().filter(|error| !is_listed(error)).unwrap_or_default());
     if let Some(at) = event.settled_at {
-        let (icon, cls) = icon(event.state);
+        let restore = found.restored_by();
+        let (icon, cls) = if restore.is_some() { ("hand", "mid") } else { icon(event.state) };
+        let label = restore.map_or_else(
+            || "Failed".to_owned(),
+            |action| format!("Restored as a dead letter by {}", action.who),
+        );
         let (text, output) = match event.state {
-            EventState::Failed => (labelled("Failed", summary), output),
+            EventState::Failed => (labelled(&label, summary), output),
             _ => (describe(event, words), ""),
         };
         steps.push(Step { cls, ..Step::new(at, icon, text, output) });

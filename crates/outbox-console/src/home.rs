@@ -24,10 +24,9 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let diagnosis = Diagnosis::of(&view, &reasons, None);
     let queues: Vec<QueueRow> =
         used_queues(&view).map(|queue| QueueRow::of(&view, &reasons, queue)).collect();
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let banner = banner(&view, &diagnosis, &queues);
-    let values = context! { problems => diagnosis.problems(&view), notes => diagnosis.notes(&view), queues };
-    Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
+    let values = context! { queues, ..diagnosis.values(&view) };
+    Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, &view, values))
 }
 
 fn banner(view: &View, diagnosis: &Diagnosis, queues: &[QueueRow]) -> Banner {
@@ -70,12 +69,13 @@ struct QueueRow {
     throughput: Value,
     ages: Value,
     fails: Value,
-    per_in: u64,
+    /// `None` if no process has watched the queue for the whole minute.
+    per_in: Option<u64>,
     per_out: u64,
     waiting: u64,
     is_estimate: bool,
     age: String,
-    failed: u64,
+    failed: String,
     #[serde(skip)]
     out: u64,
     has_jobs: bool,
@@ -93,6 +93,8 @@ impl QueueRow {
             let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
             into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);
         }
+        let minute_start = view.now.truncate_to_minute() - time::Duration::MINUTE;
+        let is_watched = view.serving(name).any(|process| process.heartbeat.started_at < minute_start);
         let served = match has_jobs {
             true => Some(WORKERS_SINK),
             false => view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink),
@@ -120,12 +122,12 @@ impl QueueRow {
             )),
             fails: Value::from_safe_string(spark(&failed, 5.0, "Failures in the last hour", "bad")),
             // Use the previous minute, because the current one is incomplete.
-            per_in: into[MINUTES - 2],
+            per_in: is_watched.then_some(into[MINUTES - 2]),
             per_out: out[MINUTES - 2],
             waiting: stats.pending + stats.processing,
             is_estimate: view.is_estimate(name),
             age: stats.oldest_pending_age.map_or_else(|| "–".to_owned(), duration),
-            failed: stats.failed,
+            failed: view.failed_count(Some(name)),
             out: out.iter().sum(),
             has_jobs,
         }

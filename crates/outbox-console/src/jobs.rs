@@ -1,6 +1,7 @@
 //! The Jobs page: the job queues with their counts, and all workers and schedules.
 
 use minijinja::Value;
+use minijinja::value::merge_maps;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, number};
 use outbox_admin::status::job_tables::{self, WORKER_HEADINGS};
@@ -39,15 +40,14 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let mut reasons = reasons(&view);
     reasons.retain(|reason| listed.iter().any(|queue| view.affects(reason, queue)));
     let diagnosis = Diagnosis::of(&view, &reasons, None);
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values =
-        context! { queues, problems => diagnosis.problems(&view), ..workers_and_schedules(&view, None) };
+        merge_maps([context! { queues }, diagnosis.values(&view), workers_and_schedules(&view, None)]);
     Ok(console.page(
         "jobs.html",
         "jobs",
         &CommandLine::new("jobs"),
         &banner(&view, &diagnosis),
-        failed,
+        &view,
         values,
     ))
 }

@@ -7,14 +7,16 @@ mod actions;
 mod audit;
 mod auth;
 mod backlog;
+mod change;
 mod charts;
-mod confirm;
 mod diagnosis;
 mod done;
+mod endpoint_repair;
 mod endpoints;
 mod event;
 mod failures;
 mod fields;
+mod forms;
 mod history;
 mod home;
 mod jobs;
@@ -30,6 +32,7 @@ mod render;
 mod request;
 mod rows;
 mod schedule;
+mod scope;
 mod search;
 mod settings;
 mod state;
@@ -88,8 +91,9 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/events", get(search::page))
         .route("/event/{id}", get(event::page))
         .route("/audit", get(audit::page))
-        .route("/ask", get(confirm::page).post(confirm::page))
-        .route("/do", post(actions::act))
+        .route("/ask", get(forms::ask).post(forms::ask))
+        .route("/do", post(forms::submit))
+        .route("/logout", post(login::sign_out))
         .route("/done/{action}", get(done::page))
         .layer(middleware::from_fn_with_state(Arc::clone(&console), login::require_access))
         .route("/login", get(login::follow_link).post(login::submit))

@@ -1,16 +1,17 @@
-//! The sign-in form, and the middleware that protects all other pages.
+//! Signing in and out, and the middleware that protects all other pages.
 
 use std::collections::HashMap;
 
-use axum::extract::{Form, Query, Request};
+use axum::extract::{Form, FromRequest, Query, Request};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 
-use super::auth::{Denied, expired_cookie, session_cookie};
+use super::auth::Denied;
+use super::forms::Params;
 use super::render;
-use super::render::context;
-use super::request::ConsoleRequest;
+use super::render::{Banner, PageError, context};
+use super::request::{ConsoleRequest, is_local_path};
 use super::throttle::QUEUE_TIMEOUT;
 use super::token::AccessToken;
 
@@ -18,12 +19,29 @@ use super::token::AccessToken;
 pub(super) async fn require_access(console: ConsoleRequest, request: Request, next: Next) -> Response {
     let (headers, is_post) = (request.headers(), request.method() == Method::POST);
     if let Err(denied) = console.auth.authenticate(headers).await {
-        // A submitted form cannot be repeated by a redirect.
-        let page = request.uri().path_and_query().filter(|_| !is_post).map_or("/", |page| page.as_str());
-        return denial(&console, &denied, page);
+        if !is_post {
+            return denial(
+                &console,
+                &denied,
+                request.uri().path_and_query().map_or("/", |page| page.as_str()),
+            );
+        }
+        // A redirect cannot repeat a form, so it leads to the form's confirmation page.
+        let form = Form::from_request(request, &()).await.ok().map(|Form(pairs)| Params::new(pairs));
+        let form = form.filter(|form| !form.get("what").is_empty());
+        return denial(
+            &console,
+            &denied,
+            &form
+                .and_then(|form| form.short_address().or_else(|| form.back()))
+                .unwrap_or_else(|| "/".to_owned()),
+        );
     }
     if is_post && let Err(text) = console.auth.check_origin(headers) {
-        return (StatusCode::FORBIDDEN, text).into_response();
+        return console.error_page(PageError::Request(
+            StatusCode::FORBIDDEN,
+            Banner::new("hand", "Nothing was changed.", text),
+        ));
     }
     next.run(request).await
 }
@@ -55,20 +73,23 @@ pub(super) async fn follow_link(
 }
 
 async fn sign_in(console: &ConsoleRequest, headers: &HeaderMap, token: &str, next: &str) -> Response {
-    match console.auth.sign_in(token.trim()).await {
-        Ok(session) => {
-            let cookie = session_cookie(&session, &console.base, headers);
-            ([(header::SET_COOKIE, cookie)], console.redirect(next)).into_response()
-        }
+    match console.auth.sign_in(token.trim(), &console.base, headers).await {
+        Ok(cookies) => redirect_with(console, cookies, next),
         Err(Denied::NotSignedIn) => login_page(console, StatusCode::FORBIDDEN, Some("Invalid token."), next),
         Err(denied) => denial(console, &denied, next),
     }
 }
 
-/// Returns whether a redirect to `path` stays on this host. Browsers treat a backslash as a slash, and strip
-/// tabs and line breaks, which could turn a path into `//host`.
-fn is_local_path(path: &str) -> bool {
-    path.starts_with('/') && !path.starts_with("//") && !path.contains(|c: char| c == '\\' || c.is_control())
+pub(super) async fn sign_out(console: ConsoleRequest, headers: HeaderMap) -> Response {
+    match console.auth.sign_out(&console.base, &headers) {
+        Ok(cookies) => redirect_with(&console, cookies, "/"),
+        Err(denied) => denial(&console, &denied, "/"),
+    }
+}
+
+fn redirect_with(console: &ConsoleRequest, cookies: Vec<String>, next: &str) -> Response {
+    (AppendHeaders(cookies.into_iter().map(|cookie| (header::SET_COOKIE, cookie))), console.redirect(next))
+        .into_response()
 }
 
 /// Renders the sign-in form with the reason for the denial.
@@ -76,10 +97,8 @@ fn denial(console: &ConsoleRequest, denied: &Denied, next: &str) -> Response {
     match denied {
         Denied::NotSignedIn => login_page(console, StatusCode::UNAUTHORIZED, None, next),
         Denied::SessionEnded => {
-            let text = "Your session has expired, or the token has changed. Sign in again.";
-            // Delete the cookie, so that pages that refresh themselves do not keep the throttle busy.
-            let cookie = [(header::SET_COOKIE, expired_cookie(&console.base))];
-            (cookie, login_page(console, StatusCode::UNAUTHORIZED, Some(text), next)).into_response()
+            let text = "Your session has expired, or it belongs to another token. Sign in again.";
+            login_page(console, StatusCode::UNAUTHORIZED, Some(text), next)
         }
         Denied::Throttled => {
             let text = "The console is receiving too many invalid tokens. Try again in a few seconds.";
@@ -98,7 +117,9 @@ fn denial(console: &ConsoleRequest, denied: &Denied, next: &str) -> Response {
 /// Renders the sign-in form. `next` is the page to open after signing in.
 fn login_page(console: &ConsoleRequest, status: StatusCode, error: Option<&str>, next: &str) -> Response {
     let has_link = matches!(console.settings.token, AccessToken::Generated(_));
-    let page =
-        console.pages.render("login.html", context! { base => console.base_value(), error, next, has_link });
+    let page = console.pages.render(
+        "login.html",
+        context! { base => console.base_value(), error, next, has_link, is_action => console.is_action },
+    );
     (status, render::html(page)).into_response()
 }

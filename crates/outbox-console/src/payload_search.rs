@@ -3,8 +3,6 @@
 //! The console compares the bytes itself. No character therefore has a special meaning, and the result is the same on
 //! every database, whatever its encoding.
 
-use std::fmt::Write as _;
-
 use outbox_store::{AdminStore, FoundEvents, StoreError, StoredEvent, StoredPayload};
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -38,7 +36,7 @@ pub(super) async fn search(
     text: &str,
     limit: u32,
 ) -> Result<(FoundEvents, Progress), StoreError> {
-    let (spellings, mut progress) = (spellings(text), Progress::default());
+    let (text, mut progress) = (lower_case(text), Progress::default());
     let (mut matches, mut bytes_read) = (Vec::<StoredEvent>::new(), 0);
     let mut examined = 0;
     'search: for batch in candidates.events.chunks(BATCH_SIZE) {
@@ -56,7 +54,7 @@ pub(super) async fn search(
             match payload {
                 Some(StoredPayload::Bytes(bytes)) => {
                     bytes_read += bytes.len();
-                    matches.extend(contains(&bytes, &spellings).then(|| event.clone()));
+                    matches.extend(contains(&bytes, &text).then(|| event.clone()));
                 }
                 Some(StoredPayload::TooLarge(_)) => progress.skipped += 1,
                 None => {}
@@ -72,30 +70,24 @@ pub(super) async fn search(
     Ok((FoundEvents::of(matches, limit, candidates.is_complete && !is_stopped), progress))
 }
 
-/// Returns the ways in which a payload can contain `text`, in lower case: as it is, and as JSON encoders escape it. For
-/// example, Python writes `é` as `\u00e9`, and PHP also writes `/` as `\/`.
-fn spellings(text: &str) -> Vec<String> {
-    let quoted = serde_json::Value::from(text).to_string();
-    let json = &quoted[1..quoted.len() - 1];
-    let mut ascii = String::new();
-    for unit in json.encode_utf16() {
-        match u8::try_from(unit) {
-            Ok(byte) if byte < 0x7f => ascii.push(byte.into()),
-            _ => {
-                let _ = write!(ascii, "\\u{unit:04x}");
-            }
-        }
-    }
-    let mut spellings = Vec::from([text, json, &ascii, &ascii.replace('/', "\\/")].map(lower_case));
-    spellings.dedup();
-    spellings
+/// Returns whether the payload contains `text`, which must be in lower case.
+fn contains(payload: &[u8], text: &str) -> bool {
+    payload.utf8_chunks().map(|chunk| chunk.valid()).any(|chunk| {
+        lower_case(chunk).contains(text)
+            || chunk.contains('\\') && lower_case(&unescaped(chunk)).contains(text)
+    })
 }
 
-fn contains(payload: &[u8], spellings: &[String]) -> bool {
-    payload.utf8_chunks().any(|chunk| {
-        let text = lower_case(chunk.valid());
-        spellings.iter().any(|spelling| text.contains(spelling))
-    })
+/// Replaces the escapes in JSON strings with their characters. Encoders differ in what they escape: Go writes `&` as `\u0026`.
+fn unescaped(mut json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    while let Some(start) = json.find('"') {
+        let mut strings = serde_json::Deserializer::from_str(&json[start..]).into_iter::<String>();
+        let Some(Ok(string)) = strings.next() else { break };
+        text.extend([&json[..=start], &string, "\""]);
+        json = &json[start + strings.byte_offset()..];
+    }
+    text + json
 }
 
 /// Converts to lower case. A Greek sigma has two lower-case forms, which depend on the text around it.
@@ -123,9 +115,11 @@ mod tests {
             let text = format!("{before}{part}{after}");
             let json = serde_json::json!({ "x": text }).to_string();
             let binary = [b"\xff\xc3", text.as_bytes(), b"\xfe"].concat();
-            for payload in [text.as_bytes(), json.as_bytes(), &binary] {
-                assert!(contains(payload, &spellings(&part)), "{part:?} in {payload:?}");
-                assert!(!contains(payload, &spellings(&format!("{part}q"))), "{part:?} in {payload:?}");
+            let escaped: String = text.encode_utf16().map(|unit| format!("\\u{unit:04X}")).collect();
+            let escaped = format!(r#"{{"x": "{escaped}"}}"#);
+            for payload in [text.as_bytes(), json.as_bytes(), escaped.as_bytes(), &binary] {
+                assert!(contains(payload, &lower_case(&part)), "{part:?} in {payload:?}");
+                assert!(!contains(payload, &lower_case(&format!("{part}q"))), "{part:?} in {payload:?}");
             }
         }
     }

@@ -15,8 +15,8 @@ pub(super) const LISTING_WINDOW: u32 = 5_000;
 #[derive(Serialize)]
 pub(super) struct StatusLink {
     label: String,
-    status: &'static str,
-    href: String,
+    pub(super) status: &'static str,
+    pub(super) href: String,
     /// The formatted number of events, which ends with `+` if there may be more.
     count: Option<String>,
 }
@@ -46,23 +46,24 @@ pub(super) async fn links(
         }
         StatusLink::new(queue, &capitalized(phase.name()), phase.name()).with_count(events, is_capped)
     };
-    let window = u64::from(LISTING_WINDOW);
-    let failed = StatusLink::new(queue, "Failed", "failed")
-        .with_count(stats.failed.min(window), stats.failed >= window);
+    let failed = StatusLink {
+        count: Some(view.failed_count(Some(queue))),
+        ..StatusLink::new(queue, "Failed", "failed")
+    };
     Ok(admin.phase_counts(queue, LISTING_WINDOW).await?.into_iter().map(link).chain([failed]).collect())
 }
 
-/// Returns the links that switch between the states of the selected queue, or of all queues.
+/// Returns the links that switch between the states of a queue, with their counts, or of all queues.
 pub(super) async fn tabs(
     admin: &dyn AdminStore,
     view: &View,
-    queue: &str,
+    queue: Option<&str>,
     words: Vocabulary,
 ) -> Result<Vec<StatusLink>, StoreError> {
-    let link = |label: &str, status| StatusLink::new(queue, label, status);
+    let link = |label: &str, status| StatusLink::new(queue.unwrap_or_default(), label, status);
     let mut tabs = vec![link("All", "")];
     // Counting every queue would slow down the default page.
-    if view.queue(queue).is_some() {
+    if let Some(queue) = queue.filter(|name| view.queue(name).is_some()) {
         tabs.extend(links(admin, view, queue).await?);
     } else {
         let phases = Phase::ALL.into_iter().filter(|phase| *phase != Phase::Running || !view.jobs.is_empty());

@@ -12,14 +12,14 @@ use outbox_store::{JobPolicy, OnFailed, Ordering, Published, QueuePolicy};
 type Fact = (&'static str, Option<String>);
 
 /// Describes a job queue's stored policy. The policy of a queue with a sink is not stored, so it comes from
-/// `sink_queues`, which is this process's configuration.
-pub(super) fn describe(view: &View, sink_queues: &[QueuePolicy], name: &str) -> Vec<Fact> {
+/// this process's configuration.
+pub(super) fn describe(view: &View, name: &str) -> Vec<Fact> {
     let mut facts = match view.jobs.get(name) {
         Some(queue) => match &queue.stats.policy {
             Some(policy) => [common(&policy.for_queue(name)), of_jobs(policy)].concat(),
             None => vec![("Policy", Some(job_tables::policy(queue)))],
         },
-        None => match sink_queues.iter().find(|policy| policy.name == name) {
+        None => match view.configured.policy(name) {
             Some(policy) => common(policy),
             None => vec![("Policy", Some("not in this console's configuration".to_owned()))],
         },

@@ -1,21 +1,24 @@
 //! The page of one queue: its diagnosis, figures, charts, processes, schedules and policy.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::Response;
 use minijinja::Value;
+use minijinja::value::merge_maps;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, latency, number};
+use outbox_admin::input::names::most_similar;
 use outbox_admin::status::job_queue::JobQueueView;
 use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS};
 use outbox_admin::status::view::View;
 use outbox_admin::why::rules::reasons;
 use outbox_runtime::status::DurationHistogram;
 
-use super::confirm::Params;
 use super::diagnosis::Diagnosis;
+use super::fields::url;
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::traffic::Traffic;
@@ -33,19 +36,35 @@ const HISTOGRAM_RANGES: [(&str, Duration); 6] = [
 ];
 
 /// The name is a query parameter, because browsers and proxies rewrite path segments such as `..` and `%2F`.
-pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) -> PageResult {
+pub(super) async fn page(
+    console: ConsoleRequest,
+    Query(params): Query<BTreeMap<String, String>>,
+) -> PageResult {
     let view = console.unlocked_view().await?;
     let name = params.get("name").map_or("", String::as_str);
     show(&console, &view, name).await.map_err(|error| console.error_page(error))
+}
+
+pub(super) fn path(name: &str) -> String {
+    url("/queue", &[("name", name.to_owned())])
 }
 
 pub(super) fn exists(view: &View, name: &str) -> bool {
     view.queue(name).is_some() || view.configured.queues.iter().any(|queue| queue == name)
 }
 
-pub(super) fn not_found(name: &str) -> PageError {
-    let text = format!("No queue is named {name:?}. The overview lists the queues that are in use.");
+pub(super) fn not_found(view: &View, name: &str) -> PageError {
+    let known: Vec<String> = view.queues.iter().map(|queue| queue.queue.clone()).collect();
+    let text = format!("No queue is named {name:?}. {}", similar_names(name, &known));
     PageError::Request(StatusCode::NOT_FOUND, Banner::new("look", "Queue not found.", text))
+}
+
+pub(super) fn similar_names(name: &str, known: &[String]) -> String {
+    if known.is_empty() {
+        "There are none yet.".to_owned()
+    } else {
+        format!("The most similar names are: {}.", most_similar(name, known))
+    }
 }
 
 async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Response, PageError> {
@@ -53,7 +72,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
     // A schedule's queue does not exist before its first run, but a problem with the schedule links here.
     let is_scheduled = view.survey.schedules.iter().any(|schedule| schedule.definition.queue == name);
     if !exists && job_queue.is_none() && !is_scheduled {
-        return Err(not_found(name));
+        return Err(not_found(view, name));
     }
     let (stats, words) = (view.queue(name).cloned().unwrap_or_default(), Vocabulary::of(view, [name]));
     let (diagnosis, traffic) = (Diagnosis::of(view, &reasons(view), Some(name)), Traffic::of(view, name));
@@ -71,25 +90,22 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
     let values = context! {
         name,
         noun => words,
-        problems => diagnosis.problems(view),
-        notes => diagnosis.notes(view),
         // A pause is one of the problems, and has its Resume button there.
         pause => (exists && !stats.paused).then_some(pause),
         limit => exists.then(|| limit_form(view, name)),
         delivers_to_endpoints => view.survey.endpoints(name).is_some(),
-        tabs => phases::tabs(console.admin()?, view, name, words).await?,
+        tabs => phases::tabs(console.admin()?, view, Some(name), words).await?,
         facts,
         chart => traffic.chart(job_queue.is_some()),
-        policy => policy::describe(view, &console.sink_queues(), name),
+        policy => policy::describe(view, name),
         runs => job_queue.map(runs),
         processes => job_queue.is_none().then(|| relays::tables(view, Some(name))),
-        ..jobs::workers_and_schedules(view, Some(name))
+        ..merge_maps([diagnosis.values(view), jobs::workers_and_schedules(view, Some(name))])
     };
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let (command, banner) =
         (CommandLine::new("why").operand(name), diagnosis.banner(words, words.reword(&summary)));
     let section = if job_queue.is_some() { "jobs" } else { "now" };
-    Ok(console.page("queue.html", section, &command, &banner, failed, values))
+    Ok(console.page("queue.html", section, &command, &banner, view, values))
 }
 
 /// Returns the values of the form that overrides the queue's limits.

@@ -4,21 +4,32 @@ use std::time::Duration;
 
 use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{duration, latency};
+use outbox_admin::format::{counted_are, duration, latency};
 use outbox_admin::status::view::View;
+use outbox_admin::why::rules::reasons;
 use outbox_runtime::status::{RelayState, RelayView};
 use serde::Serialize;
 use time::OffsetDateTime;
 
+use super::diagnosis::Diagnosis;
 use super::render::{Banner, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { processes => tables(&view, None) };
-    Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &banner(&view), failed, values))
+    let mut reasons = reasons(&view);
+    reasons.retain(|reason| reason.code.is_about_relays());
+    let diagnosis = Diagnosis::of(&view, &reasons, None);
+    let values = context! { processes => tables(&view, None), ..diagnosis.values(&view) };
+    Ok(console.page(
+        "relays.html",
+        "relays",
+        &CommandLine::new("relays"),
+        &banner(&view, &diagnosis),
+        &view,
+        values,
+    ))
 }
 
 /// Returns the values for `processes.html`: the relays and the sink of one queue, or all processes and sinks.
@@ -34,42 +45,33 @@ pub(super) fn tables(view: &View, only: Option<&str>) -> Value {
     }
 }
 
-fn banner(view: &View) -> Banner {
+fn banner(view: &View, diagnosis: &Diagnosis) -> Banner {
     let relays = || view.relays.iter().filter(|relay| !relay.report.is_worker);
-    if !view.jobs.is_empty() && !view.uses_sinks() && relays().next().is_none() {
-        let text =
-            "Workers that use the database directly need no relay. See the Jobs page for their status.";
-        return Banner::new("look", "No relay is in use.", text);
-    }
-    let alive = relays().filter(|relay| relay.is_alive()).count();
-    let silent: Vec<&RelayView> =
-        relays().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped).collect();
-    let deliver = match alive {
-        0 => "No relay is running.".to_owned(),
-        1 => "1 relay is running.".to_owned(),
-        count => format!("{count} relays are running."),
+    let alive = relays().filter(|relay| relay.is_alive()).count() as u64;
+    let running = format!("{} running.", counted_are(alive, "relay"));
+    let mut banner = match alive {
+        _ if diagnosis.is_headline() => diagnosis.banner(Vocabulary::Event, running),
+        0 if !view.jobs.is_empty() && !view.uses_sinks() && relays().next().is_none() => {
+            let text =
+                "Workers that use the database directly need no relay. See the Jobs page for their status.";
+            Banner::new("look", "No relay is in use.", text)
+        }
+        0 => {
+            let text =
+                format!("Start one on any host that can reach the database: {}", CommandLine::new("run"));
+            Banner::new("warn", "No relay is running.", text)
+        }
+        _ => Banner::new("ok", running, "Relays send a heartbeat every 10 s."),
     };
-    let Some(gone) = silent.iter().min_by_key(|relay| relay.heartbeat.silent_for) else {
-        let text = if alive == 0 {
-            format!("Start one on any host that can reach the database: {}", CommandLine::new("run"))
-        } else {
-            "Relays send a heartbeat every 10 s.".to_owned()
-        };
-        return Banner::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
-    };
-    let text = format!(
-        "Relay {} sent its last heartbeat {} ago and did not shut down normally. Its in-flight events can be recovered by another relay once their lease expires.",
-        gone.heartbeat.relay,
-        duration(gone.heartbeat.silent_for)
-    );
-    Banner::new(
-        if alive == 0 { "bad" } else { "warn" },
+    let silent = relays().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped);
+    banner.lines.extend(silent.min_by_key(|relay| relay.heartbeat.silent_for).map(|gone| {
         format!(
-            "{deliver} {} unresponsive.",
-            if silent.len() == 1 { "1 is".to_owned() } else { format!("{} are", silent.len()) }
-        ),
-        text,
-    )
+            "Relay {} sent its last heartbeat {} ago and did not shut down normally. Another relay recovers its in-flight events once their lease expires.",
+            gone.heartbeat.relay,
+            duration(gone.heartbeat.silent_for)
+        )
+    }));
+    banner
 }
 
 #[derive(Serialize)]

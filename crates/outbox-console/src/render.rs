@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
+use super::fields::InvalidValue;
 use super::prose;
 use super::rows::split_error;
 
@@ -80,6 +81,7 @@ impl Pages {
         templates.add_filter("prose", |text: &str| prose::render(text));
         templates.add_filter("short", |text: &str| shorten_words(text));
         templates.add_filter("summary", |error: &str| split_error(error).0.to_owned());
+        templates.add_function("new_form_id", || uuid::Uuid::new_v4().simple().to_string());
         templates.add_function("num", |count: u64| number(count));
         templates.add_function("plain_clock", |at: i64| format(from_unix(at), CLOCK));
         templates.add_function("clock", |at: i64| {
@@ -152,7 +154,25 @@ pub(super) enum PageError {
     Store(StoreError),
     /// The request is invalid or refers to something that does not exist.
     Request(StatusCode, Banner),
+    Invalid(InvalidValue),
     Template(minijinja::Error),
+}
+
+impl PageError {
+    /// Returns whether the database failed, so that a change may have taken effect.
+    pub(super) fn is_uncertain(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::Request(StatusCode::SERVICE_UNAVAILABLE, _))
+    }
+}
+
+pub(super) fn bad_request(title: &str, text: &str) -> PageError {
+    PageError::Request(StatusCode::BAD_REQUEST, Banner::new("warn", title, text))
+}
+
+impl From<InvalidValue> for PageError {
+    fn from(invalid: InvalidValue) -> Self {
+        Self::Invalid(invalid)
+    }
 }
 
 impl From<StoreError> for PageError {
@@ -164,12 +184,17 @@ impl From<StoreError> for PageError {
 /// Converts the error of an action that was rejected or could not start.
 impl From<anyhow::Error> for PageError {
     fn from(error: anyhow::Error) -> Self {
-        let banner = Banner::new("warn", "The action failed.", sentence(&capitalized(&format!("{error:#}"))));
+        let text = sentence(&capitalized(&format!("{error:#}")));
+        if !error.chain().any(|cause| cause.is::<StoreError>() || cause.is::<tokio::task::JoinError>()) {
+            return bad_request("Nothing was changed.", &text);
+        }
         // An error with context explains how much of the action took effect, so that text must be shown.
         let has_context = error.chain().next().is_some_and(|outer| !outer.is::<StoreError>());
         match error.downcast() {
             Ok(error) if !has_context => Self::Store(error),
-            _ => Self::Request(StatusCode::BAD_REQUEST, banner),
+            _ => {
+                Self::Request(StatusCode::SERVICE_UNAVAILABLE, Banner::new("bad", "The action failed.", text))
+            }
         }
     }
 }

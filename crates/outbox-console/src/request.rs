@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::http::{HeaderMap, HeaderName, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use minijinja::Value;
 use outbox_admin::actions::bulk::operator_name;
@@ -36,6 +36,10 @@ pub(super) struct ConsoleRequest {
     /// The path under which the browser reaches the console, without a trailing slash. Empty at the root.
     pub(super) base: String,
     user: Option<String>,
+    /// The page of the console that the request came from, unless that is the requested page.
+    previous: Option<String>,
+    /// Whether the request submits a form that could change something.
+    pub(super) is_action: bool,
 }
 
 impl FromRequestParts<Arc<Console>> for ConsoleRequest {
@@ -44,9 +48,14 @@ impl FromRequestParts<Arc<Console>> for ConsoleRequest {
     async fn from_request_parts(parts: &mut Parts, console: &Arc<Console>) -> Result<Self, Infallible> {
         let settings = &console.settings;
         let forwarded = || parse_base_path(header_text(&parts.headers, &FORWARDED_PREFIX));
+        let base = settings.base_path.as_deref().or_else(forwarded).unwrap_or_default().to_owned();
+        let referrer = header_text(&parts.headers, &header::REFERER).parse::<Uri>().unwrap_or_default();
+        let previous = referrer.path_and_query().and_then(|page| page.as_str().strip_prefix(&base));
         Ok(Self {
             console: Arc::clone(console),
-            base: settings.base_path.as_deref().or_else(forwarded).unwrap_or_default().to_owned(),
+            previous: previous.filter(|page| is_local_path(page) && parts.uri != *page).map(str::to_owned),
+            is_action: parts.uri.path() == "/do",
+            base,
             user: settings.user_header.as_ref().and_then(|name| user_name(&parts.headers, name)),
         })
     }
@@ -57,6 +66,12 @@ fn user_name(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
     let value = String::from_utf8_lossy(headers.get_all(name).iter().next_back()?.as_bytes());
     let user: String = value.trim().chars().filter(|c| !c.is_control()).take(MAX_USER_CHARS).collect();
     (!user.is_empty()).then_some(user)
+}
+
+/// Returns whether a link to `path` stays on this host. Browsers treat a backslash as a slash, and strip
+/// tabs and line breaks, which could turn a path into `//host`.
+pub(super) fn is_local_path(path: &str) -> bool {
+    path.starts_with('/') && !path.starts_with("//") && !path.contains(|c: char| c == '\\' || c.is_control())
 }
 
 impl Deref for ConsoleRequest {
@@ -101,17 +116,21 @@ impl ConsoleRequest {
         page: &str,
         equivalent: &CommandLine,
         banner: &Banner,
-        failed: u64,
+        view: &View,
         values: Value,
     ) -> Response {
+        let failed = view.queues.iter().any(|queue| queue.failed > 0).then(|| view.failed_count(None));
+        let values = context! { page, failed, has_tenants => !view.tenants.is_empty(), ..values };
+        self.framed(template, equivalent, banner, values)
+    }
+
+    fn framed(&self, template: &str, equivalent: &CommandLine, banner: &Banner, values: Value) -> Response {
         let frame = context! {
             title => banner.title,
             base => self.base_value(),
             user => self.user,
-            page,
             equivalent,
             banner,
-            failed,
             now => OffsetDateTime::now_utc().unix_timestamp(),
             has_endpoints => self.has_endpoints(),
             actions => self.settings.actions,
@@ -121,37 +140,61 @@ impl ConsoleRequest {
         html(self.pages.render(template, frame))
     }
 
-    /// Renders a page that contains only a banner.
-    pub(super) fn message(&self, status: StatusCode, equivalent: &CommandLine, banner: &Banner) -> Response {
-        (status, self.page("message.html", "", equivalent, banner, 0, context! {})).into_response()
+    /// Renders a page whose filter form has an invalid field, with the user's input in `form`. Any other error gets an error page.
+    pub(super) fn form_error(
+        &self,
+        template: &str,
+        page: &str,
+        view: &View,
+        error: PageError,
+        form: Value,
+    ) -> Response {
+        let PageError::Invalid(invalid) = error else { return self.error_page(error) };
+        let (command, banner) = (
+            CommandLine::new("why"),
+            Banner::new("warn", &invalid.title, "Correct the field, and search again."),
+        );
+        (invalid.status, self.page(template, page, &command, &banner, view, context! { invalid, ..form }))
+            .into_response()
     }
 
     /// Renders the page for an unknown URL. It shows no data, so it needs no authentication.
     pub(super) fn not_found(&self) -> Response {
-        let banner =
-            Banner::new("look", "Page not found.", "Check the address, or open one of the pages above.");
+        let banner = Banner::new("look", "Page not found.", "Check the address.");
         // Omit the equivalent command, because it contains this process's `--config` and `--set` options.
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let values = context! { title => banner.title, banner, now, base => self.base_value() };
         (StatusCode::NOT_FOUND, html(self.pages.render("message.html", values))).into_response()
     }
 
-    /// Renders an error page.
     pub(super) fn error_page(&self, error: PageError) -> Response {
-        match error {
+        self.error_page_with(error, &[])
+    }
+
+    /// Renders an error page with labelled links to the next steps. It also links to the previous page and to the overview.
+    pub(super) fn error_page_with(&self, error: PageError, links: &[(&str, String)]) -> Response {
+        let (status, command, banner) = match error {
             PageError::Store(error) => {
                 let title = match &error {
                     StoreError::Unavailable(_) => "The database is unavailable.",
                     StoreError::Conflict(_) => "The database is busy.",
                     _ => "The database rejected the request.",
                 };
-                let text = "Reload the page to try again, or run the command below for details.";
                 let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
-                banner.lines.push(text.to_owned());
-                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &banner)
+                banner.lines.push("Try again, or run the command below for details.".to_owned());
+                (StatusCode::SERVICE_UNAVAILABLE, "check", banner)
             }
-            PageError::Request(status, banner) => self.message(status, &CommandLine::new("why"), &banner),
-            PageError::Template(error) => html(Err(error)),
+            PageError::Request(status, banner) => (status, "why", banner),
+            PageError::Invalid(invalid) => {
+                (invalid.status, "why", Banner::new("warn", invalid.title, invalid.text))
+            }
+            PageError::Template(error) => return html(Err(error)),
+        };
+        let mut links = links.to_vec();
+        if links.iter().all(|(label, _)| *label != "Back") {
+            links.extend(self.previous.clone().filter(|page| page != "/").map(|page| ("Back", page)));
         }
+        (status, self.framed("message.html", &CommandLine::new(command), &banner, context! { links }))
+            .into_response()
     }
 }

@@ -3,11 +3,13 @@
 use outbox_admin::format::{capitalized, counted, duration, since};
 use outbox_admin::input::filter::{own_key, state_label};
 use outbox_admin::status::view::View;
+use outbox_admin::why::job_details::hide_result;
 use outbox_store::stored_error::StoredError;
 use outbox_store::{EventState, Phase, StoredEvent, StoredPayload};
 use serde::Serialize;
 use time::OffsetDateTime;
 
+use super::state::Console;
 use super::vocabulary::Vocabulary;
 
 /// A list shows only the size of a larger payload, because the databases cannot read just its start.
@@ -27,13 +29,23 @@ pub(super) struct Row {
     #[serde(rename = "type")]
     event_type: String,
     key: Option<String>,
+    tenant: Option<String>,
     payload: Option<String>,
     text: String,
     at: i64,
 }
 
 impl Row {
-    pub(super) fn of(view: &View, event: &StoredEvent, payload: Option<&StoredPayload>) -> Self {
+    pub(super) fn of(
+        console: &Console,
+        view: &View,
+        event: &StoredEvent,
+        payload: Option<&StoredPayload>,
+    ) -> Self {
+        let event = &mut event.clone();
+        if !console.settings.payloads && view.jobs.contains_key(&event.queue) {
+            hide_result(event);
+        }
         let ((icon, cls), words) = (icon(event.state), Vocabulary::of(view, [&event.queue]));
         let phase = event.phase(OffsetDateTime::now_utc()).filter(|phase| *phase != Phase::Running);
         Self {
@@ -44,6 +56,7 @@ impl Row {
             queue: event.queue.clone(),
             event_type: type_name(event),
             key: own_key(event),
+            tenant: event.tenant.clone(),
             payload: payload.map(preview),
             text: describe(event, words),
             at: event.at().unix_timestamp(),

@@ -1,63 +1,90 @@
-//! The page of one schedule, with its recent runs, and the actions of its buttons.
+//! The page of one schedule, with its recent runs.
+
+use std::collections::BTreeMap;
 
 use axum::extract::Query;
-use axum::response::Response;
+use axum::http::StatusCode;
 use minijinja::Value;
 use outbox_admin::action_kind::ScheduleAction;
-use outbox_admin::actions::schedules::{run_now, set_paused};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{sentence, timestamp};
+use outbox_admin::format::{counted, sentence, timestamp};
 use outbox_admin::status::schedule_list::state_label;
 use outbox_admin::status::schedule_runs::recent_runs;
 use outbox_admin::status::view::View;
 use outbox_admin::why::reason::Severity;
-use outbox_admin::why::schedule::reasons_of;
+use outbox_admin::why::rules::reasons;
+use outbox_admin::why::schedule::{reasons_of, unserved};
+use outbox_admin::why::verdict::QueueState;
 use outbox_runtime::schedule::StoredSchedule;
 use outbox_runtime::schedule::control::ControlError;
 use outbox_runtime::status::{ScheduleState, ScheduleView};
 
-use super::confirm::Params;
 use super::fields::url;
+use super::queue::similar_names;
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
 const MAX_RUNS: u32 = 50;
 
-pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) -> PageResult {
+pub(super) async fn page(
+    console: ConsoleRequest,
+    Query(params): Query<BTreeMap<String, String>>,
+) -> PageResult {
     let view = console.unlocked_view().await?;
-    let Some(schedule) =
-        view.survey.schedules.iter().find(|schedule| params.get("name") == Some(&schedule.name))
-    else {
-        return Err(console.not_found());
+    let wanted = params.get("name").map_or("", String::as_str);
+    let Some(schedule) = view.survey.schedules.iter().find(|schedule| schedule.name == wanted) else {
+        let known: Vec<String> = view.survey.schedules.iter().map(|schedule| schedule.name.clone()).collect();
+        let text = format!("No schedule is named {wanted:?}. {}", similar_names(wanted, &known));
+        let missing =
+            PageError::Request(StatusCode::NOT_FOUND, Banner::new("look", "Schedule not found.", text));
+        return Err(console.error_page_with(missing, &[("All schedules", "/jobs".to_owned())]));
     };
-    let name = &schedule.name;
-    let runs = match recent_runs(&*console.store, name, MAX_RUNS).await {
+    let runs = match recent_runs(&*console.store, wanted, MAX_RUNS).await {
         Err(ControlError::Store(error)) => return Err(console.error_page(error.into())),
         runs => runs.unwrap_or_default(),
     };
-    let values = context! { runs, facts => facts(schedule), buttons => buttons(schedule) };
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let command = CommandLine::new("schedules runs").operand(name);
-    Ok(console.page("schedule.html", "jobs", &command, &banner(&view, schedule), failed, values))
+    let values = context! { runs, facts => facts(schedule), buttons => buttons(schedule), queue => schedule.definition.queue };
+    let command = CommandLine::new("schedules runs").operand(wanted);
+    let finished =
+        runs.iter().map(|run| run.result).filter(|result| ["completed", "failed"].contains(result));
+    let failures = finished.take_while(|result| *result == "failed").count() as u64;
+    Ok(console.page("schedule.html", "jobs", &command, &banner(&view, schedule, failures), &view, values))
 }
 
-fn banner(view: &View, schedule: &ScheduleView) -> Banner {
-    if let Some(reason) = reasons_of(view, schedule).min_by_key(|reason| reason.severity) {
+/// `failures` is the number of runs that have failed since the latest completed one.
+fn banner(view: &View, schedule: &ScheduleView, failures: u64) -> Banner {
+    let (name, queue) = (&schedule.name, &schedule.definition.queue);
+    // The dead letters and the schedules of a queue can belong to others. Whatever stops the queue also stops these runs.
+    let of_queue =
+        reasons(view).into_iter().filter(|reason| reason.stops_queue() && view.affects(reason, queue));
+    if let Some(reason) = reasons_of(view, schedule).chain(of_queue).min_by_key(|reason| reason.severity) {
         let icon = if reason.severity == Severity::Notice { "wait" } else { "warn" };
         return Banner::new(icon, sentence(&reason.title), reason.text);
     }
-    let name = &schedule.name;
-    match (schedule.state, schedule.next_ticks(1).pop()) {
-        (ScheduleState::Active, Some(next)) => Banner::new(
-            "ok",
-            format!("Schedule {name:?} is active."),
-            format!("Its next tick is at {}.", timestamp(next)),
-        ),
-        _ => Banner::new(
+    let Some(next) = schedule.next_ticks(1).pop().filter(|_| schedule.state == ScheduleState::Active) else {
+        return Banner::new(
             "wait",
             format!("No process runs schedule {name:?}."),
             "Start a relay or worker that has it.",
-        ),
+        );
+    };
+    let (next, state) = (
+        format!("Its next tick is at {}.", timestamp(next)),
+        view.queue(queue).map(|stats| QueueState::of(view, &[], stats)),
+    );
+    if failures > 0 {
+        let runs = if failures == 1 { "run".to_owned() } else { counted(failures, "run") };
+        Banner::new("warn", format!("The last {runs} of schedule {name:?} failed."), next)
+    } else if let Some(text) = unserved(view, schedule) {
+        Banner::new("warn", format!("Nothing serves the queue of schedule {name:?}."), text)
+    } else if let Some(state @ (QueueState::NoWorker | QueueState::NoRelay)) = state {
+        Banner::new(
+            "wait",
+            format!("The queue of schedule {name:?} has {}.", state.label()),
+            format!("Its runs will wait. {next}"),
+        )
+    } else {
+        Banner::new("ok", format!("Schedule {name:?} is active."), next)
     }
 }
 
@@ -90,24 +117,10 @@ fn buttons(schedule: &ScheduleView) -> Vec<Value> {
         }
     };
     let button = |(label, action): (&str, ScheduleAction)| {
-        let fields = [("what", action.name()), ("schedule", &schedule.name)];
-        context! { label, fields, command => action.command(&schedule.name) }
+        let fields = [("what", action.name().to_owned()), ("schedule", schedule.name.clone())];
+        // A second run has a second effect, so it needs a page to which Back can return.
+        let href = (action == ScheduleAction::Run).then(|| url("/ask", &fields));
+        context! { label, fields, href, command => action.command(&schedule.name) }
     };
     actions.map(button).into()
-}
-
-/// Performs the action of a button, and returns to the schedule's page.
-pub(super) async fn act(
-    console: &ConsoleRequest,
-    action: ScheduleAction,
-    params: &Params,
-) -> Result<Response, PageError> {
-    let (store, who) = (&*console.store, console.operator());
-    let name = params.get("schedule").map(String::as_str).unwrap_or_default();
-    match action {
-        ScheduleAction::Run => run_now(store, name, &who).await?.1,
-        ScheduleAction::Pause => set_paused(store, name, true, &who).await?,
-        ScheduleAction::Resume => set_paused(store, name, false, &who).await?,
-    };
-    Ok(console.redirect(&url("/schedule", &[("name", name.to_owned())])))
 }

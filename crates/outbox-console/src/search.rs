@@ -5,20 +5,21 @@ use std::collections::BTreeMap;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::Response;
+use minijinja::Value;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, events, number, timestamp};
-use outbox_admin::input::filter::{own_key, state_name};
-use outbox_admin::status::groups;
+use outbox_admin::input::filter::{own_key, resolve_key, state_name};
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
+use outbox_admin::status::{groups, tenants};
 use outbox_admin::why::job_details::hide_markers;
 use outbox_store::{EventFilter, EventState, FoundEvents, Phase, QueueStats};
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::fields::{Fields, JobFields, invalid_value, status_name, url};
+use super::fields::{Fields, InvalidValue, JobFields, require_known_names, status_name, url};
 use super::payload_search::{self, MAX_PAYLOAD_MIB, MAX_SEARCHED_EVENTS, Progress};
-use super::phases::{self, LISTING_WINDOW};
+use super::phases::{self, LISTING_WINDOW, StatusLink};
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::rows::{MAX_PREVIEWED_BYTES, Row};
@@ -44,6 +45,7 @@ const BULK_ACTIONS: [(&str, &str, &str, &[EventState]); 7] = [
 ];
 
 /// A parsed search.
+#[derive(Clone)]
 struct Search {
     fields: Fields,
     job_fields: JobFields,
@@ -95,8 +97,8 @@ impl Search {
     /// Returns whether a scan may have reached its limit. A full page does not show whether it has.
     fn may_exceed_window(&self, view: &View) -> bool {
         let rows = |queue: &QueueStats| match self.is_listing() && self.payload.is_none() {
-            // The latest settled events are found through an index.
-            true => (queue.pending + queue.processing).max(queue.failed),
+            // Dead letters and the latest settled events are found through an index.
+            true => queue.pending + queue.processing,
             false => queue.last_seq.unsigned_abs(),
         };
         let is_searched =
@@ -127,7 +129,12 @@ impl Search {
         let admin = console.admin()?;
         let limit = if self.payload.is_some() { MAX_SEARCHED_EVENTS } else { PAGE_SIZE };
         let found = match self.fields.group() {
-            None => admin.find(&self.filter, self.window(), limit).await?,
+            None => {
+                let filter = resolve_key(admin, &self.filter, SEARCH_WINDOW).await?;
+                let mut found = admin.find(&filter, self.window(), limit).await?;
+                tenants::label(admin, &mut found.events).await?;
+                found
+            }
             group => groups::find(admin, &self.filter, group, limit).await?,
         };
         let Some(text) = &self.payload else { return Ok((found, None)) };
@@ -143,6 +150,36 @@ impl Search {
         more.extend(self.is_deep.then(|| ("deep", "yes".to_owned())));
         more.extend(before.map(|(at, seq)| ("before", format!("{}_{seq}", at.unix_timestamp_nanos()))));
         self.fields.url("/events", &more)
+    }
+
+    /// Returns the links to this search in each state. Their counts would ignore any filter other than the queue.
+    async fn tabs(
+        &self,
+        console: &ConsoleRequest,
+        view: &View,
+        words: Vocabulary,
+    ) -> Result<Vec<StatusLink>, PageError> {
+        let mut other = self.clone();
+        other.fields.status.clear();
+        let is_whole_queue = other.url(None) == url("/events", &[("queue", self.fields.queue.clone())]);
+        let mut tabs =
+            phases::tabs(console.admin()?, view, is_whole_queue.then_some(&self.fields.queue), words).await?;
+        for tab in &mut tabs {
+            tab.status.clone_into(&mut other.fields.status);
+            tab.href = other.url(None);
+        }
+        Ok(tabs)
+    }
+
+    /// Returns the URL of a search for the text of the search box, which `place` puts into another field.
+    fn with_text_in(&self, text: &str, place: impl FnOnce(&mut Self, String)) -> String {
+        let mut other = self.clone();
+        if other.filter.text.take().is_none() {
+            other.fields.key.clear();
+        }
+        other.is_deep = false;
+        place(&mut other, text.to_owned());
+        other.url(None)
     }
 
     /// Returns the actions that can apply to this search, whichever events are on the current page.
@@ -188,11 +225,13 @@ struct BulkAction {
     href: Option<String>,
 }
 
-fn parse_cursor(text: &str) -> Result<(OffsetDateTime, i64), PageError> {
+fn parse_cursor(text: &str) -> Result<(OffsetDateTime, i64), InvalidValue> {
     let cursor = text.split_once('_').and_then(|(at, seq)| {
         Some((OffsetDateTime::from_unix_timestamp_nanos(at.parse().ok()?).ok()?, seq.parse().ok()?))
     });
-    cursor.ok_or_else(|| invalid_value("the page position", text, "search again to start at the first page"))
+    cursor.ok_or_else(|| {
+        InvalidValue::new("the page position", text, "search again to start at the first page")
+    })
 }
 
 pub(super) async fn page(
@@ -201,7 +240,21 @@ pub(super) async fn page(
 ) -> PageResult {
     let query = params.remove("q").map(|query| query.trim().to_owned()).unwrap_or_default();
     let view = console.unlocked_view().await?;
-    list(&console, &view, query, params).await.map_err(|error| console.error_page(error))
+    let (fields, job_fields) = (Fields::from_user_input(params.clone()), JobFields::from_user_input(&params));
+    let form = context! {
+        fields,
+        status => fields.status,
+        job_fields => (!view.jobs.is_empty() || !job_fields.non_empty().is_empty()).then_some(job_fields),
+        names => view.queues.iter().map(|queue| queue.queue.as_str()).collect::<Vec<_>>(),
+        states => status_choices(&view, &EventFilter::default(), Vocabulary::Event),
+        shows_payloads => console.settings.payloads,
+        payload => params.get("payload"),
+        here => "/events",
+        q => query,
+        text => query,
+    };
+    let page = list(&console, &view, query, params, form.clone()).await;
+    page.map_err(|error| console.form_error("events.html", "events", &view, error, form))
 }
 
 async fn list(
@@ -209,6 +262,7 @@ async fn list(
     view: &View,
     query: String,
     params: BTreeMap<String, String>,
+    form: Value,
 ) -> Result<Response, PageError> {
     let (mut search, shows_payloads) = (Search::of(&query, params)?, console.settings.payloads);
     if search.payload.is_some() && !shows_payloads {
@@ -227,11 +281,20 @@ async fn list(
         search.is_deep = true;
         (found, _) = search.run(console).await?;
     }
+    let of_tenant = (view.tenants.contains(&query) && search.filter.tenant.is_none())
+        .then(|| search.with_text_in(&query, |search, text| search.fields.tenant = text));
+    if found.events.is_empty() {
+        require_known_names(console, &search.filter).await?;
+        if let Some(page) = of_tenant {
+            return Ok(console.redirect(&page));
+        }
+    }
     found.events.iter_mut().filter(|event| view.jobs.contains_key(&event.queue)).for_each(hide_markers);
-    let Search { fields, job_fields, filter, .. } = &search;
+    let Search { fields, filter, .. } = &search;
     if is_type_name(&search, &found) {
-        let exact = fields.url("/events", &[job_fields.non_empty(), vec![("type", query)]].concat());
-        return Ok(console.redirect(&exact));
+        return Ok(
+            console.redirect(&search.with_text_in(&query, |search, text| search.fields.event_type = text))
+        );
     }
     let listed = found.events.iter().filter(|_| found.is_complete).map(|event| &event.queue);
     let words = Vocabulary::of(view, filter.queue.iter().chain(listed));
@@ -250,30 +313,25 @@ async fn list(
         .options("status", filter.states.iter().copied().map(state_name));
     let offers_payload_search = shows_payloads && search.payload.is_none() && !query.is_empty();
     let values = context! {
-        events => found.events.iter().map(|event| Row::of(view, event, payloads.get(&event.id))).collect::<Vec<_>>(),
+        events => found.events.iter().map(|event| Row::of(console, view, event, payloads.get(&event.id))).collect::<Vec<_>>(),
         noun => words,
         has_keys => found.events.iter().any(|event| own_key(event).is_some()),
-        shows_payloads,
         bulk => search.bulk_actions(words),
         fields,
-        job_fields => (filter.is_for_jobs() || !view.jobs.is_empty()).then_some(job_fields),
-        names => view.queues.iter().map(|queue| queue.queue.as_str()).collect::<Vec<_>>(),
-        tabs => phases::tabs(console.admin()?, view, &fields.queue, words).await?,
+        tabs => search.tabs(console, view, words).await?,
         status => status_name(filter).unwrap_or_default(),
         states => status_choices(view, filter, words),
-        here => "/events",
-        in_payloads => offers_payload_search.then(|| url("/events", &[("payload", query.clone())])),
-        q => query,
+        in_payloads => offers_payload_search.then(|| search.with_text_in(&query, |search, text| search.payload = Some(text))),
+        of_tenant,
         text => filter.text,
-        payload => search.payload,
         this_page => search.url(filter.before),
         deeper => search.can_deepen(&found, view).then(|| search.url(filter.before) + "&deep=yes"),
         deep_window => number(SEARCH_WINDOW.into()),
         newest => filter.before.map(|_| search.url(None)),
         older => older.map(|position| search.url(Some(position))),
+        ..form
     };
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    Ok(console.page("events.html", "events", &equivalent, &banner, failed, values))
+    Ok(console.page("events.html", "events", &equivalent, &banner, view, values))
 }
 
 /// Returns the event's page if the search text is the id of an event. Any other UUID may be an aggregate id.

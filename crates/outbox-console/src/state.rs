@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use outbox_admin::status::view::{Configured, View, with_timeout};
-use outbox_store::{AdminStore, QueuePolicy, Store, StoreError};
+use outbox_store::{AdminStore, Store, StoreError};
 use tokio::sync::{Mutex, watch};
 
 use super::auth::Auth;
@@ -21,8 +21,6 @@ pub struct Console {
     pub(super) store: Arc<dyn Store>,
     pub(super) settings: ConsoleSettings,
     configured: watch::Sender<Configured>,
-    /// The policies of the configured queues that have a sink.
-    sink_queues: watch::Sender<Vec<QueuePolicy>>,
     pub(super) pages: Pages,
     pub(super) auth: Auth,
     view: Mutex<Option<(Instant, Arc<View>)>>,
@@ -30,18 +28,12 @@ pub struct Console {
 }
 
 impl Console {
-    pub fn new(
-        store: Arc<dyn Store>,
-        settings: ConsoleSettings,
-        configured: Configured,
-        sink_queues: Vec<QueuePolicy>,
-    ) -> Arc<Self> {
+    pub fn new(store: Arc<dyn Store>, settings: ConsoleSettings, configured: Configured) -> Arc<Self> {
         let (pages, auth) = (Pages::new(), Auth::new(&settings));
         Arc::new(Self {
             store,
             settings,
             configured: watch::Sender::new(configured),
-            sink_queues: watch::Sender::new(sink_queues),
             pages,
             auth,
             view: Mutex::new(None),
@@ -50,18 +42,13 @@ impl Console {
     }
 
     /// Replaces the configured queues and schedules.
-    pub async fn reconfigure(&self, configured: Configured, sink_queues: Vec<QueuePolicy>) {
+    pub async fn reconfigure(&self, configured: Configured) {
         self.configured.send_replace(configured);
-        self.sink_queues.send_replace(sink_queues);
         self.invalidate_view().await;
     }
 
     pub(super) fn configured(&self) -> Configured {
         self.configured.borrow().clone()
-    }
-
-    pub(super) fn sink_queues(&self) -> Vec<QueuePolicy> {
-        self.sink_queues.borrow().clone()
     }
 
     pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// How long all checks wait after a failed one.
+/// How long all checks wait for each failed guess.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
 /// How long a check waits for its turn before the request is rejected.
@@ -28,15 +28,19 @@ impl Throttle {
         Self { next_check: Mutex::new(Instant::now()) }
     }
 
-    /// Waits for a turn, and returns the result of `is_valid`.
-    pub(super) async fn check(&self, is_valid: impl FnOnce() -> bool) -> Result<bool, Throttled> {
+    /// Waits for a turn, and returns the result of `is_valid`, which tests this many `guesses`.
+    pub(super) async fn check(
+        &self,
+        guesses: u32,
+        is_valid: impl FnOnce() -> bool,
+    ) -> Result<bool, Throttled> {
         let mut next_check = timeout(QUEUE_TIMEOUT, self.next_check.lock()).await.map_err(|_| Throttled)?;
         if *next_check > Instant::now() {
             sleep_until(*next_check).await;
         }
         let is_valid = is_valid();
         if !is_valid {
-            *next_check = Instant::now() + FAILURE_DELAY;
+            *next_check = Instant::now() + FAILURE_DELAY * guesses;
         }
         Ok(is_valid)
     }

@@ -1,0 +1,122 @@
+//! Confirms and starts the two repairs of an endpoint: a retry of its deliveries, and the creation of those that it has missed.
+
+use outbox_admin::actions::backfill::Backfill;
+use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{capitalized, counted, events, number};
+use outbox_admin::vocabulary::Vocabulary;
+use outbox_store::Change;
+
+use super::actions::run_in_background;
+use super::change::parse_rate;
+use super::fields::url;
+use super::forms::{Outcome, Params, Question};
+use super::render::{Banner, PageError, context};
+use super::request::ConsoleRequest;
+use super::scope::Scope;
+
+/// Works like `outbox retry`.
+pub(super) async fn retry(
+    console: &ConsoleRequest,
+    params: &Params,
+    is_sent: bool,
+) -> Result<Outcome, PageError> {
+    let (scope, store, configured) = (Scope::of(params)?, &*console.store, console.configured());
+    let failed = bulk::select(store, &configured, &Change::Retry, &scope.criteria).await?;
+    let in_backoff = bulk::select(store, &configured, &Change::RetryNow, &scope.criteria).await?;
+    let warnings =
+        Vec::from_iter(failed.endpoint_warning.or(in_backoff.endpoint_warning).as_deref().map(capitalized));
+    let (failed, in_backoff) = (failed.ids, in_backoff.ids);
+    let command = CommandLine::new("retry").filter(&scope.criteria.filter, scope.fields.group());
+    // Deliveries enter and leave their backoff all the time, so only the dead letters are compared.
+    let is_confirmed =
+        scope.expected.is_some_and(|expected| failed.len() <= expected) && params.has_shown(&warnings);
+    let count = (failed.len() + in_backoff.len()) as u64;
+    if is_sent && is_confirmed && count > 0 {
+        let filter = &command.recorded();
+        let options = BulkOptions {
+            who: &console.operator(),
+            filter,
+            command: &format!("retry-all {filter}"),
+            rate: None,
+        };
+        return run_in_background(console, bulk::plan_retry_all(failed, in_backoff, &options)).await;
+    }
+    let text = format!(
+        "This queues {} again with the same ids, and ends the backoff of {}.",
+        counted(failed.len() as u64, "dead letter"),
+        counted(in_backoff.len() as u64, "waiting event")
+    );
+    let question = Question::new(format!("Retry {}", events(count)), &text, command, endpoint_page(params));
+    let nothing = (count == 0).then(|| {
+        Banner::new("look", "Nothing to retry.", "No delivery is a dead letter or waits for its backoff.")
+    });
+    Ok(complete(question, nothing, &scope, params, failed.len(), warnings))
+}
+
+/// Works like `outbox replay --queue SOURCE --endpoint ID`.
+pub(super) async fn backfill(
+    console: &ConsoleRequest,
+    params: &Params,
+    is_sent: bool,
+) -> Result<Outcome, PageError> {
+    let (scope, rate) = (Scope::of(params)?, parse_rate(params.get("rate")));
+    let (backfill, warnings) =
+        Backfill::select(&console.store, &console.configured(), &scope.criteria).await?;
+    let (count, command) =
+        (backfill.missing(), CommandLine::new("replay").filter(&scope.criteria.filter, scope.fields.group()));
+    if is_sent
+        && let Ok(rate) = rate
+        && scope.confirmed_shortfall(count as usize).is_some()
+        && params.has_shown(&warnings)
+    {
+        let filter = &command.recorded();
+        let options = BulkOptions { who: &console.operator(), filter, command: filter, rate };
+        return run_in_background(console, bulk::plan_backfill(backfill, &options)).await;
+    }
+    let others = format!(
+        "The other matching events ({}) already have a delivery, and are not sent again.",
+        number(backfill.existing)
+    );
+    let text = format!("Only this endpoint gets them, oldest first. {others}");
+    let question = Question {
+        inputs: context! { noun => Vocabulary::Event, replay => context! { rate => params.get("rate") } },
+        invalid: rate.err(),
+        ..Question::new(
+            format!("Send {}", counted(count, "missed event")),
+            &text,
+            command,
+            endpoint_page(params),
+        )
+    };
+    let nothing = (count == 0).then(|| {
+        Banner::new("look", "The endpoint has missed no events.", "Every matching event has a delivery.")
+    });
+    Ok(complete(question, nothing, &scope, params, count as usize, warnings))
+}
+
+fn endpoint_page(params: &Params) -> String {
+    url("/endpoints", &[("id", params.get("endpoint").to_owned())])
+}
+
+/// Adds the filters and warnings to a question. `nothing` replaces its banner if there is nothing to do.
+fn complete(
+    mut question: Question,
+    nothing: Option<Banner>,
+    scope: &Scope,
+    params: &Params,
+    expect: usize,
+    warnings: Vec<String>,
+) -> Outcome {
+    if let Some(banner) = nothing {
+        (question.banner, question.button) = (banner, None);
+    }
+    let own = [
+        ("what", params.get("what").to_owned()),
+        ("expect", expect.to_string()),
+        ("warnings", warnings.len().to_string()),
+    ];
+    question.hidden = scope.hidden_fields().into_iter().chain(own).collect();
+    question.banner.lines.extend(scope.describe(Vocabulary::Event).into_iter().chain(warnings));
+    Question { has_dry_run: true, ..question }.into()
+}
