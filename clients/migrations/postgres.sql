@@ -2,7 +2,7 @@
 do $outbox_script$
 declare
   -- The tables that relays use, in locking order.
-  v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries outbox_snoozes outbox_ages outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits outbox_schedules outbox_schedule_definitions outbox_schedule_runs outbox_sources outbox_source_rows outbox_source_fan_out outbox_identity';
+  v_tables text := 'outbox_queues outbox_claims outbox_tasks outbox_blocked_keys outbox_changed_keys outbox_acked outbox_tries outbox_snoozes outbox_ages outbox_action_events outbox_actions outbox_action_selection outbox_relays outbox_limits outbox_schedules outbox_schedule_definitions outbox_schedule_runs outbox_sources outbox_source_rows outbox_source_fan_out outbox_identity outbox_forms';
   -- The relations for customers' webhooks, which are locked after those tables.
   v_webhook_relations text := 'outbox_deliveries outbox_endpoints';
   -- A migration without SQL installs the functions.
@@ -79,6 +79,9 @@ declare
     , (69, '0069_commit_order', false, 'outbox_tasks', $outbox_sql${include migrations/postgres/0069_commit_order.sql}$outbox_sql$)
     , (70, '0070_urgent_jobs', false, 'outbox_tasks', $outbox_sql${include clients/migrations/0070_urgent_jobs.sql}$outbox_sql$)
     , (71, '0071_functions', false, '', null)
+    , (72, '0072_forms', false, '', $outbox_sql${include migrations/postgres/0072_forms.sql}$outbox_sql$)
+    , (73, '0073_failed_at', false, 'outbox_tasks', $outbox_sql${include clients/migrations/0073_failed_at.sql}$outbox_sql$)
+    , (74, '0074_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

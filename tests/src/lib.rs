@@ -12,6 +12,7 @@ pub mod certificates;
 pub mod checker;
 pub mod cli;
 pub mod clock;
+pub mod console;
 pub mod consume;
 pub mod diagnosis;
 pub mod endpoints;

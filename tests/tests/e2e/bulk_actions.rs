@@ -79,7 +79,7 @@ async fn start_action(fixture: &mut Fixture, command: &str) -> Result<Relay> {
 }
 
 /// Runs a command, and kills it before its second batch commits.
-async fn kill_in_second_batch(fixture: &mut Fixture, command: &str) -> Result<()> {
+pub(crate) async fn kill_in_second_batch(fixture: &mut Fixture, command: &str) -> Result<()> {
     let is_second_batch = "OLD.processed > 0 AND NEW.processed > OLD.processed";
     let stall = Stall::on_update(fixture, "outbox_actions", is_second_batch).await?;
     let mut process = fixture.start(&words(command))?;

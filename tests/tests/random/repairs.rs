@@ -26,10 +26,10 @@ const EVENTS_PER_ROUND: u32 = 300;
 const REPAIRS: [&[&str]; 11] = [
     &["cancel --type a", "cancel --type b", "undo", "undo"],
     &["cancel --all", "failed restore --type b", "failed restore --all"],
-    &["move --queue default --type a --to aside", "undo"],
+    &["move --queue default --type a --to aside --allow-reordering", "undo --allow-reordering"],
     &[
         "move --queue default --to aside",
-        "move --queue aside --type b --to default",
+        "move --queue aside --type b --to default --allow-reordering",
         "move --queue aside --to default",
     ],
     &["SET status = 'FAILED' WHERE status = 'PENDING' AND event_type = 'a'", "failed discard --all", "undo"],
@@ -156,9 +156,9 @@ async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
         return fixture.execute(&hold).await;
     }
     let mut command = step.to_owned();
-    if step == "undo" {
+    if let Some(options) = step.strip_prefix("undo") {
         let latest = "SELECT max(no) FROM outbox_actions WHERE undone_at IS NULL AND what <> 'restore'";
-        command = format!("actions undo {}", fixture.number(latest).await?);
+        command = format!("actions undo {}{options}", fixture.number(latest).await?);
     }
     fixture.outbox(&command.split(' ').collect::<Vec<_>>()).map(drop)
 }

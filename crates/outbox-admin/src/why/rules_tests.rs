@@ -8,7 +8,7 @@ use outbox_runtime::status::{DatabaseErrorReport, EndpointSummary, JobsReport, R
 use outbox_store::routing::EndpointHealth;
 use outbox_store::stored_error::{PROXY_IS_DOWN, SINK_IS_DOWN, SNOOZED};
 use outbox_store::{
-    Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, OutstandingRow,
+    Action, ActionState, BlockedKey, BusyWorker, EventState, Hold, JobQueueStats, OpenClaims, OutstandingRow,
     PostponedEvents, RelayHeartbeat, RowLock, Session,
 };
 use time::OffsetDateTime;
@@ -170,7 +170,11 @@ fn each_problem_is_reported_with_the_expected_code() {
     let with_cancel = |state, held: &str| {
         let mut view = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
         let mut action = Action::new(1, view.now, "alice".to_owned(), "cancel".to_owned(), String::new());
-        view.holds = vec![outbox_store::Hold { queue: held.to_owned(), action: 1, is_running: true }];
+        view.holds.extend((!held.is_empty()).then(|| Hold {
+            queue: held.to_owned(),
+            action: 1,
+            is_running: true,
+        }));
         action.state = state;
         view.unfinished = vec![action];
         view
@@ -572,7 +576,10 @@ fn a_failing_destination_is_named() {
     view.postponed[0].destination = Some("a".to_owned());
     view.configured.destinations.insert("orders".to_owned(), "b".to_owned());
     let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
-    assert_eq!(reason.title, r#"Queue "orders": destinations "a", "b" are unavailable or slow"#);
+    assert_eq!(
+        reason.title,
+        r#"Queue "orders": sink "kafka" is unavailable or slow for destinations "a", "b""#
+    );
     assert_eq!((reason.waiting, states(&view)), (5, vec!["destination unavailable"]));
 }
 
@@ -680,7 +687,7 @@ fn dead_endpoints_are_named_in_notices_that_do_not_fail_the_check() {
 #[test]
 fn a_broken_relay_is_named_although_another_leaves_nothing_waiting() {
     let may_have_recovered = vec![busy_relay(3), relay(3, Some("HTTP 503"))];
-    assert!(codes(&view(vec![queue("orders", 0, 0)], may_have_recovered)).is_empty());
+    assert!(!reasons(&view(vec![queue("orders", 0, 0)], may_have_recovered))[0].is_problem());
     for (kind, error) in [("sink", PROXY_IS_DOWN), (SinkReport::NETWORK_FAULT, "timed out")] {
         let mut broken = relay(3, Some(error));
         broken.heartbeat.relay = "zone-b".to_owned();

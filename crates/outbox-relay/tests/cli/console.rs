@@ -27,6 +27,11 @@ pub(crate) fn request(address: &str, request: &str, headers: &[&str], body: &str
     (response.split(' ').nth(1).unwrap().parse().unwrap(), response)
 }
 
+/// Returns the field with the id of a new form.
+pub(crate) fn form_id() -> String {
+    format!("form_id={}", uuid::Uuid::new_v4())
+}
+
 /// A running web console.
 pub(crate) struct Console {
     pub(crate) sandbox: Sandbox,
@@ -66,29 +71,38 @@ impl Console {
     }
 
     pub(crate) fn get(&self, page: &str) -> String {
-        let (status, response) = self.request(&format!("GET {page}"), &[], "");
+        let (status, response) = self.follow(self.request(&format!("GET {page}"), &[], ""));
         assert_eq!(status, 200, "{response}");
         response
     }
 
+    /// Follows the redirect that gives a confirmation page its address.
+    fn follow(&self, (status, response): (u16, String)) -> (u16, String) {
+        match between(&response, "location: ", "\r\n").first() {
+            Some(next) if next.contains("/ask?") => self.request(&format!("GET {next}"), &[], ""),
+            _ => (status, response),
+        }
+    }
+
     /// Extracts the CSRF token from a form.
     fn page_token(&self) -> String {
-        let page = self.get("/failures");
+        let page = self.get("/queue?name=default");
         let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("the page should have a form");
         rest[..64].to_owned()
     }
 
-    /// Submits a form as a browser would, with the CSRF token.
+    /// Submits a form as a browser would, with the CSRF token and an id, unless it has one.
     pub(crate) fn submit(&self, page: &str, fields: &str) -> (u16, String) {
         let (_, form) = self.request("GET /queue?name=default", &[], "");
         let token = &between(&form, "name=\"page_token\" value=\"", "\"")[0];
         let origin = format!("Origin: http://{}", self.address);
-        self.request(&format!("POST {page}"), &[&origin], &format!("page_token={token}&{fields}"))
+        let body = format!("page_token={token}&{}&{fields}", form_id());
+        self.follow(self.request(&format!("POST {page}"), &[&origin], &body))
     }
 
     /// Submits a retry, and returns the status code and whether the event was retried.
     fn retry(&self, headers: &[&str], page_token: &str) -> (u16, bool) {
-        let body = format!("page_token={page_token}&what=retry&id={FAILED_ID}");
+        let body = format!("page_token={page_token}&{}&what=retry&id={FAILED_ID}", form_id());
         let (status, _) = self.request("POST /do", headers, &body);
         (status, self.sandbox.json(&["failed", "list"]).as_array().unwrap().is_empty())
     }
@@ -115,12 +129,10 @@ fn changes_require_a_csrf_token_and_the_same_origin() {
 #[test]
 fn a_queue_is_paused_and_resumed_on_its_page() {
     let console = Console::serve(&["--actions"]);
-    let (token, here) = (console.page_token(), format!("Origin: http://{}", console.address));
     for (button, what, is_paused) in [("Pause default", "pause", true), ("Resume default", "resume", false)] {
         let page = console.get("/queue?name=default");
         assert!(page.contains(button) && page.contains(&format!("outbox {what} default")), "{page}");
-        let body = format!("page_token={token}&what={what}&queue=default");
-        assert_eq!(console.request("POST /do", &[&here], &body).0, 303);
+        assert_eq!(console.submit("/do", &format!("what={what}&queue=default")).0, 303);
         assert_eq!(console.sandbox.json(&["status"])[0]["paused"], is_paused);
     }
     assert!(!console.get("/events").contains("Pause"));
@@ -153,9 +165,7 @@ fn the_console_follows_the_usable_edits_of_its_configuration() {
 #[test]
 fn undo_reports_skipped_events() {
     let console = Console::serve(&["--actions"]);
-    let (token, here) = (console.page_token(), format!("Origin: http://{}", console.address));
-    let undo =
-        |no: u32| console.request("POST /do", &[&here], &format!("page_token={token}&what=undo&action={no}"));
+    let undo = |no: u32| console.submit("/do", &format!("what=undo&action={no}"));
     console.sandbox.enqueue("1");
     console.sandbox.enqueue("2");
     for command in ["cancel --all", "failed restore --key Order/1", "cancel --all"] {
@@ -177,7 +187,12 @@ fn undo_reports_skipped_events() {
 fn a_read_only_console_shows_commands_instead_of_buttons() {
     let console = Console::serve(&[]);
     let page = console.get("/failures");
-    assert!(!page.contains("method=\"post\"") && page.contains("outbox failed retry"), "{page}");
+    assert!(
+        !page.contains("/do\"") && page.contains("outbox failed retry") && page.contains("is read-only"),
+        "{page}"
+    );
+    let question = console.get("/ask?what=retry&all=yes");
+    assert!(!question.contains("/do\"") && question.contains(">Back<"), "{question}");
     let here = format!("Origin: http://{}", console.address);
     assert_eq!(console.retry(&[&here], "0000"), (403, false));
 }
@@ -232,7 +247,7 @@ fn proxy_access_requires_a_token_and_an_allowed_host() {
         .assert_error(78, &["console.hosts", "console.token_file"]);
     let console = Console::serve(&[&hosts[..], &["--actions", "--set", "console.token_file=token"]].concat());
     let bearer = "Authorization: Bearer open sesame";
-    let (_, page) = console.request("GET /failures", &[bearer], "");
+    let (_, page) = console.request("GET /queue?name=default", &[bearer], "");
     let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("the page should have a form");
     let token = &rest[..64];
     assert_eq!(console.retry(&[bearer, "Origin: https://elsewhere.example"], token), (403, false));
@@ -311,13 +326,14 @@ fn the_command_link_and_button_of_a_group_select_only_that_group() {
     console.sandbox.sql(OVERLAPPING_ERRORS);
     let page = console.get("/failures");
     let (_, group) = page.split_once("<strong>timed out</strong>").unwrap();
-    let command = &between(group, "<code>", "</code>")[0];
+    let question = console.get(&between(group, "<a class=\"btn\" href=\"", "\"")[0]);
+    let command = &between(&question, "<span class=\"cmd\"><code>", "</code>")[0];
     assert_eq!(console.sandbox.paste(&format!("{command} --dry-run")).success(), "Would retry 2 events\n");
     let list = console.get(&between(group, ". <a href=\"", "\"")[0]);
     assert!(list.contains("2 events found"), "{list}");
     let ask = between(&list, "href=\"", "\"").into_iter().find(|link| link.ends_with("what=retry")).unwrap();
     assert!(console.get(&ask).contains("Retry 2 events?"));
-    let fields = between(group.split_once("</form>").unwrap().0, "name=\"", "\">");
+    let fields = between(&question, "type=\"hidden\" name=\"", "\">");
     let body = fields.join("&").replace("\" value=\"", "=");
     assert_eq!(console.request("POST /do", &[&format!("Origin: http://{}", console.address)], &body).0, 303);
     assert_eq!(console.sandbox.json(&["actions"])[0]["events"], 2);

@@ -162,7 +162,7 @@ pub(crate) fn icon(page: &str) -> String {
 }
 
 fn buttons(page: &str) -> Vec<String> {
-    between(page, "<button", "</button>")
+    between(page, "<a class=\"btn", "</a>")
         .iter()
         .map(|html| html.rsplit('>').next().unwrap().to_owned())
         .collect()
@@ -266,24 +266,25 @@ fn a_restore_announces_and_skips_a_running_job() {
 }
 
 #[test]
-fn undoing_a_move_warns_about_the_order_and_escapes_the_queue_name() {
+fn undoing_a_move_asks_about_the_order_and_escapes_the_queue_name() {
     let console = Console::start(Sandbox::migrated(), &["--actions"]);
     console.sandbox.sql(
         "INSERT INTO outbox_queues (queue) VALUES ('<b>'); \
          INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, event_type) \
          VALUES ('<b>', 'Order', '1', 'First'), ('<b>', 'Order', '1', 'Second')",
     );
-    console.sandbox.run(&["move", "--type", "First", "--to", "default"]).success();
+    console.sandbox.run(&["move", "--type", "First", "--to", "default", "--allow-reordering"]).success();
     console.sandbox.sql("UPDATE outbox_tasks SET status = 'PUBLISHED' WHERE event_type = 'Second'");
     let (_, question) = console.submit("/do", "what=undo&action=1");
     assert_eq!(heading(&question), "Undo action 1?");
     assert!(question.contains("out of order: queue &quot;&lt;b&gt;&quot;"), "{question}");
-    assert!(!question.contains("has been aborted"), "{question}");
+    assert!(question.contains("--type First") && !question.contains("be aborted"), "{question}");
     console.sandbox.sql("UPDATE outbox_actions SET state = 'interrupted', command = 'move'");
     let (_, question) = console.submit("/do", "what=undo&action=1");
-    assert!(question.contains("Action 1 was unfinished and has been aborted."), "{question}");
+    assert!(question.contains("It is unfinished, and will be aborted."), "{question}");
+    assert_eq!(heading(&confirm(&console, &question, "")), "Undo action 1?");
     assert_eq!(action_count(&console), 1);
-    confirm(&console, &question, "");
+    confirm(&console, &question, "allow_reordering=yes");
     wait_until("the undo", || heading(&console.get("/done/2")) == "Undid action 1: moved 1 event back.");
 }
 

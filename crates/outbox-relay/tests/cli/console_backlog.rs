@@ -76,14 +76,14 @@ fn listed(console: &Console, filter: &[&str], field: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_backlog_ranks_due_jobs_first_and_counts_only_its_queue() {
+fn the_backlog_ranks_all_waiting_jobs_and_counts_only_its_queue() {
     let console = with_flood(&[]);
     let page = open(&console, &console.get("/queue?name=mail"), "/backlog");
     assert!(heading(&page).starts_with("21 jobs are waiting"), "{page}");
     for start in ["bulk_update 6 6", "invoice 3 3", "reminder 5 0", "Tenant/acme 6 6"] {
         row(&page, start);
     }
-    assert!(page.find("invoice") < page.find("reminder"), "{page}");
+    assert!(page.find("reminder") < page.find("invoice"), "{page}");
     assert!(page.contains("data-no-refresh") && !page.contains("generated-"), "{page}");
 }
 
@@ -176,20 +176,20 @@ fn retry_now_ends_the_backoff_of_one_error_group() {
     assert_eq!(listed_ids(&open(&console, row(&console.get(BACKLOG), "no profile"), "/events?")).len(), 3);
 }
 
-/// An empty type filters nothing, so a button for these jobs would change the whole queue.
 #[test]
-fn jobs_without_a_type_have_no_buttons() {
+fn the_buttons_of_jobs_without_a_type_select_only_those() {
     let console = with_flood(&["--actions"]);
     console.sandbox.sql("UPDATE outbox_tasks SET event_type = '' WHERE event_type = 'reminder'");
     let page = console.get(BACKLOG);
-    assert!(!row(&page, "(no type) 8 3").contains("href="), "{page}");
+    let question = open(&console, row(&page, "(no type) 8 3"), "what=cancel");
+    assert_eq!(heading(&confirm(&console, &question, "")), "Cancelled 8 jobs.");
 }
 
 #[test]
 fn a_read_only_backlog_has_no_buttons() {
     let console = with_flood(&[]);
     let page = console.get(BACKLOG);
-    assert!(!page.contains("<button") && !page.contains("method=\"post\""), "{page}");
+    assert!(!page.contains("/ask?"), "{page}");
     assert!(text_of(&page).contains("outbox backlog mail"), "{page}");
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::console::{Console, between};
+use crate::console::{Console, between, form_id};
 use crate::console_actions::{follow, heading, icon};
 use crate::console_backlog::{row, text_of};
 use crate::sandbox::Sandbox;
@@ -66,12 +66,12 @@ fn invalid_limits_and_unknown_queues_change_nothing() {
         ("queue=mail&rate=0%2Fs", "such as 5/s"),
         ("queue=mail&rate=5", "such as 5/s"),
         ("queue=mail&rate=off", "such as 5/s"),
-        ("queue=mail&rate=%3Cscript%3E", "<script>"),
+        ("queue=mail&rate=%3Cscript%3E", "such as 5/s"),
         ("queue=mail&rate=5%2Fs&max_in_flight=0", "whole number"),
         ("queue=mail&max_in_flight=-1", "whole number"),
         ("queue=mail&max_in_flight=1.5", "whole number"),
         ("queue=mail&max_in_flight=4294967296", "whole number"),
-        ("queue=mail&rate=&max_in_flight=", "Nothing was changed"),
+        ("queue=mail&rate=&max_in_flight=", "Enter a rate or a concurrency"),
         ("queue=nowhere&rate=5%2Fs", "nowhere"),
     ] {
         let (status, page) = console.submit("/do", &format!("what=limit&{fields}"));
@@ -87,7 +87,7 @@ fn a_read_only_console_shows_an_override_but_cannot_change_it() {
     let console = with_limits(&[]);
     console.sandbox.run(&["limit", "mail", "--rate", "5/s"]).success();
     let page = console.get("/queue?name=mail");
-    assert!(!page.contains("method=\"post\"") && page.contains("outbox limit mail --reset"), "{page}");
+    assert!(!page.contains("page_token") && page.contains("outbox limit mail --reset"), "{page}");
     let origin = format!("Origin: http://{}", console.address);
     for fields in ["what=limit&queue=mail&rate=1%2Fs", "what=reset-limit&queue=mail"] {
         assert_eq!(console.request("POST /do", &[&origin], fields).0, 403, "{fields}");
@@ -102,8 +102,9 @@ fn a_change_of_limits_requires_the_csrf_token() {
     let origin = format!("Origin: http://{}", console.address);
     for fields in ["what=limit&queue=mail&rate=1%2Fs", "what=reset-limit&queue=mail"] {
         for token in ["", "&page_token=0000"] {
-            let (status, page) = console.request("POST /do", &[&origin], &format!("{fields}{token}"));
-            assert_eq!((status, heading(&page).as_str()), (400, "This form has expired."), "{fields}");
+            let (status, page) =
+                console.request("POST /do", &[&origin], &format!("{fields}{token}&{}", form_id()));
+            assert!(status == 400 && page.contains("This form has expired."), "{fields}: {page}");
         }
     }
     assert_eq!(in_force(&console), json!(["5/s", 8]));
@@ -115,8 +116,8 @@ fn the_audit_log_shows_the_old_and_new_limit_without_an_undo_button() {
     set(&console, "rate=5%2Fs");
     let audit = console.get("/audit");
     let entry = row(&audit, "rate_limit 5/s (was 100/s)");
-    assert!(text_of(entry).contains("console of ") && !entry.contains("<button"), "{entry}");
+    assert!(text_of(entry).contains("console of ") && !entry.contains("/ask?"), "{entry}");
     let page = console.get(&between(entry, "href=\"", "\"")[0]);
     assert!(heading(&page).contains("mail") && text_of(&page).contains("5/s (was 100/s)"), "{page}");
-    assert!(!page.contains("<button"), "{page}");
+    assert!(!page.contains("/ask?"), "{page}");
 }

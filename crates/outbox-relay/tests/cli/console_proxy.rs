@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::console::{Console, FAILED_ID, between, request};
+use crate::console::{Console, FAILED_ID, between, form_id, request};
 use crate::sandbox::Sandbox;
 
 const PROXIED: [&str; 5] =
@@ -40,8 +40,8 @@ fn links_and_redirects_stay_under_the_sub_path() {
             "/events?queue=default",
             "/audit?before=9",
             "/done/1",
-            "/ask?what=retry&all=yes",
-            "/ask?what=replay&all=yes",
+            &format!("/ask?what=retry&all=yes&{}", form_id()),
+            &format!("/ask?what=replay&all=yes&{}", form_id()),
             &event,
         ] {
             let (status, text) = console.request(&format!("GET {base}{page}"), headers, "");
@@ -74,13 +74,30 @@ fn an_unsafe_prefix_is_ignored() {
 fn replicas_share_sessions_and_csrf_tokens() {
     let (first, second) = (Console::serve(&PROXIED), Console::serve(&PROXIED));
     let cookie = sign_in(&first);
-    let (_, page) = first.request("GET /failures", &[&cookie], "");
+    let (_, page) = first.request("GET /queue?name=default", &[&cookie], "");
     let token = &between(&page, "name=\"page_token\" value=\"", "\"")[0];
-    let body = format!("page_token={token}&what=retry&id={FAILED_ID}");
+    let body = format!("page_token={token}&{}&what=retry&id={FAILED_ID}", form_id());
     assert_eq!(second.request("POST /do", &[&cookie, ORIGIN], &body).0, 303);
     second.sandbox.write("token", "rotated");
-    let (status, response) = second.request("GET /", &[&cookie], "");
-    assert!(status == 401 && header(&response, "set-cookie").contains("Max-Age=0"), "{response}");
+    let (status, page) = second.request("POST /do", &[&cookie, ORIGIN], &body);
+    assert!(status == 401 && page.contains("Your action did not run."), "{page}");
+    assert!(between(&page, "name=\"next\" value=\"", "\"")[0].starts_with("/ask?form_id="), "{page}");
+}
+
+#[test]
+fn consoles_with_different_tokens_keep_their_own_sessions_on_one_host() {
+    let (first, second) = (Console::serve(&PROXIED), Console::serve(&PROXIED));
+    second.sandbox.write("token", "other");
+    let own = sign_in(&first);
+    let (status, response) = second.request("GET /", &[&own], "");
+    assert!(status == 401 && !response.contains("set-cookie"), "{response}");
+    let (_, response) = second.request("POST /login", &[ORIGIN, &own], "token=other");
+    let other = between(&response, "set-cookie: ", ";").concat();
+    let (both, name) = (format!("{own}; {other}"), other.split('=').next().unwrap());
+    assert!(!own.contains(name), "{both}");
+    assert_eq!([&first, &second].map(|console| console.request("GET /", &[&both], "").0), [200, 200]);
+    let (_, response) = second.request("POST /logout", &[ORIGIN, &both], "");
+    assert_eq!(header(&response, "set-cookie"), format!("{name}=; Path=/; Max-Age=0"));
 }
 
 #[test]
@@ -160,10 +177,10 @@ fn the_user_header_is_trusted_only_if_it_is_configured() {
         (&["--actions"], "console of "),
     ] {
         let console = Console::serve(arguments);
-        let token = &between(&console.get("/failures"), "name=\"page_token\" value=\"", "\"")[0];
+        let token = &between(&console.get("/queue?name=default"), "name=\"page_token\" value=\"", "\"")[0];
         let origin = format!("Origin: http://{}", console.address);
         let headers = [&origin, "X-Forwarded-User: from the client", "X-Forwarded-User: <b>zoë</b>"];
-        let body = format!("page_token={token}&what=retry&id={FAILED_ID}");
+        let body = format!("page_token={token}&{}&what=retry&id={FAILED_ID}", form_id());
         assert_eq!(console.request("POST /do", &headers, &body).0, 303);
         let who = console.sandbox.json(&["actions"])[0]["who"].clone();
         assert!(who.as_str().unwrap().starts_with(expected), "{who}");

@@ -80,7 +80,7 @@ fn a_new_job_queue_needs_a_worker_and_no_relay() {
     for command in ["why", "relays", "workers"] {
         assert_eq!(sandbox.json(&[command]), json!([]), "{command}");
     }
-    assert_contains(&sandbox.run(&["why", &id]).success(), &["was completed", "Result: sent."]);
+    assert_contains(&sandbox.run(&["show", &id, "--payload"]).success(), &["was completed", "Result: sent."]);
     sandbox.run(&["jobs", "mial"]).assert_error(1, &["not a job queue", "did you mean \"mail\"?"]);
 }
 

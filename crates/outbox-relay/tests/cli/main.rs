@@ -5,6 +5,7 @@ mod cancel_running;
 mod claim_interval;
 mod console;
 mod console_actions;
+mod console_answers;
 mod console_backlog;
 mod console_jobs;
 mod console_limits;

@@ -125,7 +125,7 @@ fn check_notes_a_schedule_that_cannot_run() {
 #[test]
 fn a_late_schedule_is_reported_until_it_runs() {
     let sandbox = started("cron = \"0 0 29 2 *\"\nmissed = \"skip\"");
-    assert_eq!(sandbox.json(&["why"]), json!([]));
+    assert_eq!(codes(&sandbox), ["schedule-not-started"]);
     sandbox.sql("UPDATE outbox_schedules SET last_tick = 0");
     let reason = &sandbox.json(&["why"])[0];
     assert_eq!([&reason["code"], &reason["queue"]], ["schedule-late", "reports"]);
@@ -184,7 +184,7 @@ fn an_operator_runs_pauses_and_resumes_a_schedule() {
     assert_eq!([&run["id"], &run["result"], &run["manual"]], [&id, &json!("failed"), &json!(true)]);
 
     sandbox.run(&["schedules", "resume", "report"]).success();
-    assert_eq!(codes(&sandbox), [""; 0]);
+    assert_eq!(codes(&sandbox), ["schedule-not-started"]);
     let actions = sandbox.json(&["actions"]);
     let actions: Vec<_> =
         actions.as_array().unwrap().iter().filter(|action| action["filter"] == "report").collect();
@@ -225,7 +225,7 @@ fn a_long_series_of_skipped_ticks_fails_the_check_until_the_run_ends() {
     let check = sandbox.run(&["check"]).stdout;
     assert!(check.lines().any(|line| line.starts_with("FAIL") && line.contains("has skipped")), "{check}");
     sandbox.run(&["cancel", "--queue", "reports", "--yes"]).success();
-    assert_eq!(codes(&sandbox), [""; 0]);
+    assert_eq!(codes(&sandbox), ["schedule-not-started"]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn of_two_definitions_the_newer_is_in_force_until_its_processes_stop() {
     wait_until("the old definition to return", || {
         sandbox.json(&["schedules", "run", "report"])["queue"] == "reports"
     });
-    assert_eq!(codes(&sandbox), [""; 0]);
+    assert_eq!(codes(&sandbox), ["schedule-not-started"]);
 }
 
 #[test]

@@ -60,13 +60,12 @@ fn a_move_is_not_undone_while_an_event_is_in_flight() {
 }
 
 #[test]
-fn a_move_warns_when_later_events_were_delivered() {
+fn a_move_is_refused_when_later_events_were_delivered() {
     let sandbox = misspelt();
     assert_eq!(run(&sandbox, "move --all --to default --dry-run").messages(), [""; 0]);
     sandbox.enqueue("1");
     run_all(&sandbox, &["run --once"]);
-    let outcome = run(&sandbox, "move --all --to default");
-    assert!(outcome.stderr.contains("2 of these events will arrive out of order"), "{}", outcome.stderr);
+    run(&sandbox, "move --all --to default").assert_error(1, &["already sent later events of 1 key"]);
 }
 
 #[test]

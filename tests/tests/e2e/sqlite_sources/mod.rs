@@ -3,6 +3,7 @@
 mod enqueue;
 mod files;
 mod refusals;
+mod tenants;
 
 use std::fs;
 use std::path::{Path, PathBuf};

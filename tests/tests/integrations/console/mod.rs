@@ -6,3 +6,4 @@ mod endpoints;
 mod events;
 mod incident;
 mod jobs;
+mod repairs;

@@ -35,7 +35,7 @@ async fn a_copied_row_does_not_count_as_installed_functions() {
 #[tokio::test]
 async fn a_recorded_index_is_built_if_it_is_missing() {
     let (mut database, (step, _)) = (Database::without_index().await, index_step());
-    for cause in [script::record(step).as_str(), "drop index outbox_urgent_jobs"] {
+    for cause in [script::record(step).as_str(), "drop index outbox_failed_at"] {
         database.run(cause).await.unwrap();
         let behind = SchemaState::Behind { applied: newest(), needed: newest() };
         assert_eq!(state_of(&mut database).await, behind, "{cause}");

@@ -51,15 +51,15 @@ async fn an_upgrade_replaces_only_the_original_default_id() {
     }
 }
 
-/// Returns the migration that builds `outbox_urgent_jobs`, and the migrations before it.
+/// Returns the migration that builds `outbox_failed_at`, and the migrations before it.
 fn index_step() -> (&'static Migration, &'static [Migration]) {
-    let position = MIGRATIONS.iter().position(|m| matches!(m.change, Change::ConcurrentIndex(_))).unwrap();
+    let position = MIGRATIONS.iter().rposition(|m| matches!(m.change, Change::ConcurrentIndex(_))).unwrap();
     (&MIGRATIONS[position], &MIGRATIONS[..position])
 }
 
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) select 'Order', '1'";
-const INDEX_IS_DONE: &str = "select indisvalid and exists (select from outbox_migrations where name like '%_urgent_jobs') \
-                             from pg_index where indexrelid = 'outbox_urgent_jobs'::regclass";
+const INDEX_IS_DONE: &str = "select indisvalid and exists (select from outbox_migrations where name like '%_failed_at') \
+                             from pg_index where indexrelid = 'outbox_failed_at'::regclass";
 const LOCK_HOLDER: &str =
     "pg_stat_activity join pg_locks using (pid) where datname = current_database() and locktype = 'advisory'";
 const IS_WAITING: &str =
@@ -87,7 +87,7 @@ impl Database {
     async fn without_index() -> Self {
         let mut database = Self::with(shared(), MIGRATIONS).await;
         let forget = super::script::forget(index_step().0);
-        database.run(&format!("drop index outbox_urgent_jobs; {forget}")).await.unwrap();
+        database.run(&format!("drop index outbox_failed_at; {forget}")).await.unwrap();
         database
     }
 

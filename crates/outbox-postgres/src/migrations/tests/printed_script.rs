@@ -46,7 +46,7 @@ async fn an_upgrade_script_works_on_a_schema_without_its_history() {
 
 #[tokio::test]
 async fn the_script_keeps_a_valid_index_and_replaces_an_invalid_one() {
-    const OID: &str = "select 'outbox_urgent_jobs'::regclass::oid::bigint";
+    const OID: &str = "select 'outbox_failed_at'::regclass::oid::bigint";
     let mut database = Database::with(shared(), MIGRATIONS).await;
     let script = migrations_sql_after("public", 50).unwrap();
     let original = number(&mut database, OID).await;
