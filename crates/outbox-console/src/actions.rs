@@ -170,10 +170,11 @@ async fn resume(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Res
 
 /// Aborts an action. If it has already ended, its page shows how.
 async fn abort(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
-    let (admin, no) = (console.admin()?, action_number(params)?);
-    if !is_sent {
-        let mut question =
-            about_action(console, params, "Abort", &bulk::find(admin, no).await?, &Checks::default()).await?;
+    let (admin, no, view) = (console.admin()?, action_number(params)?, console.view().await?);
+    let action = bulk::find(admin, no).await?;
+    let mut checks = bulk::check_abort(admin, &view, &action).await?;
+    if !is_sent || !is_accepted(params, &mut checks) {
+        let mut question = about_action(console, params, "Abort", &action, &checks).await?;
         question
             .banner
             .lines
@@ -200,8 +201,7 @@ async fn about_action(
     let past = past
         .filter(|_| undone_action(action).is_none())
         .map(|command| format!(" Its command was `{command}`."));
-    let text =
-        format!("{} started action {no} at {}: {}", action.who, timestamp(action.at), sentence(&title));
+    let text = format!("{} Started by {} at {}.", sentence(&title), action.who, timestamp(action.at));
     let command = CommandLine::new(&format!("actions {}", verb.to_lowercase())).operand(no);
     let question = Question::new(
         format!("{verb} action {no}"),

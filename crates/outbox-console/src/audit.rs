@@ -67,7 +67,14 @@ pub(super) async fn entries(
     view: &View,
     actions: &[Action],
 ) -> Result<Vec<Entry>, PageError> {
-    let filters: Vec<CommandLine> = actions.iter().map(past_command).collect();
+    let mut filters = Vec::new();
+    for action in actions {
+        let undone = match undone_action(action) {
+            Some(no) => action_store(console.admin()?)?.action(no).await?,
+            None => None,
+        };
+        filters.push(past_command(undone.as_ref().unwrap_or(action)));
+    }
     let ids_of = |filter: &CommandLine| -> Vec<Uuid> {
         filter.values("id").take(MAX_LOOKED_UP_IDS).filter_map(|id| id.parse().ok()).collect()
     };

@@ -79,6 +79,7 @@ fn values(view: &View, reason: &Reason) -> Value {
         queue => reason.queue,
         command => reason.command,
         has_dead_letters => matches!(reason.code, ReasonCode::Failed | ReasonCode::EndpointDeadLetters),
+        has_endpoints => matches!(reason.code, ReasonCode::EndpointFailing | ReasonCode::EndpointDisabled | ReasonCode::EndpointOutage),
         has_backlog => reason.waiting > 0,
         button => reason.remedy.as_ref().map(|remedy| button(view, remedy)),
     }

@@ -1,6 +1,8 @@
 //! The page of one operator action, with its progress or result, and buttons to resume, abort or undo it.
 
-use axum::extract::Path;
+use std::collections::BTreeMap;
+
+use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use outbox_admin::action_kind::{ActionKind, ScheduleAction};
 use outbox_admin::actions::outcome::{skipped, undone_action};
@@ -9,6 +11,7 @@ use outbox_admin::format::{capitalized, sentence};
 use outbox_store::{Action, ActionState, ChangeKind};
 
 use super::audit::{self, Entry};
+use super::endpoint_repair::backfill_page;
 use super::fields::url;
 use super::queue;
 use super::render::{Banner, PageError, PageResult, context};
@@ -19,7 +22,11 @@ pub(super) fn path(no: i64) -> String {
     format!("/done/{no}")
 }
 
-pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> PageResult {
+pub(super) async fn page(
+    console: ConsoleRequest,
+    Path(no): Path<String>,
+    Query(params): Query<BTreeMap<String, String>>,
+) -> PageResult {
     let no: i64 = no.parse().map_err(|_| console.not_found())?;
     let view = console.unlocked_view().await?;
     let found = audit::find(&console, no, 1).await.map_err(|error| console.error_page(error))?;
@@ -36,7 +43,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> Pag
         &CommandLine::new("actions"),
         &banner,
         &view,
-        context! { entry, links => links(action, &entry) },
+        context! { entry, links => links(action, &entry), next => params.get("next").and_then(|next| backfill_page(next)) },
     ))
 }
 

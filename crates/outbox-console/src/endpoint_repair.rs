@@ -3,6 +3,7 @@
 use outbox_admin::actions::backfill::Backfill;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::command_line::CommandLine;
+use outbox_admin::endpoint_list::EndpointSearch;
 use outbox_admin::format::{capitalized, counted, events, number};
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_store::Change;
@@ -11,9 +12,15 @@ use super::actions::run_in_background;
 use super::change::parse_rate;
 use super::fields::url;
 use super::forms::{Outcome, Params, Question};
-use super::render::{Banner, PageError, context};
+use super::render::{Banner, PageError, bad_request, context};
 use super::request::ConsoleRequest;
 use super::scope::Scope;
+
+/// Returns `path` if it is the confirmation page of a backfill. Enabling an endpoint clears the time at which it was disabled, so the
+/// steps of its repair pass on the address that has this time.
+pub(super) fn backfill_page(path: &str) -> Option<&str> {
+    Some(path).filter(|path| path.starts_with("/ask?") && path.ends_with("&what=backfill"))
+}
 
 /// Works like `outbox retry`.
 pub(super) async fn retry(
@@ -22,6 +29,9 @@ pub(super) async fn retry(
     is_sent: bool,
 ) -> Result<Outcome, PageError> {
     let (scope, store, configured) = (Scope::of(params)?, &*console.store, console.configured());
+    if let Some(question) = enable_first(console, &scope, params).await? {
+        return Ok(question.into());
+    }
     let failed = bulk::select(store, &configured, &Change::Retry, &scope.criteria).await?;
     let in_backoff = bulk::select(store, &configured, &Change::RetryNow, &scope.criteria).await?;
     let warnings =
@@ -32,6 +42,7 @@ pub(super) async fn retry(
     let is_confirmed =
         scope.expected.is_some_and(|expected| failed.len() <= expected) && params.has_shown(&warnings);
     let count = (failed.len() + in_backoff.len()) as u64;
+    let next = backfill_page(params.get("next"));
     if is_sent && is_confirmed && count > 0 {
         let filter = &command.recorded();
         let options = BulkOptions {
@@ -40,7 +51,12 @@ pub(super) async fn retry(
             command: &format!("retry-all {filter}"),
             rate: None,
         };
-        return run_in_background(console, bulk::plan_retry_all(failed, in_backoff, &options)).await;
+        let mut outcome =
+            run_in_background(console, bulk::plan_retry_all(failed, in_backoff, &options)).await?;
+        if let (Outcome::Done(result), Some(next)) = (&mut outcome, next) {
+            *result = url(result, &[("next", next.to_owned())]);
+        }
+        return Ok(outcome);
     }
     let text = format!(
         "This queues {} again with the same ids, and ends the backoff of {}.",
@@ -48,6 +64,7 @@ pub(super) async fn retry(
         counted(in_backoff.len() as u64, "waiting event")
     );
     let question = Question::new(format!("Retry {}", events(count)), &text, command, endpoint_page(params));
+    let question = Question { inputs: context! { next }, ..question };
     let nothing = (count == 0).then(|| {
         Banner::new("look", "Nothing to retry.", "No delivery is a dead letter or waits for its backoff.")
     });
@@ -61,6 +78,9 @@ pub(super) async fn backfill(
     is_sent: bool,
 ) -> Result<Outcome, PageError> {
     let (scope, rate) = (Scope::of(params)?, parse_rate(params.get("rate")));
+    if let Some(question) = enable_first(console, &scope, params).await? {
+        return Ok(question.into());
+    }
     let (backfill, warnings) =
         Backfill::select(&console.store, &console.configured(), &scope.criteria).await?;
     let (count, command) =
@@ -80,7 +100,7 @@ pub(super) async fn backfill(
     );
     let text = format!("Only this endpoint gets them, oldest first. {others}");
     let question = Question {
-        inputs: context! { noun => Vocabulary::Event, replay => context! { rate => params.get("rate") } },
+        inputs: context! { noun => Vocabulary::Event, since => scope.fields.since, replay => context! { rate => params.get("rate") } },
         invalid: rate.err(),
         ..Question::new(
             format!("Send {}", counted(count, "missed event")),
@@ -93,6 +113,26 @@ pub(super) async fn backfill(
         Banner::new("look", "The endpoint has missed no events.", "Every matching event has a delivery.")
     });
     Ok(complete(question, nothing, &scope, params, count as usize, warnings))
+}
+
+/// Returns the page with the statement that enables the endpoint, if it is disabled.
+async fn enable_first(
+    console: &ConsoleRequest,
+    scope: &Scope,
+    params: &Params,
+) -> Result<Option<Question>, PageError> {
+    let id = scope
+        .criteria
+        .filter
+        .endpoint
+        .clone()
+        .ok_or_else(|| bad_request("Choose an endpoint.", "Nothing was changed."))?;
+    let search = EndpointSearch { id: Some(id), ..EndpointSearch::default() };
+    let sql = search.run(&*console.store, 1).await?.endpoints.pop().and_then(|listed| listed.repair?.sql);
+    let text = "Once it works again, run this statement, and then continue.";
+    let banner = Banner::new("hand", "Enable the endpoint first.", text);
+    let question = Question::new(String::new(), text, search.command(), endpoint_page(params));
+    Ok(sql.map(|sql| Question { banner, button: None, inputs: context! { sql }, ..question }))
 }
 
 fn endpoint_page(params: &Params) -> String {

@@ -139,13 +139,16 @@ fn row(view: &View, listed: &ListedEndpoint) -> Value {
         EndpointState::Healthy | EndpointState::Failing => "warn",
         EndpointState::Disabled => "bad",
     };
+    let address = |filter: &EventFilter| {
+        Fields::from_filter(filter, None).url("/ask", &[("what", "backfill".to_owned())])
+    };
     let backfill = |filter: EventFilter| {
-        let href = Fields::from_filter(&filter, None).url("/ask", &[("what", "backfill".to_owned())]);
-        context! { href, queue => filter.queue, command => CommandLine::new("replay").filter(&filter, None) }
+        context! { href => address(&filter), queue => filter.queue, command => CommandLine::new("replay").filter(&filter, None) }
     };
     // The table does not keep the time of a disabling that has ended.
     let backfills = backfills(&view.configured, endpoint, endpoint.disabled_at.or(history.created_at));
-    let retry = url("/ask", &[("what", "retry-all".to_owned()), ("endpoint", endpoint.id.clone())]);
+    let mut retry = vec![("what", "retry-all".to_owned()), ("endpoint", endpoint.id.clone())];
+    retry.extend(endpoint.disabled_at.and(backfills.first()).map(|filter| ("next", address(filter))));
     context! {
         icon,
         id => endpoint.id,
@@ -159,6 +162,6 @@ fn row(view: &View, listed: &ListedEndpoint) -> Value {
         backfills => backfills.into_iter().map(backfill).collect::<Vec<_>>(),
         next_request => endpoint.paused_until.map(|end| duration(since(end, OffsetDateTime::now_utc()))),
         error => endpoint.last_error,
-        repair => repair.as_ref().map(|repair| context! { sql => repair.sql, command => repair.command, href => retry }),
+        repair => repair.as_ref().map(|repair| context! { sql => repair.sql, command => repair.command, href => url("/ask", &retry) }),
     }
 }

@@ -57,7 +57,8 @@ fn banner(view: &View, schedule: &ScheduleView, failures: u64) -> Banner {
     // The dead letters and the schedules of a queue can belong to others. Whatever stops the queue also stops these runs.
     let of_queue =
         reasons(view).into_iter().filter(|reason| reason.stops_queue() && view.affects(reason, queue));
-    if let Some(reason) = reasons_of(view, schedule).chain(of_queue).min_by_key(|reason| reason.severity) {
+    let own = reasons_of(view, schedule).min_by_key(|reason| reason.severity);
+    if let Some(reason) = own.or_else(|| of_queue.min_by_key(|reason| reason.severity)) {
         let icon = if reason.severity == Severity::Notice { "wait" } else { "warn" };
         return Banner::new(icon, sentence(&reason.title), reason.text);
     }

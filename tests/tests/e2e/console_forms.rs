@@ -123,7 +123,7 @@ async fn a_form_without_an_id_or_with_a_mistake_changes_nothing_and_can_be_sent_
         );
         assert_eq!(fixture.number(ACTIONS).await?, 0);
         let done = console.send(&format!("{}&rate=100", mistake.form("replay")?))?;
-        ensure!(done.between("<code>", "</code>")[0].ends_with("--rate 100"), "{}", done.html);
+        ensure!(done.between("<code>", "</code>")[0].contains("--rate 100"), "{}", done.html);
         Ok(())
     })
     .await
@@ -139,16 +139,16 @@ async fn an_endpoint_gets_its_dead_letters_and_exactly_its_missed_events_once() 
         fixture.until("SELECT count(*) FROM outbox_tasks WHERE queue = 'default' AND status = 'PUBLISHED'", 3, HANG_TIMEOUT).await?;
         drop(relay);
         let consoles = [ConsoleProcess::start(&mut fixture)?, ConsoleProcess::start(&mut fixture)?];
-        let links = consoles[0].open("/endpoints?id=bad")?.between("class=\"btn \" href=\"", "\"");
-        let [retry, backfill] = &links[..] else { anyhow::bail!("{links:?}") };
-        let refused = consoles[0].open(backfill)?;
-        ensure!(refused.html.contains("SET disabled_at = NULL") && refused.html.contains("Check again"), "{}", refused.html);
+        let start = consoles[0].open("/endpoints?id=bad")?.between("class=\"btn \" href=\"", "\"").concat();
+        let disabled = consoles[0].open(&start)?;
+        ensure!(disabled.status == 200 && disabled.html.contains("SET disabled_at = NULL"), "{}", disabled.html);
 
         fixture.execute("UPDATE outbox_endpoints SET disabled_at = NULL, failing_since = NULL").await?;
         ensure!(consoles[0].open("/endpoints?id=bad")?.html.contains("Has dead letters"));
-        for (path, what, heading) in [(retry, "retry-all", "Queued 2 events for retry."), (backfill, "backfill", "Queued 1 event for replay.")] {
-            assert_eq!(send_repeatedly(&mut fixture, &consoles, path, what, "").await?.heading(), heading);
-        }
+        let next = |page: &Page| page.between("class=\"btn go\" href=\"", "\"").concat();
+        let retried = send_repeatedly(&mut fixture, &consoles, &next(&disabled), "retry-all", "").await?;
+        let sent = send_repeatedly(&mut fixture, &consoles, &next(&retried), "backfill", "").await?;
+        assert_eq!([retried.heading(), sent.heading()], ["Queued 2 events for retry.", "Queued 1 event for replay."]);
         let waiting = "SELECT aggregate_id FROM outbox_tasks WHERE aggregate_type = 'endpoint:bad' AND status = 'PENDING' ORDER BY seq";
         assert_eq!(fixture.texts(waiting).await?, ["Order/1", "Order/2", "Order/3"]);
         Ok(())

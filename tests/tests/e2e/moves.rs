@@ -121,6 +121,10 @@ async fn a_killed_move_is_reported_and_keeps_the_order_until_it_is_finished_or_u
                 assert_contains(&report, &["unfinished move"]);
             }
             assert_contains(&fixture.outbox(&words("why"))?, &["actions resume 1"]);
+            assert_contains(
+                &fixture.outbox_fails(&words("actions abort 1"))?,
+                &["100 keys", "--allow-reordering"],
+            );
             let relay = fixture.relay("relay")?;
             fixture.outbox(&words(command))?;
             arrive_in_order(&mut fixture, &sink).await.with_context(|| relay.log())?;

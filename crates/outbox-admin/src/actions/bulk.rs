@@ -280,6 +280,15 @@ pub fn plan_resume(no: i64, checks: Checks) -> Plan {
     Plan::Resume(no, checks.moving)
 }
 
+/// Checks what an [`abort`] would mean for the order of keys.
+pub async fn check_abort(admin: &dyn AdminStore, view: &View, action: &Action) -> anyhow::Result<Checks> {
+    let mut checks = Checks::default();
+    if ActionKind::of(action) == ActionKind::MOVE && action.can_resume && action.events > 0 {
+        checks.moving = Some(Move::check_abort(admin, view, action.no).await?);
+    }
+    Ok(checks)
+}
+
 /// Stops an unfinished action permanently, even while it is running, and keeps its changes. Returns `false` if it had
 /// already ended.
 pub async fn abort(admin: &dyn AdminStore, no: i64) -> Result<bool, StoreError> {

@@ -72,6 +72,16 @@ impl Move {
         Ok((checked, warnings))
     }
 
+    /// Checks which keys an abort of the unfinished move `no` would leave in two queues.
+    pub(super) async fn check_abort(admin: &dyn AdminStore, view: &View, no: i64) -> anyhow::Result<Self> {
+        let (mut checked, _) = Self::check(admin, view, Subject::Remaining(no), &[]).await?;
+        let moved: Vec<Uuid> = admin.events_of(no).await?.into_iter().map(|(id, _)| id).collect();
+        for transfer in checked.read(admin, &remaining(admin, no).await?).await? {
+            checked.reordering = checked.reordering.or(transfer.split_from(admin, &moved).await?);
+        }
+        Ok(checked)
+    }
+
     async fn read(
         &self,
         admin: &dyn AdminStore,
@@ -195,7 +205,7 @@ pub(super) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
 /// Returns the error for a move that would break the order of keys.
 pub(super) fn refusal(reordering: &str) -> anyhow::Error {
     anyhow!(
-        "cannot keep the order: {reordering}. Move whole keys, or add --{ALLOW_REORDERING} if their order does not matter"
+        "cannot keep the order: {reordering}. Only whole keys move in order. Add --{ALLOW_REORDERING} if their order does not matter"
     )
 }
 

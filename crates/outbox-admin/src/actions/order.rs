@@ -128,6 +128,26 @@ impl Transfer {
         events.into_iter().map(|(_, id)| id).chain(self.missing.iter().copied()).collect()
     }
 
+    /// Describes the keys that these events share with the events `moved`, which are already in the target.
+    pub(super) async fn split_from(
+        &self,
+        admin: &dyn AdminStore,
+        moved: &[Uuid],
+    ) -> Result<Option<String>, StoreError> {
+        let mut split = BTreeSet::new();
+        for_each_event(admin, moved, |event| {
+            let key = key_of(&event);
+            if self.keys.values().any(|keys| keys.contains_key(&key)) {
+                split.insert(key);
+            }
+        })
+        .await?;
+        Ok(split.first().map(|(kind, id)| {
+            let keys = counted(split.len() as u64, "key");
+            format!("{keys}, such as {kind}/{id}, would stay split between two queues, unless you resume or undo the move instead")
+        }))
+    }
+
     /// Says how many keys the move would deliver out of order, and why.
     pub(super) fn reordering(&self) -> Option<String> {
         let split: HashSet<Key> = self.left_behind.iter().map(key_of).collect();

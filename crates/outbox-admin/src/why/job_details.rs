@@ -52,8 +52,8 @@ pub fn hide_markers(job: &mut StoredEvent) {
 /// Removes the result of a completed job, which can be as sensitive as its payload. The relay's own receipts stay. Returns
 /// whether there was a result.
 pub fn hide_result(job: &mut StoredEvent) -> bool {
-    let is_result = job.state == EventState::Delivered && merged_into(job).is_none();
-    job.receipt.take_if(|_| is_result).is_some()
+    let is_completed = job.state == EventState::Delivered && merged_into(job).is_none();
+    job.receipt.take_if(|text| is_completed && !text.starts_with("result not stored: it has ")).is_some()
 }
 
 /// An event in a job queue.

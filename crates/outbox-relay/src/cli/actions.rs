@@ -72,7 +72,10 @@ pub(super) async fn change(
             decide(&mut checks, &order)?;
             bulk::plan_resume(no, checks)
         }
-        ActionsCommand::Abort { no } => return abort(settings, &*store, no, format).await,
+        ActionsCommand::Abort { no, order } => {
+            decide(&mut bulk::check_abort(admin, &view, &bulk::find(admin, no).await?).await?, &order)?;
+            return abort(settings, &*store, no, format).await;
+        }
     };
     let action = run(admin, Runner::start(admin, plan).await?).await?;
     let words = words_for_action(settings, &*store, &action, format).await;

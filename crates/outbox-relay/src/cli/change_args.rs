@@ -135,7 +135,7 @@ pub(super) struct MoveArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct OrderArgs {
-    /// Move the events even if that changes the order in which a key's events are delivered
+    /// Continue even if that changes the order in which a key's events are delivered
     #[arg(long)]
     pub(super) allow_reordering: bool,
 }
@@ -179,6 +179,9 @@ pub(super) enum ActionsCommand {
         /// The action's id, as shown by `outbox actions`
         #[arg(value_name = "ID")]
         no: i64,
+
+        #[command(flatten)]
+        order: OrderArgs,
     },
 }
 

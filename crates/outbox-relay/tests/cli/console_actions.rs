@@ -188,7 +188,7 @@ fn a_slow_replay_shows_its_progress_and_can_be_aborted() {
     let console = with_backlog();
     console.sandbox.run(&["run", "--once"]).success();
     let question = console.get("/ask?what=replay&type=OrderPaid");
-    assert!(confirm(&console, &question, "rate=0").contains("Invalid value for Rate"));
+    assert!(confirm(&console, &question, "rate=0").contains("aria-invalid"));
     // Submitting the form again leads to the same action.
     for _ in 0..2 {
         let page = confirm(&console, &question, "rate=1&new_ids=yes");
@@ -230,8 +230,7 @@ fn only_an_event_in_backoff_can_be_retried_now() {
          WHERE aggregate_id = 'k1'",
     );
     let id = |key: &str| listed_ids(&console.get(&format!("/events?q={key}"))).concat();
-    let has_button =
-        |key| buttons(&console.get(&format!("/event/{}", id(key)))).contains(&"Retry now".to_owned());
+    let has_button = |key| console.get(&format!("/event/{}", id(key))).contains(">Retry now</button>");
     assert!(has_button("k1") && !has_button("k2"));
     let question = console.get("/ask?what=retry-now&all=yes");
     assert_eq!(heading(&confirm(&console, &question, "")), "Ended the backoff of 1 event.");

@@ -135,7 +135,7 @@ fn a_late_schedule_is_reported_until_it_runs() {
     let console = Console::start(sandbox, &[]);
     assert!(console.get("/").contains(" late.</h1>") && console.get("/jobs").contains(" late)"));
     console.sandbox.run(&["work", "other", "--once", "--", "true"]).success();
-    assert_eq!(console.sandbox.json(&["why"]), json!([]));
+    assert_eq!(codes(&console.sandbox), ["schedule-not-started"]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn of_two_definitions_the_newer_is_in_force_until_its_processes_stop() {
     wait_until("the old definition to return", || {
         sandbox.json(&["schedules", "run", "report"])["queue"] == "reports"
     });
-    assert_eq!(codes(&sandbox), ["schedule-not-started"]);
+    assert_eq!(codes(&sandbox), [""; 0]);
 }
 
 #[test]

@@ -155,16 +155,21 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     incident.fix_receiver();
     let group = console.open_group(LARGE).await?;
     console.click_in(&group, "Retry these 100").await?;
-    console.click_in(&group, "Retry 100 events").await?;
+    console.wait_for_heading("Retry 100 events?").await?;
+    console.click("Retry 100 events").await?;
     console.wait_for_heading("Queued 100 events for retry.").await?;
     incident.until(DELIVERED, 9800).await?;
 
     console.visit("/failures").await?;
     let group = console.open_group(STRANGE).await?;
     console.click_in(&group, "Discard these 100").await?;
-    console.click_in(&group, "Discard 100 events").await?;
+    console.wait_for_heading("Discard 100 events?").await?;
+    console.click("Discard 100 events").await?;
+    console.wait_for_heading("Discarded 100 events.").await?;
     incident.until(FAILED, 100).await?;
     console.click("Undo").await?;
+    console.wait_for_heading("Undo action 2?").await?;
+    console.click("Undo action 2").await?;
     incident.until(FAILED, 200).await?;
 
     // Open the search with its keyboard shortcut, and retry the remaining events from there. The confirmation
