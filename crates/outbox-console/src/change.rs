@@ -98,9 +98,15 @@ impl ChangeRequest {
         }
     }
 
+    fn takes_later_matches(&self) -> bool {
+        self.change.to().is_some() && self.scope.criteria.is_until_implied
+    }
+
     fn command(&self) -> CommandLine {
+        let mut filter = self.filter().clone();
+        filter.until.take_if(|_| self.takes_later_matches());
         CommandLine::for_change(self.change.kind())
-            .filter(self.filter(), self.scope.fields.group())
+            .filter(&filter, self.scope.fields.group())
             .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
     }
 
@@ -182,6 +188,11 @@ impl ChangeRequest {
             notes.extend(
                 (count > 0).then(|| words.reword(&format!("Of these, {} not due yet.", events_are(count)))),
             );
+        }
+        if self.takes_later_matches() {
+            notes.push(words.reword(
+                "Matching events that arrive before the move go along if they share a key with these.",
+            ));
         }
         let count = bulk::in_flight(admin, &self.change, self.filter(), self.scope.fields.group()).await?;
         if count > 0 && self.change != Change::CancelRunning {

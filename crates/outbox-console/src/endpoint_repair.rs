@@ -129,7 +129,7 @@ async fn enable_first(
         .ok_or_else(|| bad_request("Choose an endpoint.", "Nothing was changed."))?;
     let search = EndpointSearch { id: Some(id), ..EndpointSearch::default() };
     let sql = search.run(&*console.store, 1).await?.endpoints.pop().and_then(|listed| listed.repair?.sql);
-    let text = "Once it works again, run this statement, and then continue.";
+    let text = "It is still disabled. Once it works again, run this statement, and then continue. If the order of its events matters, first pause the queue that fans out to it, and resume that after the last step.";
     let banner = Banner::new("hand", "Enable the endpoint first.", text);
     let question = Question::new(String::new(), text, search.command(), endpoint_page(params));
     Ok(sql.map(|sql| Question { banner, button: None, inputs: context! { sql }, ..question }))

@@ -181,7 +181,7 @@ impl ConsoleRequest {
                     _ => "The database rejected the request.",
                 };
                 let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
-                banner.lines.push("Try again, or run the command below for details.".to_owned());
+                banner.lines.push(format!("For details, run `{}`.", CommandLine::new("check")));
                 (StatusCode::SERVICE_UNAVAILABLE, "check", banner)
             }
             PageError::Request(status, banner) => (status, "why", banner),

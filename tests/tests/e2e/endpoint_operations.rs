@@ -119,9 +119,9 @@ async fn endpoints_and_copies_are_listed_without_secrets() -> Result<()> {
         let repairs = [
             "404",
             enable,
-            "retry-now --endpoint bad-2",
-            "failed retry --endpoint bad",
-            "replay --queue SOURCE --endpoint bad",
+            "outbox retry --endpoint bad-2",
+            "outbox retry --endpoint bad ",
+            "replay --queue default --endpoint bad --since",
             "pause",
             "first 2, but there are more",
         ];

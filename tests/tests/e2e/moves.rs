@@ -88,7 +88,8 @@ async fn a_move_waits_for_the_claims_of_its_keys_only_and_keeps_an_operators_pau
         }
         insert(&mut fixture, 3, "'sending'", "'a'").await?;
         insert(&mut fixture, 2, "'other'", "'a'").await?;
-        fixture.outbox(&words("move --key Order/other --to aside"))?;
+        fixture.until("SELECT count(*) FROM outbox_relays", 1, HANG_TIMEOUT).await?;
+        assert_contains(&fixture.outbox(&words("move --key Order/other --to aside"))?, &["can overtake"]);
 
         let mut moving = fixture.start(&words("move --queue default --to aside"))?;
         fixture.until(HELD, 2, HANG_TIMEOUT).await.with_context(|| moving.log())?;
@@ -108,11 +109,13 @@ async fn a_move_waits_for_the_claims_of_its_keys_only_and_keeps_an_operators_pau
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_move_is_reported_and_keeps_the_order_until_it_is_finished_or_undone() -> Result<()> {
     on_both_engines(async |engine| {
-        for (command, moved) in [("actions resume 1", 600), ("actions undo 1", 0)] {
+        for (command, moved) in [("actions resume 1", 650), ("actions undo 1", 0)] {
             let (mut fixture, sink) = setup(engine, Reply::Ack).await?;
-            insert(&mut fixture, 600, "i % 100", "'a'").await?;
+            insert(&mut fixture, 600, "CASE WHEN i <= 25 THEN i + 100 ELSE i % 100 END", "'a'").await?;
             kill_in_second_batch(&mut fixture, "move --queue default --to aside").await?;
             fixture.backdate("outbox_actions", "lease_until", ACTION_LEASE).await?;
+            // Half of these follow keys that have already moved whole.
+            insert(&mut fixture, 50, "CASE WHEN i <= 25 THEN i + 100 ELSE i END", "'b'").await?;
             fixture.outbox(&words("run --once"))?;
             assert!(sink.delivered().is_empty());
             for report in

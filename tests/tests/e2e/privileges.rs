@@ -36,7 +36,10 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_actions_v2",
                 "outbox_ages_v1",
                 "outbox_attempts_v1",
+                "outbox_delivery_tenant_v1",
+                "outbox_form_result_v1",
                 "outbox_has_changed_keys_v1",
+                "outbox_holds_v1",
                 "outbox_id_for_key",
                 "outbox_limits_v1",
                 "outbox_relays_v1",
@@ -46,6 +49,7 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_schedules_v2",
                 "outbox_selected_events_v1",
                 "outbox_snoozes_v1",
+                "outbox_tenants_v1",
                 "outbox_tries_v1"
             ]
         );

@@ -81,6 +81,9 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
             }
         }
         fixture.outbox(&["resume", "default"])?;
+        // A move needs no pause, and must wait for the claims that it meets.
+        perform(&mut fixture, "move --queue default --to aside").await?;
+        perform(&mut fixture, "move --queue aside --to default").await?;
         fixture.outbox(&["failed", "retry", "--all"])?;
         fixture.outbox(&["retry-now", "--all"])?;
         sleep(Duration::from_millis(rng.random_range(50..400))).await;
@@ -159,6 +162,11 @@ async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     if let Some(options) = step.strip_prefix("undo") {
         let latest = "SELECT max(no) FROM outbox_actions WHERE undone_at IS NULL AND what <> 'restore'";
         command = format!("actions undo {}{options}", fixture.number(latest).await?);
+    }
+    // A replayed event follows later ones of its key, so its move back is refused.
+    let has_replayed = fixture.number("SELECT count(*) FROM outbox_actions WHERE what = 'replay'").await? > 0;
+    if has_replayed && step == "move --queue aside --to default" {
+        command += " --allow-reordering";
     }
     fixture.outbox(&command.split(' ').collect::<Vec<_>>()).map(drop)
 }

@@ -265,9 +265,7 @@ pub async fn check_resume(admin: &dyn AdminStore, view: &View, action: &Action) 
         action.can_resume,
         "action {no} cannot be resumed: it is done, was aborted or has expired, or it has no stored selection"
     );
-    // Nothing has been claimed since the check of a move that has kept its hold.
-    let has_hold = action.events > 0 && view.holds.iter().any(|hold| hold.action == no);
-    if ActionKind::of(action) != ActionKind::MOVE || has_hold {
+    if ActionKind::of(action) != ActionKind::MOVE {
         return Ok(Checks::default());
     }
     let remaining = moves::remaining(admin, no).await?;

@@ -3,7 +3,7 @@
 //! A move is checked twice. The first check is for the operator. Claims continue meanwhile, so the move then holds its queues, waits for
 //! the claims that share a key with its events, and selects and checks those events again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail, ensure};
@@ -37,7 +37,7 @@ pub(super) enum Subject {
     },
     /// Those that the action with this number has moved.
     Undo(i64),
-    /// Those that the action with this number has yet to move.
+    /// Those that the action with this number has yet to move, and later ones with its keys.
     Remaining(i64),
 }
 
@@ -76,7 +76,9 @@ impl Move {
     pub(super) async fn check_abort(admin: &dyn AdminStore, view: &View, no: i64) -> anyhow::Result<Self> {
         let (mut checked, _) = Self::check(admin, view, Subject::Remaining(no), &[]).await?;
         let moved: Vec<Uuid> = admin.events_of(no).await?.into_iter().map(|(id, _)| id).collect();
-        for transfer in checked.read(admin, &remaining(admin, no).await?).await? {
+        for (change, ids) in remaining(admin, no).await? {
+            let to = change.to().unwrap_or_default();
+            let transfer = Transfer::read(admin, &checked.unordered, &ids, &HashMap::new(), to).await?;
             checked.reordering = checked.reordering.or(transfer.split_from(admin, &moved).await?);
         }
         Ok(checked)
@@ -87,10 +89,13 @@ impl Move {
         admin: &dyn AdminStore,
         groups: &[(Change, Vec<Uuid>)],
     ) -> anyhow::Result<Vec<Transfer>> {
-        let mut transfers = Vec::new();
+        let (mut transfers, mut moved) = (Vec::new(), HashMap::new());
+        if let Subject::Remaining(no) = self.subject {
+            moved.extend(admin.events_of(no).await?);
+        }
         for (change, ids) in groups {
             let to = change.to().unwrap_or_default();
-            let mut transfer = Transfer::read(admin, &self.unordered, ids, to).await?;
+            let mut transfer = Transfer::read(admin, &self.unordered, ids, &moved, to).await?;
             // Matching events that have arrived since the selection must stay with their keys.
             if let Subject::Matching { criteria, .. } = &self.subject
                 && transfer.splits_keys()
@@ -99,6 +104,9 @@ impl Move {
                 filter.until.take_if(|_| criteria.is_until_implied);
                 let matching = bulk::matching_ids(admin, change, &filter, criteria.group.as_deref()).await?;
                 transfer.take_along(&matching.into_iter().collect());
+            }
+            if matches!(self.subject, Subject::Remaining(_)) && !self.allows_reordering {
+                transfer.take_later_events();
             }
             transfers.push(transfer);
         }
@@ -110,6 +118,13 @@ impl Move {
         let jobs = view.jobs.get(to).filter(|_| !transfer.sources.is_empty());
         let has_sink =
             |queue: &String| view.sink_kind(queue).is_some() || view.configured.policy(queue).is_some();
+        // An undo returns events to the queue that their writers use.
+        let is_served = |queue: &&String| {
+            matches!(self.subject, Subject::Matching { .. }) && view.serving(queue).next().is_some()
+        };
+        let overtaking = transfer.ordered_sources().into_iter().filter(is_served).map(|queue| {
+            format!("If your application writes more events with these keys to queue {queue:?} after the move, those can overtake the moved ones.")
+        });
         let warnings = [
             (
                 jobs.is_some()
@@ -123,6 +138,7 @@ impl Move {
             .into_iter()
             .filter(|(applies, _)| *applies)
             .map(|(_, text)| format!("Queue {to:?} {text}."))
+            .chain(overtaking)
             .collect()
     }
 
@@ -204,9 +220,7 @@ pub(super) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
 
 /// Returns the error for a move that would break the order of keys.
 pub(super) fn refusal(reordering: &str) -> anyhow::Error {
-    anyhow!(
-        "cannot keep the order: {reordering}. Only whole keys move in order. Add --{ALLOW_REORDERING} if their order does not matter"
-    )
+    anyhow!("cannot keep the order: {reordering}. Add --{ALLOW_REORDERING} if their order does not matter")
 }
 
 /// A queue's row shows its ordering only after its first claim.
@@ -257,7 +271,7 @@ async fn wait_for(
             let others = in_flight.len().saturating_sub(MAX_NAMED_EVENTS) as u64;
             let others = (others > 0).then(|| format!("and {} more", number(others)));
             bail!(
-                "after {} seconds, {} still in flight, and the moved events could overtake that work: {}. Repeat the move when it has ended",
+                "after {} seconds, {} still in flight, and the moved events could overtake that work: {}. Repeat the move when it has ended, or add --{ALLOW_REORDERING}",
                 IN_FLIGHT_TIMEOUT.as_secs(),
                 counted_are(in_flight.len() as u64, "event"),
                 named.chain(others).collect::<Vec<_>>().join(", ")

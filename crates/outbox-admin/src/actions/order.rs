@@ -29,6 +29,8 @@ pub(super) struct Transfer {
     keys: HashMap<String, HashMap<Key, i64>>,
     /// When the oldest event with such a key was written.
     oldest: Option<OffsetDateTime>,
+    /// The highest `seq` of the events.
+    newest: i64,
     /// The other waiting and failed events of those keys.
     left_behind: Vec<StoredEvent>,
     /// The events of those keys that are in flight.
@@ -38,11 +40,13 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Reads the events `ids` and the others with their keys. The queues in `unordered` keep no order.
+    /// Reads the events `ids` and the others with their keys. The queues in `unordered` keep no order. `moved` has the earlier queue
+    /// of each event that an unfinished move has already changed.
     pub(super) async fn read(
         admin: &dyn AdminStore,
         unordered: &BTreeSet<String>,
         ids: &[Uuid],
+        moved: &HashMap<Uuid, String>,
         to: &str,
     ) -> Result<Self, StoreError> {
         let mut transfer = Self { to: to.to_owned(), ..Self::default() };
@@ -54,6 +58,12 @@ impl Transfer {
         })
         .await?;
         transfer.missing.extend(unread);
+        for_each_event(admin, &Vec::from_iter(moved.keys().copied()), |event| {
+            if event.queue == to {
+                transfer.add_key(&event, &moved[&event.id], unordered);
+            }
+        })
+        .await?;
         for queue in Vec::from_iter(transfer.keys.keys().cloned()) {
             let mut filter = EventFilter::default();
             (filter.queue, filter.states) = (Some(queue), UNFINISHED.to_vec());
@@ -71,11 +81,16 @@ impl Transfer {
             return;
         }
         self.sources.insert(event.queue.clone());
-        if !unordered.contains(&event.queue) && has_place_in_order(&event) {
+        self.add_key(&event, &event.queue, unordered);
+    }
+
+    fn add_key(&mut self, event: &StoredEvent, source: &str, unordered: &BTreeSet<String>) {
+        self.newest = self.newest.max(event.seq);
+        if !unordered.contains(source) && has_place_in_order(event) {
             self.in_flight.extend((event.state == EventState::InFlight).then_some(event.id));
             self.oldest = Some(self.oldest.map_or(event.created_at, |oldest| oldest.min(event.created_at)));
-            let keys = self.keys.entry(event.queue).or_default();
-            let first = keys.entry((event.aggregate_type, event.aggregate_id)).or_insert(event.seq);
+            let keys = self.keys.entry(source.to_owned()).or_default();
+            let first = keys.entry(key_of(event)).or_insert(event.seq);
             *first = event.seq.min(*first);
         }
     }
@@ -114,6 +129,17 @@ impl Transfer {
     pub(super) fn take_along(&mut self, ids: &HashSet<Uuid>) {
         let followers = self.left_behind.extract_if(.., |event| ids.contains(&event.id));
         self.events.extend(followers.map(|event| (event.seq, event.id)));
+    }
+
+    /// Adds the events of its keys that were written after all of its own.
+    pub(super) fn take_later_events(&mut self) {
+        let later = self.left_behind.iter().filter(|event| event.seq > self.newest);
+        self.take_along(&later.map(|event| event.id).collect());
+    }
+
+    /// Returns the queues that keep an order for some of the events.
+    pub(super) fn ordered_sources(&self) -> BTreeSet<&String> {
+        self.keys.keys().collect()
     }
 
     /// Returns whether any of the events has a key that its queue keeps in order.

@@ -146,6 +146,7 @@ pub fn skipped(action: &Action) -> Option<String> {
         }
         _ => "had been deleted, or changed by another action",
     };
+    let reason = if action.skipped == 1 { reason.replacen("were", "was", 1) } else { reason.to_owned() };
     Some(format!(
         "skipped {} of {}, which {reason}",
         number(action.skipped),

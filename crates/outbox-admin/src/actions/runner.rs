@@ -126,13 +126,17 @@ impl Runner {
                 let _ = store.update_action(lease, &ActionUpdate::Renew).await;
             }
         };
-        let (groups, skipped) = tokio::join!(preparing, renewing).0?;
+        let (mut groups, skipped) = tokio::join!(preparing, renewing).0?;
         if self.lacks_selection {
             store.set_total(lease, skipped + count(&groups), skipped).await?;
-            store_selection(store, lease, &groups).await?;
-            let stored = Self::load(store, lease).await?.action;
-            (self.action.total, self.action.skipped) = (stored.total, stored.skipped);
+        } else {
+            let stored: HashSet<Uuid> =
+                store.remaining_events(lease.no).await?.into_iter().map(|(id, _)| id).collect();
+            groups.iter_mut().for_each(|(_, ids)| ids.retain(|id| !stored.contains(id)));
         }
+        store_selection(store, lease, &groups).await?;
+        let stored = Self::load(store, lease).await?.action;
+        (self.action.total, self.action.skipped) = (stored.total, stored.skipped);
         Ok(())
     }
 

@@ -117,7 +117,7 @@ pub trait ActionStore: Send + Sync {
     /// Corrects the counts of [`NewAction`] before any event is added.
     async fn set_total(&self, lease: ActionLease, total: u64, skipped: u64) -> Result<bool, StoreError>;
 
-    /// Appends events to the selection, which protects them from retention, and renews the lease.
+    /// Appends events to the selection, which protects them from retention, and renews the lease. The total grows if necessary.
     /// If the action is a cancel, relays claim nothing from their queues while it runs.
     async fn add_events(&self, lease: ActionLease, ids: &[Uuid], change: &Change)
     -> Result<bool, StoreError>;

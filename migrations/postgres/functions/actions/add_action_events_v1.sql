@@ -1,5 +1,5 @@
 -- Appends events to the selection of a bulk action, and renews the action's lease. The process that runs the action calls this
--- before it changes any event. Returns false, without a change, if that process no longer owns the action.
+-- before it changes any event, and a resumed move can add more. Returns false, without a change, if that process no longer owns the action.
 --
 -- p_runner is the process's fencing token. p_change and p_target are the p_what and p_to that outbox_change_events_v1 will later
 -- get for these events. If the action is a cancel, claims from the queues of these events are suspended from now on.
@@ -11,7 +11,7 @@ as $outbox$
 declare v_first_ordinal bigint;
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
-  update {schema}.outbox_actions set selected = selected + cardinality(p_ids),
+  update {schema}.outbox_actions set selected = selected + cardinality(p_ids), total = greatest(total, selected + cardinality(p_ids)),
     held_queues = case when what = 'cancel' then array(
       select unnest(held_queues) union select queue from {schema}.outbox_tasks where id = any(p_ids)) else held_queues end
   where no = p_action and runner = p_runner and command is not null

@@ -16,11 +16,12 @@ use crate::bulk_actions::{document, words};
 const COLUMNS: &str = "queue, aggregate_id, event_type";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_small_backlog_is_counted_exactly_and_ranked_by_its_due_rows() -> Result<()> {
+async fn a_small_backlog_is_counted_exactly_and_ranked_by_size_after_the_most_due() -> Result<()> {
     on_both_engines(async |engine| {
         let mut fixture = job_queues(engine, &["mail", "other"], "").await?;
         let empty = json!({
-            "queue": "mail", "waiting": 0, "is_sample": false, "is_complete": true, "types": [], "keys": [], "errors": [],
+            "queue": "mail", "waiting": 0, "is_sample": false, "is_complete": true, "types": [], "keys": [], "tenants": [],
+            "errors": [],
         });
         assert_eq!(json_of(&fixture, "backlog mail")?, empty);
         assert_contains(&fixture.outbox_fails(&["backlog", "mial"])?, &["mial"]);
@@ -39,13 +40,13 @@ async fn a_small_backlog_is_counted_exactly_and_ranked_by_its_due_rows() -> Resu
         assert_eq!((&backlog["waiting"], &backlog["is_sample"]), (&json!(30), &json!(false)), "{engine:?}");
         let types = json!([
             {"event_type": "export", "waiting": 7, "due": 7},
+            {"event_type": "reminder", "waiting": 20, "due": 0},
             {"event_type": null, "waiting": 2, "due": 2},
             {"event_type": "keyless", "waiting": 1, "due": 1},
-            {"event_type": "reminder", "waiting": 20, "due": 0},
         ]);
         assert_eq!(backlog["types"], types, "{engine:?}");
         assert_eq!(backlog["keys"][0], json!({"key": "Tenant/acme", "waiting": 7, "due": 7}), "{engine:?}");
-        assert_eq!(backlog["keys"][1]["key"], "Tenant/small", "{engine:?}");
+        assert_eq!(backlog["keys"][1]["key"], "Tenant/later", "{engine:?}");
         let text = fixture.outbox(&["backlog", "mail"])?;
         assert_contains(&text, &["30 jobs are waiting", "export", "Tenant/acme"]);
         ensure!(!text.contains('~') && !text.contains("sample"), "{text}");

@@ -134,7 +134,8 @@ async fn a_stopped_backfill_fails_and_prints_the_command_that_finishes_it() -> R
             let mut command = fixture.start(&words(&format!("{BACKFILL} --rate 0.01")))?;
             fixture
                 .until("SELECT count(*) FROM outbox_actions WHERE events = 1", created, HANG_TIMEOUT)
-                .await?;
+                .await
+                .with_context(|| command.log())?;
             match is_aborted {
                 true => drop(fixture.outbox(&words("actions abort 2"))?),
                 false => command.terminate(),
@@ -147,7 +148,7 @@ async fn a_stopped_backfill_fails_and_prints_the_command_that_finishes_it() -> R
         assert_eq!(json_of(&fixture, "actions")?[1]["state"], "interrupted");
         assert_contains(&fixture.outbox_fails(&words("actions resume 1"))?, &["cannot be resumed"]);
         let (_, fix) = log.split_once("to finish it, run `outbox ").context("no command")?;
-        let (fix, _) = fix.split_once(" --config").context("no configuration file")?;
+        let (fix, _) = fix.split_once(" --rate 0.01 --config").context("no rate")?;
         assert!(!fix.contains("2h"), "a relative time would select other events: {fix}");
         assert_eq!(json_of(&fixture, fix)?["events"], 2);
         assert_eq!(queued_payloads(&mut fixture).await?, numbers(4));

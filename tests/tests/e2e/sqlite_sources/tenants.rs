@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
-use outbox_tests::endpoints::assert_contains;
+use outbox_tests::endpoints::{add_endpoint, assert_contains};
 use outbox_tests::fixture::on_both_engines;
 use outbox_tests::sqlite_shell::shell;
 
@@ -60,6 +60,9 @@ async fn commands_select_one_tenant_and_a_new_one_with_its_name_inherits_nothing
         }
         assert_contains(&refusal("forget --tenant acme")?, &["6 events waiting", "cancel --tenant acme"]);
         assert_eq!(json("cancel --tenant acme")?["events"], 6);
+        add_endpoint(&mut setup.store, "hook", "acme", "https://acme.test/", None).await?;
+        assert_contains(&setup.store.outbox_fails(&words("forget --tenant acme"))?, &["its endpoints"]);
+        setup.store.execute("DELETE FROM outbox_endpoints").await?;
         setup.store.outbox(&words("forget --tenant acme"))?;
         assert_eq!(setup.store.number("SELECT count(*) FROM outbox_tasks").await?, 5);
         assert_eq!(setup.store.texts("SELECT name FROM outbox_sources").await?, ["acme2"]);

@@ -37,10 +37,9 @@ const ACTIONS: [&[&str]; 8] = [
     // With `--queue`, the error calls a row a job even if it has been deleted in the meantime.
     &["cancel --queue jobs --key Account/0", "failed restore --all"],
     &["cancel --running --queue jobs --key Account/1", "failed restore --all"],
-    // `outbox move` does not take jobs out of a queue that is running.
     &[
         "UPDATE outbox_tasks SET queue = 'aside' WHERE aggregate_id = '1' AND status = 'PENDING'",
-        "move --queue aside --to jobs",
+        "move --queue aside --to jobs --allow-reordering",
     ],
     &["UPDATE outbox_tasks SET status = 'PENDING' WHERE status = 'PROCESSING' AND seq % 2 = 0"],
     &[RETRY],

@@ -1,5 +1,5 @@
 -- Makes room for the ?3 ids in the JSON array ?4, and returns the first new ordinal. A cancel holds the queues of these events.
-UPDATE outbox_actions SET selected = selected + ?3,
+UPDATE outbox_actions SET selected = selected + ?3, total = max(total, selected + ?3),
     held_queues = CASE WHEN what = 'cancel' THEN (
         SELECT json_group_array(queue) FROM (
             SELECT value AS queue FROM json_each(held_queues)
