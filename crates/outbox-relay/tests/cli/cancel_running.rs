@@ -51,7 +51,7 @@ fn restoring_a_job_that_is_still_running_is_skipped_unless_its_key_delays_it() {
     let action = sandbox.json(&["actions"])[0]["no"].to_string();
     for command in [&["actions", "undo", &action][..], &["failed", "restore", "--all"]] {
         let outcome = sandbox.run(command);
-        assert!(outcome.code == 1 && outcome.stderr.contains("were still running"), "{outcome:?}");
+        assert!(outcome.code == 1 && outcome.stderr.contains("was still running"), "{outcome:?}");
         assert!(outcome.stderr.contains(&format!("1 cancelled job yet, such as {keyless}")), "{outcome:?}");
         assert_eq!(sandbox.column(&keyless, "receipt"), "cancelled");
     }

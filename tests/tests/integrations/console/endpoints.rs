@@ -11,6 +11,7 @@ use thirtyfour::prelude::*;
 
 use super::driver::{Console, check_layout, texts};
 
+const WITHOUT_RELAY: &str = "No relay is running for queue \"customers\".";
 const MARKUP: &str = "</a></td><img id=injected src=x>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,7 +65,7 @@ async fn check_pages(console: &Console, error: &str) -> Result<()> {
             without_secrets(console.driver.source().await?)?;
         }
     }
-    console.wait_for_heading("4 endpoints: 1 failing, 1 disabled.").await?;
+    console.wait_for_heading(WITHOUT_RELAY).await?;
     let errors = texts(console, "[data-l=\"Last error\"]", "innerText").await?;
     ensure!(errors.iter().any(|text| text == error), "{errors:?}");
     let tenants = texts(console, "[data-l=Tenant] a", "textContent").await?;
@@ -80,7 +81,7 @@ async fn check_pages(console: &Console, error: &str) -> Result<()> {
     console.driver.query(By::LinkText(SOURCE)).first().await?;
 
     console.click_in("nav", "Endpoints").await?;
-    console.wait_for_heading("4 endpoints: 1 failing, 1 disabled.").await?;
+    console.wait_for_heading(WITHOUT_RELAY).await?;
     console.click("All").await?;
     console.wait_for_heading("2 events found.").await?;
     console.click("Change all matches").await?;
