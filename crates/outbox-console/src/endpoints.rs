@@ -14,6 +14,7 @@ use outbox_admin::endpoint_list::{
 };
 use outbox_admin::format::{capitalized, counted, duration, number, since};
 use outbox_admin::input::filter;
+use outbox_admin::status::configured::EndpointFeed;
 use outbox_admin::status::view::{View, with_timeout};
 use outbox_admin::why::rules::reasons;
 use outbox_store::EventFilter;
@@ -60,7 +61,7 @@ async fn list(
     // Deliveries also stop if their fan-out does.
     let targets = counts.iter().map(|counts| counts.queue.as_str()).filter(|_| !list.is_filtered);
     let queues = targets.flat_map(|queue| {
-        [queue].into_iter().chain(view.configured.feeds_of(queue).map(|feed| feed.source()))
+        [queue].into_iter().chain(view.configured.feeds_of(queue).map(EndpointFeed::source))
     });
     let diagnosis =
         queues.map(|queue| Diagnosis::of(view, &reasons, Some(queue))).find(Diagnosis::is_headline);
