@@ -1,12 +1,9 @@
 //! Answers each kind of form with a question or with its action, and has the actions on queues, schedules and earlier actions.
 
-use std::time::Duration;
-
 use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::bulk::{self, Checks};
-use outbox_admin::actions::moves::ALLOW_REORDERING;
 use outbox_admin::actions::outcome::undone_action;
-use outbox_admin::actions::runner::{Plan, Runner};
+use outbox_admin::actions::record;
 use outbox_admin::actions::undo::Undo;
 use outbox_admin::actions::{limits, queues, schedules};
 use outbox_admin::command_line::CommandLine;
@@ -14,21 +11,14 @@ use outbox_admin::format::{sentence, timestamp};
 use outbox_admin::status::view::View;
 use outbox_store::Action;
 use outbox_store::limits::QueueLimits;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 use super::audit::{self, Entry};
-use super::fields::{InvalidValue, url};
-use super::forms::{Outcome, Params, Question};
-use super::render::{PageError, bad_request, context};
+use super::background::run_in_background;
+use super::fields::url;
+use super::question::{Outcome, Params, Question, is_accepted, with_checks};
+use super::render::{InvalidValue, PageError, bad_request, context};
 use super::request::ConsoleRequest;
-use super::{change, done, endpoint_repair, queue};
-
-/// How long a request waits for its action to be recorded. After that, the audit log is shown instead.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long a request waits for its action to finish. The page of a slower action shows its progress.
-const RESULT_TIMEOUT: Duration = Duration::from_secs(1);
+use super::{change, endpoint_repair, queue};
 
 /// Changes nothing unless the form `is_sent`. Even then, it asks again if the operator has yet to see something.
 pub(super) async fn answer(
@@ -119,7 +109,7 @@ async fn change_schedule(
     let page = url("/schedule", &[("name", name.to_owned())]);
     let (button, text) = match action {
         ScheduleAction::Run if is_sent => {
-            return Ok(Outcome::Done(done::path(schedules::run_now(store, name, &who).await?.1)));
+            return Ok(Outcome::Done(audit::path(schedules::run_now(store, name, &who).await?.1)));
         }
         _ if is_sent => {
             schedules::set_paused(store, name, action == ScheduleAction::Pause, &who).await?;
@@ -160,7 +150,7 @@ async fn undo(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Resul
 
 async fn resume(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
     let (admin, view) = (console.admin()?, View::of(&*console.store, console.configured()).await?);
-    let action = bulk::find(admin, action_number(params)?).await?;
+    let action = record::find(admin, action_number(params)?).await?;
     let mut checks = bulk::check_resume(admin, &view, &action).await?;
     if is_sent && is_accepted(params, &mut checks) {
         return run_in_background(console, bulk::plan_resume(action.no, checks)).await;
@@ -171,7 +161,7 @@ async fn resume(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Res
 /// Aborts an action. If it has already ended, its page shows how.
 async fn abort(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
     let (admin, no, view) = (console.admin()?, action_number(params)?, console.view().await?);
-    let action = bulk::find(admin, no).await?;
+    let action = record::find(admin, no).await?;
     let mut checks = bulk::check_abort(admin, &view, &action).await?;
     if !is_sent || !is_accepted(params, &mut checks) {
         let mut question = about_action(console, params, "Abort", &action, &checks).await?;
@@ -184,7 +174,7 @@ async fn abort(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Resu
     if bulk::abort(admin, no).await? {
         tracing::info!(action = no, user = console.operator(), "action aborted in the web console");
     }
-    Ok(Outcome::Done(done::path(no)))
+    Ok(Outcome::Done(audit::path(no)))
 }
 
 /// Returns a question that names an earlier action, because the rows of the audit log can shift under the pointer.
@@ -207,53 +197,9 @@ async fn about_action(
         format!("{verb} action {no}"),
         &(text + &past.unwrap_or_default()),
         command,
-        done::path(no),
+        audit::path(no),
     );
     let mut question = Question { hidden: repeat(params, "action"), ..question };
     question.banner.lines.extend(checks.warnings.iter().map(|warning| words.reword_warning(warning)));
     Ok(with_checks(question, params, checks))
-}
-
-/// Returns whether the operator has seen the warnings, and has allowed any reordering.
-pub(super) fn is_accepted(params: &Params, checks: &mut Checks) -> bool {
-    params.has_shown(&checks.warnings) && checks.decide_order(params.get("allow_reordering") == "yes").is_ok()
-}
-
-/// Adds the fields that [`is_accepted`] reads.
-pub(super) fn with_checks(mut question: Question, params: &Params, checks: &Checks) -> Question {
-    question.hidden.push(("warnings", checks.warnings.len().to_string()));
-    if let Some(reordering) = checks.reordering() {
-        question.banner.lines.push(sentence(reordering));
-        question.command = question.command.flag(ALLOW_REORDERING, true);
-        let reordering = context! { is_allowed => params.get("allow_reordering") == "yes" };
-        question.inputs = context! { reordering, ..question.inputs };
-    }
-    question
-}
-
-/// Starts an action, which continues after the response is sent.
-pub(super) async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Outcome, PageError> {
-    let (own, is_resumed) = (console.clone(), matches!(plan, Plan::Resume(..)));
-    let started = tokio::spawn(async move {
-        let runner = Runner::start(own.admin()?, plan).await.inspect_err(log_failure)?;
-        let no = runner.action().no;
-        if is_resumed {
-            tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
-        }
-        let run = async move {
-            runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await.inspect_err(log_failure)
-        };
-        anyhow::Ok((no, tokio::spawn(run)))
-    });
-    let Ok(started) = timeout(START_TIMEOUT, started).await else {
-        return Ok(Outcome::Done("/audit".to_owned()));
-    };
-    let (no, run) = started.map_err(anyhow::Error::from)??;
-    // The action's page reports the result, including an error.
-    let _ = timeout(RESULT_TIMEOUT, run).await;
-    Ok(Outcome::Done(done::path(no)))
-}
-
-fn log_failure(error: &anyhow::Error) {
-    tracing::warn!(error = %format!("{error:#}"), "web console action failed");
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use axum::extract::Query;
 use outbox_admin::action_kind::ActionKind;
 use outbox_admin::actions::outcome::{can_undo, proposed_change, skipped, summary, undone_action};
-use outbox_admin::actions::runner::action_store;
+use outbox_admin::actions::record::action_store;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, counted, events, number};
 use outbox_admin::limit_text;
@@ -15,9 +15,8 @@ use outbox_store::{Action, ActionState, EventFilter};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::done;
-use super::fields::{InvalidValue, url};
-use super::render::{Banner, PageError, PageResult, context};
+use super::fields::url;
+use super::render::{Banner, InvalidValue, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 
@@ -26,6 +25,11 @@ const PAGE_SIZE: u32 = 50;
 
 /// The number of an action's ids that are looked up to tell whether it changed jobs.
 const MAX_LOOKED_UP_IDS: usize = 20;
+
+/// Returns the path of the page of action `no`.
+pub(super) fn path(no: i64) -> String {
+    format!("/done/{no}")
+}
 
 pub(super) async fn page(
     console: ConsoleRequest,
@@ -204,7 +208,7 @@ fn buttons(action: &Action) -> Vec<Button> {
         command: CommandLine::new(&format!("actions {subcommand}")).operand(action.no),
         href: url(
             "/ask",
-            &[("what", what.to_owned()), ("action", action.no.to_string()), ("back", done::path(action.no))],
+            &[("what", what.to_owned()), ("action", action.no.to_string()), ("back", path(action.no))],
         ),
     };
     all.into_iter().filter(|(applies, ..)| *applies).map(button).collect()

@@ -5,16 +5,16 @@
 use std::collections::BTreeSet;
 
 use outbox_admin::actions::bulk::{self, BulkOptions, Selection};
+use outbox_admin::actions::matching;
 use outbox_admin::actions::outcome::{proposed_change, required_state};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, events_are, number};
 use outbox_admin::status::view::View;
 use outbox_store::{Change, ChangeKind, EventFilter};
 
-use super::actions::{is_accepted, run_in_background, with_checks};
-use super::fields::InvalidValue;
-use super::forms::{Outcome, Params, Question};
-use super::render::{Banner, PageError, bad_request, context};
+use super::background::run_in_background;
+use super::question::{Outcome, Params, Question, is_accepted, with_checks};
+use super::render::{Banner, InvalidValue, PageError, bad_request, context};
 use super::request::ConsoleRequest;
 use super::scope::Scope;
 use super::vocabulary::Vocabulary;
@@ -74,9 +74,13 @@ impl ChangeRequest {
     async fn select(&self, console: &ConsoleRequest) -> Result<Selection, PageError> {
         if self.needs_target() {
             // The move is checked on the next page, when its target is known.
-            let ids =
-                bulk::matching_ids(console.admin()?, &self.change, self.filter(), self.scope.fields.group())
-                    .await?;
+            let ids = matching::matching_ids(
+                console.admin()?,
+                &self.change,
+                self.filter(),
+                self.scope.fields.group(),
+            )
+            .await?;
             return Ok(Selection { ids, ..Selection::default() });
         }
         let mut selection =
@@ -184,7 +188,7 @@ impl ChangeRequest {
     ) -> Result<Vec<String>, PageError> {
         let (admin, mut notes) = (console.admin()?, Vec::new());
         if self.change.is_cancel() || self.change.to().is_some() {
-            let count = bulk::count_not_due(admin, self.filter(), &selection.ids).await?;
+            let count = matching::count_not_due(admin, self.filter(), &selection.ids).await?;
             notes.extend(
                 (count > 0).then(|| words.reword(&format!("Of these, {} not due yet.", events_are(count)))),
             );
@@ -194,7 +198,8 @@ impl ChangeRequest {
                 "Matching events that arrive before the move go along if they share a key with these.",
             ));
         }
-        let count = bulk::in_flight(admin, &self.change, self.filter(), self.scope.fields.group()).await?;
+        let count =
+            matching::in_flight(admin, &self.change, self.filter(), self.scope.fields.group()).await?;
         if count > 0 && self.change != Change::CancelRunning {
             notes.push(words.reword(&format!("{} in flight and cannot be changed.", events_are(count))));
         }

@@ -17,11 +17,6 @@ use super::queue;
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 
-/// Returns the path of the page of action `no`.
-pub(super) fn path(no: i64) -> String {
-    format!("/done/{no}")
-}
-
 pub(super) async fn page(
     console: ConsoleRequest,
     Path(no): Path<String>,
@@ -56,7 +51,7 @@ fn links(action: &Action, entry: &Entry) -> Vec<(String, String)> {
     let schedule = matches!(ActionKind::of(action), ActionKind::Schedule(_)).then(|| {
         (format!("Schedule {}", action.filter), url("/schedule", &[("name", action.filter.clone())]))
     });
-    let undone = undone_action(action).map(|no| (format!("Action {no}"), path(no)));
+    let undone = undone_action(action).map(|no| (format!("Action {no}"), audit::path(no)));
     queues.chain(endpoints).chain(schedule).chain(undone).collect()
 }
 

@@ -8,10 +8,10 @@ use outbox_admin::format::{capitalized, counted, events, number};
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_store::Change;
 
-use super::actions::run_in_background;
+use super::background::run_in_background;
 use super::change::parse_rate;
 use super::fields::url;
-use super::forms::{Outcome, Params, Question};
+use super::question::{Outcome, Params, Question};
 use super::render::{Banner, PageError, bad_request, context};
 use super::request::ConsoleRequest;
 use super::scope::Scope;

@@ -6,7 +6,6 @@ use axum::extract::Query;
 use axum::response::Response;
 use minijinja::Value;
 use minijinja::value::merge_maps;
-use outbox_admin::actions::endpoints::backfills;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::endpoint_list::{
     EndpointList, EndpointSearch, ListedEndpoint, delivery_count, event_types_summary, parse_state,
@@ -22,8 +21,8 @@ use outbox_store::routing::{EndpointCounts, EndpointState};
 use time::OffsetDateTime;
 
 use super::diagnosis::Diagnosis;
-use super::fields::{Fields, InvalidValue, require_known_names, url};
-use super::render::{Banner, PageError, PageResult, context};
+use super::fields::{Fields, require_known_names, url};
+use super::render::{Banner, InvalidValue, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 
@@ -147,7 +146,7 @@ fn row(view: &View, listed: &ListedEndpoint) -> Value {
         context! { href => address(&filter), queue => filter.queue, command => CommandLine::new("replay").filter(&filter, None) }
     };
     // The table does not keep the time of a disabling that has ended.
-    let backfills = backfills(&view.configured, endpoint, endpoint.disabled_at.or(history.created_at));
+    let backfills = view.configured.backfills(endpoint, endpoint.disabled_at.or(history.created_at));
     let mut retry = vec![("what", "retry-all".to_owned()), ("endpoint", endpoint.id.clone())];
     retry.extend(endpoint.disabled_at.and(backfills.first()).map(|filter| ("next", address(filter))));
     context! {

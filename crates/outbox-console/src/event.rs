@@ -44,7 +44,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
     let copies = Copies::of(&*console.store, &view, &found.history)
         .await
         .map_err(|error| console.error_page(error.into()))?;
-    let copy_row = |copy: &ListedCopy| context! { endpoint => copy.endpoint, row => Row::of(&console, &view, &copy.event, None) };
+    let copy_row = |copy: &ListedCopy| context! { endpoint => copy.endpoint, row => Row::of(console.settings.payloads, &view, &copy.event, None) };
     let (words, key) = (Vocabulary::of(&view, [&found.history.event.queue]), own_key(&found.history.event));
     let story = steps(&found, words);
     let latest_output = story.iter().rposition(|step| !step.output.is_empty()).map(|index| index + 1);
@@ -56,7 +56,8 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
     event.is_behind &= key.is_some();
     let (why, event) = (found.why(&view), &found.history.event);
     let banner = Banner::new(icon(event.state).0, why.title.clone(), why.text.clone());
-    let chain: Vec<Row> = found.key.iter().map(|other| Row::of(&console, &view, other, None)).collect();
+    let chain: Vec<Row> =
+        found.key.iter().map(|other| Row::of(console.settings.payloads, &view, other, None)).collect();
     let job = found.job(&view);
     let values = context! {
         id => id.to_string(),

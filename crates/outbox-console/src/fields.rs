@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use outbox_admin::format::{capitalized, sentence, timestamp};
+use outbox_admin::actions::matching::require_known;
+use outbox_admin::format::timestamp;
 use outbox_admin::input::filter;
-use outbox_admin::input::names::require_known;
 use outbox_admin::input::status::Status;
 use outbox_store::{EventFilter, Phase, StoreError};
 use serde::Serialize;
 
-use super::render::PageError;
+use super::render::{InvalidValue, PageError};
 use super::request::ConsoleRequest;
 
 /// The unparsed fields of the search form.
@@ -199,24 +199,6 @@ impl JobFields {
             filter.attempts_left = Some(self.attempts_left.parse().map_err(invalid)?);
         }
         Ok(filter)
-    }
-}
-
-/// A field of a form that the user has to correct.
-#[derive(Serialize)]
-pub(super) struct InvalidValue {
-    /// The templates show `text` beside the field with this label.
-    label: &'static str,
-    pub(super) title: String,
-    pub(super) text: String,
-    #[serde(skip)]
-    pub(super) status: StatusCode,
-}
-
-impl InvalidValue {
-    pub(super) fn new(label: &'static str, value: &str, why: &str) -> Self {
-        let (title, text) = (format!("Invalid value for {label}: {value}"), sentence(&capitalized(why)));
-        Self { label, title, text, status: StatusCode::BAD_REQUEST }
     }
 }
 

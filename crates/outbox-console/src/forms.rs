@@ -3,146 +3,23 @@
 //! Each form has a random id, which the store records with the path of the form's result. A form that arrives again, at any console
 //! process, leads to that result. The id is also in the address of the confirmation page, so that the Back button does too.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::Form;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use minijinja::Value;
-use outbox_admin::actions::runner::action_store;
-use outbox_admin::command_line::CommandLine;
-use time::OffsetDateTime;
+use outbox_admin::actions::record::action_store;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::actions;
-use super::fields::{InvalidValue, url};
+use super::question::{Outcome, Params, Question};
 use super::render::{Banner, PageError, PageResult, context};
-use super::request::{ConsoleRequest, is_local_path};
+use super::request::ConsoleRequest;
 
 /// How long a repeated form waits for the result of the first.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(15);
 const REPEAT_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Proxies reject a redirect to a longer address.
-const MAX_REDIRECT_BYTES: usize = 3000;
-
-/// The fields of a form that describe one submission, and not the operator's request.
-const SUBMISSION_FIELDS: [&str; 3] = ["page_token", "expect", "warnings"];
-
-/// The fields of a submitted form.
-#[derive(Clone)]
-pub(super) struct Params(pub(super) BTreeMap<String, String>);
-
-impl Params {
-    /// Each ticked checkbox submits its own `id`, so those are joined by commas.
-    pub(super) fn new(pairs: Vec<(String, String)>) -> Self {
-        let (ids, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|(name, _)| name == "id");
-        let ids: Vec<String> = ids.into_iter().map(|(_, id)| id).collect();
-        Self(others.into_iter().chain([("id".to_owned(), ids.join(","))]).collect())
-    }
-
-    /// Returns the empty text for a missing field.
-    pub(super) fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    fn form_id(&self) -> Option<Uuid> {
-        self.get("form_id").parse().ok()
-    }
-
-    /// Returns the end of the second in which the operator was first asked.
-    pub(super) fn asked(&self) -> OffsetDateTime {
-        let given =
-            self.get("asked").parse().ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
-        given.unwrap_or_else(|| OffsetDateTime::now_utc().truncate_to_second() + time::Duration::SECOND)
-    }
-
-    /// Returns the page that the form came from, if it names one.
-    pub(super) fn back(&self) -> Option<String> {
-        Some(self.get("back")).filter(|back| is_local_path(back)).map(str::to_owned)
-    }
-
-    /// Returns whether the page that submitted this form has shown as many warnings as apply now.
-    pub(super) fn has_shown(&self, warnings: &[String]) -> bool {
-        self.get("warnings").parse().unwrap_or(0) >= warnings.len()
-    }
-
-    /// Adds an id and the time of the question, unless the form has them.
-    fn identified(mut self) -> Self {
-        let (id, asked) = (self.form_id().unwrap_or_else(Uuid::new_v4), self.asked().unix_timestamp());
-        self.0.extend([
-            ("form_id".to_owned(), id.simple().to_string()),
-            ("asked".to_owned(), asked.to_string()),
-        ]);
-        self
-    }
-
-    /// Returns the address of this form's confirmation page.
-    fn address(&self) -> String {
-        let fields = self
-            .0
-            .iter()
-            .filter(|(name, value)| !value.is_empty() && !SUBMISSION_FIELDS.contains(&name.as_str()));
-        // Without their hyphens, the ids of a page of rows fit in a request line.
-        let field = |(name, value): (&String, &String)| {
-            if name == "id" { value.replace('-', "") } else { value.clone() }
-        };
-        url("/ask", &fields.map(|pair| (pair.0.as_str(), field(pair))).collect::<Vec<_>>())
-    }
-
-    /// Returns [`Self::address`] if a redirect can lead there.
-    pub(super) fn short_address(&self) -> Option<String> {
-        Some(self.address()).filter(|address| address.len() <= MAX_REDIRECT_BYTES)
-    }
-
-    /// Returns the address of a new form with the same input.
-    fn new_address(&self) -> String {
-        let mut fields = self.clone();
-        fields.0.retain(|name, _| name != "form_id" && name != "asked");
-        fields.address()
-    }
-}
-
-/// The answer to a form.
-pub(super) enum Outcome {
-    /// The form was carried out, and the page with this path shows the result.
-    Done(String),
-    /// Nothing was changed.
-    Asked(Box<Question>),
-}
-
-/// A confirmation page.
-pub(super) struct Question {
-    pub(super) banner: Banner,
-    pub(super) command: CommandLine,
-    /// Whether the command has the option `--dry-run`.
-    pub(super) has_dry_run: bool,
-    /// `None` if there is nothing to confirm.
-    pub(super) button: Option<String>,
-    pub(super) hidden: Vec<(&'static str, String)>,
-    /// The visible fields, for `confirm.html`.
-    pub(super) inputs: Value,
-    pub(super) invalid: Option<InvalidValue>,
-    /// The page that the Back button opens.
-    pub(super) back: String,
-}
-
-impl Question {
-    /// Asks whether to do what `button` says.
-    pub(super) fn new(button: String, text: &str, command: CommandLine, back: String) -> Self {
-        let banner = Banner::new("warn", format!("{button}?"), text);
-        let (button, hidden, inputs) = (Some(button), Vec::new(), context! {});
-        Self { banner, command, has_dry_run: false, button, hidden, inputs, invalid: None, back }
-    }
-}
-
-impl From<Question> for Outcome {
-    fn from(question: Question) -> Self {
-        Self::Asked(Box::new(question))
-    }
-}
 
 /// Shows a form's confirmation page, or its result if it has been carried out. Selected rows arrive in a POST request.
 pub(super) async fn ask(

@@ -6,6 +6,7 @@
 mod actions;
 mod audit;
 mod auth;
+mod background;
 mod backlog;
 mod change;
 mod charts;
@@ -26,6 +27,7 @@ mod payload_search;
 mod phases;
 mod policy;
 mod prose;
+mod question;
 mod queue;
 mod relays;
 mod render;

@@ -8,7 +8,7 @@ use axum::middleware::Next;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 
 use super::auth::Denied;
-use super::forms::Params;
+use super::question::Params;
 use super::render;
 use super::render::{Banner, PageError, context};
 use super::request::{ConsoleRequest, is_local_path};

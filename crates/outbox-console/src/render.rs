@@ -12,7 +12,6 @@ use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
-use super::fields::InvalidValue;
 use super::prose;
 use super::rows::split_error;
 
@@ -146,6 +145,24 @@ impl Banner {
     pub(super) fn new(icon: &'static str, title: impl Into<String>, line: impl Into<String>) -> Self {
         let cls = if ["ok", "warn", "bad"].contains(&icon) { icon } else { "mid" };
         Self { icon, cls, title: title.into(), lines: vec![line.into()] }
+    }
+}
+
+/// A field of a form that the user has to correct.
+#[derive(Serialize)]
+pub(super) struct InvalidValue {
+    /// The templates show `text` beside the field with this label.
+    pub(super) label: &'static str,
+    pub(super) title: String,
+    pub(super) text: String,
+    #[serde(skip)]
+    pub(super) status: StatusCode,
+}
+
+impl InvalidValue {
+    pub(super) fn new(label: &'static str, value: &str, why: &str) -> Self {
+        let (title, text) = (format!("Invalid value for {label}: {value}"), sentence(&capitalized(why)));
+        Self { label, title, text, status: StatusCode::BAD_REQUEST }
     }
 }
 

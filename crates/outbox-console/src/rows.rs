@@ -9,7 +9,6 @@ use outbox_store::{EventState, Phase, StoredEvent, StoredPayload};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::state::Console;
 use super::vocabulary::Vocabulary;
 
 /// A list shows only the size of a larger payload, because the databases cannot read just its start.
@@ -37,13 +36,13 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn of(
-        console: &Console,
+        shows_results: bool,
         view: &View,
         event: &StoredEvent,
         payload: Option<&StoredPayload>,
     ) -> Self {
         let event = &mut event.clone();
-        if !console.settings.payloads && view.jobs.contains_key(&event.queue) {
+        if !shows_results && view.jobs.contains_key(&event.queue) {
             hide_result(event);
         }
         let ((icon, cls), words) = (icon(event.state), Vocabulary::of(view, [&event.queue]));

@@ -1,6 +1,6 @@
 //! Reads which events a form is about, and states that in words.
 
-use outbox_admin::actions::bulk::Criteria;
+use outbox_admin::actions::matching::Criteria;
 use outbox_admin::format::timestamp;
 use outbox_admin::input::filter::key_text;
 use outbox_admin::input::typed_time::TypedTime;
@@ -8,7 +8,7 @@ use outbox_admin::vocabulary::Vocabulary;
 use outbox_store::EventFilter;
 
 use super::fields::Fields;
-use super::forms::Params;
+use super::question::Params;
 use super::render::{PageError, bad_request};
 
 /// The events that a form selects.

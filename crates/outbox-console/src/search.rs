@@ -17,10 +17,10 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::fields::{Fields, InvalidValue, JobFields, require_known_names, status_name, url};
+use super::fields::{Fields, JobFields, require_known_names, status_name, url};
 use super::payload_search::{self, MAX_PAYLOAD_MIB, MAX_SEARCHED_EVENTS, Progress};
 use super::phases::{self, LISTING_WINDOW, StatusLink};
-use super::render::{Banner, PageError, PageResult, context};
+use super::render::{Banner, InvalidValue, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::rows::{MAX_PREVIEWED_BYTES, Row};
 use super::vocabulary::Vocabulary;
@@ -313,7 +313,7 @@ async fn list(
         .options("status", filter.states.iter().copied().map(state_name));
     let offers_payload_search = shows_payloads && search.payload.is_none() && !query.is_empty();
     let values = context! {
-        events => found.events.iter().map(|event| Row::of(console, view, event, payloads.get(&event.id))).collect::<Vec<_>>(),
+        events => found.events.iter().map(|event| Row::of(console.settings.payloads, view, event, payloads.get(&event.id))).collect::<Vec<_>>(),
         noun => words,
         has_keys => found.events.iter().any(|event| own_key(event).is_some()),
         bulk => search.bulk_actions(words),

@@ -24,6 +24,8 @@ pub mod cli;
 mod compat;
 pub mod config;
 mod debezium;
+mod encode;
+mod endpoint_feed;
 pub mod health;
 pub mod http;
 pub mod logging;

@@ -1,38 +1,24 @@
 //! Selects and checks the events of a bulk action, plans the action or its resumption, and aborts it.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use outbox_store::{
-    Action, ActionLease, ActionUpdate, AdminStore, Change, ChangeKind, EventFilter, EventState, NewAction,
-    Phase, Store, StoreError,
+    Action, ActionLease, ActionUpdate, AdminStore, Change, ChangeKind, NewAction, Store, StoreError,
 };
-use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::backfill::Backfill;
+use super::matching::{Criteria, matching_ids};
 use super::moves::{ALLOW_REORDERING, Move, Subject};
-use super::runner::{Plan, action_store};
+use super::record::action_store;
+use super::runner::Plan;
 use super::{endpoints, moves, queues, release, restore, retention};
 use crate::access::admin;
-use crate::action_kind::{ActionKind, eligible_states};
-use crate::command_line::CommandLine;
+use crate::action_kind::ActionKind;
 use crate::format::sentence;
 use crate::input::names::require_known_tenant;
-use crate::status::groups;
 use crate::status::view::{Configured, View};
-
-/// What selects the events of a change.
-#[derive(Clone, Debug, Default)]
-pub struct Criteria {
-    pub filter: EventFilter,
-    /// The id of an error group.
-    pub group: Option<String>,
-    /// Whether `filter.until` is only the time of a confirmation. A move then also takes the later matches that share a key with
-    /// its events.
-    pub is_until_implied: bool,
-}
 
 /// What the operator must see before an action starts.
 #[derive(Default)]
@@ -114,82 +100,13 @@ pub async fn select(
     Ok(Selection { ids, endpoint_warning, checks })
 }
 
-/// Returns the ids of the events to change, in `seq` order. An event must match the filter and be in a state
-/// that allows the change.
-///
-/// The ids are read once, so the change does not affect events that are written afterwards.
-pub async fn matching_ids(
-    admin: &dyn AdminStore,
-    change: &Change,
-    filter: &EventFilter,
-    group: Option<&str>,
-) -> Result<Vec<Uuid>, StoreError> {
-    let mut filter = crate::input::filter::resolve_key(admin, filter, u32::MAX).await?;
-    let eligible = eligible_states(change.kind());
-    match filter.states.is_empty() {
-        true => filter.states = eligible.to_vec(),
-        false => filter.states.retain(|state| eligible.contains(state)),
-    }
-    if filter.states.is_empty() {
-        return Ok(Vec::new());
-    }
-    if *change != Change::RetryNow {
-        return ids_in_group(admin, &filter, group).await;
-    }
-    // Only an event that has failed, and whose next attempt is in the future, has a backoff. The empty text matches every error.
-    filter.error.get_or_insert_default();
-    let now = OffsetDateTime::now_utc();
-    groups::retain(admin, &ids_in_group(admin, &filter, group).await?, |event| event.due_at > Some(now)).await
-}
-
-async fn ids_in_group(
-    admin: &dyn AdminStore,
-    filter: &EventFilter,
-    group: Option<&str>,
-) -> Result<Vec<Uuid>, StoreError> {
-    match group {
-        Some(group_id) => groups::members(admin, filter, group_id).await,
-        None => admin.ids(filter).await,
-    }
-}
-
-/// Counts the matching events that a cancel or a move leaves unchanged because they are in flight.
-pub async fn in_flight(
-    admin: &dyn AdminStore,
-    change: &Change,
-    filter: &EventFilter,
-    group: Option<&str>,
-) -> Result<u64, StoreError> {
-    if !(change.is_cancel() || change.to().is_some()) {
-        return Ok(0);
-    }
-    let mut filter = crate::input::filter::resolve_key(admin, filter, u32::MAX).await?;
-    filter.states = vec![EventState::InFlight];
-    Ok(ids_in_group(admin, &filter, group).await?.len() as u64)
-}
-
-/// Counts those of the events `ids` that are not due yet, because they wait for a delay, a backoff or a snooze.
-pub async fn count_not_due(
-    admin: &dyn AdminStore,
-    filter: &EventFilter,
-    ids: &[Uuid],
-) -> Result<u64, StoreError> {
-    let (selected, mut count) = (ids.iter().collect::<HashSet<_>>(), 0);
-    let mut filter = crate::input::filter::resolve_key(admin, filter, u32::MAX).await?;
-    for phase in [Phase::Delayed, Phase::Retrying, Phase::Snoozed] {
-        filter.phase = Some(phase);
-        count += admin.ids(&filter).await?.iter().filter(|id| selected.contains(id)).count() as u64;
-    }
-    Ok(count)
-}
-
 /// Audit log details and the rate limit for a bulk change.
 pub struct BulkOptions<'a> {
     /// The operator's name, for the audit log.
     pub who: &'a str,
     /// The event filter, formatted as command-line options, for the audit log.
     pub filter: &'a str,
-    /// Identifies the request. [`unfinished`] finds the action by this text.
+    /// Identifies the request. [`unfinished`](super::record::unfinished) finds the action by this text.
     pub command: &'a str,
     /// Maximum number of events per second.
     pub rate: Option<f64>,
@@ -245,17 +162,6 @@ pub(super) fn new_action(kind: ActionKind, options: &BulkOptions<'_>) -> NewActi
     new.filter.extend(options.rate.map(|rate| format!(" --rate {rate}")));
     new.interval = interval(options.rate);
     new
-}
-
-/// Returns the action with this number.
-pub async fn find(admin: &dyn AdminStore, no: i64) -> anyhow::Result<Action> {
-    let action = action_store(admin)?.action(no).await?;
-    action.with_context(|| format!("there is no action {no}: see `{}`", CommandLine::new("actions")))
-}
-
-/// Returns the latest unfinished action that was started with this [`BulkOptions::command`].
-pub async fn unfinished(admin: &dyn AdminStore, command: &str) -> Result<Option<Action>, StoreError> {
-    Ok(action_store(admin)?.find_actions(i64::MAX, Some(command), 1).await?.pop())
 }
 
 /// Checks that an unfinished action can be taken over with [`plan_resume`].

@@ -3,12 +3,10 @@
 use anyhow::{Context, bail};
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{ChangeKind, EventFilter, Store, StoreError};
-use time::OffsetDateTime;
 
 use crate::access::admin;
 use crate::command_line::CommandLine;
 use crate::input::names::most_similar;
-use crate::status::configured::{Configured, EndpointFeed};
 use crate::status::view::SEARCH_WINDOW;
 
 /// Maximum number of endpoints whose ids are compared with an unknown one.
@@ -31,21 +29,6 @@ impl Repair {
         };
         Some(Self { sql, command: CommandLine::new("retry").option("endpoint", &endpoint.id) })
     }
-}
-
-/// Returns a filter for each configured fan-out, with which a replay creates the deliveries that the endpoint has missed since a time.
-pub fn backfills(
-    configured: &Configured,
-    endpoint: &EndpointHealth,
-    since: Option<OffsetDateTime>,
-) -> Vec<EventFilter> {
-    let backfill = |feed: &dyn EndpointFeed| {
-        let mut filter = EventFilter::default();
-        (filter.queue, filter.endpoint) = (Some(feed.source().to_owned()), Some(endpoint.id.clone()));
-        filter.since = since.map(OffsetDateTime::truncate_to_second);
-        filter
-    };
-    configured.feeds_of(&endpoint.queue).map(backfill).collect()
 }
 
 fn enable_sql(id: &str, table: &str) -> String {

@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::bulk::{self, Criteria};
+use super::matching::{self, Criteria};
 use super::order::Transfer;
-use super::runner::{Groups, action_store};
-use super::{PAGE_SIZE, undo};
+use super::record::{self, Groups, action_store};
+use super::{PAGE_SIZE, reversal};
 use crate::format::{counted_are, number};
 use crate::status::view::View;
 
@@ -102,7 +102,8 @@ impl Move {
             {
                 let mut filter = criteria.filter.clone();
                 filter.until.take_if(|_| criteria.is_until_implied);
-                let matching = bulk::matching_ids(admin, change, &filter, criteria.group.as_deref()).await?;
+                let matching =
+                    matching::matching_ids(admin, change, &filter, criteria.group.as_deref()).await?;
                 transfer.take_along(&matching.into_iter().collect());
             }
             if matches!(self.subject, Subject::Remaining(_)) && !self.allows_reordering {
@@ -179,8 +180,8 @@ impl Move {
         match &self.subject {
             Subject::Matching { criteria, to } => {
                 let change = Change::Move { to: to.clone() };
-                let ids =
-                    bulk::matching_ids(admin, &change, &criteria.filter, criteria.group.as_deref()).await?;
+                let ids = matching::matching_ids(admin, &change, &criteria.filter, criteria.group.as_deref())
+                    .await?;
                 Ok((vec![(change, ids)], 0))
             }
             Subject::Undo(no) => {
@@ -189,7 +190,7 @@ impl Move {
                 if store.update_action(original, &ActionUpdate::TakeOver).await? {
                     store.update_action(original, &ActionUpdate::Interrupt).await?;
                 }
-                undo::changes(admin, &bulk::find(admin, *no).await?).await
+                reversal::changes(admin, &record::find(admin, *no).await?).await
             }
             Subject::Remaining(no) => Ok((remaining(admin, *no).await?, 0)),
         }

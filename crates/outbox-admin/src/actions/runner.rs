@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::backfill::Backfill;
 use super::moves::Move;
 use super::outcome::{resume_hint, undone_action};
+use super::record::{Groups, action_store};
 use super::restore;
 use crate::action_kind::ActionKind;
 use crate::vocabulary::Vocabulary;
@@ -31,16 +32,6 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Returns the storage of bulk actions.
-pub fn action_store(admin: &dyn AdminStore) -> Result<&dyn ActionStore, StoreError> {
-    admin
-        .action_store()
-        .ok_or_else(|| StoreError::Unfit("this store does not support bulk actions".to_owned()))
-}
-
-/// The events of an action. Each group of ids has its own change.
-pub type Groups = Vec<(Change, Vec<Uuid>)>;
 
 /// An action that has been checked, and that [`Runner::start`] has yet to record or take over.
 pub enum Plan {

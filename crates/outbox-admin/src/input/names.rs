@@ -1,26 +1,10 @@
-//! Rejects a filter whose queue, tenant or endpoint does not exist, because an empty result would hide the typo.
+//! Rejects an unknown tenant, because an empty result would hide the typo, and suggests similar names.
 
 use anyhow::bail;
-use outbox_store::{AdminStore, EventFilter, Store};
-
-use crate::access::admin;
-use crate::actions::{endpoints, queues};
-use crate::status::view::Configured;
+use outbox_store::AdminStore;
 
 /// Maximum number of names that an error suggests.
 const MAX_SUGGESTIONS: usize = 5;
-
-pub async fn require_known(
-    store: &dyn Store,
-    configured: &Configured,
-    filter: &EventFilter,
-) -> anyhow::Result<()> {
-    if let Some(queue) = &filter.queue {
-        queues::require_known_queue(store, configured, queue).await?;
-    }
-    require_known_tenant(admin(store)?, filter.tenant.as_deref()).await?;
-    endpoints::require_known(store, filter).await
-}
 
 pub async fn require_known_tenant(admin: &dyn AdminStore, name: Option<&str>) -> anyhow::Result<()> {
     let Some(name) = name else { return Ok(()) };

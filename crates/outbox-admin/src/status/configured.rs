@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use outbox_runtime::schedule::ScheduleSummary;
 use outbox_store::routing::{EndpointHealth, NewCopy};
-use outbox_store::{Event, QueuePolicy};
+use outbox_store::{Event, EventFilter, QueuePolicy};
+use time::OffsetDateTime;
 
 #[derive(Clone, Debug)]
 pub struct Configured {
@@ -34,6 +35,17 @@ impl Configured {
     /// Returns the fan-outs that make the deliveries of the endpoints in `queue`.
     pub fn feeds_of(&self, queue: &str) -> impl Iterator<Item = &dyn EndpointFeed> {
         self.endpoint_feeds.iter().map(|feed| &**feed).filter(move |feed| feed.target() == queue)
+    }
+
+    /// Returns a filter for each fan-out, with which a replay creates the deliveries that the endpoint has missed since a time.
+    pub fn backfills(&self, endpoint: &EndpointHealth, since: Option<OffsetDateTime>) -> Vec<EventFilter> {
+        let backfill = |feed: &dyn EndpointFeed| {
+            let mut filter = EventFilter::default();
+            (filter.queue, filter.endpoint) = (Some(feed.source().to_owned()), Some(endpoint.id.clone()));
+            filter.since = since.map(OffsetDateTime::truncate_to_second);
+            filter
+        };
+        self.feeds_of(&endpoint.queue).map(backfill).collect()
     }
 }
 

@@ -10,10 +10,12 @@ use uuid::Uuid;
 
 use super::error_text::{common, without_numbers};
 use super::tenants;
-use super::view::SEARCH_WINDOW;
 use crate::command_line::is_copyable;
 use crate::format::figure;
 use crate::input::filter::resolve_key;
+
+/// Maximum number of events scanned per queue when a search cannot use an index.
+pub const SEARCH_WINDOW: u32 = 100_000;
 
 /// The number of events to read per query when searching for the members of a group.
 const PAGE_SIZE: u32 = 1000;

@@ -18,6 +18,7 @@ use uuid::Uuid;
 pub use super::configured::Configured;
 use super::dead_letters::DeadLetters;
 use super::examples;
+pub use super::groups::SEARCH_WINDOW;
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use super::rejected_types::{self, RejectedType};
 use crate::action_kind::ActionKind;
@@ -26,9 +27,6 @@ use crate::command_line::CommandLine;
 use crate::format::{number, since};
 pub use crate::query_timeout::{QUERY_TIMEOUT, with_timeout};
 use outbox_runtime::status::{RelayView, UnsettledCount};
-
-/// Maximum number of events scanned per queue when a search cannot use an index.
-pub const SEARCH_WINDOW: u32 = 100_000;
 
 /// Row locks are looked for only in a queue whose oldest event has waited for this long.
 pub(super) const ROW_LOCK_THRESHOLD: Duration = Duration::from_secs(5);

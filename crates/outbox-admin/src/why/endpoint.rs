@@ -18,7 +18,6 @@ use super::code::ReasonCode;
 use super::dead_letters::{count_failed, describe_errors};
 use super::reason::{Explanation, Reason, Severity};
 use super::relay::similar_queue;
-use crate::actions::endpoints::backfills;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, counted_are, duration, number, sentence, since};
 use crate::status::view::{Configured, MAX_NAMED_ENDPOINTS, View};
@@ -35,7 +34,7 @@ fn replay_command(id: &str) -> CommandLine {
 /// Retrying is not the whole repair, because a disabled endpoint gets no deliveries that could be retried.
 pub(crate) fn missed_events_advice(configured: &Configured, endpoint: Option<&EndpointHealth>) -> String {
     let filters =
-        endpoint.map(|endpoint| backfills(configured, endpoint, endpoint.disabled_at)).unwrap_or_default();
+        endpoint.map(|endpoint| configured.backfills(endpoint, endpoint.disabled_at)).unwrap_or_default();
     let commands =
         filters.iter().map(|filter| format!("`{}`", CommandLine::new("replay").filter(filter, None)));
     let run = commands.reduce(|first, second| format!("{first} and {second}")).unwrap_or_else(|| {

@@ -15,7 +15,6 @@ use super::lock::unlock_advice;
 use super::reason::{Explanation, Reason};
 use super::rules::reasons;
 use crate::action_kind::ActionKind;
-use crate::actions::runner::action_store;
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, counted, duration, events_waiting, number, sentence, since, timestamp};
 use crate::input::filter::{key_text, own_key, resolve_key, state_label};
@@ -82,8 +81,10 @@ impl EventDetails {
         tenants::label(admin, &mut key).await?;
         history.event.tenant = key.iter().find(|event| event.id == id).and_then(|event| event.tenant.clone());
         let mut actions = Vec::new();
-        for no in &history.actions {
-            actions.extend(action_store(admin)?.action(*no).await?);
+        if let Some(log) = admin.action_store() {
+            for no in &history.actions {
+                actions.extend(log.action(*no).await?);
+            }
         }
         Ok(Some(Self { history, key, is_key_complete, actions, is_result_hidden: false }))
     }

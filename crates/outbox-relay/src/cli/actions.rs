@@ -3,6 +3,7 @@
 use anyhow::anyhow;
 use outbox_admin::access::admin;
 use outbox_admin::actions::bulk::{self, Checks};
+use outbox_admin::actions::record;
 use outbox_admin::actions::runner::Runner;
 use outbox_admin::actions::undo::Undo;
 use outbox_admin::format::{number, timestamp};
@@ -68,12 +69,12 @@ pub(super) async fn change(
             undo.plan(admin, &bulk::operator_name()).await?
         }
         ActionsCommand::Resume { no, order } => {
-            let mut checks = bulk::check_resume(admin, &view, &bulk::find(admin, no).await?).await?;
+            let mut checks = bulk::check_resume(admin, &view, &record::find(admin, no).await?).await?;
             decide(&mut checks, &order)?;
             bulk::plan_resume(no, checks)
         }
         ActionsCommand::Abort { no, order } => {
-            decide(&mut bulk::check_abort(admin, &view, &bulk::find(admin, no).await?).await?, &order)?;
+            decide(&mut bulk::check_abort(admin, &view, &record::find(admin, no).await?).await?, &order)?;
             return abort(settings, &*store, no, format).await;
         }
     };
@@ -92,7 +93,7 @@ fn decide(checks: &mut Checks, order: &OrderArgs) -> anyhow::Result<()> {
 
 async fn abort(settings: &ResolvedConfig, store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {
     let was_unfinished = bulk::abort(admin(store)?, no).await?;
-    let action = bulk::find(admin(store)?, no).await?;
+    let action = record::find(admin(store)?, no).await?;
     let words = words_for_action(settings, store, &action, format).await;
     store.close().await;
     match format {

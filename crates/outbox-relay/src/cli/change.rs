@@ -4,10 +4,14 @@ use std::io::{self, BufRead, IsTerminal};
 
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
-use outbox_admin::actions::bulk::{self, BulkOptions, Criteria, Selection};
+use outbox_admin::actions::bulk::{self, BulkOptions, Selection};
+use outbox_admin::actions::matching;
+use outbox_admin::actions::matching::Criteria;
 use outbox_admin::actions::outcome::{missing_ids, proposed_change, summary};
 use outbox_admin::actions::queues::job_queues;
-use outbox_admin::actions::runner::{Runner, action_store};
+use outbox_admin::actions::record;
+use outbox_admin::actions::record::action_store;
+use outbox_admin::actions::runner::Runner;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, counted_are, number, timestamp};
 use outbox_admin::input::status::Status;
@@ -99,7 +103,7 @@ async fn apply(
     request.run(steps, &mut report).await?;
     match (kinds, &report.actions[..]) {
         ([kind], _) if is_new => {
-            report.in_flight = bulk::in_flight(admin, kind, &request.filter, request.group()).await?;
+            report.in_flight = matching::in_flight(admin, kind, &request.filter, request.group()).await?;
             if report.in_flight > 0 && args.format == Format::Table {
                 note_running_jobs(&*store, kind, &request.filter).await?;
             }
@@ -179,7 +183,7 @@ impl Request<'_> {
     async fn select<'k>(&self, kinds: &'k [Change]) -> anyhow::Result<(Vec<Step<'k>>, Vocabulary)> {
         let mut steps = Vec::new();
         for kind in kinds {
-            let unfinished = bulk::unfinished(self.admin, &self.identity(kind)).await?;
+            let unfinished = record::unfinished(self.admin, &self.identity(kind)).await?;
             steps.push(Step { kind, selection: Selection::default(), unfinished });
         }
         if steps.iter().any(|step| step.unfinished.is_none()) {
@@ -243,7 +247,8 @@ impl Request<'_> {
             Change::RetryNow => (Change::Retry, "on the failed list"),
             _ => return Ok(()),
         };
-        let count = bulk::matching_ids(self.admin, &other, &self.filter, self.group()).await?.len() as u64;
+        let count =
+            matching::matching_ids(self.admin, &other, &self.filter, self.group()).await?.len() as u64;
         if count > 0 {
             let command = self.with_all(CommandLine::new("retry")).filter(&self.filter, self.group());
             out::note(format_args!(
@@ -303,7 +308,7 @@ impl Request<'_> {
         }
         let mut filter = self.filter.clone();
         filter.states = vec![EventState::Waiting, EventState::Failed];
-        let new = bulk::matching_ids(self.admin, kind, &filter, self.group()).await?.len() as u64;
+        let new = matching::matching_ids(self.admin, kind, &filter, self.group()).await?.len() as u64;
         if new > 0 {
             let new = words.count(new);
             out::note(format_args!(

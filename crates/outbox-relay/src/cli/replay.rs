@@ -3,7 +3,8 @@
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::backfill::Backfill;
-use outbox_admin::actions::bulk::{self, BulkOptions, Criteria};
+use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::actions::matching::Criteria;
 use outbox_admin::actions::outcome::{finishing_command, proposed_change};
 use outbox_admin::actions::runner::Runner;
 use outbox_admin::command_line::CommandLine;

@@ -28,7 +28,7 @@ use super::sink_kind::{ResolvedSink, SinkKind};
 use super::source::{NOT_A_STORE, ResolvedSource};
 use super::workers::WorkersConfig;
 use super::{fan_out, listen, spelling};
-use crate::pipeline::endpoint_feed::endpoint_feeds;
+use crate::endpoint_feed::endpoint_feeds;
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, ResolvedQueue, check_claim_interval, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};

@@ -9,12 +9,10 @@
 
 mod availability;
 mod delivery;
-pub(crate) mod endpoint_feed;
 mod process;
 mod state;
 mod store_backoff;
 
-pub(crate) use delivery::encode::encode;
 pub(crate) use delivery::misconfiguration::review_queue;
 pub(crate) use process::{DrainReport, Drains};
 pub use process::{Drained, Relay, RelayBuilder};

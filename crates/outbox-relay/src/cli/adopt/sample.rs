@@ -13,7 +13,7 @@ use outbox_store::{Event, StoreError};
 
 use crate::config::ResolvedConfig;
 use crate::config::sink_kind::SinkKind;
-use crate::pipeline::encode;
+use crate::encode::encode;
 use crate::settings::{EnvelopeFormat, ResolvedQueue};
 
 /// The result of converting a sample.

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tracing::{debug, error};
 
 use super::decide::Outcome;
-use super::encode::encode;
+use crate::encode::encode;
 use crate::pipeline::state::Queue;
 use crate::route::Mistake;
 use crate::settings::{EnvelopeFormat, ResolvedQueue};

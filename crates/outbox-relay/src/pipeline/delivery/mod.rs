@@ -17,7 +17,6 @@ pub(super) mod claim_loop;
 mod classify;
 mod decide;
 mod deliver;
-pub(super) mod encode;
 pub(super) mod misconfiguration;
 mod prepare;
 mod probe_search;

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use super::capacity::Target;
 use super::decide::Outcome;
-use super::encode::{Unsendable, encode};
 use super::misconfiguration::Misconfiguration;
 use super::results::Results;
+use crate::encode::{Unsendable, encode};
 use crate::pipeline::availability::destination_breaker::{Availability, PROBE_WAIT_DELAY};
 use crate::pipeline::state::Queue;
 

@@ -9,7 +9,7 @@ use outbox_sinks::Message;
 use outbox_store::Event;
 use outbox_store::routing::{EndpointHealth, NewCopy};
 
-use super::encode;
+use crate::encode::encode;
 use crate::settings::EnvelopeFormat;
 
 /// One target of a fan-out.
