@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Context, bail, ensure};
 use outbox_store::routing::EndpointFilter;
-use outbox_store::{EventFilter, EventState, Store, StoreError, turn_of_claims};
+use outbox_store::{EventFilter, EventState, Store, turn_of_claims};
 
 use super::queues::PURGE_BATCH_SIZE;
 use crate::access::admin;
@@ -24,15 +24,12 @@ pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &s
         "cannot remove tenant {name:?}: its database still matches source.url. Drop the database first"
     );
     let of_tenant = EndpointFilter { tenant: Some(name.to_owned()), ..EndpointFilter::default() };
-    match store.routing()?.endpoint_health(&of_tenant, 1).await {
-        // A role that cannot read the endpoints belongs to an installation without them.
-        Err(StoreError::Unfit(_) | StoreError::Failed(_)) => {}
-        endpoints => ensure!(
-            endpoints?.is_empty(),
-            "cannot remove tenant {name:?}: its endpoints would get the events of a new tenant with this name. First delete them (see `{}`)",
-            CommandLine::new("endpoints").option("tenant", name)
-        ),
-    }
+    let endpoints = store.routing()?.endpoint_health(&of_tenant, 1).await;
+    ensure!(
+        endpoints.with_context(|| format!("cannot check whether tenant {name:?} has endpoints"))?.is_empty(),
+        "cannot remove tenant {name:?}: its endpoints would get the events of a new tenant with this name. First delete them (see `{}`)",
+        CommandLine::new("endpoints").option("tenant", name)
+    );
     // The token shows whether a reader commits another batch after the searches below.
     let state = store
         .sources()?

@@ -62,6 +62,10 @@ async fn commands_select_one_tenant_and_a_new_one_with_its_name_inherits_nothing
         assert_eq!(json("cancel --tenant acme")?["events"], 6);
         add_endpoint(&mut setup.store, "hook", "acme", "https://acme.test/", None).await?;
         assert_contains(&setup.store.outbox_fails(&words("forget --tenant acme"))?, &["its endpoints"]);
+        // Endpoints that cannot be read may exist too.
+        setup.store.execute("ALTER TABLE outbox_endpoints RENAME COLUMN tenant TO unreadable").await?;
+        assert_contains(&setup.store.outbox_fails(&words("forget --tenant acme"))?, &["has endpoints"]);
+        setup.store.execute("ALTER TABLE outbox_endpoints RENAME COLUMN unreadable TO tenant").await?;
         setup.store.execute("DELETE FROM outbox_endpoints").await?;
         setup.store.outbox(&words("forget --tenant acme"))?;
         assert_eq!(setup.store.number("SELECT count(*) FROM outbox_tasks").await?, 5);
