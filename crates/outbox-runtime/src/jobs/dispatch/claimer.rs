@@ -6,12 +6,12 @@ use outbox_store::jobs::{
     JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
 };
 use outbox_store::{JobPolicy, StoreError};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::job::{ClaimedJob, read_headers, unset_empty};
-use super::reporter::{Handout, Reporter};
+use super::reporter::{Handout, Reporter, Statuses};
 use super::request::ClaimRequest;
 use super::state::{Queue, State};
 use crate::process::database_errors::CLAIMING;
@@ -31,11 +31,14 @@ pub(super) struct QueueClaimer {
     current: Option<(Box<dyn JobClaimer>, JobPolicy)>,
     /// The time just before the last claim was sent.
     sent_at: Instant,
+    /// Resolves when the outcomes of all withheld jobs are written, because a report loop writes in order.
+    withheld: Option<oneshot::Receiver<Statuses>>,
 }
 
 impl QueueClaimer {
     pub(super) fn shared(state: Arc<State>, queue: Arc<Queue>, reporter: Reporter) -> SharedClaimer {
-        Arc::new(Mutex::new(Some(Self { state, queue, reporter, current: None, sent_at: Instant::now() })))
+        let claimer = Self { state, queue, reporter, current: None, sent_at: Instant::now(), withheld: None };
+        Arc::new(Mutex::new(Some(claimer)))
     }
 
     pub(super) fn store_claimer(&mut self) -> Option<&mut Box<dyn JobClaimer>> {
@@ -43,6 +46,10 @@ impl QueueClaimer {
     }
 
     pub(super) async fn claim(&mut self, requests: &[&ClaimRequest]) -> Result<JobsClaimed, StoreError> {
+        // A withheld job occupies its key until its outcome is written, which could make the queue look drained.
+        if let Some(withheld) = self.withheld.take() {
+            drop(withheld.await);
+        }
         let (claimer, leases) = self.start(requests)?;
         let claimed = claimer.claim_jobs(&leases, defers_suspects(requests)).await?;
         if matches!(claimed, JobsClaimed::PolicyChanged) {
@@ -87,7 +94,11 @@ impl QueueClaimer {
     }
 
     /// Takes a request's share of the jobs of the last claim. Call this in the order of that claim's requests.
-    pub(super) fn hand_out(&self, request: &ClaimRequest, jobs: impl Iterator<Item = LeasedJob>) -> Handout {
+    pub(super) fn hand_out(
+        &mut self,
+        request: &ClaimRequest,
+        jobs: impl Iterator<Item = LeasedJob>,
+    ) -> Handout {
         let mut leased: Vec<_> = jobs.take(request.max).collect();
         if request.suspect_permit.is_none() {
             self.defer_surplus_suspects(&mut leased);
@@ -97,31 +108,33 @@ impl QueueClaimer {
     }
 
     /// Snoozes and removes all suspects but the first, because an HTTP worker may run all its jobs in one process.
-    fn defer_surplus_suspects(&self, jobs: &mut Vec<LeasedJob>) {
+    fn defer_surplus_suspects(&mut self, jobs: &mut Vec<LeasedJob>) {
         let mut has_suspect = false;
         let surplus = jobs.extract_if(.., |job| {
             job.event.lost_count >= poison::SUSPECT_LOST_COUNT && std::mem::replace(&mut has_suspect, true)
         });
         for job in surplus {
-            drop(
-                self.reporter
-                    .submit(vec![(job.token, JobReport::Snooze { delay: Some(poison::deferral()) })]),
-            );
+            self.withhold(job.token, JobReport::Snooze { delay: Some(poison::deferral()) });
         }
     }
 
+    /// Records the outcome of a job that no worker gets. If that fails, the job's lease expires.
+    fn withhold(&mut self, token: JobToken, report: JobReport) {
+        self.withheld = Some(self.reporter.submit(vec![(token, report)]));
+    }
+
     /// Prepares a job for its worker, or makes it a dead letter if its row is malformed.
-    fn prepare(&self, job: LeasedJob, request: &ClaimRequest) -> Option<ClaimedJob> {
-        let (_, policy) = self.current.as_ref().expect("the jobs come from the current claimer");
+    fn prepare(&mut self, job: LeasedJob, request: &ClaimRequest) -> Option<ClaimedJob> {
         let LeasedJob { token, mut event, waited, .. } = job;
         unset_empty(&mut event);
         let headers = match read_headers(&event) {
             Ok(headers) => headers,
             Err(error) => {
-                drop(self.reporter.submit(vec![(token, JobReport::nack(error, true))]));
+                self.withhold(token, JobReport::nack(error, true));
                 return None;
             }
         };
+        let (_, policy) = self.current.as_ref().expect("the jobs come from the current claimer");
         let (queue, attempt) = (Arc::clone(&self.queue.name), event.retry_count.saturating_add(1));
         let max_attempts = event.max_retries.unwrap_or(policy.max_retries).saturating_add(1).max(attempt);
         let (job_type, worker) = (event.event_type.as_deref(), &*request.worker);

@@ -183,7 +183,7 @@ impl ClaimLoop {
     }
 
     /// Gives each job to the waiter that it was leased for.
-    fn distribute(&mut self, claimer: &QueueClaimer, jobs: Vec<LeasedJob>) {
+    fn distribute(&mut self, claimer: &mut QueueClaimer, jobs: Vec<LeasedJob>) {
         let mut jobs = jobs.into_iter();
         for waiter in std::mem::take(&mut self.waiters) {
             let handout = claimer.hand_out(&waiter.request, &mut jobs);

@@ -8,7 +8,7 @@ use super::job::{ClaimedJob, HEARTBEATS_PER_LEASE};
 use super::request::ClaimRequest;
 use super::state::DispatchError;
 
-type Statuses = Result<Vec<JobStatus>, DispatchError>;
+pub(super) type Statuses = Result<Vec<JobStatus>, DispatchError>;
 
 pub(super) struct Submission {
     pub(super) reports: Vec<(JobToken, JobReport)>,
