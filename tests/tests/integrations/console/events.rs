@@ -10,7 +10,7 @@ use outbox_tests::process::{STARTUP_TIMEOUT, wait_until};
 use serde_json::json;
 use thirtyfour::prelude::*;
 
-use super::driver::Console;
+use super::driver::{Console, texts};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_selected_and_long_names_fit_under_a_sub_path() -> Result<()> {
@@ -35,6 +35,7 @@ async fn rows_are_selected_and_long_names_fit_under_a_sub_path() -> Result<()> {
     let console = Console::sign_in(&browser, format!("{address}/outbox")).await?;
     let result = async {
         cancel_the_second_page(&mut fixture, &console).await?;
+        back_ticks_no_other_row(&mut fixture, &console).await?;
         pages_fit(&mut fixture, &console, &long).await?;
         search_is_folded_on_a_phone(&console).await
     };
@@ -59,6 +60,24 @@ async fn cancel_the_second_page(fixture: &mut Fixture, console: &Console) -> Res
     let cancelled =
         fixture.texts("SELECT aggregate_id FROM outbox_tasks WHERE status = 'FAILED' ORDER BY seq").await?;
     ensure!(cancelled == ["1", "2"], "{cancelled:?}");
+    Ok(())
+}
+
+/// A browser restores ticks by their position, although the rows may have shifted.
+async fn back_ticks_no_other_row(fixture: &mut Fixture, console: &Console) -> Result<()> {
+    console.visit("/events?status=waiting").await?;
+    let row = console.driver.find(By::Css("[name=id]")).await?;
+    row.click().await?;
+    let ticked = row.value().await?.unwrap_or_default();
+    console.click("Cancel").await?;
+    console.wait_for_heading("Cancel 1 event?").await?;
+    fixture.execute("INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) SELECT queue, 'Order', 'new' FROM outbox_tasks LIMIT 1").await?;
+    // A changed cookie evicts the list from the back/forward cache, as three minutes would.
+    console.evaluate("document.cookie = 'other=1; path=/'").await?;
+    console.driver.back().await?;
+    console.driver.query(By::LinkText("Older")).first().await?;
+    let restored = texts(console, "[name=id]:checked", "value").await?;
+    ensure!(restored.iter().all(|id| *id == ticked), "ticked {ticked}, but found {restored:?}");
     Ok(())
 }
 
