@@ -72,6 +72,14 @@ impl Stall {
     }
 }
 
+/// Runs a command that changes events, and kills it before its second batch commits.
+pub async fn kill_in_second_batch(fixture: &mut Fixture, arguments: &[&str]) -> Result<()> {
+    let is_second_batch = "OLD.processed > 0 AND NEW.processed > OLD.processed";
+    let stall = Stall::on_update(fixture, "outbox_actions", is_second_batch).await?;
+    let mut process = fixture.start(arguments)?;
+    stall.kill(fixture, &mut process).await
+}
+
 fn has_spilled(fixture: &Fixture) -> bool {
     fs::metadata(fixture.path("outbox.db-wal")).is_ok_and(|wal| wal.len() > SPILL_BYTES / 2)
 }

@@ -24,7 +24,6 @@ mod connection;
 mod diagnostics;
 mod error;
 mod file_identity;
-mod fragments;
 mod jobs;
 mod limits;
 mod migrations;

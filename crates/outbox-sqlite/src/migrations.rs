@@ -167,6 +167,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0026_forms_and_failed_at.sql"),
     },
+    Migration {
+        version: 27,
+        name: "holds",
+        breaking: false,
+        sql: include_str!("../migrations/0027_holds.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

@@ -8,7 +8,6 @@ use rusqlite::{Connection, Row, params};
 use serde_json::json;
 
 use crate::error::Error;
-use crate::fragments::with_fragments;
 use crate::rows::{self, query_all};
 use crate::settle::release_key;
 
@@ -110,9 +109,7 @@ pub(crate) fn purge_history(conn: &Connection, actions: &OldActions) -> Result<b
     let now = rows::now(conn)?;
     conn.prepare_cached("DELETE FROM outbox_relays WHERE seen_at < ?1 - 86400000")?.execute([now])?;
     let mut ended =
-        query_all(conn, &with_fragments(include_str!("sql/sweep/tidy_unfinished.sql")), [now], |row| {
-            Ok(row.get(0)?)
-        })?;
+        query_all(conn, include_str!("sql/sweep/tidy_unfinished.sql"), [now], |row| Ok(row.get(0)?))?;
     ended.extend_from_slice(&actions.with_selection);
     let attempts = conn
         .prepare_cached(include_str!("sql/sweep/tidy_attempts.sql"))?

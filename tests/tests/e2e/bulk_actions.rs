@@ -7,7 +7,7 @@ use outbox_store::ACTION_LEASE;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::process::Relay;
-use outbox_tests::stall::Stall;
+use outbox_tests::stall::kill_in_second_batch;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -78,14 +78,6 @@ async fn start_action(fixture: &mut Fixture, command: &str) -> Result<Relay> {
     Ok(process)
 }
 
-/// Runs a command, and kills it before its second batch commits.
-pub(crate) async fn kill_in_second_batch(fixture: &mut Fixture, command: &str) -> Result<()> {
-    let is_second_batch = "OLD.processed > 0 AND NEW.processed > OLD.processed";
-    let stall = Stall::on_update(fixture, "outbox_actions", is_second_batch).await?;
-    let mut process = fixture.start(&words(command))?;
-    stall.kill(fixture, &mut process).await
-}
-
 async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, engine: Engine) -> Result<()> {
     let events = if outbox_tests::is_long_run() { 50_000 } else { 1_200 };
     insert(&mut fixture, "default", events).await?;
@@ -108,7 +100,7 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
             fixture.execute(&format!("UPDATE outbox_tasks SET {prepare}")).await?;
         }
         let actions = fixture.number("SELECT count(*) FROM outbox_actions").await?;
-        kill_in_second_batch(&mut fixture, command).await?;
+        kill_in_second_batch(&mut fixture, &words(command)).await?;
         let killed = latest_action(&fixture)?;
         assert_eq!(json!([killed["can_resume"], killed["events"]]), json!([true, BATCH_SIZE]), "{command}");
         fixture.outbox(&words(command))?;
@@ -176,7 +168,7 @@ async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, engin
     fixture.outbox(&words("pause default"))?;
     let selected = 3 * BATCH_SIZE;
     insert(&mut fixture, "default", selected).await?;
-    kill_in_second_batch(&mut fixture, "cancel --queue default").await?;
+    kill_in_second_batch(&mut fixture, &words("cancel --queue default")).await?;
     fixture.outbox(&words("resume default"))?;
     fixture.backdate("outbox_queues", "held_until", ACTION_LEASE).await?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";

@@ -1,16 +1,17 @@
 //! Tests that a move needs no pause, keeps the order of each key, and never leaves a queue stopped without a report.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
-use outbox_store::ACTION_LEASE;
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::endpoints::assert_contains;
 use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
 use outbox_tests::process::wait_until;
+use outbox_tests::stall::kill_in_second_batch;
 
-use crate::bulk_actions::{kill_in_second_batch, words};
+use crate::bulk_actions::words;
 
 const IN_ASIDE: &str = "SELECT count(*) FROM outbox_tasks WHERE queue = 'aside'";
 const UNSENT: &str = "SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED'";
@@ -112,8 +113,10 @@ async fn a_killed_move_is_reported_and_keeps_the_order_until_it_is_finished_or_u
         for (command, moved) in [("actions resume 1", 650), ("actions undo 1", 0)] {
             let (mut fixture, sink) = setup(engine, Reply::Ack).await?;
             insert(&mut fixture, 600, "CASE WHEN i <= 25 THEN i + 100 ELSE i % 100 END", "'a'").await?;
-            kill_in_second_batch(&mut fixture, "move --queue default --to aside").await?;
-            fixture.backdate("outbox_actions", "lease_until", ACTION_LEASE).await?;
+            kill_in_second_batch(&mut fixture, &words("move --queue default --to aside")).await?;
+            // A sweep ends any other action after a week.
+            fixture.backdate("outbox_actions", "lease_until", Duration::from_hours(8 * 24)).await?;
+            fixture.outbox(&words("sweep"))?;
             // Half of these follow keys that have already moved whole.
             insert(&mut fixture, 50, "CASE WHEN i <= 25 THEN i + 100 ELSE i END", "'b'").await?;
             fixture.outbox(&words("run --once"))?;

@@ -5,6 +5,7 @@ mod deployment;
 mod keys;
 #[path = "../e2e/limit_overrides/deployment.rs"]
 mod limit_overrides;
+mod moves;
 mod source;
 
 use std::path::PathBuf;

@@ -6,7 +6,6 @@ use uuid::Uuid;
 
 use super::change::change_events;
 use crate::error::Error;
-use crate::fragments::with_fragments;
 use crate::rows::{self, query_all};
 
 /// Records a running action and returns its number.
@@ -123,8 +122,7 @@ pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdat
 }
 
 fn update_holds(conn: &Connection, action: i64) -> Result<(), Error> {
-    conn.prepare_cached(&with_fragments(include_str!("../sql/actions/holds_update.sql")))?
-        .execute([action])?;
+    conn.prepare_cached(include_str!("../sql/actions/holds_update.sql"))?.execute([action])?;
     Ok(())
 }
 

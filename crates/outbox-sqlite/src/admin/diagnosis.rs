@@ -11,7 +11,6 @@ use rusqlite::{Connection, Row, params};
 
 use crate::claim::keys::RawText;
 use crate::error::Error;
-use crate::fragments::with_fragments;
 use crate::rows::{self, query_all};
 use crate::stats::queues;
 
@@ -114,7 +113,7 @@ pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<Op
 }
 
 pub(crate) fn holds(conn: &Connection) -> Result<Vec<Hold>, Error> {
-    query_all(conn, &with_fragments(include_str!("../sql/actions/holds.sql")), [rows::now(conn)?], |row| {
+    query_all(conn, include_str!("../sql/actions/holds.sql"), [rows::now(conn)?], |row| {
         Ok(Hold { queue: rows::text(row, 0)?, action: row.get("no")?, is_running: row.get("is_running")? })
     })
 }

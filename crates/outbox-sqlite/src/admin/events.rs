@@ -14,7 +14,6 @@ use uuid::Uuid;
 use super::{job_stats, tenants};
 use crate::claim::keys::RawText;
 use crate::error::Error;
-use crate::fragments::with_fragments;
 use crate::rows::{self, INFINITY, optional_date, query_all, timestamp};
 use crate::stats::queues;
 
@@ -81,10 +80,12 @@ fn search<T>(
         None => queues(conn)?,
     };
     for kind in filter.kinds() {
-        let mut statement = conn.prepare_cached(&with_fragments(match (kind, &key_type) {
+        let sql = match (kind, &key_type) {
             (RowKind::Failed, None) => include_str!("../sql/status/find_dead_letters.sql"),
             _ => include_str!("../sql/status/find_events.sql"),
-        }))?;
+        };
+        let sql = sql.replace("{is_of_tenant}", include_str!("../sql/sources/is_of_tenant.sql"));
+        let mut statement = conn.prepare_cached(&sql)?;
         for queue in &queues {
             let mut rows = statement.query(params![
                 kind.name(),
