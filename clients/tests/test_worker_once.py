@@ -43,6 +43,13 @@ def test_once_runs_the_jobs_of_a_fan_out_and_delivers_their_events(outbox, start
     assert delivered(outbox) == 3
 
 
+def test_once_waits_for_the_suspects_that_it_has_deferred(sqlite, start_worker):
+    jobs = [sqlite.add_job("succeed") for _ in range(3)]
+    sqlite.query("UPDATE outbox_tasks SET lost_count = 2")
+    assert start_worker(None, database=sqlite, once=True, concurrency=3).wait() == 0
+    assert [sqlite.row(job_id, "status") for job_id in jobs] == [("PUBLISHED",)] * 3
+
+
 def test_once_runs_its_jobs_and_then_fails_if_a_sink_is_down(sqlite, start_worker):
     job_id = sqlite.add_job("copy")
     with socket.socket() as refusing:

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
-use outbox_tests::fixture::{Engine, Fixture, on_both_engines};
+use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::postgres::shared;
 use serde_json::Value;
 
@@ -200,20 +200,4 @@ async fn extreme_times_and_counts_are_delivered() -> Result<()> {
         ensure!(fixture.count("FAILED").await? == 0);
     }
     Ok(())
-}
-
-/// No handler runs such a job, so the worker has no running job that would make it wait for the key.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_run_takes_the_job_behind_unreadable_ones() -> Result<()> {
-    on_both_engines(async |engine| {
-        let mut fixture =
-            Fixture::new(engine, "[queues.mail]\nworkers = true\non_failed = \"skip\"\n".to_owned()).await?;
-        for headers in ["'[]'"; 10].into_iter().chain(["NULL"]) {
-            insert(&mut fixture, "mail", "1", "headers", headers).await?;
-        }
-        fixture.outbox(&["work", "mail", "--once", "--", "true"])?;
-        assert_eq!((fixture.count("FAILED").await?, fixture.count("PUBLISHED").await?), (10, 1));
-        Ok(())
-    })
-    .await
 }

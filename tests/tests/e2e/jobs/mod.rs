@@ -2,4 +2,5 @@
 
 mod leases;
 mod limits;
+mod once;
 mod poison;

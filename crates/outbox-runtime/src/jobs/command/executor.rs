@@ -267,7 +267,11 @@ fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<JobReport> {
     let cause = match Errno::from_io_error(error) {
         Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE | Errno::INTR) => {
             warn!(queue = &*job.queue, id = %job.event.id, %error, "cannot start the command; snoozing the job");
-            return Some(JobReport::Snooze { delay: Some(SPAWN_RETRY_DELAY) });
+            return Some(JobReport::snooze(
+                Some(SPAWN_RETRY_DELAY),
+                &format!("cannot start the command: {error}"),
+                false,
+            ));
         }
         Some(Errno::TOOBIG) => "the job's headers, type or key are too large for environment variables",
         None if error.kind() == io::ErrorKind::InvalidInput => {

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use outbox_store::jobs::{
     JobClaimer, JobReport, JobToken, JobsClaimed, LeaseRequest, LeasedJob, Reply, poison,
 };
-use outbox_store::{JobPolicy, StoreError};
-use tokio::sync::{Mutex, oneshot};
+use outbox_store::{Claimed, JobPolicy, StoreError};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::job::{ClaimedJob, read_headers, unset_empty};
-use super::reporter::{Handout, Reporter, Statuses};
+use super::reporter::{Handout, Reporter};
 use super::request::ClaimRequest;
 use super::state::{Queue, State};
+use super::withheld::WithheldJobs;
 use crate::process::database_errors::CLAIMING;
 
 /// The maximum number of jobs in one claim.
@@ -31,30 +32,45 @@ pub(super) struct QueueClaimer {
     current: Option<(Box<dyn JobClaimer>, JobPolicy)>,
     /// The time just before the last claim was sent.
     sent_at: Instant,
-    /// Resolves when the outcomes of all withheld jobs are written, because a report loop writes in order.
-    withheld: Option<oneshot::Receiver<Statuses>>,
+    withheld: WithheldJobs,
 }
 
 impl QueueClaimer {
     pub(super) fn shared(state: Arc<State>, queue: Arc<Queue>, reporter: Reporter) -> SharedClaimer {
-        let claimer = Self { state, queue, reporter, current: None, sent_at: Instant::now(), withheld: None };
-        Arc::new(Mutex::new(Some(claimer)))
+        let withheld = WithheldJobs::new(reporter.clone());
+        Arc::new(Mutex::new(Some(Self {
+            state,
+            queue,
+            reporter,
+            current: None,
+            sent_at: Instant::now(),
+            withheld,
+        })))
     }
 
     pub(super) fn store_claimer(&mut self) -> Option<&mut Box<dyn JobClaimer>> {
         self.current.as_mut().map(|(claimer, _)| claimer)
     }
 
+    /// Never reports an empty queue while a withheld job may be holding up others, because some workers then exit.
     pub(super) async fn claim(&mut self, requests: &[&ClaimRequest]) -> Result<JobsClaimed, StoreError> {
-        // A withheld job occupies its key until its outcome is written, which could make the queue look drained.
-        if let Some(withheld) = self.withheld.take() {
-            drop(withheld.await);
-        }
+        // A failed write must not stop other jobs, so it is repeated only when there are none.
+        let _ = self.withheld.flush().await;
+        let defers_suspects = defers_suspects(requests);
         let (claimer, leases) = self.start(requests)?;
-        let claimed = claimer.claim_jobs(&leases, defers_suspects(requests)).await?;
-        if matches!(claimed, JobsClaimed::PolicyChanged) {
-            self.current = None;
-            self.state.refresh_policy(&self.queue).await?;
+        let claimed = claimer.claim_jobs(&leases, defers_suspects).await?;
+        match claimed {
+            JobsClaimed::PolicyChanged => {
+                self.current = None;
+                self.state.refresh_policy(&self.queue).await?;
+            }
+            JobsClaimed::Nothing(Claimed::Empty { .. } | Claimed::Held) | JobsClaimed::Limited(_) => {
+                if self.withheld.retry().await.map_err(|error| StoreError::Failed(error.into()))? {
+                    return Ok(JobsClaimed::Nothing(Claimed::Busy));
+                }
+            }
+            _ if defers_suspects => self.queue.deferrals.record_deferral(),
+            _ => {}
         }
         Ok(claimed)
     }
@@ -65,8 +81,12 @@ impl QueueClaimer {
         acks: &[(JobToken, JobReport)],
         requests: &[&ClaimRequest],
     ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
+        let defers_suspects = defers_suspects(requests);
         let (claimer, leases) = self.start(requests)?;
-        let result = claimer.ack_and_claim(acks, &leases, defers_suspects(requests)).await?;
+        let result = claimer.ack_and_claim(acks, &leases, defers_suspects).await?;
+        if defers_suspects && result.is_some() {
+            self.queue.deferrals.record_deferral();
+        }
         if result.as_ref().is_some_and(|(_, jobs)| !jobs.is_empty()) {
             self.state.errors.lock().record(CLAIMING, &self.queue.name, None);
         }
@@ -100,6 +120,9 @@ impl QueueClaimer {
         jobs: impl Iterator<Item = LeasedJob>,
     ) -> Handout {
         let mut leased: Vec<_> = jobs.take(request.max).collect();
+        for job in leased.iter().filter(|job| is_suspect(job)) {
+            self.queue.deferrals.record_suspect(job.token);
+        }
         if request.suspect_permit.is_none() {
             self.defer_surplus_suspects(&mut leased);
         }
@@ -110,17 +133,10 @@ impl QueueClaimer {
     /// Snoozes and removes all suspects but the first, because an HTTP worker may run all its jobs in one process.
     fn defer_surplus_suspects(&mut self, jobs: &mut Vec<LeasedJob>) {
         let mut has_suspect = false;
-        let surplus = jobs.extract_if(.., |job| {
-            job.event.lost_count >= poison::SUSPECT_LOST_COUNT && std::mem::replace(&mut has_suspect, true)
-        });
+        let surplus = jobs.extract_if(.., |job| is_suspect(job) && std::mem::replace(&mut has_suspect, true));
         for job in surplus {
-            self.withhold(job.token, JobReport::Snooze { delay: Some(poison::deferral()) });
+            self.withheld.record(job.token, JobReport::Snooze { delay: Some(poison::deferral()) });
         }
-    }
-
-    /// Records the outcome of a job that no worker gets. If that fails, the job's lease expires.
-    fn withhold(&mut self, token: JobToken, report: JobReport) {
-        self.withheld = Some(self.reporter.submit(vec![(token, report)]));
     }
 
     /// Prepares a job for its worker, or makes it a dead letter if its row is malformed.
@@ -130,7 +146,7 @@ impl QueueClaimer {
         let headers = match read_headers(&event) {
             Ok(headers) => headers,
             Err(error) => {
-                self.withhold(token, JobReport::nack(error, true));
+                self.withheld.record(token, JobReport::nack(error, true));
                 return None;
             }
         };
@@ -152,6 +168,10 @@ impl QueueClaimer {
             leased_at: self.sent_at,
         })
     }
+}
+
+fn is_suspect(job: &LeasedJob) -> bool {
+    job.event.lost_count >= poison::SUSPECT_LOST_COUNT
 }
 
 fn defers_suspects(requests: &[&ClaimRequest]) -> bool {

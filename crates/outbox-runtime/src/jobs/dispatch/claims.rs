@@ -56,7 +56,7 @@ enum Pause {
     Idle(Duration),
     /// Sleeps, because new jobs would make no difference or are not signalled.
     Poll(Duration),
-    /// Sleeps, because jobs are due but the queue has reached a limit.
+    /// Sleeps, because jobs wait for a limit of the queue, or for that of one suspect per worker.
     Limited(Duration),
 }
 
@@ -166,11 +166,17 @@ impl ClaimLoop {
     async fn claim(&mut self, claimer: &mut QueueClaimer) -> Result<Pause, StoreError> {
         self.queue.runs.start_claim();
         let requests: Vec<_> = self.waiters.iter().map(|waiter| &waiter.request).collect();
+        let started_at = Instant::now();
         Ok(match claimer.claim(&requests).await? {
             JobsClaimed::Jobs(jobs) => {
                 self.distribute(claimer, jobs);
                 self.pacing = ClaimPacing::default();
                 Pause::None
+            }
+            JobsClaimed::Nothing(Claimed::Empty { .. } | Claimed::Held)
+                if self.queue.deferrals.were_pending_at(started_at) =>
+            {
+                Pause::Limited(self.pacing.after_in_flight())
             }
             JobsClaimed::Nothing(Claimed::Empty { next_due }) => {
                 Pause::Idle(self.pacing.after_empty(next_due))

@@ -5,6 +5,7 @@
 
 mod claimer;
 mod claims;
+mod deferrals;
 mod job;
 mod maintenance;
 mod reporter;
@@ -12,6 +13,7 @@ mod reports;
 mod request;
 mod runs;
 mod state;
+mod withheld;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -133,7 +133,11 @@ fn observe(state: &State, (token, report): &(JobToken, JobReport), reply: Reply)
         let error = text.as_deref().map(summary);
         log(*token, job, error);
         state.activity.finished(job, error);
-        match state.queues.get(&job.queue) {
+        let queue = state.queues.get(&job.queue);
+        if let (Some(queue), JobReport::Snooze { .. }) = (queue, report) {
+            queue.deferrals.record_snooze(*token);
+        }
+        match queue {
             Some(queue) if job.outcome == JobOutcome::Ack => queue.runs.record_ack(*token),
             Some(queue) => queue.runs.record_end(),
             None => {}

@@ -24,7 +24,7 @@ pub struct ClaimRequest {
     pub lease: Option<Duration>,
     /// The minimum wait while the queue is busy, because a busy queue may have claimable jobs.
     pub(crate) busy_timeout: Duration,
-    /// Whether to wait for as long as the queue's limits hold back jobs that are due.
+    /// Whether to wait for as long as the queue's limits, or that of one suspect per worker, hold back jobs.
     pub(crate) waits_for_limits: bool,
     /// While this permit is taken, jobs that are suspected to be poison are deferred.
     pub(crate) suspect_permit: Option<Arc<Semaphore>>,

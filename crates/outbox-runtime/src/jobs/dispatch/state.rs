@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info, warn};
 
+use super::deferrals::Deferrals;
 use super::runs::Runs;
 use crate::jobs::policy::{Policies, job_store};
 use crate::process::database_errors::DatabaseErrors;
@@ -53,6 +54,7 @@ pub(super) struct Queue {
     /// The policy as it was last read, in stored and in parsed form.
     pub(super) policy: Mutex<(JobQueue, JobPolicy)>,
     pub(super) runs: Runs,
+    pub(super) deferrals: Deferrals,
 }
 
 impl State {
@@ -68,6 +70,7 @@ impl State {
                 name: name.as_str().into(),
                 policy: Mutex::new((stored, policy)),
                 runs: Runs::default(),
+                deferrals: Deferrals::default(),
             };
             queues.insert(name, Arc::new(queue));
         }
