@@ -114,9 +114,8 @@ async fn a_killed_move_is_reported_and_keeps_the_order_until_it_is_finished_or_u
             let (mut fixture, sink) = setup(engine, Reply::Ack).await?;
             insert(&mut fixture, 600, "CASE WHEN i <= 25 THEN i + 100 ELSE i % 100 END", "'a'").await?;
             kill_in_second_batch(&mut fixture, &words("move --queue default --to aside")).await?;
-            // A sweep ends any other action after a week.
+            // A relay ends any other action after a week.
             fixture.backdate("outbox_actions", "lease_until", Duration::from_hours(8 * 24)).await?;
-            fixture.outbox(&words("sweep"))?;
             // Half of these follow keys that have already moved whole.
             insert(&mut fixture, 50, "CASE WHEN i <= 25 THEN i + 100 ELSE i END", "'b'").await?;
             fixture.outbox(&words("run --once"))?;

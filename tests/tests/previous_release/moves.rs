@@ -32,9 +32,9 @@ async fn an_interrupted_move_keeps_its_queues_paused_until_either_release_ends_i
             fixture.enqueue((0..600).map(|n| NewEvent::new("Order", (n % 10).to_string())).collect()).await?;
             kill_in_second_batch(&mut fixture, &["move", "--queue=default", "--to=aside"]).await?;
             fixture.enqueue(vec![NewEvent::new("Order", "unwanted")]).await?;
-            // A sweep ends other actions after a week, and a cancel ends its own hold of the queue.
+            // A relay ends other actions after a week, and a cancel ends its own hold of the queue.
             fixture.backdate("outbox_actions", "lease_until", Duration::from_hours(8 * 24)).await?;
-            for command in ["sweep", "cancel --key Order/unwanted", "run --once"] {
+            for command in ["cancel --key Order/unwanted", "run --once"] {
                 let mut process = start(&fixture, &previous, command)?;
                 ensure!(process.wait(HANG_TIMEOUT)?.success(), "{command}: {}", process.log());
             }
