@@ -212,6 +212,13 @@ impl RoutingStore for Shared {
         read(&self.rows_if_readable(query).await?, health)
     }
 
+    async fn require_readable_endpoints(&self) -> Result<(), StoreError> {
+        match self.can_read_health().await? {
+            Some(false) => self.endpoints_table().await.map(drop),
+            Some(true) | None => Ok(()),
+        }
+    }
+
     async fn endpoints_table(&self) -> Result<String, StoreError> {
         let problem = match self.can_read_health().await? {
             Some(true) => return Ok(self.schema.render("{schema}.outbox_endpoints")),

@@ -308,6 +308,9 @@ pub trait RoutingStore: Send + Sync {
         limit: u32,
     ) -> Result<Vec<EndpointHealth>, StoreError>;
 
+    /// Fails if the endpoints' table exists, but the role cannot read their health. The error has the statement that fixes it.
+    async fn require_readable_endpoints(&self) -> Result<(), StoreError>;
+
     /// Returns the name of the endpoints' table in SQL. If the table does not exist, or the role cannot read the endpoints'
     /// health, the error has the statement that fixes it.
     async fn endpoints_table(&self) -> Result<String, StoreError>;

@@ -24,7 +24,12 @@ pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &s
         "cannot remove tenant {name:?}: its database still matches source.url. Drop the database first"
     );
     let of_tenant = EndpointFilter { tenant: Some(name.to_owned()), ..EndpointFilter::default() };
-    let endpoints = store.routing()?.endpoint_health(&of_tenant, 1).await;
+    let routing = store.routing()?;
+    let endpoints = async {
+        routing.require_readable_endpoints().await?;
+        routing.endpoint_health(&of_tenant, 1).await
+    };
+    let endpoints = endpoints.await;
     ensure!(
         endpoints.with_context(|| format!("cannot check whether tenant {name:?} has endpoints"))?.is_empty(),
         "cannot remove tenant {name:?}: its endpoints would get the events of a new tenant with this name. First delete them (see `{}`)",

@@ -287,6 +287,10 @@ impl RoutingStore for SqliteStore {
         .await
     }
 
+    async fn require_readable_endpoints(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     async fn endpoints_table(&self) -> Result<String, StoreError> {
         Ok("outbox_endpoints".to_owned())
     }

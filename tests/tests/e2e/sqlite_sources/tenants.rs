@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::endpoints::{add_endpoint, assert_contains};
-use outbox_tests::fixture::on_both_engines;
+use outbox_tests::fixture::{Engine, on_both_engines};
 use outbox_tests::sqlite_shell::shell;
 
 use super::{Setup, stop};
@@ -34,6 +34,17 @@ async fn copy(setup: &mut Setup, jobs: i64, events: i64) -> Result<()> {
         .until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", events, HANG_TIMEOUT)
         .await?;
     stop(relay)
+}
+
+/// Creates a role that can use everything but the endpoints, and returns its URL.
+async fn as_role_without_endpoints(setup: &mut Setup) -> Result<String> {
+    let role = format!("operator_{}", uuid::Uuid::now_v7().simple());
+    setup.store.execute(&format!("CREATE ROLE {role} LOGIN")).await?;
+    for objects in ["TABLES", "SEQUENCES", "FUNCTIONS"] {
+        setup.store.execute(&format!("GRANT ALL ON ALL {objects} IN SCHEMA public TO {role}")).await?;
+    }
+    setup.store.execute(&format!("REVOKE ALL ON outbox_endpoints FROM {role}")).await?;
+    Ok(setup.store.url.replace("postgres@", &format!("{role}@")))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -66,6 +77,12 @@ async fn commands_select_one_tenant_and_a_new_one_with_its_name_inherits_nothing
         setup.store.execute("ALTER TABLE outbox_endpoints RENAME COLUMN tenant TO unreadable").await?;
         assert_contains(&setup.store.outbox_fails(&words("forget --tenant acme"))?, &["has endpoints"]);
         setup.store.execute("ALTER TABLE outbox_endpoints RENAME COLUMN unreadable TO tenant").await?;
+        if engine == Engine::Postgres {
+            let url = as_role_without_endpoints(&mut setup).await?;
+            let refusal =
+                setup.store.outbox_fails(&["forget", "--tenant=acme", &format!("--set=store.url={url}")])?;
+            assert_contains(&refusal, &["has endpoints", "GRANT SELECT"]);
+        }
         setup.store.execute("DELETE FROM outbox_endpoints").await?;
         setup.store.outbox(&words("forget --tenant acme"))?;
         assert_eq!(setup.store.number("SELECT count(*) FROM outbox_tasks").await?, 5);
