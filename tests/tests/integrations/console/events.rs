@@ -72,7 +72,7 @@ async fn back_ticks_no_other_row(fixture: &mut Fixture, console: &Console) -> Re
     console.click("Cancel").await?;
     console.wait_for_heading("Cancel 1 event?").await?;
     fixture.execute("INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) SELECT queue, 'Order', 'new' FROM outbox_tasks LIMIT 1").await?;
-    // A changed cookie evicts the list from the back/forward cache, as three minutes would.
+    // A changed cookie evicts the list from the back/forward cache, so that it is loaded again.
     console.evaluate("document.cookie = 'other=1; path=/'").await?;
     console.driver.back().await?;
     console.driver.query(By::LinkText("Older")).first().await?;

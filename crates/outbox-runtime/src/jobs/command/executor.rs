@@ -267,6 +267,7 @@ fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<JobReport> {
     let cause = match Errno::from_io_error(error) {
         Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE | Errno::INTR) => {
             warn!(queue = &*job.queue, id = %job.event.id, %error, "cannot start the command; snoozing the job");
+            // Without a reason, this would count as the deferral of a suspect, for which `--once` keeps waiting.
             return Some(JobReport::snooze(
                 Some(SPAWN_RETRY_DELAY),
                 &format!("cannot start the command: {error}"),

@@ -1,6 +1,6 @@
 //! The dispatcher, which turns the requests of many workers into few database calls.
 //!
-//! It keeps no state about running jobs, so any process can take the reports on any job. It runs the sweeper,
+//! A report needs no state from its claim, so any process can take the reports on any job. It runs the sweeper,
 //! report loops for heartbeats and for outcomes, and two loops per queue: one for claims, and one for acks that claim.
 
 mod claimer;
