@@ -3,6 +3,7 @@
 use crate::console::{Console, FAILED_ID, between};
 use crate::sandbox::Sandbox;
 
+#[cfg(feature = "redis")]
 fn icon(page: &str) -> String {
     between(&between(page, "id=\"answer\">", "<h1>")[0], "href=\"#", "\"").concat()
 }
@@ -86,6 +87,7 @@ fn a_mistake_in_a_filter_keeps_the_form_and_names_the_fix() {
     assert_eq!(link(&missing, ">Back"), "/audit");
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn a_page_is_not_green_while_its_subject_is_in_trouble() {
     let sandbox = Sandbox::migrated();
