@@ -229,7 +229,7 @@ fn the_pubsub_sink_imports_only_the_interface_for_custom_sinks() {
 }
 
 #[test]
-fn the_sinks_crate_imports_nothing_through_its_root_or_compat() {
+fn the_sinks_crate_imports_nothing_through_its_root() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/outbox-sinks/src");
     let mut modules = Crate::default();
     modules.load(&src, Vec::new(), Path::new("lib.rs"), parse(&src.join("lib.rs")));

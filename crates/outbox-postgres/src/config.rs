@@ -33,6 +33,11 @@ pub struct Config {
     /// The interval between safety scans, which check for events that regular claims have missed.
     #[serde(with = "outbox_store::duration")]
     pub safety_scan: Duration,
+    /// The limit for all connections of a store together.
+    pub max_connections: u32,
+    /// The source of a password that replaces the one in the URL.
+    #[serde(skip)]
+    pub password: Option<Arc<PasswordCache>>,
 }
 
 /// A connection pooler between the relay and a PostgreSQL server.
@@ -67,6 +72,8 @@ impl Default for Config {
             wake_up: WakeUp::default(),
             pooler: Pooler::default(),
             safety_scan: Duration::from_secs(60),
+            max_connections: 11,
+            password: None,
         }
     }
 }
@@ -81,40 +88,19 @@ impl Config {
             ..PostgresOptions::from_url(url)?
         })
     }
-
-    pub(crate) fn open_with(
-        &self,
-        address: &Address,
-        relay: &str,
-        password: Option<Arc<PasswordCache>>,
-        limits: Option<ConnectionLimits>,
-    ) -> Result<Arc<dyn Store>, StoreError> {
-        let mut options = PostgresOptions { relay: relay.to_owned(), ..self.options(&address.url)? };
-        if let Some(limits) = limits {
-            options.max_connections = limits.quick;
-            options.wake_up &= limits.has_listener;
-        }
-        Ok(Arc::new(PostgresStore::build(options, address.read_again.clone(), password)?))
-    }
-
-    pub(crate) async fn enqueue_with(
-        &self,
-        url: &str,
-        event: NewEvent,
-        password: Option<Arc<PasswordCache>>,
-    ) -> Result<Enqueued, StoreError> {
-        let outbox = Outbox::in_schema(&self.schema).map_err(enqueue_error)?;
-        let server = Server::new(self.options(url)?, None).with_password(password);
-        let mut connection = server.log_in(|options| async move { options.open().await }).await?;
-        let enqueued = outbox.enqueue(&mut connection, event).await.map_err(enqueue_error)?;
-        connection.close().await.map_err(store_error)?;
-        Ok(enqueued)
-    }
 }
 
 #[async_trait]
 impl Database for Config {
     fn check_settings(&self) -> Result<(), StoreError> {
+        if self.max_connections < ConnectionLimits::MIN_TOTAL {
+            return Err(StoreError::Unfit(format!(
+                "store.postgres.max_connections = {}: it must be at least {}, one for maintenance and one \
+                 for claims and heartbeats",
+                self.max_connections,
+                ConnectionLimits::MIN_TOTAL
+            )));
+        }
         Schema::new(&self.schema)
             .map(|_| ())
             .map_err(|error| StoreError::Unfit(format!("store.postgres.schema: {error}")))
@@ -147,11 +133,20 @@ impl Database for Config {
         relay: &str,
         _create: bool,
     ) -> Result<Arc<dyn Store>, StoreError> {
-        self.open_with(address, relay, None, None)
+        let limits = ConnectionLimits::with_total(self.max_connections);
+        let mut options = PostgresOptions { relay: relay.to_owned(), ..self.options(&address.url)? };
+        options.max_connections = limits.quick;
+        options.wake_up &= limits.has_listener;
+        Ok(Arc::new(PostgresStore::build(options, address.read_again.clone(), self.password.clone())?))
     }
 
     async fn enqueue(&self, url: &str, event: NewEvent) -> Result<Enqueued, StoreError> {
-        self.enqueue_with(url, event, None).await
+        let outbox = Outbox::in_schema(&self.schema).map_err(enqueue_error)?;
+        let server = Server::new(self.options(url)?, None).with_password(self.password.clone());
+        let mut connection = server.log_in(|options| async move { options.open().await }).await?;
+        let enqueued = outbox.enqueue(&mut connection, event).await.map_err(enqueue_error)?;
+        connection.close().await.map_err(store_error)?;
+        Ok(enqueued)
     }
 
     fn migrations_sql(&self, after: i64, transaction: bool) -> Result<String, StoreError> {

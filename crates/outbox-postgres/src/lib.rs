@@ -8,14 +8,12 @@
 mod admin;
 mod adoption;
 mod claim;
-mod compat;
 mod config;
 mod connection;
 mod diagnostics;
 mod encoding;
 mod error;
 mod event;
-mod extended_config;
 mod jobs;
 mod limits;
 mod migrations;
@@ -33,8 +31,7 @@ mod wire;
 
 pub use config::{Config, Pooler, WakeUp};
 pub use connection::options::PostgresOptions;
+pub use connection::password::PasswordCache;
 pub use error::store_error;
-#[doc(hidden)]
-pub use extended_config::ExtendedConfig;
 pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub use store::PostgresStore;

@@ -81,7 +81,6 @@ statements! {
     claim: [claim, claim_few_events, claim_few_events_periodic, claim_jobs, claim_periodic, claim_read,
         claim_read_jobs, claim_release, has_backlog, idle_queues, look_back, register_queues, take_jobs,
         take_one_job, wake_up_lock, wake_up_unlock],
-    compat: [alarms, purge, split],
     jobs: [job_policy_replace, job_queues, jobs_ack, jobs_heartbeat, jobs_read, jobs_settle, jobs_take_acked],
     limits: [limits, limits_override, limits_return_tokens, limits_set],
     routing: [copies_insert, endpoint_counts, endpoint_health, endpoint_history, endpoint_subscriptions,
@@ -99,7 +98,7 @@ statements! {
         unordered_queues, unsettled_count],
     support: [await_standby, has_citus, has_unrestricted_view, hidden_tables, is_citus_coordinator, is_read_only,
         missing_privileges, role_access, schema_problems],
-    sweep: [purge_batch, recover_orphans, sweep, tidy],
+    sweep: [purge_batch, purge_unbatched, recover_orphans, sweep, tidy],
 }
 
 #[cfg(test)]

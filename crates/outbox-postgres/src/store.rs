@@ -12,8 +12,8 @@ use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::sources::SourceStore;
 use outbox_store::{
-    AdminStore, Claim, Claimer, OrphansFrom, PurgeBatch, PurgeCursor, QueueAlarm, QueuePolicy, QueueStats,
-    ReadAgain, SchemaState, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    AdminStore, Claim, Claimer, OrphansFrom, PurgeBatch, PurgeCursor, QueuePolicy, QueueStats, ReadAgain,
+    SchemaState, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use sqlx::Connection;
 use tokio::time::timeout;
@@ -71,20 +71,6 @@ impl PostgresStore {
     /// Returns [`StoreError::Unfit`] if the schema name is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
         Self::build(options, None, None)
-    }
-
-    /// Creates a store like [`Self::new`], with support for password rotation.
-    ///
-    /// After a failure to connect, the store calls `url`. If the URL has changed, the store tries once
-    /// more with the new one.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Unfit`] if the schema name is invalid.
-    pub fn renewing(
-        options: PostgresOptions,
-        url: impl Fn() -> Result<String, String> + Send + Sync + 'static,
-    ) -> Result<Self, StoreError> {
-        Self::build(options, Some(Arc::new(url)), None)
     }
 
     pub(crate) fn build(
@@ -168,15 +154,6 @@ impl Store for PostgresStore {
         self.shared.snooze_errors(ids).await
     }
 
-    async fn split(
-        &self,
-        policy: &QueuePolicy,
-        claim: &Claim,
-        apart: &[bool],
-    ) -> Result<Option<(Claim, Claim)>, StoreError> {
-        self.shared.split(policy, claim, apart).await
-    }
-
     async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError> {
         self.shared.sweep(policy).await
     }
@@ -235,10 +212,6 @@ impl Store for PostgresStore {
             found.extend(crate::role_access::limited_owner(&self.shared).await?);
         }
         Ok(found)
-    }
-
-    async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        self.shared.alarms(overdue).await
     }
 
     fn operate(&self) -> Option<&dyn AdminStore> {

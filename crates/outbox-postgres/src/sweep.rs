@@ -10,7 +10,6 @@ use sqlx::postgres::PgRow;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::compat::lacks_purge_batch;
 use crate::shared::Shared;
 use crate::wire::{Timestamp, big_count, count, millis, read};
 
@@ -68,20 +67,28 @@ impl Shared {
         for start in PurgeCursor::starts() {
             let mut next = Some(start);
             while let Some(from) = next.filter(|_| left > 0) {
-                match self.purge_batch(policy, &from, left).await {
-                    Ok(batch) if batch.deleted > 0 || batch.rows_read < u64::from(left) => {
-                        left -= u32::try_from(batch.deleted).unwrap_or(left);
-                        next = batch.next;
-                    }
-                    Err(error) if !lacks_purge_batch(&error) => return Err(error),
-                    // The schema has no batches, or a full batch deleted nothing. If its rows are locked,
-                    // the scan skips all others with their `settled_at`. A sweeper finds those in its next
-                    // scan, but our caller would conclude that none is left.
-                    _ => return Ok(u64::from(limit - left) + self.purge_unbatched(policy, left).await?),
+                let batch = self.purge_batch(policy, &from, left).await?;
+                // If a full batch is locked, the scan skips all other rows with the same `settled_at`. A sweeper
+                // finds those in its next scan, but our caller would conclude that none is left.
+                if batch.deleted == 0 && batch.rows_read >= u64::from(left) {
+                    return Ok(u64::from(limit - left) + self.purge_unbatched(policy, left).await?);
                 }
+                left -= u32::try_from(batch.deleted).unwrap_or(left);
+                next = batch.next;
             }
         }
         Ok(u64::from(limit - left))
+    }
+
+    /// Deletes up to `limit` expired rows in one statement.
+    async fn purge_unbatched(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError> {
+        let query = self
+            .query(&self.statements.purge_unbatched)
+            .bind(&policy.name)
+            .bind(millis(policy.keep_for))
+            .bind(policy.failed_keep_for.map(millis))
+            .bind(i32::try_from(limit).unwrap_or(i32::MAX));
+        self.count(&self.slow, query).await
     }
 
     /// Runs one batch of a retention scan.

@@ -21,8 +21,7 @@
 //! health and metrics endpoints, pass [`Relay::health`] to [`http::serve`].
 
 pub mod cli;
-mod compat;
-pub mod config;
+mod config;
 mod debezium;
 mod encode;
 mod endpoint_feed;
@@ -37,7 +36,6 @@ pub mod settings;
 mod stores;
 mod text;
 
-pub use compat::{RelayParts, SinkBinding};
 #[doc(inline)]
 pub use outbox_sinks::custom as sink;
 pub use pipeline::{Drained, Relay, RelayBuilder};

@@ -1,9 +1,8 @@
-//! Selects the database engine from the scheme of `store.url`. Register a new engine here.
+//! Selects the database engine from the scheme of `store.url`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use outbox_postgres::{ExtendedConfig, Pooler, WakeUp};
+use outbox_postgres::PasswordCache;
 use outbox_sinks::internal::SecretCommand;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::Database;
@@ -23,7 +22,7 @@ pub(crate) struct StoreOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) password_command: Option<SecretCommand>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) postgres: Option<PostgresTable>,
+    pub(crate) postgres: Option<outbox_postgres::Config>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sqlite: Option<outbox_sqlite::Config>,
 }
@@ -36,38 +35,6 @@ impl Default for StoreOptions {
             password_command: None,
             postgres: None,
             sqlite: None,
-        }
-    }
-}
-
-/// The `[store.postgres]` table. The released [`outbox_postgres::Config`] lacks its newer settings.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct PostgresTable {
-    schema: String,
-    wake_up: WakeUp,
-    pooler: Pooler,
-    #[serde(with = "outbox_store::duration")]
-    safety_scan: Duration,
-    max_connections: u32,
-}
-
-impl Default for PostgresTable {
-    fn default() -> Self {
-        outbox_postgres::Config::default().into()
-    }
-}
-
-impl From<outbox_postgres::Config> for PostgresTable {
-    fn from(
-        outbox_postgres::Config { schema, wake_up, pooler, safety_scan }: outbox_postgres::Config,
-    ) -> Self {
-        Self {
-            schema,
-            wake_up,
-            pooler,
-            safety_scan,
-            max_connections: ExtendedConfig::DEFAULT_MAX_CONNECTIONS,
         }
     }
 }
@@ -100,17 +67,11 @@ impl StoreOptions {
     }
 
     fn postgres(&self) -> Arc<dyn Database> {
-        let PostgresTable { schema, wake_up, pooler, safety_scan, max_connections } =
-            self.postgres.clone().unwrap_or_default();
-        let config = outbox_postgres::Config { schema, wake_up, pooler, safety_scan };
-        let config = ExtendedConfig::new(config, max_connections);
-        Arc::new(match self.password_command.clone() {
-            Some(command) => config.password(
-                move || command.clone().run("store.password_command", "password"),
-                SecretCommand::TIMEOUT,
-            ),
-            None => config,
-        })
+        let password = self.password_command.clone().map(|command| {
+            let fetch = move || command.clone().run("store.password_command", "password");
+            Arc::new(PasswordCache::new(fetch, SecretCommand::TIMEOUT))
+        });
+        Arc::new(outbox_postgres::Config { password, ..self.postgres.clone().unwrap_or_default() })
     }
 
     pub(crate) fn name_problem(&self) -> Option<String> {

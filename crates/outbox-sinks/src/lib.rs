@@ -1,26 +1,26 @@
 //! The [`Sink`] trait and the built-in sinks that the relay publishes events to.
 //!
-//! Each built-in sink has its own module and Cargo feature. Deserialize a [`SinkSpec`] to build one from its
-//! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
+//! Each built-in sink has a Cargo feature. Deserialize a [`SinkSpec`] to build one from its configuration.
 //! To write a sink of your own, use the [`custom`] module.
+//!
+//! Applications can rely on those two, on [`install_crypto_provider`], and on [`Sink`] with the types in its
+//! methods. Everything else is internal, and can change in any release.
 #![cfg_attr(
     not(all(feature = "kafka", feature = "scripted")),
     allow(dead_code, unused_imports, reason = "only the build for the integration tests has every sink")
 )]
 
-mod compat;
 pub mod custom;
 mod interface;
 mod registry;
 mod shared;
 mod sinks;
 
-pub use compat::{About, Complaint, Place, Seen, SinkConfig, batch, blame, build};
 pub use interface::{
     Answer, Cause, ErrorKind, Header, Message, Progress, Refusal, Report, Scope, SendError, SendResult, Sink,
     classify,
 };
-pub use registry::{NotInThisBuild, SinkSpec};
+pub use registry::SinkSpec;
 pub use shared::secrets::secret;
 pub use shared::tls::install_crypto_provider;
 #[allow(unreachable_pub, reason = "some builds have no public sink")]

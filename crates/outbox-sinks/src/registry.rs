@@ -13,17 +13,17 @@ use crate::interface::Sink;
 
 /// The parsed configuration of a built-in sink: a `[sinks.NAME]` table without its `envelope` key.
 ///
-/// Create one by deserializing it. The type is opaque so that later releases can add sink types and options.
+/// Create one by deserializing it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(transparent)]
-pub struct SinkSpec(pub(crate) Kind);
+pub struct SinkSpec(Kind);
 
 /// A placeholder for the options of a sink whose Cargo feature is disabled.
 ///
 /// It accepts any options, so that the error names the missing feature instead of an unknown field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct NotInThisBuild {}
+#[derive(Clone, Debug)]
+#[allow(dead_code, reason = "unused when every feature is on")]
+struct NotInThisBuild {}
 
 impl<'de> Deserialize<'de> for NotInThisBuild {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -38,7 +38,7 @@ macro_rules! registry {
         #[derive(Clone, Debug, Deserialize)]
         #[serde(tag = "type")]
         #[allow(clippy::large_enum_variant, reason = "only a few values are created, at startup")]
-        pub(crate) enum Kind {
+        enum Kind {
             $(
                 #[cfg(feature = $feature)]
                 #[serde(rename = $feature)]
@@ -88,8 +88,8 @@ registry! {
     Null, crate::sinks::null::Config, "null";
     Stdout, crate::sinks::stdout::Config, "stdout";
     File, crate::sinks::file::Config, "file";
-    Kafka, crate::sinks::kafka::Options, "kafka";
-    RabbitMq, crate::sinks::rabbitmq::config::Options, "rabbitmq";
+    Kafka, crate::sinks::kafka::Config, "kafka";
+    RabbitMq, crate::sinks::rabbitmq::Config, "rabbitmq";
     Redis, crate::sinks::redis::Config, "redis";
     Nats, crate::sinks::nats::Config, "nats";
     Http, crate::sinks::http::Config, "http";

@@ -18,7 +18,6 @@ mod admin;
 mod adoption;
 mod checkpoint;
 mod claim;
-mod compat;
 mod config;
 mod connection;
 mod diagnostics;

@@ -47,19 +47,6 @@ impl Claim {
         );
         Err(StoreError::Failed(message.into()))
     }
-
-    /// Splits the claim in two, in memory only.
-    ///
-    /// The second claim gets `token` and the events whose flag in `apart` is `true`. The first claim keeps
-    /// the original token and the other events.
-    #[must_use]
-    pub fn split(&self, token: i64, apart: &[bool]) -> (Self, Self) {
-        let part = |token, which| {
-            let events = self.events.iter().zip(apart).filter(|(_, apart)| **apart == which);
-            Self { token, events: events.map(|(event, _)| event.clone()).collect(), ..*self }
-        };
-        (part(self.token, false), part(token, true))
-    }
 }
 
 /// The maximum size of one claim, which the relay derives from the sink's free capacity.

@@ -14,7 +14,6 @@ mod admin;
 pub mod adoption;
 mod backoff;
 mod claim;
-mod compat;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod database;
@@ -76,7 +75,6 @@ pub use backoff::ExponentialBackoff;
 pub use claim::{Claim, Claimed, Settled, Verdict};
 #[doc(hidden)]
 pub use claim::{ClaimLimits, ClaimOutcome, Remainder};
-pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
 pub use error::{Refused, StoreError};
 pub use event::{Event, Payload, RowRef, weight};
@@ -90,7 +88,7 @@ pub use policy::{OnFailed, Ordering, Published, QueuePolicy};
 #[doc(hidden)]
 pub use retention::{PurgeBatch, PurgeCursor};
 pub use retry::RetryPolicy;
-pub use stats::{QueueAlarm, QueueStats};
+pub use stats::QueueStats;
 pub use store::{Claimer, Store, recover_in_parts};
 #[doc(inline)]
 pub use stored_error::{MAX_RETRIES_EXCEEDED, SINK_IS_DOWN};

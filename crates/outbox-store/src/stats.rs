@@ -1,4 +1,4 @@
-//! Queue statistics and alarms, for status commands and metrics.
+//! Queue statistics, for status commands and metrics.
 
 use std::time::Duration;
 
@@ -32,29 +32,6 @@ pub struct QueueStats {
     pub last_seq: i64,
     /// Whether an operator has paused the queue.
     pub paused: bool,
-}
-
-/// Problems in a queue that [`QueueStats`] does not reveal.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct QueueAlarm {
-    /// The queue's name.
-    pub queue: String,
-    /// The number of snoozed events, which were postponed after a failure without counting an attempt. Events
-    /// that are waiting for an unavailable sink and jobs that a worker has snoozed are excluded.
-    pub snoozed: u64,
-    /// The last error of one of the snoozed events.
-    pub reason: Option<String>,
-    /// The number of expired claims that a sweep should already have recovered.
-    pub expired_claims: u64,
-}
-
-impl QueueAlarm {
-    /// Creates an entry for `queue` with no problems recorded.
-    #[must_use]
-    pub fn of(queue: impl Into<String>) -> Self {
-        Self { queue: queue.into(), ..Self::default() }
-    }
 }
 
 mod optional_seconds {

@@ -16,8 +16,8 @@ use crate::schedules::ScheduleStore;
 use crate::sources::SourceStore;
 use crate::{
     AdminStore, Change, Claim, ClaimLimits, ClaimOutcome, Claimed, FailedEvent, OrphansFrom, PurgeBatch,
-    PurgeCursor, QueueAlarm, QueuePolicy, QueueStats, SchemaState, Selection, Settled, StoreError, Swept,
-    Verdict, WalCheckpoint,
+    PurgeCursor, QueuePolicy, QueueStats, SchemaState, Selection, Settled, StoreError, Swept, Verdict,
+    WalCheckpoint,
 };
 
 /// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
@@ -96,23 +96,6 @@ pub trait Store: Send + Sync {
     async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
         let _ = ids;
         Ok(HashMap::new())
-    }
-
-    /// Splits a claim in two. Both parts keep the original lease and can be settled separately.
-    ///
-    /// `claim.events[i]` goes to the second claim if `apart[i]` is `true`, and to the first otherwise.
-    /// Neither claim may be empty. The store may mark the second claim's ordering keys as blocked, as it does
-    /// for a retry.
-    ///
-    /// Returns `None` if the claim no longer exists or the store does not support splitting.
-    async fn split(
-        &self,
-        policy: &QueuePolicy,
-        claim: &Claim,
-        apart: &[bool],
-    ) -> Result<Option<(Claim, Claim)>, StoreError> {
-        let _ = (policy, claim, apart);
-        Ok(None)
     }
 
     /// Recovers the events of one expired claim in a single transaction.
@@ -239,15 +222,6 @@ pub trait Store: Send + Sync {
     ///
     /// This works with any schema version. It is meant for diagnostic commands and is too expensive to poll.
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
-
-    /// Returns an alarm for each queue that has a snoozed event or has a claim that expired more than
-    /// `overdue` ago.
-    ///
-    /// This reads every PENDING and PROCESSING row, so call it only on an operator's request.
-    async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        let _ = overdue;
         Ok(Vec::new())
     }
 

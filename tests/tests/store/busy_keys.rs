@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use outbox_store::contract::{Relay, insert, labels, published, row};
+use outbox_store::contract::{Relay, insert, labels, partition, published, row};
 use outbox_store::{Claim, Claimed, Event, Published, Settled, Verdict};
 use outbox_tests::harness::SqlHarness;
 
@@ -160,7 +160,7 @@ async fn a_settled_part_frees_its_keys_and_the_rest_keeps_its_lease() {
         insert(h, &[row("A", "A1"), row("B", "B1")]).await;
         let claim = relay.expect(&["A1", "B1"]).await;
         insert(h, &[row("A", "A2"), row("B", "B2")]).await;
-        let (part, rest) = claim.split(claim.token, &[true, false]);
+        let (part, rest) = partition(&claim, [true, false]);
         publish_part(&relay, &part, &rest).await;
         let next = relay.expect(&["B2"]).await;
         relay.publish(&next).await;
@@ -180,7 +180,7 @@ async fn settling_a_part_never_settles_a_row_that_is_still_in_flight() {
             let mut relay = Relay::with(h, |policy| policy.published = published).await;
             insert(h, &[row("A", "A1"), row("B", "B1")]).await;
             let claim = relay.expect(&["A1", "B1"]).await;
-            let (mut part, rest) = claim.split(claim.token, &[false, true]);
+            let (mut part, rest) = partition(&claim, [false, true]);
             part.events[0].row = rest.events[0].row;
             publish_part(&relay, &part, &rest).await;
             relay.settle_all(&rest, Verdict::Release).await;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use outbox_postgres::{PostgresOptions, PostgresStore};
+use outbox_postgres::{Config, PostgresOptions, PostgresStore};
 use outbox_store::contract::{insert, row};
-use outbox_store::{Claimed, QueuePolicy, Store, StoreError};
+use outbox_store::{Address, Claimed, Database, QueuePolicy, ReadAgain, Store, StoreError};
 use outbox_tests::cli::{connect, sql};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
@@ -42,7 +42,12 @@ async fn a_refusal_with_any_code_is_an_outage_and_reloads_the_url() -> Result<()
         let error = PostgresStore::new(options.clone())?.ping().await.unwrap_err();
         assert!(matches!(error, StoreError::Unavailable(_)), "{code}: {error:?}");
         assert!(error.to_string().contains(REFUSAL_MESSAGE), "{code}: {error}");
-        PostgresStore::renewing(options.clone(), || Ok(shared().url("postgres")))?.ping().await?;
+        let read_again: ReadAgain = Arc::new(|| Ok(shared().url("postgres")));
+        let address = Address {
+            url: format!("postgres://postgres@127.0.0.1:{}/postgres", proxy.port()),
+            read_again: Some(read_again),
+        };
+        Config::default().open(&address, "relay", false).await?.ping().await?;
     }
     Ok(())
 }

@@ -88,7 +88,6 @@ async fn running_and_snoozed_jobs_are_healthy_until_a_lease_expires() {
         let stats = queue.0.stats().await.unwrap().remove(0);
         assert_eq!((stats.pending, stats.processing, stats.oldest_pending_age), (6, 2, None));
         assert_eq!(queue.blocked_keys().await, 0);
-        assert_eq!(queue.0.alarms(Duration::ZERO).await.unwrap(), []);
         let jobs = queue.stats().await;
         assert_eq!((jobs.running, jobs.expired_leases, jobs.due_for), (2, 0, None));
         assert_eq!(

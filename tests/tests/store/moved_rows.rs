@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, NewRow, Relay, insert, published, release, retry, row};
+use outbox_store::contract::{Harness, NewRow, Relay, insert, partition, published, release, retry, row};
 use outbox_store::{Published, QueuePolicy, Settled, Verdict};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use uuid::Uuid;
@@ -34,7 +34,7 @@ async fn settle_second_after_rewrite(h: &PostgresHarness, mode: Published, is_la
     let claim = relay.expect(&["first", "second"]).await;
     // The claimed rows are in the slots 3 and 4. These rows make the first event the fourth in the order of ids.
     insert(h, &[event(2, "filler").queue("other"), event(3, "filler").queue("other")]).await;
-    let (first, second) = claim.split(claim.token, &[false, true]);
+    let (first, second) = partition(&claim, [false, true]);
     if !is_last {
         // Pretend that a third event is still in flight.
         h.edit("UPDATE outbox_claims SET task_count = 3").await;

@@ -1,6 +1,7 @@
 //! Fetches short-lived passwords, and shares each one between the connections that are opened at about the
 //! same time.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const FETCH_BACKOFF: ExponentialBackoff =
 /// A callback that returns the current password or an error message.
 type Fetch = Box<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
 
-pub(crate) struct PasswordCache {
+/// A source of passwords, which reuses each one for a while.
+pub struct PasswordCache {
     fetch: Fetch,
     /// The longest time that one fetch can take.
     pub(crate) timeout: Duration,
@@ -34,8 +36,19 @@ struct Fetched {
     at: Instant,
 }
 
+impl fmt::Debug for PasswordCache {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("PasswordCache").finish_non_exhaustive()
+    }
+}
+
 impl PasswordCache {
-    pub(crate) fn new(fetch: Fetch, timeout: Duration) -> Self {
+    /// Takes the passwords from `fetch`, which must complete within `timeout`.
+    pub fn new<F: Future<Output = Result<String, String>> + Send + 'static>(
+        fetch: impl Fn() -> F + Send + Sync + 'static,
+        timeout: Duration,
+    ) -> Self {
+        let fetch: Fetch = Box::new(move || Box::pin(fetch()));
         Self { fetch, timeout, latest: Arc::default(), fetches_since_login: AtomicU32::new(0) }
     }
 
@@ -84,13 +97,13 @@ mod tests {
     /// Returns a cache whose fetches are numbered from 1. `outcome` turns the number into the result.
     fn cache(outcome: fn(String) -> Result<String, String>) -> PasswordCache {
         let count = AtomicU32::new(1);
-        let fetch: Fetch = Box::new(move || {
+        let fetch = move || {
             let number = count.fetch_add(1, Ordering::Relaxed);
-            Box::pin(async move {
+            async move {
                 sleep(FETCH_TIME).await;
                 outcome(number.to_string())
-            })
-        });
+            }
+        };
         PasswordCache::new(fetch, FETCH_TIME)
     }
 

@@ -10,14 +10,13 @@ use super::sink_types;
 
 /// One effective setting, in a form that is safe to display.
 #[derive(Debug, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The dotted key, such as `store.url`.
-    pub key: String,
+    pub(crate) key: String,
     /// The value, with secrets redacted.
-    pub value: String,
+    pub(crate) value: String,
     /// The origin of the value: a file path, an environment variable, `--set` or `default`.
-    pub from: String,
+    pub(crate) from: String,
 }
 
 impl LoadedConfig {

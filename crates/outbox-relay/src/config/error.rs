@@ -4,10 +4,9 @@ use std::fmt;
 
 /// All problems found in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct ConfigError {
+pub(crate) struct ConfigError {
     /// One line per problem, with a hint on how to fix it.
-    pub problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 impl ConfigError {

@@ -153,9 +153,4 @@ impl LoadedConfig {
     pub(super) fn is_set(&self, path: &[String]) -> bool {
         self.layers.iter().any(|layer| layer.get(path).is_some())
     }
-
-    /// Returns the values that the user set, without any defaults.
-    pub(crate) fn explicit_values(&self) -> Result<Dict, ConfigError> {
-        layers::merge(&self.layers).extract().map_err(|error| error.to_string().into())
-    }
 }

@@ -2,9 +2,6 @@
 //!
 //! The file overrides the defaults, `OUTBOX_*` variables override the file, and `--set` flags override both.
 
-// The relay parses a private `FileConfig` and validates it into a private `ResolvedConfig`, so new settings
-// do not change the public API. The public types are adapters in `compat.rs`.
-
 pub(crate) mod console;
 mod dependent_defaults;
 pub(crate) mod entries;
@@ -32,17 +29,8 @@ mod tests;
 mod underscores;
 pub(crate) mod workers;
 
-pub use outbox_postgres::{Config as PostgresConfig, Pooler, WakeUp};
-pub(crate) use outbox_runtime::settings::host_and_pid;
-pub use outbox_sinks::secret::SecretUrl;
-pub use outbox_sqlite::{Config as SqliteConfig, Synchronous};
-
-pub use crate::compat::{
-    Config, Engine, HttpConfig, Loaded, QueueConfig, RelayConfig, Settings, StoreConfig, StoreSettings,
-    SweeperConfig, load,
-};
-pub use entries::Entry;
-pub use error::ConfigError;
+pub(crate) use error::ConfigError;
 pub(crate) use layers::CLIENT_VARIABLE;
+pub(crate) use outbox_runtime::settings::host_and_pid;
 pub(crate) use resolve::{ResolvedConfig, ResolvedStore};
 pub(crate) use source::ResolvedSource;

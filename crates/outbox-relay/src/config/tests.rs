@@ -1,27 +1,28 @@
-//! Tests configuration loading, validation and error messages through the public API.
+//! Tests configuration loading, validation and error messages.
 
 use std::io::Write;
 use std::time::Duration;
 
+use super::load::LoadedConfig;
 use super::*;
-use crate::settings::Envelope;
+use crate::settings::EnvelopeFormat;
 
 /// Loads `text` as the configuration file, with the given environment variables and `--set` flags.
-fn loaded(text: &str, environment: &[(&str, &str)], sets: &[&str]) -> Result<Loaded, ConfigError> {
+fn loaded(text: &str, environment: &[(&str, &str)], sets: &[&str]) -> Result<LoadedConfig, ConfigError> {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     let environment = environment.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     let sets: Vec<String> = sets.iter().map(|set| (*set).to_owned()).collect();
-    load(Some(file.path()), environment, &sets)
+    LoadedConfig::load(Some(file.path()), environment, &sets)
 }
 
-fn settings(text: &str) -> Result<Settings, ConfigError> {
-    loaded(text, &[], &[])?.validate()
+fn settings(text: &str) -> Result<ResolvedConfig, ConfigError> {
+    loaded(text, &[], &[])?.resolve()
 }
 
 /// Asserts that the configuration has exactly one problem, and returns it.
 fn problem(text: &str) -> String {
-    let problems = settings(text).expect_err("a problem").problems;
+    let problems = settings(text).err().expect("a problem").problems;
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(!problems[0].contains('\n'), "{problems:?}");
     problems[0].clone()
@@ -79,12 +80,11 @@ fn every_documented_key_is_accepted() {
     assert_eq!(queue.policy.failed_keep_for, Some(Duration::from_secs(30 * 86_400)));
     assert_eq!(queue.policy.max_retries, 7);
     assert_eq!(queue.retry.initial, Duration::from_secs(1));
-    assert_eq!(settings.sinks["orders"].envelope, Envelope::CloudeventsBinary);
+    assert!(matches!(settings.sinks["orders"].envelope, EnvelopeFormat::CloudeventsBinary));
     assert_eq!(settings.listen, None);
     assert_eq!(settings.relay, "blue");
     assert_eq!(settings.shutdown_grace, Duration::from_secs(20));
-    let Engine::Sqlite(sqlite) = &settings.store.engine else { panic!("{settings:?}") };
-    assert_eq!(sqlite.checkpoint, None);
+    assert_eq!((settings.store.engine, settings.store.database.checkpoint()), ("sqlite", None));
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn precedence_is_flags_then_environment_then_file() {
     let file = "[sweeper]\ninterval = \"1s\"\n[relay]\nname = \"file\"\nshutdown_grace = \"1s\"\n";
     let environment = [("OUTBOX_RELAY__NAME", "007"), ("OUTBOX_RELAY__SHUTDOWN_GRACE", "2s")];
     let mut loaded = loaded(file, &environment, &["relay.shutdown_grace=3s"]).unwrap();
-    let settings = loaded.validate().unwrap();
+    let settings = loaded.resolve().unwrap();
     assert_eq!(settings.sweep_interval, Duration::from_secs(1));
     assert_eq!(settings.relay, "007", "text from the environment stays text");
     assert_eq!(settings.shutdown_grace, Duration::from_secs(3));
@@ -178,7 +178,7 @@ fn a_sink_option_of_the_wrong_type_is_named() {
     ] {
         assert_contains(&problem(&format!("{sink}{option}")), &words);
     }
-    let error = loaded(sink, &[], &["sinks.out.headers={a=b}"]).unwrap().validate().unwrap_err();
+    let error = loaded(sink, &[], &["sinks.out.headers={a=b}"]).unwrap().resolve().err().unwrap();
     assert_contains(&error.problems[0], &["sinks.out.headers (--set)", "a table"]);
 }
 
@@ -269,7 +269,7 @@ fn sink_options_are_validated_for_the_sink_type() {
 fn an_unknown_variable_for_a_sink_is_an_error() {
     let variables = [("OUTBOX_SINKS__OUT__COLOUR", "12345"), ("OUTBOX_SINKS__OUT__PATH", "42")];
     let error =
-        loaded("sinks.out.type = \"file\"", &variables, &[]).unwrap().validate().unwrap_err().to_string();
+        loaded("sinks.out.type = \"file\"", &variables, &[]).unwrap().resolve().err().unwrap().to_string();
     assert!(error.contains("OUTBOX_SINKS__OUT__COLOUR") && !error.contains("12345"), "{error}");
 }
 
@@ -343,9 +343,7 @@ fn the_url_selects_the_engine() {
     );
     let settings =
         settings("[store]\nurl = \"postgres:///db?host=/run&user=x\"\npostgres.schema = \"app\"").unwrap();
-    assert!(
-        matches!(settings.store.engine, Engine::Postgres(PostgresConfig { schema, .. }) if schema == "app")
-    );
+    assert!(settings.store.database.location(settings.store.url.expose()).unwrap().contains("schema app"));
 }
 
 #[test]
@@ -366,7 +364,7 @@ fn secrets_are_read_from_files_and_redacted() {
     let mut from_file = loaded(&format!("store.url_file = \"{path}\""), &[], &[]).unwrap();
     assert_eq!(from_file.config.store.url.expose(), "postgres://u:hunter2@h/db");
     assert!(from_file.config.store.url.file().is_some(), "the path must be kept for reloading");
-    let settings = from_file.validate().unwrap();
+    let settings = from_file.resolve().unwrap();
     let shown = serde_json::to_string(&from_file.entries()).unwrap() + &format!("{:?}", from_file.config);
     assert!(shown.contains("u:***@h"), "{shown}");
     assert!(!shown.contains("hunter2") && !format!("{settings:?}").contains("hunter2"), "{shown}");
@@ -389,6 +387,7 @@ fn an_environment_variable_overrides_a_secret_file() {
 
 #[test]
 fn an_explicit_config_path_must_exist() {
-    let error = load(Some("/no/such/outbox.toml".as_ref()), std::iter::empty(), &[]).unwrap_err();
+    let error =
+        LoadedConfig::load(Some("/no/such/outbox.toml".as_ref()), std::iter::empty(), &[]).unwrap_err();
     assert_contains(&error.problems[0], &["/no/such/outbox.toml", "--config"]);
 }

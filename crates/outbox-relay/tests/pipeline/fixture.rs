@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_relay::Relay;
 use outbox_relay::settings::{Backoff, Envelope, QueueSettings};
-use outbox_relay::{Relay, RelayParts, SinkBinding};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
-use outbox_sinks::{Sink, SinkConfig, build};
+use outbox_sinks::{Sink, SinkSpec};
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{QueuePolicy, Store};
 use outbox_sweeper::SweeperSettings;
@@ -73,31 +73,25 @@ impl Fixture {
 
     /// Builds a relay in which each queue has its own sink, named after the queue.
     pub(crate) fn relay(&self) -> Relay {
-        let queue = |(policy, retry, publish_timeout): &(QueuePolicy, Backoff, Duration)| QueueSettings {
-            policy: Arc::new(policy.clone()),
-            sink: policy.name.clone(),
-            destination: None,
-            publish_timeout: *publish_timeout,
-            retry: retry.clone(),
-        };
-        let sink = |name: &String| {
-            let sink = self.sinks.get(name).cloned().unwrap_or_else(|| self.scripted());
-            (name.clone(), SinkBinding { sink, envelope: Envelope::Raw })
-        };
-        let parts = RelayParts {
-            name: "r1".into(),
-            store: Arc::clone(&self.store),
-            queues: self.queues.iter().map(queue).collect(),
-            sinks: self.queues.iter().map(|(policy, ..)| sink(&policy.name)).collect(),
-            sweeper: SweeperSettings { interval: Duration::from_millis(50), checkpoint: None },
-            shutdown_grace: SHUTDOWN_GRACE,
-        };
-        Relay::new(parts).unwrap()
+        let mut builder = Relay::builder("r1", Arc::clone(&self.store))
+            .sweeper(SweeperSettings { interval: Duration::from_millis(50), checkpoint: None })
+            .shutdown_grace(SHUTDOWN_GRACE);
+        for (policy, retry, publish_timeout) in &self.queues {
+            let sink = self.sinks.get(&policy.name).cloned().unwrap_or_else(|| self.scripted());
+            builder = builder.sink(&policy.name, sink, Envelope::Raw).queue(QueueSettings {
+                policy: Arc::new(policy.clone()),
+                sink: policy.name.clone(),
+                destination: None,
+                publish_timeout: *publish_timeout,
+                retry: retry.clone(),
+            });
+        }
+        builder.build().unwrap()
     }
 
     fn scripted(&self) -> Arc<dyn Sink> {
         let config = serde_json::json!({ "type": "scripted", "address": self.controller.address() });
-        build("scripted", &serde_json::from_value::<SinkConfig>(config).unwrap()).unwrap()
+        serde_json::from_value::<SinkSpec>(config).unwrap().build("scripted").unwrap()
     }
 
     pub(crate) fn start(&self) -> (CancellationToken, JoinHandle<anyhow::Result<()>>) {

@@ -86,35 +86,6 @@ impl Answer {
     pub fn is_acked(&self) -> bool {
         matches!(self, Self::Acked { .. })
     }
-
-    /// Converts the result of a send. `timeout_cause` applies if the sink gave no definite response.
-    pub(crate) fn from_result(result: SendResult, timeout_cause: Cause) -> Self {
-        match result {
-            SendResult::Accepted { receipt } => Self::Acked { receipt },
-            SendResult::Unsent => Self::Unsent,
-            SendResult::Silent { error } => {
-                Self::Refused(Refusal { cause: timeout_cause, error, retry_after: None, silent: true })
-            }
-            SendResult::Refused(SendError { about, error, retry_after }) => {
-                let cause = match about {
-                    ErrorKind::Message => Cause::Message,
-                    ErrorKind::Unclear | ErrorKind::Content | ErrorKind::Access => Cause::Unclear,
-                    ErrorKind::Place => Cause::Destination,
-                    ErrorKind::Sink
-                    | ErrorKind::Authentication
-                    | ErrorKind::Load
-                    | ErrorKind::Throttled
-                    | ErrorKind::Server => Cause::Sink,
-                };
-                Self::Refused(Refusal { cause, error, retry_after, silent: false })
-            }
-        }
-    }
-
-    /// Converts the reports of a sink for which every timeout means that the sink is unavailable.
-    pub(crate) fn from_reports(reports: Vec<Report>) -> Vec<Self> {
-        reports.into_iter().map(|report| Self::from_result(report.seen, Cause::Sink)).collect()
-    }
 }
 
 impl Report {

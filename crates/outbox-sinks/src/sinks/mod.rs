@@ -1,4 +1,4 @@
-//! The built-in sinks. The crate root exports the public ones, and `registry.rs` lists their types.
+//! The built-in sinks. `registry.rs` lists their types. The public modules are for tests.
 
 #[cfg(feature = "_aws")]
 pub(crate) mod aws;
@@ -7,19 +7,19 @@ pub(crate) mod customer_endpoints;
 #[cfg(feature = "file")]
 pub mod file;
 #[cfg(feature = "http")]
-pub mod http;
+pub(crate) mod http;
 #[cfg(feature = "kafka")]
-pub mod kafka;
+pub(crate) mod kafka;
 #[cfg(feature = "nats")]
-pub mod nats;
+pub(crate) mod nats;
 #[cfg(feature = "null")]
-pub mod null;
+pub(crate) mod null;
 #[cfg(feature = "pubsub")]
 pub(crate) mod pubsub;
 #[cfg(feature = "rabbitmq")]
-pub mod rabbitmq;
+pub(crate) mod rabbitmq;
 #[cfg(feature = "redis")]
-pub mod redis;
+pub(crate) mod redis;
 #[cfg(feature = "scripted")]
 pub mod scripted;
 #[cfg(feature = "stdout")]

@@ -3,31 +3,29 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendResult, Sink};
 
 /// The configuration of the null sink, which has no options.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Config {}
+pub(crate) struct Config {}
 
 impl Config {
     /// Creates the sink.
     ///
     /// # Errors
     /// This function never fails.
-    pub fn build(&self, _name: &str) -> Result<Arc<dyn Sink>, String> {
+    pub(crate) fn build(&self, _name: &str) -> Result<Arc<dyn Sink>, String> {
         Ok(Arc::new(Null))
     }
 }
 
 /// A sink that acknowledges and discards every event.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Null;
+pub(crate) struct Null;
 
 #[async_trait]
 impl InternalSink for Null {

@@ -12,9 +12,7 @@ use rustix::io::{Errno, write};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::interface::{
-    Answer, ErrorKind, InternalSink, Message, Progress, Report, SendError, SendResult, Sink,
-};
+use crate::interface::{ErrorKind, InternalSink, Message, Progress, Report, SendError, SendResult, Sink};
 use crate::shared::json_lines::{Lines, write_blocking};
 
 /// How often a blocked writer checks whether its batch was cancelled.
@@ -72,10 +70,6 @@ impl Stdout {
 impl InternalSink for Stdout {
     fn kind(&self) -> &'static str {
         "stdout"
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        Answer::from_reports(InternalSink::deliver(self, batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::common::{advance_clock_to, event, messages, refusal, soon};
-use outbox_sinks::{Answer, Cause, Progress, SendResult, Sink};
+use outbox_sinks::{Answer, Cause, Progress, SendResult, Sink, SinkSpec};
 use outbox_store::Event;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -156,7 +156,7 @@ async fn read_request(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<(S
 
 fn sink(url: &str, more: &str) -> Arc<dyn Sink> {
     let json = format!(r#"{{"type": "http", "url": "{url}", "allow_private_addresses": true{more}}}"#);
-    outbox_sinks::build("hook", &serde_json::from_str(&json).unwrap()).unwrap()
+    serde_json::from_str::<SinkSpec>(&json).unwrap().build("hook").unwrap()
 }
 
 /// Creates one event for each of `keys`. The key is also used as the payload.
@@ -447,7 +447,7 @@ async fn the_concurrency_limit_is_shared_by_all_batches() {
 
 fn behind_a_proxy(url: &str, proxy: &str) -> Arc<dyn Sink> {
     let json = format!(r#"{{"type": "http", "url": "{url}", "proxy": "{proxy}"}}"#);
-    outbox_sinks::build("hook", &serde_json::from_str(&json).unwrap()).unwrap()
+    serde_json::from_str::<SinkSpec>(&json).unwrap().build("hook").unwrap()
 }
 
 /// The host name cannot be resolved, so this passes only if the sink leaves resolution to the proxy.
@@ -509,8 +509,9 @@ async fn private_addresses_are_rejected_by_default() {
         "http://[::1]/",
         "http://localhost:8080/",
     ] {
-        let config = serde_json::from_str(&format!(r#"{{"type": "http", "url": "{url}"}}"#)).unwrap();
-        let error = outbox_sinks::build("hook", &config).err().expect(url);
+        let config: SinkSpec =
+            serde_json::from_str(&format!(r#"{{"type": "http", "url": "{url}"}}"#)).unwrap();
+        let error = config.build("hook").err().expect(url);
         assert!(
             error.starts_with("sinks.hook: `url`") && error.contains("allow_private_addresses"),
             "{error}"
@@ -530,12 +531,11 @@ fn the_error_names_the_invalid_option() {
         (r#""url": "https://example.com", "cert_file": "/nowhere.pem""#, "`key_file`"),
         (r#""url": "https://example.com", "signing_secret": "x""#, "whsec_"),
     ] {
-        let config = serde_json::from_str(&format!(r#"{{"type": "http", {options}}}"#)).unwrap();
-        let error = outbox_sinks::build("hook", &config).err().expect(options);
+        let config: SinkSpec = serde_json::from_str(&format!(r#"{{"type": "http", {options}}}"#)).unwrap();
+        let error = config.build("hook").err().expect(options);
         assert!(error.starts_with("sinks.hook: ") && error.contains(expected), "{error}");
     }
-    let unknown =
-        serde_json::from_str::<outbox_sinks::SinkConfig>(r#"{"type": "http", "url": "x", "timeout": "1s"}"#);
+    let unknown = serde_json::from_str::<SinkSpec>(r#"{"type": "http", "url": "x", "timeout": "1s"}"#);
     assert!(unknown.unwrap_err().to_string().contains("`request_timeout`"));
 }
 

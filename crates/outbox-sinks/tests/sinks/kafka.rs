@@ -12,7 +12,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_sinks::{Answer, Cause, Message, Sink, build};
+use outbox_sinks::{Answer, Cause, Message, Sink, SinkSpec};
 use outbox_store::Event;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
@@ -95,7 +95,7 @@ fn sink(brokers: &str) -> Arc<dyn Sink> {
 }
 
 fn sink_with(json: &str) -> Arc<dyn Sink> {
-    build("orders", &serde_json::from_str(json).unwrap()).unwrap()
+    serde_json::from_str::<SinkSpec>(json).unwrap().build("orders").unwrap()
 }
 
 fn to<'a>(topic: &'a str, events: &'a [Event]) -> Vec<Message<'a>> {

@@ -1,6 +1,5 @@
 //! Integration tests that use the sinks through their public API.
 
-mod batch;
 mod common;
 mod custom;
 #[cfg(feature = "file")]
@@ -9,8 +8,6 @@ mod file;
 mod http;
 #[cfg(feature = "kafka")]
 mod kafka;
-#[cfg(all(feature = "http", feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "redis"))]
-mod options;
 #[cfg(feature = "scripted")]
 mod scripted;
 #[cfg(feature = "stdout")]

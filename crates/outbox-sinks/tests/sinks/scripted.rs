@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::common::{advance_clock_to, event, messages, soon};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
-use outbox_sinks::{Answer, Cause, Refusal, Sink, SinkConfig, build};
+use outbox_sinks::{Answer, Cause, Refusal, Sink, SinkSpec};
 use tokio::time::{Duration, Instant};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -13,7 +13,7 @@ fn sink(controller: &Controller, pipelined: bool) -> Arc<dyn Sink> {
     let config = serde_json::json!({
         "type": "scripted", "address": controller.address(), "relay": "r1", "pipelined": pipelined,
     });
-    build("orders", &serde_json::from_value::<SinkConfig>(config).unwrap()).unwrap()
+    serde_json::from_value::<SinkSpec>(config).unwrap().build("orders").unwrap()
 }
 
 fn cause(answer: &Answer) -> Option<Cause> {

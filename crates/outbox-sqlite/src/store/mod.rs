@@ -25,8 +25,8 @@ use outbox_store::routing::RoutingStore;
 use outbox_store::schedules::ScheduleStore;
 use outbox_store::sources::SourceStore;
 use outbox_store::{
-    AdminStore, Claim, Claimer, HEADLESS_KEYS, JobPolicy, OrphansFrom, PurgeBatch, PurgeCursor, QueueAlarm,
-    QueuePolicy, QueueStats, SchemaState, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    AdminStore, Claim, Claimer, HEADLESS_KEYS, JobPolicy, OrphansFrom, PurgeBatch, PurgeCursor, QueuePolicy,
+    QueueStats, SchemaState, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -42,7 +42,7 @@ use crate::settle::RowVerdict;
 use crate::shared::Shared;
 use crate::watch::Watcher;
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{checkpoint, compat, connection, diagnostics, jobs, limits, migrations, settle, stats, sweep};
+use crate::{checkpoint, connection, diagnostics, jobs, limits, migrations, settle, stats, sweep};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -187,20 +187,6 @@ impl Store for SqliteStore {
         self.read(move |conn| settle::snooze_errors(conn, &ids)).await
     }
 
-    async fn split(
-        &self,
-        policy: &QueuePolicy,
-        claim: &Claim,
-        apart: &[bool],
-    ) -> Result<Option<(Claim, Claim)>, StoreError> {
-        let split = claim.split(rand::random_range(1..=i64::MAX), apart);
-        let (token, new) = (claim.token, split.1.token);
-        let seqs: Vec<i64> = split.1.events.iter().map(|event| event.row.0.cast_signed()).collect();
-        let policy = policy.clone();
-        let is_split = self.write(move |conn| compat::split(conn, &policy, token, new, &seqs)).await?;
-        Ok(is_split.then_some(split))
-    }
-
     async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError> {
         self.in_place()?;
         let queue = policy.name.clone();
@@ -280,10 +266,6 @@ impl Store for SqliteStore {
             self.write(move |conn| limits::spend_tokens(conn, &queue, -i64::from(unsent))).await?;
         }
         Ok(has_rate_limit)
-    }
-
-    async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        self.read(move |conn| compat::alarms(conn, overdue)).await
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Available, Harness, NewRow, Relay, Row, insert, labels, published, release, retry, row};
+use super::{Available, Harness, NewRow, Relay, insert, labels, published, release, retry, row};
 use crate::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreError, Verdict};
 
 /// Checks that a relay cannot record outcomes once its expired claim has been recovered. This must hold both
@@ -60,61 +60,6 @@ pub async fn expired_claim_settles_until_it_is_swept(h: &dyn Harness) {
     relay.publish(&claim).await;
     assert!(relay.sweep().await.is_empty());
     assert_eq!(h.rows().await[0].status, "PUBLISHED");
-}
-
-/// Checks that the two parts of a split claim are independent. Once the first part is settled, later events
-/// with its keys can be claimed. Keys in the second part must wait until that part is settled or recovered.
-pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
-    for is_lost in [false, true] {
-        insert(h, &[row("A", "A1"), row("B", "B1"), row("A", "A2"), row("C", "C1")]).await;
-        let mut relay = Relay::new(h, 64).await;
-        let whole = relay.expect(&["A1", "B1", "A2", "C1"]).await;
-        let followers = insert(h, &[row("A", "A3"), row("B", "B2"), row("C", "C2")]).await;
-        let split =
-            relay.store.split(&relay.policy, &whole, &[false, true, true, false]).await.expect("split");
-        let (first, rest) = split.expect("the claim should still exist");
-        assert_eq!((labels(&first.events), labels(&rest.events)), (vec!["A1", "C1"], vec!["B1", "A2"]));
-        assert_eq!(h.in_flight().await.len(), 4);
-        relay.publish(&first).await;
-        let next = relay.expect(&["C2"]).await;
-        relay.publish(&next).await;
-        relay.expect_held().await;
-        // A3 and B2 are waiting behind events in the second part of the split claim. They must be marked
-        // `Parked`, or every new claim would scan them again.
-        let behind = |row: &Row| followers[..2].contains(&row.seq);
-        let rows = h.rows().await;
-        assert!(
-            rows.iter().filter(|row| behind(row)).all(|row| row.available == Available::Parked),
-            "{rows:?}"
-        );
-        if is_lost {
-            h.expire_claims().await;
-            let swept = relay.sweep().await;
-            assert_eq!((swept.len(), swept[0].token, swept[0].recovered), (1, rest.token, 2));
-            assert_eq!(relay.try_settle(&rest, &[published(), published()]).await, Settled::LeaseLost);
-        } else {
-            relay.settle(&rest, &[published(), release()]).await;
-        }
-        let left = relay.drain().await;
-        assert_eq!(left.iter().filter(|label| label.starts_with('A')).collect::<Vec<_>>(), ["A2", "A3"]);
-        assert_eq!(left.iter().any(|label| label == "B1"), is_lost);
-        assert!(h.claims().await.is_empty());
-    }
-}
-
-/// Checks that an expired claim cannot be split once it has been recovered, even if its events have been
-/// claimed again.
-pub async fn lost_claim_is_not_split(h: &dyn Harness) {
-    insert(h, &[row("A", "A1"), row("B", "B1")]).await;
-    let mut relay = Relay::new(h, 64).await;
-    let lost = relay.expect(&["A1", "B1"]).await;
-    h.expire_claims().await;
-    assert_eq!(relay.sweep().await.len(), 1);
-    assert!(relay.store.split(&relay.policy, &lost, &[true, false]).await.expect("split").is_none());
-    assert!(h.claims().await.is_empty());
-    let claim = relay.expect(&["A1", "B1"]).await;
-    assert!(relay.store.split(&relay.policy, &lost, &[true, false]).await.expect("split").is_none());
-    relay.publish(&claim).await;
 }
 
 /// Checks that a sweep ignores active claims, recovers one expired claim per call, and reports the result.

@@ -23,7 +23,7 @@ pub mod unordered;
 pub mod verdicts;
 
 pub use harness::{Harness, Writer, insert};
-pub use relay::{Relay, labels, published, release, retry};
+pub use relay::{Relay, labels, partition, published, release, retry};
 pub use row::{Available, Block, NewRow, Row, When, row};
 
 /// Calls `$each!(module, case)` for every case of the contract.
@@ -82,8 +82,6 @@ macro_rules! for_each_case {
         $each!(lease, stale_settle_changes_nothing);
         $each!(lease, second_settle_is_stale);
         $each!(lease, expired_claim_settles_until_it_is_swept);
-        $each!(lease, claim_is_settled_in_two_parts);
-        $each!(lease, lost_claim_is_not_split);
         $each!(lease, sweep_takes_expired_claims_one_by_one);
         $each!(lease, crash_between_claim_and_settle);
         $each!(lease, sweep_finds_every_kind_of_row);

@@ -49,6 +49,16 @@ pub fn labels(events: &[Event]) -> Vec<&str> {
     events.iter().map(|event| event.event_type.as_deref().unwrap_or("")).collect()
 }
 
+/// Returns the part of a claim whose flags are false, and the part whose flags are true.
+#[must_use]
+pub fn partition(claim: &Claim, flags: impl IntoIterator<Item = bool>) -> (Claim, Claim) {
+    let mut parts = [(); 2].map(|()| Claim { events: Vec::new(), ..*claim });
+    for (event, flag) in claim.events.iter().zip(flags) {
+        parts[usize::from(flag)].events.push(event.clone());
+    }
+    parts.into()
+}
+
 impl Relay {
     /// Creates a relay for the queue `default` with the given batch size.
     pub async fn new(h: &dyn Harness, batch: u32) -> Self {

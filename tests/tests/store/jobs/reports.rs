@@ -102,7 +102,6 @@ async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
             let history = worker.store.operate().unwrap().story(token.id).await.unwrap().unwrap();
             assert_eq!(history.event.last_error.as_deref(), Some(last_error));
             assert_eq!((history.snooze_count, history.snooze_reason.as_deref()), (snoozes, reason));
-            assert!(worker.store.alarms(Duration::ZERO).await.unwrap().is_empty());
             h.make_due(&[]).await;
         }
         assert_eq!(h.texts("SELECT error FROM outbox_tries").await, ["mailbox\nis full\n  at send"]);

@@ -127,11 +127,4 @@ impl Case<'_> {
             self.limits.spent_tokens += self.limits.limits.rate_limit.map_or(0, |_| rows);
         }
     }
-
-    /// Records that some rows of `claim` have moved to the claim `new`.
-    pub(super) fn record_split(&mut self, claim: i64, new: i64) {
-        if self.limits.claims.contains(&claim) {
-            self.limits.claims.insert(new);
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use outbox_store::contract::{Relay, published};
+use outbox_store::contract::{Relay, partition, published};
 use outbox_store::lines::{LineId, Wake, Woken, join_line};
 use outbox_store::{Claim, Claimed, Ordering, Remainder, Settled, Verdict};
 use rand::RngExt;
@@ -102,8 +102,7 @@ impl PushCase<'_> {
             32..40 => self.case.end_transaction().await,
             40..60 => self.claim_any().await,
             60..72 => self.settle_any().await,
-            72..78 => self.settle_part().await,
-            78..80 => self.split_any().await,
+            72..80 => self.settle_part().await,
             80..83 => self.crash(),
             83..87 => self.expire().await,
             87..94 => self.case.make_due().await,
@@ -271,13 +270,13 @@ impl PushCase<'_> {
             *is_stopped |= self.case.rng.random_bool(0.4);
             *is_stopped
         });
-        let (part, rest) = claim.split(claim.token, &in_flight.collect::<Vec<_>>());
+        let (part, rest) = partition(claim, in_flight);
         if part.events.is_empty() || rest.events.is_empty() {
             return;
         }
         let seqs: Vec<i64> = part.events.iter().map(|event| event.seq).collect();
         let is_open: Vec<bool> = part.events.iter().map(|event| stopped[&event.key()]).collect();
-        let (finished, open) = part.split(part.token, &is_open);
+        let (finished, open) = partition(&part, is_open.iter().copied());
         open.events.iter().for_each(|event| self.case.model.deliver(event.seq));
         let mut of_finished = self.verdicts(&finished).into_iter();
         let verdict = |is_open| if is_open { published() } else { of_finished.next().expect("one per row") };
@@ -297,25 +296,6 @@ impl PushCase<'_> {
             self.case.model.settled_part(part.token, &seqs, &verdicts);
         }
         self.batches[position].claim = rest;
-    }
-
-    /// Splits a claim by moving the rows of its last key to a new claim. Relays of earlier releases do this
-    /// when the sink is slow to acknowledge some events.
-    async fn split_any(&mut self) {
-        let Some(Batch { relay, claim }) = self.batches.last() else { return };
-        let slow_key = &claim.events[claim.events.len() - 1].aggregate_id;
-        let slow: Vec<_> = claim.events.iter().map(|event| event.aggregate_id == *slow_key).collect();
-        if !slow.contains(&false) {
-            return;
-        }
-        let (relay, Relay { store, policy, .. }) = (*relay, &self.case.relays[*relay]);
-        self.case.log_step(format!("relay {relay} splits {}: {slow:?}", claim.token));
-        if let Some((rest, slow)) = store.split(policy, claim, &slow).await.expect("split") {
-            self.case.model.split(&rest, &slow);
-            self.case.record_split(rest.token, slow.token);
-            self.batches.pop();
-            self.batches.extend([rest, slow].map(|claim| Batch { relay, claim }));
-        }
     }
 
     async fn settle(&mut self, batch: &Batch, verdicts: &[Verdict]) {

@@ -216,19 +216,6 @@ impl Reference {
         }
     }
 
-    /// Records that a claim was split into the claims `rest` and `slow`. `rest` keeps the original token.
-    pub(super) fn split(&mut self, rest: &Claim, slow: &Claim) {
-        for claim in [rest, slow] {
-            self.active_claims.insert(claim.token, claim.events.iter().map(|event| event.seq).collect());
-        }
-        for event in &slow.events {
-            let entry = self.entry(event.seq);
-            if entry.state == State::InFlight(rest.token) {
-                entry.state = State::InFlight(slow.token);
-            }
-        }
-    }
-
     pub(super) fn entry(&mut self, seq: i64) -> &mut Entry {
         self.rows.get_mut(&seq).expect("the row exists in the model")
     }

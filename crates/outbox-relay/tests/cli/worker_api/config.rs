@@ -37,22 +37,6 @@ fn invalid_settings_are_explained() {
 }
 
 #[test]
-fn the_released_config_api_rejects_job_settings() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let load = |variable: &str, value: &str| {
-        outbox_relay::config::load(
-            Some(file.path()),
-            [(variable.to_owned(), value.to_owned())].into_iter(),
-            &[],
-        )
-    };
-    for (variable, value) in [("OUTBOX_QUEUES__MAIL__WORKERS", "true"), ("OUTBOX_WORKERS__LISTEN", "off")] {
-        let error = load(variable, value).unwrap_err().to_string();
-        assert!(error.contains("workers is not supported"), "{error}");
-    }
-}
-
-#[test]
 fn the_api_is_served_only_with_a_token_file() {
     let sandbox = sandbox();
     sandbox.write("outbox.toml", "queues.mail.workers = true\nhttp.listen = 'off'");

@@ -48,7 +48,7 @@
 //! table applies again once a later batch succeeds, or one minute after an error was last attributed to a message.
 
 mod rules;
-pub(crate) mod shared_checks;
+mod shared_checks;
 mod timelines;
 
 use std::collections::{HashMap, HashSet};

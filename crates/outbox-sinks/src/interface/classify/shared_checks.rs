@@ -10,15 +10,15 @@ use crate::interface::Report;
 
 /// The checks that at least one message of a batch has passed.
 #[derive(Default)]
-pub(crate) struct PassedInBatch(HashSet<u64>);
+pub(super) struct PassedInBatch(HashSet<u64>);
 
 impl PassedInBatch {
-    pub(crate) fn of(reports: &[Report]) -> Self {
+    pub(super) fn of(reports: &[Report]) -> Self {
         Self(reports.iter().filter_map(|report| check_id(report, true)).collect())
     }
 
     /// Returns whether the message failed a check that no message of the batch passed.
-    pub(crate) fn rejects_all(&self, report: &Report) -> bool {
+    pub(super) fn rejects_all(&self, report: &Report) -> bool {
         check_id(report, false).is_some_and(|id| !self.0.contains(&id))
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::Sink;
 use super::internal::InternalSink;
+use crate::interface::answer::answers;
 use crate::interface::{Answer, Message, Progress, Report, Scope, SendError};
 
 #[async_trait]
@@ -37,7 +38,7 @@ impl<S: InternalSink> Sink for S {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        InternalSink::publish(self, batch, deadline).await
+        answers(batch, InternalSink::deliver(self, batch, &Progress::new(deadline)).await)
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

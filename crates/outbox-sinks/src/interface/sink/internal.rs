@@ -6,8 +6,7 @@ use async_trait::async_trait;
 use outbox_store::QueuePolicy;
 use tokio::time::Instant;
 
-use crate::interface::answer::answers;
-use crate::interface::{Answer, LineWaker, Message, Progress, Report, Scope, SendError};
+use crate::interface::{LineWaker, Message, Progress, Report, Scope, SendError};
 
 /// A destination is slow if it has accepted nothing within this time for at least as long.
 pub const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
@@ -36,11 +35,6 @@ pub trait InternalSink: Send + Sync {
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report>;
-
-    /// Only applications call this. Some sinks override it to keep the causes that they have always reported.
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
-    }
 
     fn place(&self, _message: &Message<'_>) -> Scope {
         Scope::Destination

@@ -12,64 +12,31 @@ use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::interface::classify::shared_checks::PassedInBatch;
-use crate::interface::{Answer, Cause, Message, Progress, Report, SendResult};
+use crate::interface::{Message, Progress, Report, SendResult};
 
 /// The reports of a batch, with the evidence that is needed to interpret its timeouts.
 pub(crate) struct BatchReports {
     /// One report per message. Sends that were still pending at the deadline are [`SendResult::Silent`].
     pub(crate) reports: Vec<Report>,
-    /// For each message, what its target did while the message was in flight.
-    pub(crate) activity: Vec<TargetActivity>,
-}
-
-/// What a target did after a message was sent to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TargetActivity {
-    /// The target accepted a message that was sent later.
-    AcceptedLater,
-    /// The target was still accepting earlier messages in the last quarter of the time between the batch's
-    /// first send and the deadline.
-    Busy,
-    /// The target did neither.
-    Idle,
-}
-
-impl TargetActivity {
-    /// Returns the cause that [`Sink::publish`](crate::Sink::publish) reports for a timeout.
-    pub(crate) fn timeout_cause(self) -> Cause {
-        match self {
-            Self::AcceptedLater => Cause::Unclear,
-            Self::Busy | Self::Idle => Cause::Sink,
-        }
-    }
+    /// For each message, whether its target was [busy](busy_targets) with earlier messages.
+    is_target_busy: Vec<bool>,
 }
 
 impl BatchReports {
     /// Gives every message of a batch the same result, for example because connecting failed.
     pub(crate) fn uniform(result: SendResult, sent: Instant, count: usize) -> Self {
-        Self { reports: vec![Report::new(result, sent); count], activity: vec![TargetActivity::Idle; count] }
+        Self { reports: vec![Report::new(result, sent); count], is_target_busy: vec![false; count] }
     }
 
     /// Returns the reports for the classifier. A message that timed out only because its target was busy with
     /// earlier messages has not failed, so it becomes [`SendResult::Unsent`].
     pub(crate) fn into_reports(mut self) -> Vec<Report> {
-        for (report, activity) in self.reports.iter_mut().zip(self.activity) {
-            if activity == TargetActivity::Busy && matches!(report.seen, SendResult::Silent { .. }) {
+        for (report, is_busy) in self.reports.iter_mut().zip(self.is_target_busy) {
+            if is_busy && matches!(report.seen, SendResult::Silent { .. }) {
                 report.seen = SendResult::Unsent;
             }
         }
         self.reports
-    }
-
-    /// Converts the reports to the result of [`Sink::publish`](crate::Sink::publish).
-    pub(crate) fn into_answers(self) -> Vec<Answer> {
-        let passed = PassedInBatch::of(&self.reports);
-        let answer = |(report, activity): (Report, TargetActivity)| match report.seen.error() {
-            Some(error) if passed.rejects_all(&report) => Answer::refused(Cause::Destination, error),
-            _ => Answer::from_result(report.seen, activity.timeout_cause()),
-        };
-        self.reports.into_iter().zip(self.activity).map(answer).collect()
     }
 }
 
@@ -185,20 +152,18 @@ where
     // A timeout needs no handling here, because each unfinished send is already recorded with `report: None`.
     let _ = timeout_at(progress.deadline(), sending).await;
     let sends = state.into_inner().sends;
-    let activity = target_activity(targets, &sends, progress.deadline());
+    let is_target_busy = busy_targets(targets, &sends, progress.deadline());
     let report = |sent| match sent {
         None => Report::new(SendResult::Unsent, progress.deadline()),
         Some(Sent { report: Some(report), .. }) => report,
         Some(Sent { at, report: None, .. }) => Report::new(SendResult::timed_out(), at),
     };
-    BatchReports { reports: sends.into_iter().map(report).collect(), activity }
+    BatchReports { reports: sends.into_iter().map(report).collect(), is_target_busy }
 }
 
-fn target_activity<P: Eq + Hash>(
-    targets: &[P],
-    sends: &[Option<Sent>],
-    deadline: Instant,
-) -> Vec<TargetActivity> {
+/// Returns for each message whether its target has accepted no later message, but was still accepting earlier ones in the last
+/// quarter of the time between the batch's first send and the deadline.
+fn busy_targets<P: Eq + Hash>(targets: &[P], sends: &[Option<Sent>], deadline: Instant) -> Vec<bool> {
     let began = sends.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
     let late = deadline - deadline.saturating_duration_since(began) / 4;
     // For each target, record the highest `order` among its accepted sends, and whether the target was still
@@ -213,12 +178,11 @@ fn target_activity<P: Eq + Hash>(
             *is_busy |= *ended >= late;
         }
     }
-    let activity = |(target, sent): (&P, &Option<Sent>)| match (sent, accepted.get(target)) {
-        (Some(sent), Some((last, _))) if *last > sent.order => TargetActivity::AcceptedLater,
-        (Some(_), Some((_, true))) => TargetActivity::Busy,
-        _ => TargetActivity::Idle,
+    let is_busy = |(target, sent): (&P, &Option<Sent>)| match (sent, accepted.get(target)) {
+        (Some(sent), Some(&(last, is_busy))) => is_busy && last <= sent.order,
+        _ => false,
     };
-    targets.iter().zip(sends).map(activity).collect()
+    targets.iter().zip(sends).map(is_busy).collect()
 }
 
 /// Groups the message indices by key, in batch order. The groups are ordered by their first message.
@@ -371,52 +335,5 @@ where
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use outbox_store::Event;
-
-    use super::*;
-    use crate::interface::Progress;
-
-    /// Sends three messages. `answered_after` gives the delay of each acknowledgement in milliseconds, or
-    /// `None` for no response.
-    ///
-    /// Returns one character per message: `+` accepted, `.` timed out, `-` unsent.
-    async fn send_three(answered_after: [Option<u64>; 3]) -> Vec<char> {
-        let events: Vec<Event> = (0..3).map(|seq| Event::bare(seq, format!("k{seq}"))).collect();
-        let batch: Vec<Message<'_>> = events.iter().map(Message::bare).collect();
-        let progress = Progress::new(Instant::now() + Duration::from_secs(1));
-        let send = async |message: &Message<'_>| match answered_after[message.event.seq as usize] {
-            Some(millis) => {
-                tokio::time::sleep(Duration::from_millis(millis)).await;
-                SendResult::Accepted { receipt: None }
-            }
-            None => std::future::pending().await,
-        };
-        let reports = deliver_keyed(&batch, &progress, 3, send).await.into_reports();
-        let letter = |report: Report| match report.seen {
-            SendResult::Accepted { .. } => '+',
-            SendResult::Silent { .. } => '.',
-            SendResult::Unsent => '-',
-            SendResult::Refused(_) => '?',
-        };
-        reports.into_iter().map(letter).collect()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_send_queued_at_a_busy_target_is_unsent_at_the_deadline() {
-        assert_eq!(send_three([Some(500), Some(900), None]).await, ['+', '+', '-']);
-        assert_eq!(
-            send_three([Some(500), None, Some(900)]).await,
-            ['+', '.', '+'],
-            "a later send was acknowledged"
-        );
-        assert_eq!(
-            send_three([Some(10), Some(20), None]).await,
-            ['+', '+', '.'],
-            "the target was idle at the deadline"
-        );
-        assert_eq!(send_three([None, None, None]).await, ['.', '.', '.']);
-    }
-}
+#[path = "batch_tests.rs"]
+mod tests;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::Url;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::Http;
 use super::resolver::{self, PrivateAddress};
@@ -19,56 +19,55 @@ use crate::shared::secrets::secret::{Secret, SecretUrl};
 use crate::shared::tls::files::TlsFiles;
 
 /// The configuration of the HTTP sink.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Config {
+pub(crate) struct Config {
     /// The `https://` or `http://` URL to post events to. Credentials in it are sent as basic authentication.
-    pub url: SecretUrl,
+    pub(crate) url: SecretUrl,
     /// The key that signs requests. An HMAC key is `whsec_` followed by 24 to 64 bytes in base64. An Ed25519
     /// private key is `whsk_` followed by the key in base64. To rotate keys, list several separated by
     /// whitespace. Requests then carry one signature per key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub signing_secret: Option<Secret>,
+    pub(crate) signing_secret: Option<Secret>,
     /// Sent as `Authorization: Bearer …`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bearer_token: Option<Secret>,
+    pub(crate) bearer_token: Option<Secret>,
     /// The user name for basic authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub username: Option<String>,
+    pub(crate) username: Option<String>,
     /// The password for basic authentication. Requires `username`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password: Option<Secret>,
+    pub(crate) password: Option<Secret>,
     /// Additional headers for every request. Events cannot set headers with the same names.
     #[serde(default)]
-    pub headers: BTreeMap<String, Secret>,
+    pub(crate) headers: BTreeMap<String, Secret>,
     /// The maximum number of requests in flight across all queues, from 1 to 1024. Each request uses one
     /// connection.
     #[serde(default = "concurrency", deserialize_with = "options::lenient")]
-    pub concurrency: u32,
+    pub(crate) concurrency: u32,
     /// The timeout for DNS resolution, connecting and the TLS handshake together.
     #[serde(default = "connect_timeout", with = "outbox_store::duration")]
-    pub connect_timeout: Duration,
+    pub(crate) connect_timeout: Duration,
     /// The timeout for receiving the response headers. The queue's `publish_timeout` also applies.
     #[serde(default = "request_timeout", with = "outbox_store::duration")]
-    pub request_timeout: Duration,
+    pub(crate) request_timeout: Duration,
     /// Whether to allow connections to loopback, private, link-local and other non-public addresses.
     #[serde(default, deserialize_with = "options::lenient")]
-    pub allow_private_addresses: bool,
+    pub(crate) allow_private_addresses: bool,
     /// A proxy for all requests, as `http://host:port`. The relay cannot see which address the proxy resolves
     /// a host name to, so configure the proxy to block private addresses. Environment variables such as
     /// `HTTP_PROXY` are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proxy: Option<SecretUrl>,
+    pub(crate) proxy: Option<SecretUrl>,
     /// A PEM file with the CA certificates to trust instead of the system's trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
     /// A PEM file with the client certificate. Requires `key_file`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cert_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
 }
 
 fn concurrency() -> u32 {
@@ -99,7 +98,7 @@ impl Config {
     ///
     /// # Errors
     /// Returns an error if an option is invalid. The error names the sink and the option.
-    pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
+    pub(crate) fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         options::check_request_limits(
             self.concurrency,
             concurrency(),

@@ -19,7 +19,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::Instant;
 
-pub use config::Config;
+pub(crate) use config::Config;
 
 use crate::interface::{InternalSink, Message, Progress, Report, Scope, SendError, SendMode};
 use crate::shared::error::OptionError;

@@ -6,18 +6,23 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
-use serde::{Deserialize, Serialize};
+#[cfg(not(feature = "kafka-aws"))]
+use serde::de::IgnoredAny as MskOptions;
+use serde::de::{Error, IntoDeserializer};
+use serde::{Deserialize, Deserializer};
 
 use super::connection::Pool;
 use super::properties::{KERBEROS, OAUTHBEARER, Properties, canonical, token_advice};
-use super::token::Tokens;
 use super::{Kafka, KeyConverter, NewTopicSettings, RecordSettings, kerberos};
 use crate::interface::Sink;
 use crate::shared::error::OptionError;
 use crate::shared::options::{lenient, lenient_option};
+use crate::shared::secrets::command::SecretCommand;
 use crate::shared::secrets::reload::{ReloadableConfig, Reloading};
 use crate::shared::secrets::secret::Secret;
 use crate::shared::tls::files::{TlsFiles, TlsPem};
+#[cfg(feature = "kafka-aws")]
+use crate::sinks::aws::msk::MskOptions;
 
 /// Capacity of a producer's local queue in KiB. This is several times the default size limit for a batch of
 /// events.
@@ -31,76 +36,92 @@ const SOCKET_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 const MAX_SOCKET_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Options for the Kafka sink.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Config {
+pub(crate) struct Config {
     /// The bootstrap brokers, as a comma-separated list of `host:port`.
-    pub brokers: String,
+    pub(crate) brokers: String,
     /// The client ID used in broker logs and quotas.
     #[serde(default = "default_client_id")]
-    pub client_id: String,
+    pub(crate) client_id: String,
     /// The compression codec for producer batches.
     #[serde(default)]
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// How long the producer waits for more messages before it sends a batch.
     #[serde(default = "default_linger", with = "outbox_store::duration")]
-    pub linger: Duration,
+    pub(crate) linger: Duration,
     /// Maximum size of a producer batch in bytes. Keep it below the `max.message.bytes` of every topic.
     #[serde(default = "default_batch_size", deserialize_with = "lenient")]
-    pub batch_size: u32,
+    pub(crate) batch_size: u32,
     /// Maximum message size in bytes. Larger messages become dead letters without being sent.
     #[serde(default = "default_max_message_bytes", deserialize_with = "lenient")]
-    pub max_message_bytes: u32,
+    pub(crate) max_message_bytes: u32,
     /// The hash function that maps record keys to partitions.
     #[serde(default)]
-    pub partitioner: Partitioner,
+    pub(crate) partitioner: Partitioner,
     /// How long a broker may wait for its replicas. The request is retried if the broker does not respond
     /// within this timeout plus one second.
     #[serde(default = "default_request_timeout", with = "outbox_store::duration")]
-    pub request_timeout: Duration,
+    pub(crate) request_timeout: Duration,
     /// Timeout for establishing a connection, including the TLS and SASL handshakes.
     #[serde(default = "default_connect_timeout", with = "outbox_store::duration")]
-    pub connect_timeout: Duration,
+    pub(crate) connect_timeout: Duration,
     /// Whether to connect with TLS. Requires the cargo feature `kafka-tls`.
     #[serde(default, deserialize_with = "lenient")]
-    pub tls: bool,
+    pub(crate) tls: bool,
     /// PEM file with the CA certificates used to verify the brokers.
     #[serde(default)]
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
     /// PEM file with the client certificate.
     #[serde(default)]
-    pub cert_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
     /// PEM file with the client's private key.
     #[serde(default)]
-    pub key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
     /// The passphrase for an encrypted `key_file`.
     #[serde(default)]
-    pub key_password: Option<Secret>,
+    pub(crate) key_password: Option<Secret>,
     /// The SASL authentication mechanism.
-    #[serde(default)]
-    pub sasl_mechanism: Option<SaslMechanism>,
+    #[serde(default, deserialize_with = "sasl_mechanism")]
+    pub(crate) sasl_mechanism: Option<SaslMechanism>,
     /// The SASL username, or the client ID for OAUTHBEARER.
     #[serde(default)]
-    pub sasl_username: Option<String>,
+    pub(crate) sasl_username: Option<String>,
     /// The SASL password, or the client secret for OAUTHBEARER.
     #[serde(default)]
-    pub sasl_password: Option<Secret>,
+    pub(crate) sasl_password: Option<Secret>,
     /// Whether to create missing topics.
     #[serde(default, deserialize_with = "lenient")]
-    pub create: bool,
+    pub(crate) create: bool,
     /// Partition count for topics that the relay creates. Defaults to the broker setting.
     #[serde(default, deserialize_with = "lenient_option")]
-    pub partitions: Option<u32>,
+    pub(crate) partitions: Option<u32>,
     /// Replication factor for topics that the relay creates. Defaults to the broker setting.
     #[serde(default, deserialize_with = "lenient_option")]
-    pub replication_factor: Option<u32>,
+    pub(crate) replication_factor: Option<u32>,
     /// Additional properties to pass to librdkafka.
     #[serde(default)]
-    pub properties: Properties,
+    pub(crate) properties: Properties,
     /// Whether to allow properties that can lose or reorder messages.
     #[serde(default, deserialize_with = "lenient")]
-    pub allow_unsafe: bool,
+    pub(crate) allow_unsafe: bool,
+    /// A command that prints an OAuth token.
+    pub(crate) sasl_token_command: Option<SecretCommand>,
+    /// The `name=value` pairs to send with the command's token.
+    pub(crate) sasl_extensions: Option<String>,
+    /// The settings for logging in to Amazon MSK with IAM.
+    pub(crate) msk_iam: Option<MskOptions>,
+    #[serde(skip)]
+    pub(crate) convert_key: Option<KeyConverter>,
+}
+
+/// Parses `sasl_mechanism`, with advice for the mechanisms that other options select.
+fn sasl_mechanism<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SaslMechanism>, D::Error> {
+    let Some(name) = Option::<String>::deserialize(deserializer)? else { return Ok(None) };
+    match token_advice(&name) {
+        Some(advice) => Err(D::Error::custom(format!("remove `sasl_mechanism`, and {advice}"))),
+        None => SaslMechanism::deserialize(name.into_deserializer()).map(Some),
+    }
 }
 
 fn default_client_id() -> String {
@@ -135,10 +156,9 @@ fn default_connect_timeout() -> Duration {
 }
 
 /// The compression codec for producer batches.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
-pub enum Compression {
+pub(crate) enum Compression {
     /// No compression.
     #[default]
     None,
@@ -167,10 +187,9 @@ impl Compression {
 /// The hash function that maps record keys to partitions.
 ///
 /// Partitioners that spread one key over several partitions are not supported, because they break ordering.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
-pub enum Partitioner {
+pub(crate) enum Partitioner {
     /// MurmurHash2. Assigns each key to the same partition as the Java client does.
     #[default]
     Murmur2,
@@ -191,9 +210,8 @@ impl Partitioner {
 }
 
 /// A SASL mechanism that authenticates with a username and password.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
-pub enum SaslMechanism {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub(crate) enum SaslMechanism {
     /// Sends the username and password without hashing them.
     #[serde(rename = "PLAIN")]
     Plain,
@@ -237,16 +255,8 @@ impl Config {
     ///
     /// # Errors
     /// Returns a one-line message that identifies the sink and the invalid option.
-    pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        self.build_with(name, None, None)
-    }
-
-    pub(super) fn build_with(
-        &self,
-        name: &str,
-        convert_key: Option<KeyConverter>,
-        tokens: Option<Tokens>,
-    ) -> Result<Arc<dyn Sink>, String> {
+    pub(crate) fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
+        let tokens = self.tokens(name)?;
         let client = match tokens {
             Some(_) => Reloading::new(name, self, |config, name| config.client(name, Login::Tokens))?,
             None => Reloading::new(name, self, |config, name| config.client(name, Login::Config))?,
@@ -256,7 +266,7 @@ impl Config {
             replication_factor: self.replication_factor.map_or(-1, to_i32),
         });
         let records = RecordSettings {
-            convert_key,
+            convert_key: self.convert_key.clone(),
             partitioner: self.partitioner,
             batch_size: self.batch_size as usize,
             has_acks: client.get().get("acks") != Some("0"),

@@ -11,7 +11,6 @@ mod connection;
 mod errors;
 mod kerberos;
 mod message;
-mod options;
 mod partition;
 mod properties;
 mod publish;
@@ -29,10 +28,9 @@ use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-pub use self::config::{Compression, Config, Partitioner, SaslMechanism};
+pub(crate) use self::config::Config;
+use self::config::Partitioner;
 use self::connection::Pool;
-pub(crate) use self::options::Options;
-pub use self::properties::Properties;
 use crate::interface::{InternalSink, Message, Progress, Report, Scope, SendError};
 use crate::shared::check_summary::with_warnings;
 

@@ -10,7 +10,7 @@ use crate::shared::secrets::secret::redact;
 
 /// A map of librdkafka properties. Secrets are redacted in `Debug` and serialised output.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Properties(BTreeMap<String, String>);
+pub(crate) struct Properties(BTreeMap<String, String>);
 
 /// The value types allowed in the `properties` table.
 #[derive(Deserialize)]

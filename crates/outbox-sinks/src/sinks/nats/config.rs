@@ -9,7 +9,7 @@ use async_nats::{ConnectOptions, ServerAddr};
 use nkeys::KeyPair;
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::JetStream;
 use super::connection::{ConnectSettings, Servers};
@@ -31,48 +31,47 @@ const NO_CREDENTIALS_HINT: &str = "set one of: `username` (with `password`), `to
      a `cert_file` that the server maps to a user";
 
 /// Options for the NATS sink.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Config {
+pub(crate) struct Config {
     /// Comma-separated server URLs: `nats://host:port` or `tls://host:port`.
     ///
     /// Add `?tls_first=true` for servers with `handshake_first`, which expect the TLS handshake before they
     /// send their greeting.
-    pub url: SecretUrl,
+    pub(crate) url: SecretUrl,
     /// The username for password authentication.
-    pub username: Option<String>,
+    pub(crate) username: Option<String>,
     /// The password for `username`.
-    pub password: Option<Secret>,
+    pub(crate) password: Option<Secret>,
     /// The token for token authentication.
-    pub token: Option<Secret>,
+    pub(crate) token: Option<Secret>,
     /// A `.creds` file with the user's JWT and seed, or a file with only a seed for NKey authentication.
-    pub credentials_file: Option<PathBuf>,
+    pub(crate) credentials_file: Option<PathBuf>,
     /// PEM file with the CA certificates used to verify the server. Defaults to the system CAs.
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
     /// PEM file with the client certificate.
-    pub cert_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
     /// PEM file with the client's private key.
-    pub key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
     /// The JetStream domain to use. Defaults to the domain of the connected server.
-    pub domain: Option<String>,
+    pub(crate) domain: Option<String>,
     /// How long to wait for an acknowledgement before checking whether a stream captures the subject.
     #[serde(default = "ack_timeout", with = "outbox_store::duration")]
-    pub ack_timeout: Duration,
+    pub(crate) ack_timeout: Duration,
     /// Whether to create `stream` when no stream captures a subject. If `false`, events for that subject wait
     /// until a matching stream exists.
     #[serde(default, deserialize_with = "options::lenient")]
-    pub create: bool,
+    pub(crate) create: bool,
     /// The name of the stream to create.
-    pub stream: Option<String>,
+    pub(crate) stream: Option<String>,
     /// Comma-separated subjects for the created stream. Wildcards are allowed.
-    pub subjects: Option<String>,
+    pub(crate) subjects: Option<String>,
     /// The replica count of the created stream.
     #[serde(default = "replicas", deserialize_with = "options::lenient")]
-    pub replicas: usize,
+    pub(crate) replicas: usize,
     /// How long the created stream retains messages. Unlimited by default.
     #[serde(default, with = "outbox_store::duration::optional")]
-    pub max_age: Option<Duration>,
+    pub(crate) max_age: Option<Duration>,
 }
 
 fn ack_timeout() -> Duration {
@@ -98,7 +97,7 @@ impl Config {
     ///
     /// # Errors
     /// Returns a one-line message that identifies the sink and the invalid option.
-    pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
+    pub(crate) fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         install_crypto_provider();
         let settings = Reloading::new(name, self, Self::settings)?;
         let servers = Servers { settings, domain: self.domain.clone() };

@@ -22,9 +22,9 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-pub use config::Config;
+pub(crate) use config::Config;
 
-use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendError, SendMode};
+use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendMode};
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
 use check::ServerReport;
@@ -57,10 +57,6 @@ impl InternalSink for JetStream {
 
     fn needs_destination(&self) -> bool {
         true
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        self.send_all(batch, &Progress::new(deadline)).await.into_answers()
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {

@@ -22,10 +22,10 @@ use crate::shared::secrets::secret::{Secret, SecretUrl};
 use crate::shared::sending::pool::Pool;
 use crate::shared::tls::files::TlsFiles;
 
-/// Options for the RabbitMQ sink. [`Config`](super::Config) describes the fields that it shares.
+/// Options for the RabbitMQ sink. `docs/sinks/rabbitmq.md` describes them.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Options {
+pub(crate) struct Config {
     pub(crate) url: SecretUrl,
     pub(crate) username: Option<String>,
     pub(crate) password: Option<Secret>,
@@ -63,27 +63,27 @@ pub(crate) enum OnUnroutable {
     Discard,
 }
 
-pub(crate) fn topic() -> String {
+fn topic() -> String {
     "topic".to_owned()
 }
 
-pub(crate) fn quorum() -> String {
+fn quorum() -> String {
     "quorum".to_owned()
 }
 
-pub(crate) fn default_in_flight() -> usize {
+fn default_in_flight() -> usize {
     256
 }
 
-pub(crate) fn default_timeout() -> Duration {
+fn default_timeout() -> Duration {
     Duration::from_secs(5)
 }
 
-pub(crate) fn default_heartbeat() -> Duration {
+fn default_heartbeat() -> Duration {
     Duration::from_secs(10)
 }
 
-impl ReloadableConfig for Options {
+impl ReloadableConfig for Config {
     fn secrets(&mut self) -> Vec<&mut Secret> {
         iter::once(self.url.as_secret()).chain(&mut self.password).collect()
     }
@@ -93,7 +93,7 @@ impl ReloadableConfig for Options {
     }
 }
 
-impl Options {
+impl Config {
     /// Builds the sink. It does not connect until it is first used.
     ///
     /// # Errors

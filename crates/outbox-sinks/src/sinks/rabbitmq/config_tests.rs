@@ -3,9 +3,8 @@
 use tokio::time::Instant;
 
 use super::*;
-use crate::sinks::rabbitmq::Config;
 
-fn config(json: &str) -> Options {
+fn config(json: &str) -> Config {
     serde_json::from_str(json).unwrap()
 }
 
@@ -20,10 +19,7 @@ fn a_minimal_config_builds_and_redacts_secrets() {
         ("broker", 5672, "orders")
     );
     assert_eq!(uri.query.heartbeat, Some(10));
-    let released = Config::try_from(config.clone()).unwrap();
-    assert!(
-        !format!("{config:?}{released:?}{}", serde_json::to_string(&released).unwrap()).contains("hunter2")
-    );
+    assert!(!format!("{config:?}").contains("hunter2"));
     assert!(!sink.pool.address().contains("hunter2"));
 }
 
@@ -54,17 +50,10 @@ fn invalid_options_are_rejected_when_building_the_sink() {
         assert!(!error.contains("hunter2"), "{error}");
     }
     let error =
-        serde_json::from_str::<Options>(r#"{"url":"amqp://b","exchnge":"x"}"#).unwrap_err().to_string();
+        serde_json::from_str::<Config>(r#"{"url":"amqp://b","exchnge":"x"}"#).unwrap_err().to_string();
     assert!(error.contains("`exchnge`") && error.contains("`exchange`"), "{error}");
     let error = serde_json::from_str::<PropertyHeaders>(r#"{"user_id":"x"}"#).unwrap_err().to_string();
     assert!(error.contains("`property_headers` cannot set `user_id`"), "{error}");
-}
-
-#[test]
-fn the_released_config_never_drops_a_newer_option() {
-    for option in [r#""on_unroutable":"discard""#, r#""property_headers":{"priority":"p"}"#] {
-        assert!(Config::try_from(config(&format!(r#"{{"url":"amqp://b",{option}}}"#))).is_err(), "{option}");
-    }
 }
 
 #[tokio::test]

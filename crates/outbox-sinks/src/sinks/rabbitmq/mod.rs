@@ -10,8 +10,7 @@
 
 mod address;
 mod check;
-mod compat;
-pub(crate) mod config;
+mod config;
 mod connection;
 mod errors;
 mod message;
@@ -26,13 +25,11 @@ use futures_util::future::join_all;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 
-pub use self::compat::Config;
-
 use self::address::Address;
-use self::config::Options;
+pub(crate) use self::config::Config;
 use self::connection::{Endpoint, Link};
 use self::probe::Target;
-use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendError, SendMode};
+use crate::interface::{InternalSink, Message, Progress, Report, SendError, SendMode};
 use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
@@ -42,7 +39,7 @@ const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or di
 /// Publishes to RabbitMQ.
 struct RabbitMq {
     pool: Pool<Endpoint>,
-    config: Options,
+    config: Config,
     /// The durability warnings for the exchange. Cached after the first call to `check`.
     exchange_warnings: OnceCell<Vec<String>>,
 }
@@ -55,10 +52,6 @@ impl InternalSink for RabbitMq {
 
     fn needs_destination(&self) -> bool {
         true
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        self.send_all(batch, &Progress::new(deadline)).await.into_answers()
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {

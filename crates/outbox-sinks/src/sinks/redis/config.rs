@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ::redis::{Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, TlsCertificates};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::Streams;
 use super::confirmation::Durability;
@@ -26,45 +26,44 @@ use crate::shared::tls::install_crypto_provider;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options for the Redis sink.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
-pub struct Config {
+pub(crate) struct Config {
     /// The server URL: `redis://host:port/db`, `rediss://host:port/db` for TLS, or `unix:///path?db=0`.
-    pub url: SecretUrl,
+    pub(crate) url: SecretUrl,
     /// The ACL username. Overrides the username in the URL. If neither is set, Redis uses `default`.
-    pub username: Option<String>,
+    pub(crate) username: Option<String>,
     /// Overrides the password in the URL.
-    pub password: Option<Secret>,
+    pub(crate) password: Option<Secret>,
     /// PEM file with the CA certificates used to verify the server. Defaults to the system CAs.
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
     /// PEM file with the client certificate.
-    pub cert_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
     /// PEM file with the client's private key.
-    pub key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
     /// Whether `XADD` creates missing streams. If `false`, events for a missing stream wait until it is
     /// created.
     #[serde(default, deserialize_with = "options::lenient")]
-    pub create: bool,
+    pub(crate) create: bool,
     /// Trims the stream to approximately this many entries on each `XADD`. By default, streams are not
     /// trimmed.
     #[serde(default, deserialize_with = "options::lenient_option")]
-    pub max_length: Option<u64>,
+    pub(crate) max_length: Option<u64>,
     /// Whether to trim streams to exactly `max_length` entries. This is slower than approximate trimming.
     #[serde(default, deserialize_with = "options::lenient")]
-    pub max_length_exact: bool,
+    pub(crate) max_length_exact: bool,
     /// The number of replicas that must acknowledge a batch before it counts as delivered. By default, all
     /// online replicas must.
     #[serde(default, deserialize_with = "options::lenient_option")]
-    pub wait_replicas: Option<u32>,
+    pub(crate) wait_replicas: Option<u32>,
     /// Whether a batch must be flushed to the append-only file before it counts as delivered. The flush must
     /// happen on the master and on as many replicas as `wait_replicas` specifies. Requires Redis 7.2 or
     /// newer.
     #[serde(default, deserialize_with = "options::lenient")]
-    pub wait_aof: bool,
+    pub(crate) wait_aof: bool,
     /// Timeout for the confirmations that `wait_replicas` and `wait_aof` require.
     #[serde(default = "wait_timeout", with = "outbox_store::duration")]
-    pub wait_timeout: Duration,
+    pub(crate) wait_timeout: Duration,
 }
 
 fn wait_timeout() -> Duration {
@@ -86,7 +85,7 @@ impl Config {
     ///
     /// # Errors
     /// Returns a one-line message that identifies the sink and the invalid option.
-    pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
+    pub(crate) fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         let invalid = |problem: &str| Err(format!("sinks.{name}: {problem}"));
         match (self.max_length, self.max_length_exact) {
             (Some(0), _) => {

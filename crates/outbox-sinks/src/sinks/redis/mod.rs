@@ -17,9 +17,9 @@ mod replicas;
 use async_trait::async_trait;
 use tokio::time::{Instant, timeout_at};
 
-pub use config::Config;
+pub(crate) use config::Config;
 
-use crate::interface::{Answer, InternalSink, Message, Progress, Report, SendError};
+use crate::interface::{InternalSink, Message, Progress, Report, SendError};
 use crate::shared::check_summary::with_warnings;
 use crate::shared::error::Unreachable;
 use crate::shared::sending::pool::Pool;
@@ -43,10 +43,6 @@ impl InternalSink for Streams {
 
     fn needs_destination(&self) -> bool {
         true
-    }
-
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        Answer::from_reports(self.send_all(batch, deadline).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {

@@ -24,10 +24,10 @@ pub use controller::{Controller, Recorded, Script};
 pub use wire::{Delivery, Reply};
 
 use crate::interface::{
-    Answer, ErrorKind, InternalSink, Message, Progress, Report, SendError, SendMode, SendResult, Sink,
+    ErrorKind, InternalSink, Message, Progress, Report, SendError, SendMode, SendResult, Sink,
 };
 use crate::shared::error::Unreachable;
-use crate::shared::sending::batch::{BatchReports, TargetActivity, deliver_keyed};
+use crate::shared::sending::batch::deliver_keyed;
 use wire::WireReply;
 
 /// The configuration of the scripted sink.
@@ -92,12 +92,8 @@ impl InternalSink for Scripted {
         "scripted"
     }
 
-    async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        self.send(batch, &Progress::new(deadline)).await.into_answers()
-    }
-
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-        self.send(batch, progress).await.into_reports()
+        self.send(batch, progress).await
     }
 
     fn send_mode(&self) -> SendMode {
@@ -122,12 +118,12 @@ impl InternalSink for Scripted {
 }
 
 impl Scripted {
-    async fn send(&self, batch: &[Message<'_>], progress: &Progress) -> BatchReports {
+    async fn send(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let (began, deadline) = (Instant::now(), progress.deadline());
         let link = match timeout_at(deadline, self.link()).await {
             Ok(Ok(link)) => link,
-            Ok(Err(error)) => return BatchReports::uniform(error.into(), began, batch.len()),
-            Err(_) => return BatchReports::uniform(SendResult::timed_out(), began, batch.len()),
+            Ok(Err(error)) => return vec![Report::new(error.into(), began); batch.len()],
+            Err(_) => return vec![Report::new(SendResult::timed_out(), began); batch.len()],
         };
         let send = |message: &Message<'_>| {
             let delivery = wire::delivery(&self.relay, message);
@@ -135,21 +131,12 @@ impl Scripted {
             async move { link.send(delivery, deadline).await }
         };
         if !self.pipelined {
-            return deliver_keyed(batch, progress, batch.len(), send).await;
+            return deliver_keyed(batch, progress, batch.len(), send).await.into_reports();
         }
         let result = async |message| {
             timeout_at(deadline, send(message)).await.unwrap_or_else(|_| SendResult::timed_out())
         };
-        let results = futures_util::future::join_all(batch.iter().map(result)).await;
-        let last_accepted = results.iter().rposition(SendResult::is_accepted);
-        let activity = |index| match last_accepted {
-            Some(last) if last > index => TargetActivity::AcceptedLater,
-            _ => TargetActivity::Idle,
-        };
-        BatchReports {
-            reports: Report::all(results, began),
-            activity: (0..batch.len()).map(activity).collect(),
-        }
+        Report::all(futures_util::future::join_all(batch.iter().map(result)).await, began)
     }
 
     async fn link(&self) -> Result<Arc<Link>, Unreachable> {
