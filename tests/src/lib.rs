@@ -14,6 +14,7 @@ pub mod cli;
 pub mod clock;
 pub mod console;
 pub mod consume;
+pub mod contract;
 pub mod diagnosis;
 pub mod endpoints;
 pub mod fixture;

@@ -7,15 +7,13 @@
 //! - [`AdminStore`] is optional. It lets operators search for events and change them.
 //!
 //! The traits describe whole operations, such as claim, settle and sweep, and never expose SQL. Each method
-//! documents its guarantees. The `contract` feature provides the test suite that checks them.
+//! documents its guarantees. The contract tests in `tests/src/contract` check them.
 
 mod admin;
 #[doc(hidden)]
 pub mod adoption;
 mod backoff;
 mod claim;
-#[cfg(feature = "contract")]
-pub mod contract;
 mod database;
 #[doc(hidden)]
 pub mod duration;

@@ -5,8 +5,8 @@ mod sqlite;
 
 use std::time::Duration;
 
+use crate::contract::{Available, Harness, When, Writer};
 use async_trait::async_trait;
-use outbox_store::contract::{Available, Harness, When, Writer};
 
 pub use postgres::PostgresHarness;
 pub use sqlite::SqliteHarness;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::contract::{Block, Harness, NewRow, Row, When, Writer};
 use async_trait::async_trait;
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{Block, Harness, NewRow, Row, When, Writer};
 use outbox_store::{Payload, Store};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgExecutor, Row as _};
 use tokio::sync::Mutex;

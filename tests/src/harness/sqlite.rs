@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::contract::{Block, Harness, NewRow, Row, When, Writer};
 use async_trait::async_trait;
 use outbox_sqlite::{SqliteOptions, SqliteStore};
-use outbox_store::contract::{Block, Harness, NewRow, Row, When, Writer};
 use outbox_store::{Payload, Store};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 use sqlx::{ConnectOptions, Row as _, SqliteExecutor};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::{Relay, insert, published, row};
 use outbox_store::{JobPolicy, OutstandingWork, Published, QueuePolicy};
+use outbox_tests::contract::{Relay, insert, published, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness, each_engine};
 use outbox_tests::postgres::shared;
 

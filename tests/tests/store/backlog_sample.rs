@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use outbox_store::contract::Harness;
 use outbox_store::{OutstandingWork, SampledRows, Store};
+use outbox_tests::contract::Harness;
 use outbox_tests::fixture::Engine;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::shared;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::Harness;
+use outbox_tests::contract::Harness;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness, each_engine};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, raw_sql};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{Available, Harness, Relay, insert, retry, row};
 use outbox_store::{Claim, Claimed, Published, QueuePolicy, Settled, Store, Verdict};
+use outbox_tests::contract::{Available, Harness, Relay, insert, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{Connection, PgConnection};

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use outbox_store::contract::{Relay, insert, labels, partition, published, row};
 use outbox_store::{Claim, Claimed, Event, Published, Settled, Verdict};
+use outbox_tests::contract::{Relay, insert, labels, partition, published, row};
 use outbox_tests::harness::SqlHarness;
 
 use crate::engines::{on_each_engine, on_each_postgres};

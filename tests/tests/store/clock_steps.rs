@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, Relay, When, insert, retry, row};
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{JobPolicy, RateLimit};
+use outbox_tests::contract::{Harness, Relay, When, insert, retry, row};
 use outbox_tests::harness::SqlHarness;
 
 use crate::engines::{on_each_engine, on_each_postgres};

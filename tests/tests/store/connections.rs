@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use outbox_postgres::{Config, PostgresOptions, PostgresStore};
-use outbox_store::contract::{insert, row};
 use outbox_store::{Address, Claimed, Database, QueuePolicy, ReadAgain, Store, StoreError};
 use outbox_tests::cli::{connect, sql};
+use outbox_tests::contract::{insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy, REFUSAL_CODES, REFUSAL_MESSAGE};

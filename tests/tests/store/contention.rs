@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, insert, row};
 use outbox_store::{ClaimLimits, Claimed, Claimer, Ordering, QueuePolicy};
+use outbox_tests::contract::{Harness, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection};

@@ -1,7 +1,7 @@
 //! Runs every store contract case on SQLite and on PostgreSQL.
 
-use outbox_store::{contract, for_each_case};
 use outbox_tests::harness::SqlHarness;
+use outbox_tests::{contract, for_each_case};
 
 mod sqlite {
     use super::*;
@@ -43,10 +43,10 @@ mod postgres {
 /// A case that is missing from `for_each_case!` would compile but never run.
 #[test]
 fn every_case_is_listed() {
-    let list = include_str!("../../../crates/outbox-store/src/contract/mod.rs");
+    let list = include_str!("../../src/contract/mod.rs");
     macro_rules! sources {
         ($($module:literal)*) => {
-            [$(($module, include_str!(concat!("../../../crates/outbox-store/src/contract/", $module, ".rs")))),*]
+            [$(($module, include_str!(concat!("../../src/contract/", $module, ".rs")))),*]
         };
     }
     let sources = sources!("blocked" "bytes" "claims" "concurrent" "late" "lease" "operate" "operator" "unordered" "verdicts");

@@ -2,7 +2,7 @@
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::Store;
-use outbox_store::contract::{insert, row};
+use outbox_tests::contract::{insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::contract::{Harness, NewRow, Relay, insert, row};
 use outbox_store::{
     Claim, Claimer, DISCARDED, OnFailed, QueuePolicy, QueueStats, SchemaState, Selection, Settled, Store,
     StoreError, Swept, Verdict, WalCheckpoint,
 };
+use outbox_tests::contract::{Harness, NewRow, Relay, insert, row};
 use outbox_tests::harness::{SqliteHarness, each_engine};
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use outbox_schema::{NewEvent, Outbox, id_for_key};
 use outbox_store::SchemaState;
-use outbox_store::contract::Harness;
+use outbox_tests::contract::Harness;
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
 use rand::rngs::StdRng;

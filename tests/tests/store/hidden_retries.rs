@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use outbox_store::Verdict;
-use outbox_store::contract::{NewRow, Relay, When, insert, labels, row};
 use outbox_store::limits::QueueLimits;
+use outbox_tests::contract::{NewRow, Relay, When, insert, labels, row};
 use outbox_tests::harness::SqlHarness;
 
 use crate::engines::on_each_engine;

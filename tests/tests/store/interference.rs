@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use outbox_store::contract::{Harness, Relay, insert, row};
 use outbox_store::{Claimed, Claimer, QueuePolicy, Selection, Store, StoreError, Verdict};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::contract::{Harness, Relay, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::{JobReport, JobStatus, JobsClaimed, LeaseRequest, LeasedJob};
 use outbox_store::stored_error::INTERRUPTED;
 use outbox_store::{
     AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, OutstandingRow, OutstandingWork,
     Phase, RelayHeartbeat, Store,
 };
+use outbox_tests::contract::{NewRow, When, insert, row};
 use outbox_tests::harness::{SqlHarness, each_engine};
 
 const HOUR: Duration = Duration::from_hours(1);

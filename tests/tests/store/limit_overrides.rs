@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, join};
-use outbox_store::contract::{Harness, Relay, insert, row};
 use outbox_store::limits::{LimitChange, QueueLimits};
 use outbox_store::{JobPolicy, RateLimit, Store};
 use outbox_tests::cli::{connect, sql};
+use outbox_tests::contract::{Harness, Relay, insert, row};
 use outbox_tests::harness::SqlHarness;
 use outbox_tests::postgres::until_true;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use outbox_store::contract::{Harness, Relay, insert, labels, published, retry, row};
 use outbox_store::jobs::{JobReport, JobsClaimed};
 use outbox_store::limits::{MAX_RATE_BURST, QueueLimits};
 use outbox_store::{ClaimLimits, Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
+use outbox_tests::contract::{Harness, Relay, insert, labels, published, retry, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use crate::engines::{on_each_engine, on_each_postgres};

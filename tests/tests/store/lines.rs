@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::{Relay, insert, retry, row};
 use outbox_store::lines::{LineId, LinePage, Wake, Woken, join_line};
 use outbox_store::routing::{DisableRule, EndpointFilter, EndpointHealth, EndpointResult};
 use outbox_store::stored_error::ENDPOINT_IS_FAILING;
 use outbox_store::{Change, Store, Verdict};
+use outbox_tests::contract::{Relay, insert, retry, row};
 use outbox_tests::harness::SqlHarness;
 
 use crate::engines::{on_each_engine, on_each_postgres};

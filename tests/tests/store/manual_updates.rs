@@ -1,7 +1,7 @@
 //! Tests that simple SQL updates of `status` or `queue` have the same effect as the operator commands.
 
-use outbox_store::contract::{Relay, insert, row};
 use outbox_store::{OnFailed, Published, QueuePolicy, Verdict};
+use outbox_tests::contract::{Relay, insert, row};
 use outbox_tests::harness::{SqlHarness, each_engine};
 
 /// Returns a relay that keeps published events, so that tests can requeue them.
@@ -60,7 +60,7 @@ async fn resetting_bookkeeping_columns_is_harmless() {
         let mut relay = relay(h, OnFailed::Skip).await;
         insert(h, &[row("A", "A1"), row("B", "B1")]).await;
         let claim = relay.rows().await;
-        relay.settle(&claim, &[failed(), outbox_store::contract::published()]).await;
+        relay.settle(&claim, &[failed(), outbox_tests::contract::published()]).await;
         advance_cursor(h, &mut relay).await;
         h.sql(RESET_COLUMNS).await;
         assert_eq!(relay.drain().await, ["A1", "B1"]);
@@ -77,7 +77,7 @@ async fn moved_events_are_delivered_from_the_new_queue() {
         let mut other_relay = other_relay.await;
         insert(h, &[row("A", "A1").queue("ordres"), row("A", "A2").queue("ordres")]).await;
         let claim = other_relay.rows().await;
-        other_relay.settle_all(&claim, outbox_store::contract::retry()).await;
+        other_relay.settle_all(&claim, outbox_tests::contract::retry()).await;
         insert(h, &[row("A", "A3").queue("ordres"), row("B", "B1").queue("ordres")]).await;
         other_relay.expect(&["B1"]).await;
         advance_cursor(h, &mut relay).await;

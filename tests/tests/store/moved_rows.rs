@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, NewRow, Relay, insert, partition, published, release, retry, row};
 use outbox_store::{Published, QueuePolicy, Settled, Verdict};
+use outbox_tests::contract::{Harness, NewRow, Relay, insert, partition, published, release, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use uuid::Uuid;
 

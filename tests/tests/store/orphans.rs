@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, Relay, When, insert, row};
 use outbox_store::{Change, Ordering, OrphansFrom, QueuePolicy};
 use outbox_sweeper::{Sweeper, SweeperSettings};
+use outbox_tests::contract::{Harness, Relay, When, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, Row};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use outbox_store::Payload;
-use outbox_store::contract::{Harness, Relay};
+use outbox_tests::contract::{Harness, Relay};
 use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 

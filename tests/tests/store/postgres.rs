@@ -7,10 +7,10 @@ use std::time::Duration;
 use outbox_postgres::{
     PostgresOptions, PostgresStore, migrations_sql, migrations_sql_after, migrations_sql_in_transaction,
 };
-use outbox_store::contract::{Harness, NewRow, insert, row};
 use outbox_store::{
     Claim, Claimed, Published, QueuePolicy, SchemaState, Settled, Store, StoreError, Verdict,
 };
+use outbox_tests::contract::{Harness, NewRow, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};

@@ -1,6 +1,6 @@
 //! Tests the results that the claim functions of earlier releases translate from `outbox_claim_v4`.
 
-use outbox_store::contract::{Relay, insert, retry, row};
+use outbox_tests::contract::{Relay, insert, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::shared;
 

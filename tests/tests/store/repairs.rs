@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, Relay, When, insert, labels, retry, row};
 use outbox_store::{OnFailed, Ordering, Verdict};
+use outbox_tests::contract::{Harness, Relay, When, insert, labels, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness, each_engine};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, raw_sql};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::Harness;
 use outbox_store::{
     ActionLease, ActionUpdate, Change, HEADLESS_KEYS, OrphansFrom, PurgeCursor, QueuePolicy, Store,
 };
 use outbox_sweeper::{Sweeper, SweeperSettings};
+use outbox_tests::contract::Harness;
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 use rusqlite::{StatementStatus, ToSql, params};
 use sqlx::{Connection, PgConnection, Row};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::{NewRow, Relay, insert, retry, row};
 use outbox_store::{ActionLease, AdminStore, CANCELLED, Change, QueuePolicy};
 use outbox_sweeper::{Sweeper, SweeperSettings};
+use outbox_tests::contract::{NewRow, Relay, insert, retry, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 use uuid::Uuid;
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use outbox_schema::stable_hash;
-use outbox_store::contract::{Harness, NewRow, Relay, Row, insert, published, retry, row};
 use outbox_store::routing::{
     CopyIds, DisableRule, EndpointCounts, EndpointFilter, EndpointResult, EndpointState, NewCopy,
 };
 use outbox_store::stored_error::{INVALID_CONFIGURATION, SINK_IS_DOWN};
 use outbox_store::{Change, Payload, Store, Verdict};
+use outbox_tests::contract::{Harness, NewRow, Relay, Row, insert, published, retry, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{insert, row};
 use outbox_store::{Claimed, Claimer, Published, QueuePolicy, Settled, Store, Verdict};
 use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::contract::{insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, start_installed};
 use rustix::process::{Pid, Signal, kill_process};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore, migrations_sql};
-use outbox_store::contract::{Harness, Relay, insert, labels, retry, row};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
 use outbox_store::jobs::{JobsClaimed, LeaseRequest};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy, Payload, QueuePolicy, Store};
+use outbox_tests::contract::{Harness, Relay, insert, labels, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::{Options, Postgres, shared};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use outbox_store::contract::{Available, Harness, Relay, Row, insert, published, retry, row};
 use outbox_store::routing::{CopyIds, ENDPOINTS_AWAITED, NewCopy};
 use outbox_store::sources::RowProgress::{Finished, Unrecorded, Waiting};
 use outbox_store::sources::{Batch, ImportedEvent, RowKey, SourceState, SourceStore};
 use outbox_store::{Payload, Store, StoreError, Verdict};
 use outbox_tests::cli::{connect, sql};
+use outbox_tests::contract::{Available, Harness, Relay, Row, insert, published, retry, row};
 use outbox_tests::grants::documented_grants;
 use uuid::Uuid;
 

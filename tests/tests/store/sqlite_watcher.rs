@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sqlite::{SqliteOptions, SqliteStore};
-use outbox_store::contract::Harness;
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{
     Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, Ordering, QueuePolicy, Remainder, Store,
     StoreError, Verdict,
 };
 use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::contract::Harness;
 use outbox_tests::harness::SqliteHarness;
 use tokio::time::timeout;
 

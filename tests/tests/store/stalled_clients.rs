@@ -6,9 +6,9 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{Harness, Relay, insert, labels, retry, row};
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{Claimed, JobPolicy, Ordering, Payload, QueuePolicy, Store};
+use outbox_tests::contract::{Harness, Relay, insert, labels, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::{shared, until_true};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{Harness, When, insert, row};
 use outbox_store::{ClaimLimits, Claimed, Claimer, QueuePolicy, Store};
+use outbox_tests::contract::{Harness, When, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};

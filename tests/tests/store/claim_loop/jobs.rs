@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use outbox_runtime::jobs::dispatch::{ClaimRequest, ClaimedJob, DispatchTasks, Dispatcher};
 use outbox_runtime::jobs::policy::Declaration;
-use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_store::{JobPolicy, Ordering};
 use outbox_tests::HANG_TIMEOUT;
+use outbox_tests::contract::{NewRow, When, insert, row};
 use outbox_tests::harness::SqlHarness;
 use tokio::time::{sleep, timeout};
 

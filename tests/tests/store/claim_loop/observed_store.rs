@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::contract::labels;
 use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, JobsClaimed, LeaseRequest,
     PolicyChange, Reply,
@@ -13,6 +12,7 @@ use outbox_store::{
     Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, QueuePolicy, QueueStats, SchemaState,
     Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
+use outbox_tests::contract::labels;
 use tokio_util::sync::CancellationToken;
 
 type Result<T> = std::result::Result<T, StoreError>;

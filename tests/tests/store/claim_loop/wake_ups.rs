@@ -1,7 +1,7 @@
 //! Checks that a relay never sleeps through an event that it could claim.
 
 use outbox_sinks::scripted::Reply;
-use outbox_store::contract::{Relay, When, insert};
+use outbox_tests::contract::{Relay, When, insert};
 use tokio::time::sleep;
 
 use super::fixture::{DELAY, QUIET_TIME, event, on_each_postgres_queue, on_each_queue};

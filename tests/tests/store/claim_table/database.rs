@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::Store;
-use outbox_store::contract::Harness;
+use outbox_tests::contract::Harness;
 use outbox_tests::fixture;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Options, Postgres};

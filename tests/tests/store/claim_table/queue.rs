@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use outbox_store::contract::{Relay, published};
 use outbox_store::jobs::{JobReport, JobToken, JobsClaimed};
 use outbox_store::{Claimed, Event, QueuePolicy, Verdict};
+use outbox_tests::contract::{Relay, published};
 
 use super::database::Database;
 use super::kinds::{Consumer, Kind, Policy, Rows};

@@ -1,8 +1,8 @@
 //! Tests acks that claim the next jobs in the same transaction.
 
-use outbox_store::contract::{Harness, NewRow, insert, row};
 use outbox_store::jobs::{JobOutcome, JobStatus, JobToken};
 use outbox_store::{JobPolicy, Ordering, Payload};
+use outbox_tests::contract::{Harness, NewRow, insert, row};
 use outbox_tests::harness::SqlHarness;
 
 use super::worker::{Worker, keyless, labels};

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use outbox_store::contract::{When, insert, row};
 use outbox_store::jobs::{JobReport, JobsClaimed};
 use outbox_store::{Claimed, JobPolicy, OnFailed, Ordering};
+use outbox_tests::contract::{When, insert, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use super::worker::{ACK, HOUR, Worker};

@@ -1,8 +1,8 @@
 //! Tests cancelling a running job.
 
-use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
 use outbox_store::{Change, JobPolicy};
+use outbox_tests::contract::{Harness, insert, row};
 use outbox_tests::harness::SqlHarness;
 
 use super::worker::{ACK, Worker};

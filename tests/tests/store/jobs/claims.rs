@@ -1,7 +1,7 @@
 //! Tests which jobs a claim returns, and the leases that they get.
 
-use outbox_store::contract::{When, insert, row};
 use outbox_store::jobs::{JobReport, JobsClaimed, LeaseRequest};
+use outbox_tests::contract::{When, insert, row};
 
 use super::worker::{ACK, HOUR, REQUEUE, Worker};
 use crate::engines::on_each_engine;

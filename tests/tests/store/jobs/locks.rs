@@ -1,7 +1,7 @@
 //! Tests that claims, reports and sweeps do not wait for an application's locks on PostgreSQL.
 
-use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobReport, JobStatus};
+use outbox_tests::contract::{Harness, insert, row};
 use outbox_tests::harness::SqlHarness;
 
 use super::backlog::insert_bulk;

@@ -1,7 +1,7 @@
 //! Tests `max_in_flight_per_key`. The model test combines it with the other features.
 
-use outbox_store::contract::{insert, row};
 use outbox_store::{Change, JobPolicy, OnFailed, Ordering};
+use outbox_tests::contract::{insert, row};
 use outbox_tests::harness::SqlHarness;
 
 use super::backlog::{backlog, insert_bulk};

@@ -1,8 +1,8 @@
 //! Tests how a stored policy is replaced, and how claimers notice.
 
-use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobQueue, JobsClaimed, PolicyChange};
 use outbox_store::{JobPolicy, Ordering};
+use outbox_tests::contract::{Harness, insert, row};
 use outbox_tests::postgres::until_true;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore, migrations_sql};
 use outbox_store::JobPolicy;
-use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobReport, JobsClaimed, LeaseRequest};
+use outbox_tests::contract::{Harness, insert, row};
 use outbox_tests::harness::SqlHarness;
 use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};

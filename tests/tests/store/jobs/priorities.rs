@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{Claimed, JobPolicy};
+use outbox_tests::contract::{NewRow, When, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::shared;
 

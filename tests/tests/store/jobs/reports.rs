@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use outbox_store::EventFilter;
-use outbox_store::contract::{insert, row};
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
+use outbox_tests::contract::{insert, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};

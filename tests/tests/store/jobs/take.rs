@@ -5,12 +5,12 @@ use std::slice;
 use std::sync::Arc;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::contract::{Harness, When, insert, row};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
 use outbox_store::jobs::{JobsClaimed, LeaseRequest};
 use outbox_store::limits::QueueLimits;
 use outbox_store::stored_error::SNOOZED;
 use outbox_store::{Claimed, JobPolicy};
+use outbox_tests::contract::{Harness, When, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::{shared, until_true};

@@ -1,8 +1,8 @@
 //! Tests how `outbox_ack` interacts with the application's other transactions on PostgreSQL.
 
-use outbox_store::contract::{Harness, NewRow, insert, row};
 use outbox_store::jobs::JobReport;
 use outbox_store::{JobPolicy, Published};
+use outbox_tests::contract::{Harness, NewRow, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use sqlx::{Connection, PgConnection};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use outbox_schema::UNIQUE_JOB_TYPE;
-use outbox_store::contract::{Available, NewRow, When, insert, row};
 use outbox_store::{JobPolicy, OnFailed, Ordering, Payload, Published};
+use outbox_tests::contract::{Available, NewRow, When, insert, row};
 use outbox_tests::harness::SqlHarness;
 
 use super::worker::{ACK, HOUR, Worker, nack};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::contract::{Harness, NewRow, row};
 use outbox_store::jobs::{
     JobClaimer, JobQueue, JobReport, JobStatus, JobStore, JobToken, JobsClaimed, LeaseRequest, LeasedJob,
     Reply,
 };
 use outbox_store::{Claimed, JobPolicy, QueuePolicy, Store, StoreError};
+use outbox_tests::contract::{Harness, NewRow, row};
 
 pub(crate) const HOUR: Duration = Duration::from_hours(1);
 pub(crate) const ACK: JobReport = JobReport::Ack { result: None };

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use outbox_store::contract::{Available, NewRow, Relay, When, Writer, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::schedules::WaitingRetry;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
+use outbox_tests::contract::{Available, NewRow, Relay, When, Writer, row};
 use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::contract::{Available, Row, When, Writer};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
 use outbox_store::jobs::{JobReport, JobStatus, JobToken, JobsClaimed, LeasedJob, Reply};
 use outbox_store::limits::QueueLimits;
 use outbox_store::stored_error::SNOOZED;
 use outbox_store::{Claimed, JobPolicy, Ordering, RetryPolicy};
+use outbox_tests::contract::{Available, Row, When, Writer};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use outbox_store::contract::{published, release, retry};
 use outbox_store::jobs::{JobOutcome, JobReport, JobStatus, JobToken, LeasedJob};
 use outbox_store::{Ordering, QueuePolicy, Verdict};
+use outbox_tests::contract::{published, release, retry};
 
 use super::reference::{Entry, KEYLESS_PREFIX, Reference, State, failed_blocks};
 use crate::jobs::worker::HOUR;

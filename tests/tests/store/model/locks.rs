@@ -1,6 +1,6 @@
 //! An application's transaction that locks waiting rows during a claim. Only their own keys may wait for it.
 
-use outbox_store::contract::Writer;
+use outbox_tests::contract::Writer;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 

@@ -9,9 +9,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use outbox_store::contract::{Available, NewRow, Row, When, row};
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Ordering, RateLimit};
+use outbox_tests::contract::{Available, NewRow, Row, When, row};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 

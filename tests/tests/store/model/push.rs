@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use outbox_store::contract::{Relay, partition, published};
 use outbox_store::lines::{LineId, Wake, Woken, join_line};
 use outbox_store::{Claim, Claimed, Ordering, Remainder, Settled, Verdict};
+use outbox_tests::contract::{Relay, partition, published};
 use rand::RngExt;
 
 use super::case::{Case, HOUR, STEADY_STEPS};

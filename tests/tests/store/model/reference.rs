@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::SystemTime;
 
-use outbox_store::contract::{Available, Row};
 use outbox_store::{Claim, Event, OnFailed, Ordering, Published, QueuePolicy, Verdict};
+use outbox_tests::contract::{Available, Row};
 
 /// Applications write to the first queue. The second queue only receives copies, and events that an operator moves
 /// there.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use outbox_schema::UNIQUE_JOB_TYPE;
 use outbox_store::Payload;
-use outbox_store::contract::{Available, NewRow, Row, When};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
+use outbox_tests::contract::{Available, NewRow, Row, When};
 use rand::RngExt;
 use time::OffsetDateTime;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::row::{Block, NewRow, Row, When};
-use crate::Store;
+use outbox_store::Store;
 
 /// A fresh, migrated test database, with direct access that bypasses the store under test.
 #[async_trait]

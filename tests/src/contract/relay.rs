@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::harness::Harness;
-use crate::{
+use outbox_store::{
     Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Remainder, Settled, Store, StoreError, Swept,
     Verdict,
 };
@@ -67,7 +67,7 @@ impl Relay {
 
     /// Works like [`Self::new`], but lets events pass a dead letter.
     pub async fn skipping(h: &dyn Harness, batch: u32) -> Self {
-        Self::with(h, |policy| (policy.batch, policy.on_failed) = (batch, crate::OnFailed::Skip)).await
+        Self::with(h, |policy| (policy.batch, policy.on_failed) = (batch, outbox_store::OnFailed::Skip)).await
     }
 
     /// Creates a relay whose policy is the default policy modified by `change`.
@@ -88,7 +88,6 @@ impl Relay {
     }
 
     /// Limits the following claims, as a relay does for a slow sink.
-    #[doc(hidden)]
     pub fn limit_claims(&mut self, rows: usize, rows_per_key: usize) {
         self.limits = Some(ClaimLimits::of(&self.policy).at_most(rows, rows_per_key));
     }
@@ -112,7 +111,6 @@ impl Relay {
     }
 
     /// Returns what the last claim after [`Relay::limit_claims`] left in the queue.
-    #[doc(hidden)]
     pub fn remainder(&self) -> Remainder {
         self.remainder
     }

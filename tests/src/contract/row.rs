@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::Payload;
+use outbox_store::Payload;
 
 /// When a test row becomes available for delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

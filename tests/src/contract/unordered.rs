@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Available, Harness, Relay, When, insert, labels, published, release, retry, row};
-use crate::{Claimed, Ordering};
+use outbox_store::{Claimed, Ordering};
 
 async fn unordered(h: &dyn Harness, batch: u32) -> Relay {
     Relay::with(h, |policy| (policy.ordering, policy.batch) = (Ordering::None, batch)).await
@@ -31,7 +31,7 @@ pub async fn retry_holds_nothing_back(h: &dyn Harness) {
     let second = other.expect(&["A2"]).await;
     relay.settle_all(&first, retry()).await;
     let third = relay.expect(&["A3"]).await;
-    other.settle_all(&second, crate::Verdict::Failed { error: "no".into() }).await;
+    other.settle_all(&second, outbox_store::Verdict::Failed { error: "no".into() }).await;
     relay.publish(&third).await;
     let next_due = relay.expect_empty().await;
     assert!(
@@ -77,12 +77,12 @@ pub async fn failed_and_orphaned_without_order(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = unordered(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
-    relay.settle_all(&claim, crate::Verdict::Failed { error: "no".into() }).await;
+    relay.settle_all(&claim, outbox_store::Verdict::Failed { error: "no".into() }).await;
     relay.expect(&["A2"]).await;
     h.forget_claims().await;
     h.age(relay.policy.lease * 2).await;
     assert_eq!(relay.store.recover_orphans(&relay.policy).await.expect("recover"), 1);
-    assert_eq!(relay.store.retry_failed(&crate::Selection::All).await.expect("retry"), 1);
+    assert_eq!(relay.store.retry_failed(&outbox_store::Selection::All).await.expect("retry"), 1);
     let mut delivered = relay.drain().await;
     delivered.sort();
     assert_eq!(delivered, ["A1", "A2"]);

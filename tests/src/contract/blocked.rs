@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{
     Available, Block, Harness, NewRow, Relay, Row, When, insert, labels, published, release, retry, row,
 };
-use crate::{Claimed, Event, Ordering, Verdict};
+use outbox_store::{Claimed, Event, Ordering, Verdict};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -4,7 +4,7 @@
 //! single-writer engine cannot commit out of order, so it skips most of these cases.
 
 use super::{Block, Harness, Relay, insert, labels, retry, row};
-use crate::{Claimed, StoreError};
+use outbox_store::{Claimed, StoreError};
 
 /// Checks that uncommitted and rolled-back events are never claimed.
 pub async fn nothing_of_an_open_transaction(h: &dyn Harness) {

@@ -1,4 +1,4 @@
-//! Contract tests for the maintenance methods of [`Store`](crate::Store): statistics, dead letters, retention
+//! Contract tests for the maintenance methods of [`Store`](outbox_store::Store): statistics, dead letters, retention
 //! and migrations.
 
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{Harness, Relay, When, insert, published, release, retry, row};
-use crate::{DISCARDED, FailedEvent, OnFailed, Ordering, QueueStats, SchemaState, Selection, Verdict};
+use outbox_store::{DISCARDED, FailedEvent, OnFailed, Ordering, QueueStats, SchemaState, Selection, Verdict};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -71,7 +71,7 @@ pub async fn age_of_what_is_held_up(h: &dyn Harness) {
         ("held-without-order", Ordering::None, OnFailed::Skip, hold),
     ];
     for (queue, ordering, on_failed, verdict) in cases {
-        let set = |policy: &mut crate::QueuePolicy| {
+        let set = |policy: &mut outbox_store::QueuePolicy| {
             (policy.name, policy.ordering, policy.on_failed) = (queue.to_owned(), ordering, on_failed);
         };
         let mut relay = Relay::with(h, set).await;

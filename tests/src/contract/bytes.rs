@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Harness, NewRow, Relay, insert, row};
-use crate::{Claimed, Payload};
+use outbox_store::{Claimed, Payload};
 
 /// Checks that a claim exceeds `batch_bytes` only if it has a single event. Payloads range from 1 byte to 5
 /// MB.

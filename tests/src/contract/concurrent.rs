@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::{Harness, NewRow, Relay, insert, published, release, row};
-use crate::{Claimed, Event, Ordering, StoreError, Verdict};
+use outbox_store::{Claimed, Event, Ordering, StoreError, Verdict};
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Available, Harness, NewRow, Relay, insert, labels, published, release, retry, row};
-use crate::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreError, Verdict};
+use outbox_store::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreError, Verdict};
 
 /// Checks that a relay cannot record outcomes once its expired claim has been recovered. This must hold both
 /// before and after another relay claims the same events.
@@ -178,7 +178,7 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     rows[17].event_type = Some("poison".to_owned());
     insert(h, &rows).await;
     let mut relay = Relay::with(h, |policy| {
-        (policy.batch, policy.max_retries, policy.on_failed) = (64, 3, crate::OnFailed::Skip);
+        (policy.batch, policy.max_retries, policy.on_failed) = (64, 3, outbox_store::OnFailed::Skip);
     })
     .await;
     let mut delivered = 0;
@@ -244,7 +244,7 @@ pub async fn sweep_that_fails_a_head_follows_on_failed(h: &dyn Harness) {
         let queue = format!("queue-{key}");
         let rows = [row(key, "1").queue(&queue), row(key, "2").queue(&queue), row(key, "3").queue(&queue)];
         let seqs = insert(h, &rows).await;
-        let set = |policy: &mut crate::QueuePolicy| {
+        let set = |policy: &mut outbox_store::QueuePolicy| {
             (policy.name, policy.batch, policy.max_retries, policy.on_failed) =
                 (queue.clone(), 1, 0, on_failed);
         };
@@ -284,7 +284,7 @@ pub async fn concurrent_sweeps(h: &dyn Harness) {
                 match relay.store.sweep(&relay.policy).await {
                     Ok(Some(swept)) => tokens.push(swept.token),
                     Ok(None) => return tokens,
-                    Err(crate::StoreError::Conflict(_)) => {}
+                    Err(outbox_store::StoreError::Conflict(_)) => {}
                     Err(error) => panic!("sweep: {error}"),
                 }
             }

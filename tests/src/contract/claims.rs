@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Available, Harness, Relay, When, insert, labels, row};
-use crate::Claimed;
+use outbox_store::Claimed;
 
 /// Checks that claiming from an empty queue returns `Empty` with no due time.
 pub async fn empty_queue(h: &dyn Harness) {
@@ -301,12 +301,12 @@ pub async fn queues_do_not_meet(h: &dyn Harness) {
     assert!(matches!(relay.claim().await, Claimed::Paused));
     h.expire_claims().await;
     assert!(relay.sweep().await.is_empty(), "the sweep recovered a claim from another queue");
-    assert_eq!(other.try_settle(&claim, &[super::published()]).await, crate::Settled::Done);
+    assert_eq!(other.try_settle(&claim, &[super::published()]).await, outbox_store::Settled::Done);
 }
 
 /// Checks that committing an event wakes a waiting claimer long before its timeout.
 pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
-    let policy = std::sync::Arc::new(crate::QueuePolicy::named("default"));
+    let policy = std::sync::Arc::new(outbox_store::QueuePolicy::named("default"));
     let store = h.store().await;
     store.register_queues(&["default"]).await.expect("register");
     let mut claimer = store.claimer(policy);

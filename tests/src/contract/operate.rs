@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::{Harness, Relay, When, insert, published, release, retry, row};
-use crate::{
+use outbox_store::{
     AdminStore, Change, EventFilter, EventHistory, EventState, OnFailed, Payload, RelayHeartbeat,
     StoredEvent, Verdict,
 };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Available, Harness, Relay, When, insert, published, release, retry, row};
-use crate::{OnFailed, Published, Verdict};
+use outbox_store::{OnFailed, Published, Verdict};
 
 fn failed(error: &str) -> Verdict {
     Verdict::Failed { error: error.to_owned() }
@@ -66,7 +66,7 @@ pub async fn failed_row_blocks_until_it_is_retried(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["B2"]);
     let blocks = h.blocks().await;
     assert_eq!((blocks.len(), blocks[0].released), (1, false));
-    assert_eq!(relay.store.retry_failed(&crate::Selection::All).await.expect("retry"), 1);
+    assert_eq!(relay.store.retry_failed(&outbox_store::Selection::All).await.expect("retry"), 1);
     let row = &h.rows().await[0];
     assert_eq!((row.status.as_str(), row.retry_count, row.lost_count), ("PENDING", 0, 0));
     assert!(!row.settled && !row.failed);
@@ -109,14 +109,14 @@ pub async fn failed_row_blocks_again(h: &dyn Harness) {
     for _ in 0..2 {
         relay.expect_nothing().await;
         assert_eq!(
-            relay.store.retry_failed(&crate::Selection::Queue("default".into())).await.expect("retry"),
+            relay.store.retry_failed(&outbox_store::Selection::Queue("default".into())).await.expect("retry"),
             1
         );
         let claim = relay.expect(&["A1"]).await;
         relay.settle_all(&claim, failed("still no")).await;
     }
     relay.expect_nothing().await;
-    assert_eq!(relay.store.discard_failed(&crate::Selection::All).await.expect("discard"), 1);
+    assert_eq!(relay.store.discard_failed(&outbox_store::Selection::All).await.expect("discard"), 1);
     assert_eq!(relay.drain().await, ["A2"]);
     assert_eq!(h.blocks().await, []);
 }
@@ -137,7 +137,7 @@ pub async fn failed_follower_blocks(h: &dyn Harness) {
     let claim = relay.expect(&["A3"]).await;
     relay.settle_all(&claim, failed("no")).await;
     relay.expect_nothing().await;
-    assert_eq!(relay.store.discard_failed(&crate::Selection::All).await.expect("discard"), 1);
+    assert_eq!(relay.store.discard_failed(&outbox_store::Selection::All).await.expect("discard"), 1);
     assert_eq!(relay.drain().await, ["A4"]);
     assert_eq!(h.blocks().await, []);
 }
