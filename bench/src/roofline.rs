@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use outbox_store::{Claimed, Published, QueuePolicy, Settled, Verdict};
+use outbox_store::{ClaimLimits, Claimed, Published, QueuePolicy, Settled, Verdict};
 use sqlx::{Connection, PgConnection, Row};
 
 use crate::backlog::fill;
@@ -26,9 +26,9 @@ pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Publ
     store.register_queues(&["default"]).await?;
     let meter = Meter::start(server).await?;
     let mut drained = 0;
-    while let Claimed::Rows(claim) = claimer.claim().await? {
+    while let Claimed::Rows(claim) = claimer.claim(ClaimLimits::of(&policy)).await?.claimed {
         let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
-        let settled = store.settle(&policy, &claim, &verdicts).await?;
+        let settled = store.settle(&policy, &claim, &verdicts, 0).await?;
         ensure!(settled == Settled::Done, "a claim expired before it was settled");
         drained += claim.events.len();
     }

@@ -13,13 +13,6 @@ use crate::why::lock::table_lock;
 /// How often slow work checks whether it is waiting for a table lock.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns the store's administration interface.
-pub fn admin(store: &dyn Store) -> Result<&dyn AdminStore, StoreError> {
-    store
-        .operate()
-        .ok_or_else(|| StoreError::Unfit("this store does not support operator commands".to_owned()))
-}
-
 /// Awaits work that may take any amount of time. If an outbox table is locked, stops waiting and returns an error that
 /// names the session holding the lock.
 pub async fn unless_locked<T>(
@@ -61,6 +54,6 @@ pub async fn result_or_lock<T>(
 }
 
 async fn describe_lock(store: &dyn Store) -> Option<String> {
-    let sessions = with_timeout(store.operate()?.sessions()).await.ok()?;
+    let sessions = with_timeout(store.operate().sessions()).await.ok()?;
     sessions.iter().filter(|session| session.blocks_reads).find_map(table_lock).map(|lock| lock.paragraph())
 }

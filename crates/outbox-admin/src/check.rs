@@ -104,8 +104,7 @@ pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
 
 /// Returns one finding for each table that is adopted or looks as if it should be.
 pub async fn application_tables(store: &dyn Store) -> Vec<Finding> {
-    let Some(adoptions) = store.adoptions() else { return Vec::new() };
-    let tables = match adoption::diagnose(adoptions).await {
+    let tables = match adoption::diagnose(store.adoptions()).await {
         Ok(tables) => tables,
         Err(error) => return vec![Finding::failed("adopted tables", error.to_string())],
     };

@@ -12,7 +12,6 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use crate::access::admin;
 use crate::format::number;
 use crate::input::filter::state_label;
 use crate::status::tenants;
@@ -69,9 +68,9 @@ impl Copies {
         let ids = targets.flat_map(|(queue, endpoint)| original.copy_ids(queue, endpoint).iter());
         // An empty list would match every event, so include the source.
         let ids = EventFilter::ids(ids.chain([source.id]).collect());
-        let mut copies = with_timeout(admin(store)?.find(&ids, u32::MAX, u32::MAX)).await?.events;
+        let mut copies = with_timeout(store.operate().find(&ids, u32::MAX, u32::MAX)).await?.events;
         copies.retain(|copy| copy.id != source.id);
-        tenants::label(admin(store)?, &mut copies).await?;
+        tenants::label(store.operate(), &mut copies).await?;
         // A copy's own page has its result.
         copies
             .iter_mut()
@@ -143,9 +142,10 @@ async fn possible_endpoints(
     headers: &Map<String, Value>,
 ) -> Result<(Vec<(String, String)>, bool), StoreError> {
     // An event without headers has no tenant.
-    let Some(store) = store.routing().ok().filter(|_| !headers.is_empty()) else {
+    if headers.is_empty() {
         return Ok((Vec::new(), true));
-    };
+    }
+    let store = store.routing();
     // Only the sink's configuration says which header names the tenant, and this process may not have it.
     let tenants: BTreeSet<String> =
         headers.values().map(text).filter(|tenant| !tenant.contains('\0')).collect();

@@ -70,11 +70,8 @@ impl EndpointSearch {
 
     /// Returns up to `limit` endpoints: the failing ones, then the disabled ones, and then the rest.
     pub async fn run(&self, store: &dyn Store, limit: u32) -> Result<EndpointList, StoreError> {
-        let relays = match store.operate() {
-            Some(admin) => RelayView::all(admin).await?,
-            None => Vec::new(),
-        };
-        let store = store.routing()?;
+        let relays = RelayView::all(store.operate()).await?;
+        let store = store.routing();
         let table = store.endpoints_table().await?;
         let Self { id, queue, tenant, state } = self.clone();
         let ids = id.map(|id| vec![id]);

@@ -7,7 +7,6 @@ use outbox_store::{AdminStore, EventFilter, Store, StoreError};
 use uuid::Uuid;
 
 use crate::actions::PAGE_SIZE;
-use crate::actions::queues::job_queues;
 use crate::status::view::Configured;
 use crate::vocabulary::Vocabulary;
 
@@ -19,7 +18,7 @@ pub struct QueueKinds {
 
 impl QueueKinds {
     pub async fn load(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
-        let stored = job_queues(store).await?.into_iter().map(|queue| queue.name);
+        let stored = store.jobs().job_queues().await?.into_iter().map(|queue| queue.name);
         let with_workers: BTreeSet<_> = stored.chain(configured.job_queues).collect();
         let with_sink = configured.queues.into_iter().filter(|queue| !with_workers.contains(queue)).collect();
         Ok(Self { with_workers, with_sink })

@@ -34,7 +34,7 @@ pub(super) async fn page(
     Query(params): Query<BTreeMap<String, String>>,
 ) -> PageResult {
     let view = console.unlocked_view().await?;
-    let counts = async { with_timeout(console.store.routing()?.endpoint_counts()).await };
+    let counts = with_timeout(console.store.routing().endpoint_counts());
     let counts = counts.await.map_err(|error| console.error_page(error.into()))?;
     let names: Vec<_> = counts.iter().map(|counts| &counts.queue).collect();
     let form = context! { fields => params, names, states => EndpointState::ALL.map(EndpointState::name) };

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use outbox_admin::status::view::{Configured, View, with_timeout};
-use outbox_store::{AdminStore, Store, StoreError};
+use outbox_store::{Store, StoreError};
 use tokio::sync::{Mutex, watch};
 
 use super::auth::Auth;
@@ -51,10 +51,6 @@ impl Console {
         self.configured.borrow().clone()
     }
 
-    pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
-        outbox_admin::access::admin(&*self.store)
-    }
-
     /// Returns the cached snapshot, reloading it if it has expired.
     pub(super) async fn view(&self) -> Result<Arc<View>, StoreError> {
         let mut last = self.view.lock().await;
@@ -66,8 +62,7 @@ impl Console {
         let view = Arc::new(View::of(&*self.store, self.configured()).await?);
         // A failure must not hide the other pages. The Endpoints page reports it.
         if !view.is_locked
-            && let Ok(routing) = self.store.routing()
-            && let Ok(counts) = with_timeout(routing.endpoint_counts()).await
+            && let Ok(counts) = with_timeout(self.store.routing().endpoint_counts()).await
         {
             self.has_endpoints.store(!counts.is_empty(), Ordering::Relaxed);
         }

@@ -22,7 +22,6 @@ use crate::store::PostgresStore;
 /// The `[store.postgres]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// The schema that holds the outbox tables.
     pub schema: String,
@@ -43,7 +42,6 @@ pub struct Config {
 /// A connection pooler between the relay and a PostgreSQL server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Pooler {
     /// No pooler, or one that forwards startup parameters and gives each session its own server connection.
     #[default]
@@ -56,7 +54,6 @@ pub enum Pooler {
 /// How an idle relay detects new events on PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum WakeUp {
     /// Producers send a notification while the relay is idle.
     #[default]
@@ -158,6 +155,10 @@ impl Database for Config {
 
     fn may_come_up(&self) -> bool {
         true
+    }
+
+    fn checkpoint(&self) -> Option<Duration> {
+        None
     }
 }
 

@@ -4,6 +4,10 @@
 //! read in between. Each statement calls a database function. The migrations install these functions. The function
 //! names include a version, so that old and new relays can run side by side.
 //! `docs/internals/claim-protocol.md` describes the protocol.
+//!
+//! Applications can rely on [`Config`], [`PostgresOptions::from_url`] with the fields of its result, and
+//! [`PostgresStore::connect`]. Everything else is internal, and can change in any release.
+#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this crate is internal")]
 
 mod admin;
 mod adoption;

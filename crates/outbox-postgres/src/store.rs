@@ -136,18 +136,9 @@ impl Store for PostgresStore {
         policy: &QueuePolicy,
         claim: &Claim,
         verdicts: &[Verdict],
-    ) -> Result<Settled, StoreError> {
-        self.shared.settle(policy, claim, verdicts, 0).await
-    }
-
-    async fn settle_part(
-        &self,
-        policy: &QueuePolicy,
-        part: &Claim,
-        verdicts: &[Verdict],
         remaining: usize,
     ) -> Result<Settled, StoreError> {
-        self.shared.settle(policy, part, verdicts, remaining).await
+        self.shared.settle(policy, claim, verdicts, remaining).await
     }
 
     async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
@@ -156,10 +147,6 @@ impl Store for PostgresStore {
 
     async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError> {
         self.shared.sweep(policy).await
-    }
-
-    async fn recover_orphans(&self, policy: &QueuePolicy) -> Result<u64, StoreError> {
-        outbox_store::recover_in_parts(self, policy).await
     }
 
     async fn recover_some_orphans(
@@ -214,28 +201,28 @@ impl Store for PostgresStore {
         Ok(found)
     }
 
-    fn operate(&self) -> Option<&dyn AdminStore> {
-        Some(self)
+    fn operate(&self) -> &dyn AdminStore {
+        self
     }
 
-    fn jobs(&self) -> Option<&dyn JobStore> {
-        Some(&self.jobs)
+    fn jobs(&self) -> &dyn JobStore {
+        &self.jobs
     }
 
-    fn schedules(&self) -> Option<&dyn ScheduleStore> {
-        Some(&*self.shared)
+    fn schedules(&self) -> &dyn ScheduleStore {
+        &*self.shared
     }
 
-    fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
-        Ok(&*self.shared)
+    fn routing(&self) -> &dyn RoutingStore {
+        &*self.shared
     }
 
-    fn sources(&self) -> Result<&dyn SourceStore, StoreError> {
-        Ok(&*self.shared)
+    fn sources(&self) -> &dyn SourceStore {
+        &*self.shared
     }
 
-    fn adoptions(&self) -> Option<&dyn AdoptionStore> {
-        Some(&self.adopter)
+    fn adoptions(&self) -> &dyn AdoptionStore {
+        &self.adopter
     }
 
     async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {
@@ -258,5 +245,9 @@ impl Store for PostgresStore {
         self.adopter.close().await;
         self.shared.quick.close().await;
         self.shared.slow.close().await;
+    }
+
+    fn in_place(&self) -> Result<(), StoreError> {
+        Ok(())
     }
 }

@@ -6,10 +6,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures_util::future::OptionFuture;
 use outbox_sinks::internal::InternalSink;
 use outbox_sinks::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult};
-use outbox_store::jobs::JobStore;
 use outbox_store::routing::RoutingStore;
 use outbox_store::{Ordering, Published, Store, StoreError};
 use tokio::time::{Instant, timeout_at};
@@ -60,7 +58,7 @@ impl FanOut {
         progress: &Progress,
         mut accept: impl FnMut(usize, String),
     ) -> Result<(), StoreError> {
-        let store = self.store.routing()?;
+        let store = self.store.routing();
         let subscribers = self.subscribers(store, events).await?;
         let (mut copies, mut bytes, mut receipts) = (Vec::new(), 0, Vec::new());
         for routed in events {
@@ -96,7 +94,7 @@ impl FanOut {
 
     /// Runs the sink's statements without rows, which shows a missing table or privilege.
     async fn try_statements(&self) -> Result<(), StoreError> {
-        let store = self.store.routing()?;
+        let store = self.store.routing();
         for target in self.settings.targets.iter().filter(|target| target.tenant_header.is_some()) {
             store.subscriptions(&target.queue, Vec::new()).await?;
         }
@@ -174,8 +172,7 @@ impl InternalSink for FanOut {
         self.reach(deadline).await?;
         let queues: Vec<&str> = self.settings.targets.iter().map(|target| &*target.queue).collect();
         // A queue in `workers.queues` has its policy only in the database.
-        let stored = OptionFuture::from(self.store.jobs().map(JobStore::job_queues)).await;
-        for queue in stored.transpose().map_err(SendError::outage)?.unwrap_or_default() {
+        for queue in self.store.jobs().job_queues().await.map_err(SendError::outage)? {
             if queues.contains(&&*queue.name)
                 && queue.policy().is_ok_and(|policy| policy.published == Published::Delete)
             {

@@ -18,7 +18,6 @@ use crate::{connection, url};
 /// The `[store.sqlite]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// Which of the relay's commits are flushed to disk.
     pub synchronous: Synchronous,
@@ -97,5 +96,13 @@ impl Database for Config {
 
     fn may_come_up(&self) -> bool {
         false
+    }
+
+    fn check_settings(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn check_files(&self, _url: &str) -> Result<(), StoreError> {
+        Ok(())
     }
 }

@@ -26,7 +26,6 @@ const MIN_SQLITE_VERSION: i32 = 3_051_003;
 pub(crate) const APPLICATION_CHECKPOINT_PAGES: i64 = 1000;
 
 /// The threshold of the relay's own connections. It bounds the WAL if the application runs no checkpoints.
-#[doc(hidden)]
 pub const CHECKPOINT_PAGES: i64 = 3 * APPLICATION_CHECKPOINT_PAGES;
 
 /// The number of prepared statements cached per connection. This is enough for all statements in this crate.
@@ -36,7 +35,6 @@ const STATEMENT_CACHE_CAPACITY: usize = 128;
 const MAX_BUSY_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
 
 /// Fails if the linked SQLite has the WAL-reset bug.
-#[doc(hidden)]
 pub fn check_library() -> Result<(), String> {
     if rusqlite::version_number() >= MIN_SQLITE_VERSION {
         return Ok(());

@@ -13,6 +13,10 @@
 //! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
 //! limit is bound. A statement that reads `outbox_due` must repeat that index's upper bound, and puts its own bound
 //! first, without `BETWEEN`. Otherwise SQLite may scan up to the index's bound.
+//!
+//! Applications can rely on [`Config`], [`SqliteOptions::new`] with the fields of its result, and
+//! [`SqliteStore::open`]. Everything else is internal, and can change in any release.
+#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this crate is internal")]
 
 mod admin;
 mod adoption;

@@ -11,7 +11,6 @@ use crate::url::parse_path;
 /// Controls which of the relay's commits are flushed to disk. Claims and job heartbeats are always flushed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Synchronous {
     /// Only claims and job heartbeats are flushed. A power failure may roll back the most recently recorded
     /// delivery results, in which case the affected events are delivered again.
@@ -23,7 +22,6 @@ pub enum Synchronous {
 
 /// Options for [`crate::SqliteStore::open`].
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct SqliteOptions {
     /// The database file.
     pub path: PathBuf,

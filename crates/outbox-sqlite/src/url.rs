@@ -18,7 +18,6 @@ pub fn url_of_file(file: &Path) -> String {
 }
 
 /// Returns the file of a `sqlite:` URL, in which `~/` is the home directory. The error continues a sentence about the URL.
-#[doc(hidden)]
 pub fn file_of_url(url: &str) -> Result<PathBuf, String> {
     parse_path(&expand_home(url))
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use outbox_sqlite::{
     SqliteOptions, SqliteStore, migrations_sql, migrations_sql_after, migrations_sql_in_transaction,
 };
-use outbox_store::{Claimed, Payload, QueuePolicy, SchemaState, Settled, Store, StoreError, Verdict};
+use outbox_store::{
+    ClaimLimits, Claimed, Claimer, Payload, QueuePolicy, SchemaState, Settled, Store, StoreError, Verdict,
+};
 use rusqlite::Connection;
 use tempfile::TempDir;
 
@@ -55,6 +57,10 @@ fn insert(conn: &Connection, key: &str, payload: impl rusqlite::ToSql) -> i64 {
     conn.last_insert_rowid()
 }
 
+async fn claim_batch(claimer: &mut Box<dyn Claimer>) -> Result<Claimed, StoreError> {
+    Ok(claimer.claim(ClaimLimits::of(&policy())).await?.claimed)
+}
+
 fn policy() -> Arc<QueuePolicy> {
     Arc::new(QueuePolicy::named("default"))
 }
@@ -87,7 +93,7 @@ async fn errors_for_unusable_files_suggest_a_fix() {
 async fn the_error_for_missing_tables_suggests_migrating() {
     let database = Database::new();
     let store = SqliteStore::open(database.options()).await.expect("open");
-    let error = store.claimer(policy()).claim().await.expect_err("no tables");
+    let error = claim_batch(&mut store.claimer(policy())).await.expect_err("no tables");
     assert!(matches!(&error, StoreError::Unfit(text) if text.contains("outbox migrate up")), "{error:?}");
 }
 
@@ -239,12 +245,12 @@ async fn older_tables_are_migrated_with_their_rows() {
     );
     assert_eq!(store.migrate().await.expect("migrate"), Vec::from_iter(2..=latest_version()));
     conn.execute(old, [uuid::Uuid::nil().to_string()]).expect_err("the current schema rejects the nil UUID");
-    let Claimed::Rows(claim) = store.claimer(policy()).claim().await.expect("claim") else {
+    let Claimed::Rows(claim) = claim_batch(&mut store.claimer(policy())).await.expect("claim") else {
         panic!("no rows")
     };
     assert!(claim.events[0].id.is_nil());
     let published = Verdict::Published { receipt: None };
-    assert_eq!(store.settle(&policy(), &claim, &[published]).await.expect("settle"), Settled::Done);
+    assert_eq!(store.settle(&policy(), &claim, &[published], 0).await.expect("settle"), Settled::Done);
 }
 
 /// If the store kept running after its file was replaced, it would corrupt the replacement file and never see
@@ -290,7 +296,7 @@ async fn the_store_stops_when_its_file_is_replaced_or_deleted() {
         for error in [
             store.in_place().expect_err(expected),
             store.checkpoint().await.expect_err(expected),
-            store.claimer(policy()).claim().await.expect_err(expected),
+            claim_batch(&mut store.claimer(policy())).await.expect_err(expected),
         ] {
             let unfit = matches!(error, StoreError::Unfit(_));
             assert!(unfit && error.to_string().contains(expected), "{expected}: {error}");
@@ -360,7 +366,7 @@ async fn text_payloads_are_preserved_and_only_valid_json_is_marked_as_json() {
     insert(&conn, "none", rusqlite::types::Null);
     raw("22ff22");
     raw("610062");
-    let Claimed::Rows(claim) = store.claimer(policy()).claim().await.expect("claim") else {
+    let Claimed::Rows(claim) = claim_batch(&mut store.claimer(policy())).await.expect("claim") else {
         panic!("no rows")
     };
     let payloads: Vec<_> = claim.events.iter().map(|event| event.payload.clone()).collect();
@@ -378,19 +384,19 @@ async fn text_payloads_are_preserved_and_only_valid_json_is_marked_as_json() {
     let retry = Verdict::Retry { after: Duration::ZERO, error: "no".to_owned() };
     let verdicts: Vec<_> =
         (0..6).map(|n| if n < 4 { Verdict::Published { receipt: None } } else { retry.clone() }).collect();
-    store.settle(&policy(), &claim, &verdicts).await.expect("settle");
+    store.settle(&policy(), &claim, &verdicts, 0).await.expect("settle");
     let published = Verdict::Published { receipt: None };
     let mut claimer = store.claimer(policy());
     for seq in [5, 6] {
         let claim = loop {
-            match claimer.claim().await.expect("claim") {
+            match claim_batch(&mut claimer).await.expect("claim") {
                 Claimed::Rows(claim) => break claim,
                 Claimed::Busy | Claimed::Empty { .. } => tokio::task::yield_now().await,
                 other => panic!("{other:?}"),
             }
         };
         assert_eq!(claim.events.iter().map(|event| event.seq).collect::<Vec<_>>(), [seq]);
-        store.settle(&policy(), &claim, std::slice::from_ref(&published)).await.expect("settle");
+        store.settle(&policy(), &claim, std::slice::from_ref(&published), 0).await.expect("settle");
     }
 }
 
@@ -401,9 +407,9 @@ async fn an_idle_claimer_wakes_on_application_commits_but_not_on_settles() {
     let conn = database.application();
     insert(&conn, "1", "{}");
     let mut claimer = store.claimer(policy());
-    let Claimed::Rows(claim) = claimer.claim().await.expect("claim") else { panic!("no rows") };
-    store.settle(&policy(), &claim, &[Verdict::Published { receipt: None }]).await.expect("settle");
-    assert!(matches!(claimer.claim().await.expect("claim"), Claimed::Empty { next_due: None }));
+    let Claimed::Rows(claim) = claim_batch(&mut claimer).await.expect("claim") else { panic!("no rows") };
+    store.settle(&policy(), &claim, &[Verdict::Published { receipt: None }], 0).await.expect("settle");
+    assert!(matches!(claim_batch(&mut claimer).await.expect("claim"), Claimed::Empty { next_due: None }));
     let at_most = Duration::from_millis(50);
     let started = std::time::Instant::now();
     claimer.wait(at_most).await;
@@ -413,7 +419,7 @@ async fn an_idle_claimer_wakes_on_application_commits_but_not_on_settles() {
     let waiting = tokio::spawn(async move {
         sender.send(()).expect("the receiver is alive");
         claimer.wait(Duration::from_secs(3600)).await;
-        claimer.claim().await
+        claim_batch(&mut claimer).await
     });
     receiver.await.expect("started");
     insert(&conn, "2", "{}");
@@ -426,10 +432,10 @@ async fn a_claimer_waiting_for_rows_in_flight_wakes_when_they_are_settled() {
     let store = database.store().await;
     insert(&database.application(), "1", "{}");
     let (mut first, mut second) = (store.claimer(policy()), store.claimer(policy()));
-    let Claimed::Rows(claim) = first.claim().await.expect("claim") else { panic!("no rows") };
-    assert!(matches!(second.claim().await.expect("claim"), Claimed::Held));
+    let Claimed::Rows(claim) = claim_batch(&mut first).await.expect("claim") else { panic!("no rows") };
+    assert!(matches!(claim_batch(&mut second).await.expect("claim"), Claimed::Held));
     let settle = async {
-        store.settle(&policy(), &claim, &[Verdict::Published { receipt: None }]).await.expect("settle");
+        store.settle(&policy(), &claim, &[Verdict::Published { receipt: None }], 0).await.expect("settle");
     };
     tokio::join!(second.wait(Duration::from_secs(3600)), settle);
 }
@@ -444,10 +450,10 @@ async fn a_claimer_waiting_for_rows_in_flight_wakes_when_a_row_becomes_due() {
         VALUES ('T', '2', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER) + 300)";
     conn.execute(later, []).expect("insert");
     let mut claimer = store.claimer(policy());
-    let Claimed::Rows(first) = claimer.claim().await.expect("claim") else { panic!("no rows") };
-    assert!(matches!(claimer.claim().await.expect("claim"), Claimed::Held));
+    let Claimed::Rows(first) = claim_batch(&mut claimer).await.expect("claim") else { panic!("no rows") };
+    assert!(matches!(claim_batch(&mut claimer).await.expect("claim"), Claimed::Held));
     claimer.wait(Duration::from_secs(3600)).await;
-    let Claimed::Rows(second) = claimer.claim().await.expect("claim") else { panic!("no rows") };
+    let Claimed::Rows(second) = claim_batch(&mut claimer).await.expect("claim") else { panic!("no rows") };
     assert_eq!((first.events[0].seq, second.events[0].seq), (1, 2));
 }
 
@@ -460,16 +466,16 @@ async fn a_held_write_lock_is_reported_after_the_busy_timeout() {
     let conn = database.application();
     conn.execute_batch("BEGIN IMMEDIATE").expect("begin");
     insert(&conn, "1", "{}");
-    let error = store.claimer(policy()).claim().await.expect_err("locked");
+    let error = claim_batch(&mut store.claimer(policy())).await.expect_err("locked");
     assert!(matches!(&error, StoreError::Conflict(_)), "{error:?}");
     assert!(error.to_string().contains("store.sqlite.busy_timeout"), "{error}");
     assert!(!store.stats().await.expect("readers do not wait").is_empty());
-    let operate = store.operate().expect("operate");
+    let operate = store.operate();
     assert!(operate.sessions().await.expect("sessions").iter().any(|session| session.locks_table));
 
     let patient = SqliteStore::open(database.options()).await.expect("open");
     let mut claimer = patient.claimer(policy());
-    let claiming = tokio::spawn(async move { claimer.claim().await });
+    let claiming = tokio::spawn(async move { claim_batch(&mut claimer).await });
     conn.execute_batch("COMMIT").expect("commit");
     assert!(matches!(claiming.await.expect("claim").expect("claim"), Claimed::Rows(_)));
     assert_eq!(operate.sessions().await.expect("sessions"), []);
@@ -485,7 +491,7 @@ async fn a_cancelled_call_leaves_no_transaction_open() {
     }
     let mut claimer = store.claimer(policy());
     for polls in 0..20 {
-        let mut claim = Box::pin(claimer.claim());
+        let mut claim = Box::pin(claim_batch(&mut claimer));
         for _ in 0..polls {
             if futures_util::poll!(&mut claim).is_ready() {
                 break;
@@ -506,12 +512,16 @@ async fn parked_rows_are_claimed_when_a_queue_becomes_unordered() {
     insert(&conn, "1", "{}");
     insert(&conn, "1", "{}");
     let mut ordered = store.claimer(Arc::new(QueuePolicy { batch: 1, ..QueuePolicy::named("default") }));
-    let Claimed::Rows(claim) = ordered.claim().await.expect("claim") else { panic!("no rows") };
+    let Claimed::Rows(claim) = claim_batch(&mut ordered).await.expect("claim") else { panic!("no rows") };
     let retry = Verdict::Retry { after: Duration::from_secs(3600), error: "no".to_owned() };
-    store.settle(&policy(), &claim, &[retry]).await.expect("settle");
-    assert!(matches!(ordered.claim().await.expect("claim"), Claimed::Busy), "the follower is parked");
+    store.settle(&policy(), &claim, &[retry], 0).await.expect("settle");
+    assert!(
+        matches!(claim_batch(&mut ordered).await.expect("claim"), Claimed::Busy),
+        "the follower is parked"
+    );
     let unordered = QueuePolicy { ordering: outbox_store::Ordering::None, ..QueuePolicy::named("default") };
-    let Claimed::Rows(claim) = store.claimer(Arc::new(unordered)).claim().await.expect("claim") else {
+    let Claimed::Rows(claim) = claim_batch(&mut store.claimer(Arc::new(unordered))).await.expect("claim")
+    else {
         panic!("no rows")
     };
     assert_eq!(claim.events.iter().map(|event| event.seq).collect::<Vec<_>>(), [2]);
@@ -643,5 +653,5 @@ async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
     assert_eq!(writer.pragma_query_value(None, "user_version", |row| row.get(0)), Ok(-7));
     insert(&writer, "k", "{}");
     assert!(wal_bytes().await > 0, "a small WAL is kept");
-    assert!(matches!(store.claimer(policy()).claim().await, Ok(Claimed::Rows(_))));
+    assert!(matches!(claim_batch(&mut store.claimer(policy())).await, Ok(Claimed::Rows(_))));
 }

@@ -26,10 +26,7 @@ pub trait AdoptionStore: Send + Sync {
     async fn count_rows(&self, table: &str, condition: &str) -> Result<u64, StoreError>;
 
     /// Evaluates SQL expressions over a table, and returns their values as text. `clauses` follows the `FROM` clause.
-    async fn select(&self, table: &str, values: &[&str], clauses: &str) -> Result<Vec<TextRow>, StoreError> {
-        let _ = (table, values, clauses);
-        Ok(Vec::new())
-    }
+    async fn select(&self, table: &str, values: &[&str], clauses: &str) -> Result<Vec<TextRow>, StoreError>;
 
     /// Copies the last [`SAMPLE_SIZE`] rows that meet `condition` in a transaction that is rolled back. Returns each
     /// event as a claim would, with its queue.
@@ -38,16 +35,10 @@ pub trait AdoptionStore: Send + Sync {
         table: &SourceTable,
         mapping: &Mapping,
         condition: &str,
-    ) -> Result<Vec<(String, Event)>, StoreError> {
-        let _ = (table, mapping, condition);
-        Ok(Vec::new())
-    }
+    ) -> Result<Vec<(String, Event)>, StoreError>;
 
     /// Returns the condition that a column, whose type is `kind`, would delay an event if it were its `available_at`.
-    fn is_future(&self, column: &str, kind: &str) -> String {
-        let _ = (column, kind);
-        "false".to_owned()
-    }
+    fn is_future(&self, column: &str, kind: &str) -> String;
 
     /// Returns a script that has the same effect as [`Self::adopt`].
     async fn adoption_script(&self, table: &SourceTable, mapping: &Mapping) -> Result<String, StoreError>;
@@ -73,7 +64,6 @@ pub const TRIGGER_VERSION: &str = "-- Created by outbox adopt, trigger version 2
 
 /// A table of the application.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SourceTable {
     /// The name in the form that `outbox adopt` accepts. On PostgreSQL, it is qualified and quoted.
     pub name: String,
@@ -111,7 +101,6 @@ impl SourceTable {
 
 /// How the rows of a source table become events. All values are SQL that refers to the table's columns.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Mapping {
     /// The expression for each column of `outbox_tasks`. The keys are from [`COLUMNS`].
     pub columns: BTreeMap<&'static str, String>,
@@ -202,7 +191,6 @@ pub const MIN_UNIX_MILLIS: i64 = 100_000_000_000;
 
 /// The state in which a row enters the outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ImportAs {
     /// An event to deliver.
     Pending,
@@ -303,7 +291,6 @@ impl<'a> Insert<'a> {
 
 /// The result of an adoption.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Imported {
     /// The number of imported dead letters.
     pub failed: u64,
@@ -317,7 +304,6 @@ pub struct Imported {
 
 /// The field of [`Imported`] that a statement's row count belongs to.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Counts {
     /// [`Imported::failed`]
     Failed,
@@ -343,7 +329,6 @@ impl Imported {
 
 /// A row of `outbox_adoptions`, and the state of its trigger.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Adoption {
     /// The [`SourceTable::name`] at the time of the adoption.
     pub table: String,

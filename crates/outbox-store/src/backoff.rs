@@ -4,7 +4,6 @@ use std::time::Duration;
 
 /// Computes the delays between retries of an operation that keeps failing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct ExponentialBackoff {
     /// The delay after the first failure, before jitter is applied.
     pub first: Duration,

@@ -8,7 +8,6 @@ use crate::{Event, QueuePolicy, StoreError};
 
 /// A batch of events that one relay owns until it settles them or its lease expires.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Claim {
     /// A random number that identifies the claim. The transaction that records the outcomes must also delete
     /// the claim record with this token. If the record is already gone, the relay no longer owns the events.
@@ -50,9 +49,7 @@ impl Claim {
 }
 
 /// The maximum size of one claim, which the relay derives from the sink's free capacity.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClaimLimits {
     /// The maximum number of events, from 1 to the queue's `batch`.
     pub rows: u32,
@@ -91,7 +88,6 @@ impl ClaimLimits {
 
 /// The result of trying to claim events.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Claimed {
     /// Events were claimed and can be delivered.
     Rows(Claim),
@@ -113,9 +109,7 @@ pub enum Claimed {
 }
 
 /// The result of a claim, with the facts that tell the relay when to claim again.
-#[doc(hidden)]
 #[derive(Debug)]
-#[expect(clippy::exhaustive_structs, reason = "this type is internal")]
 pub struct ClaimOutcome {
     /// The events, or why there are none.
     pub claimed: Claimed,
@@ -139,9 +133,7 @@ impl ClaimOutcome {
 }
 
 /// What a claim has left in its queue. Events that are due later or wait for a blocking event do not count.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remainder {
     /// Another claim may find events at once.
     Claimable,
@@ -153,7 +145,6 @@ pub enum Remainder {
 
 /// The outcome to record for one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Verdict {
     /// The sink acknowledged that it stored the event durably.
     Published {
@@ -199,7 +190,6 @@ impl Verdict {
 
 /// The result of settling a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Settled {
     /// The verdict of every event was recorded.
     Done,

@@ -15,7 +15,6 @@ pub type ReadAgain = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
 /// A database connection URL, with an optional callback that rereads the URL after a password change.
 #[derive(Clone)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Address {
     /// The connection URL, including any password.
     pub url: String,
@@ -41,9 +40,7 @@ pub trait Database: Send + Sync {
     /// # Errors
     ///
     /// Returns an error that names the invalid setting and its allowed values.
-    fn check_settings(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
+    fn check_settings(&self) -> Result<(), StoreError>;
 
     /// Normalizes a user-supplied URL into the form that the store parses.
     ///
@@ -51,9 +48,7 @@ pub trait Database: Send + Sync {
     ///
     /// Returns an error if the URL would be misread, for example because its password contains an unescaped
     /// `/`.
-    fn understood(&self, url: &str) -> Result<String, StoreError> {
-        Ok(url.to_owned())
-    }
+    fn understood(&self, url: &str) -> Result<String, StoreError>;
 
     /// Validates a URL without connecting, and returns a warning for each part of it that has no effect.
     ///
@@ -64,20 +59,14 @@ pub trait Database: Send + Sync {
 
     /// Describes the database that `url` selects, including the parts that come from the environment, such as
     /// the working directory or `PGHOST`. The text never contains a password.
-    ///
-    /// The default implementation returns `None`, and commands then display the URL.
-    fn location(&self, _url: &str) -> Option<String> {
-        None
-    }
+    fn location(&self, url: &str) -> Option<String>;
 
     /// Checks the additional files that a URL refers to, such as TLS certificates.
     ///
     /// # Errors
     ///
     /// Returns an error that names the unusable file and the cause.
-    fn check_files(&self, _url: &str) -> Result<(), StoreError> {
-        Ok(())
-    }
+    fn check_files(&self, url: &str) -> Result<(), StoreError>;
 
     /// Opens the store for the relay named `relay`.
     ///
@@ -106,9 +95,7 @@ pub trait Database: Send + Sync {
     fn migrations_sql(&self, after: i64, transaction: bool) -> Result<String, StoreError>;
 
     /// Returns the interval between WAL checkpoints, or `None` if the relay should not run any.
-    fn checkpoint(&self) -> Option<Duration> {
-        None
-    }
+    fn checkpoint(&self) -> Option<Duration>;
 
     /// Returns whether the relay should wait for an unavailable database. Waiting helps if a database server
     /// is still starting. It does not help if a database file cannot be opened.

@@ -6,7 +6,6 @@
 /// may have succeeded even though its response was lost. If that happens while claiming or settling, lease
 /// expiry recovers any events that remain in flight.
 #[derive(Debug, thiserror::Error)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum StoreError {
     /// The database is unreachable, rejected the connection, or timed out.
     #[error("database unavailable: {0}")]
@@ -38,7 +37,6 @@ impl StoreError {
 /// required feature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Refused(pub String);
 
 impl From<Refused> for StoreError {

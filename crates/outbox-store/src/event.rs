@@ -8,12 +8,10 @@ use uuid::Uuid;
 ///
 /// Only the store that created the value can interpret it. It is valid only for the claim that returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct RowRef(pub u64);
 
 /// The body of an event, byte for byte as the application wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Payload {
     /// JSON text. On SQLite, this is any text payload that is valid JSON.
     Json(Bytes),
@@ -61,7 +59,6 @@ impl Payload {
 
 /// A claimed row of `outbox_tasks`.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Event {
     /// The event's unique id, which consumers use for deduplication.
     pub id: Uuid,
@@ -118,13 +115,11 @@ impl Event {
     ///
     /// This replaces `headers` with a marker. The marker is invalid JSON, so even code that does not check
     /// for it rejects the event.
-    #[doc(hidden)]
     pub fn mark_unreadable(&mut self, column: &str) {
         self.headers = Some(format!("{UNREADABLE_PREFIX}{column}"));
     }
 
     /// Returns the column name that was passed to [`Self::mark_unreadable`], if any.
-    #[doc(hidden)]
     #[must_use]
     pub fn unreadable_column(&self) -> Option<&str> {
         self.headers.as_deref()?.strip_prefix(UNREADABLE_PREFIX)

@@ -52,7 +52,6 @@ impl RateLimit {
     }
 }
 
-#[doc(hidden)]
 impl RateLimit {
     /// Returns the count, and the period in seconds.
     #[must_use]
@@ -69,7 +68,6 @@ impl RateLimit {
 
 /// The dimensions of a queue's token bucket. `outbox_admit_v1` computes the same values on PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct TokenBucket {
     /// The number of tokens that the bucket gains per second.
     pub rate: f64,
@@ -154,7 +152,6 @@ impl LimitSetting for RateLimit {
 
 /// The number in a `rate_burst` setting.
 #[derive(Clone, Copy, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RateBurst(pub u32);
 
 impl LimitSetting for RateBurst {
@@ -170,7 +167,6 @@ impl LimitSetting for RateBurst {
 /// The time in an `alert_after_waiting` or `alert_after_running` setting.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(transparent)]
-#[non_exhaustive]
 pub struct AlertTime(#[serde(with = "duration::or_forever")] pub Duration);
 
 impl LimitSetting for AlertTime {
@@ -235,7 +231,6 @@ pub mod or_off {
 
 /// The limits of one queue. The default is no limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QueueLimits {
     /// The maximum number of claimed events or running jobs.
     pub max_in_flight: Option<u32>,
@@ -308,7 +303,6 @@ impl fmt::Display for QueueLimits {
 
 /// Limits that an operator has set in place of the configured ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "this type is internal")]
 pub struct LimitOverride {
     /// The limits that the operator has set. The configured ones apply where it has none.
     pub limits: QueueLimits,
@@ -322,7 +316,6 @@ pub struct LimitOverride {
 
 /// A request to replace a queue's override.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "this type is internal")]
 pub struct LimitChange {
     /// The queue's name.
     pub queue: String,
@@ -340,7 +333,6 @@ pub struct LimitChange {
 
 /// A queue's stored limits and the state of its token bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LimitedQueue {
     /// The queue's name.
     pub queue: String,

@@ -2,7 +2,6 @@
 
 /// How the database schema compares with the version that this binary requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum SchemaState {
     /// The outbox tables do not exist.
     Missing,

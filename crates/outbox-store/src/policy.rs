@@ -12,7 +12,6 @@ const NEVER_BLOCKING_TYPES: [&str; 2] = ["outbox-schedule", KEYLESS_JOB_TYPE];
 /// Whether a queue delivers the events of each ordering key in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Ordering {
     /// Events with the same `aggregate_type` and `aggregate_id` are delivered in `seq` order.
     #[default]
@@ -25,7 +24,6 @@ pub enum Ordering {
 /// What happens to an event's row after the sink acknowledges the event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Published {
     /// The row gets the status PUBLISHED and the sink's receipt. It is deleted after the `keep_for` period.
     #[default]
@@ -37,7 +35,6 @@ pub enum Published {
 /// How a dead letter affects later events with the same ordering key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum OnFailed {
     /// Later events continue to be delivered.
     Skip,
@@ -49,7 +46,6 @@ pub enum OnFailed {
 /// The queue settings that a store needs. They come from the configuration and do not change while the relay
 /// runs.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct QueuePolicy {
     /// The queue's name, as in the `queue` column.
     pub name: String,

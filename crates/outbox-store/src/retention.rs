@@ -6,7 +6,6 @@ use crate::QueuePolicy;
 
 /// The position of a retention scan. Each store defines its own scan order, and the encoding of the position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PurgeCursor {
     /// Whether the scan reads the dead letters. Otherwise it reads the delivered, discarded and cancelled events.
     pub dead_letters: bool,
@@ -36,7 +35,6 @@ impl PurgeCursor {
 
 /// The result of one batch of a retention scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PurgeBatch {
     /// The number of rows that were deleted.
     pub deleted: u64,

@@ -27,7 +27,6 @@ impl Default for RetryPolicy {
     }
 }
 
-#[doc(hidden)]
 impl RetryPolicy {
     /// The upper limit for all delays, so that adding a delay to a database timestamp cannot overflow.
     pub const MAX_DELAY: Duration = Duration::from_hours(365 * 24);

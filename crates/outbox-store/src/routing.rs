@@ -265,9 +265,7 @@ pub trait RoutingStore: Send + Sync {
 
     /// Returns a warning for each role whose relays cannot update endpoints because of row-level security. It
     /// also works on an outdated schema.
-    async fn policy_warnings(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn policy_warnings(&self) -> Result<Vec<String>, StoreError>;
 
     /// Returns up to `limit` lines of a queue in the order of their ids, starting at `from`.
     async fn lines(&self, queue: &str, from: LineId, limit: u32) -> Result<Vec<Line>, StoreError>;

@@ -6,7 +6,6 @@ use serde::Serialize;
 
 /// Statistics for one queue. Counts are exact up to a limit that each store documents.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct QueueStats {
     /// The queue's name.
     pub queue: String,

@@ -4,7 +4,6 @@ use uuid::Uuid;
 
 /// An event that became a dead letter because its lease expired too often.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct SweptRow {
     /// The event's id.
     pub id: Uuid,
@@ -16,7 +15,6 @@ pub struct SweptRow {
 
 /// The result of recovering one expired claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Swept {
     /// The claim's token.
     pub token: i64,
@@ -42,7 +40,6 @@ pub const HEADLESS_KEYS: i32 = 2;
 /// A cursor for resuming a scan for orphans, which are PROCESSING rows without a claim. Each store defines
 /// its own scan order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct OrphansFrom {
     /// The current step of the scan. Each step reads a different category of rows.
     pub step: i32,
@@ -56,7 +53,6 @@ pub struct OrphansFrom {
 
 /// The result of a SQLite write-ahead log (WAL) checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct WalCheckpoint {
     /// The number of frames in the WAL.
     pub wal_frames: u64,

@@ -5,6 +5,9 @@
 //!
 //! Any number of relays can sweep concurrently. An error never stops the relay: the sweeper logs it, counts
 //! it in a metric, and retries in the next round.
+//!
+//! This crate is internal and has no stable API.
+#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this crate is internal")]
 
 mod report;
 mod requests;
@@ -12,6 +15,5 @@ mod retention_scan;
 mod rounds;
 
 pub use report::SweepReport;
-#[doc(hidden)]
 pub use requests::SweepRequests;
 pub use rounds::{Sweeper, SweeperSettings};

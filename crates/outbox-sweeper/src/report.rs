@@ -4,7 +4,6 @@ use serde::Serialize;
 
 /// The work done in one or more sweep rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct SweepReport {
     /// The number of expired claims that were recovered.
     pub expired_claims: u64,

@@ -35,7 +35,6 @@ const MAX_CONFLICT_ATTEMPTS: u32 = 3;
 
 /// The sweeper's schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct SweeperSettings {
     /// The interval between rounds. It varies randomly by ±20%, so that relays do not all sweep at the same
     /// time.
@@ -105,14 +104,12 @@ impl Sweeper {
     }
 
     /// Calls `handler` in every round with each queue's name and error, if any. The name is empty for the checkpoint.
-    #[doc(hidden)]
     #[must_use]
     pub fn on_result(self, handler: impl Fn(&str, Option<&StoreError>) + Send + Sync + 'static) -> Self {
         Self { on_result: Box::new(handler), ..self }
     }
 
     /// Returns a handle whose requests [`Self::run`] serves between its rounds.
-    #[doc(hidden)]
     pub fn accept_requests(&mut self) -> SweepRequests {
         let sender;
         (sender, self.requests) = mpsc::unbounded_channel();

@@ -9,7 +9,6 @@ use std::time::Duration;
 use outbox_runtime::jobs::runner::Runner;
 use outbox_runtime::settings::{host_and_pid, name_problem};
 use outbox_store::Store;
-use outbox_store::jobs::JobStore;
 use tokio_util::sync::CancellationToken;
 
 use crate::connect::connect;
@@ -66,7 +65,7 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
     /// Adds a queue to serve.
     pub fn queue(mut self, queue: Queue<S>) -> Self {
         self.problems.extend(queue.problems());
-        let schema = self.store.jobs().and_then(JobStore::quoted_schema).map(Arc::from);
+        let schema = self.store.jobs().quoted_schema().map(Arc::from);
         let queue = queue.into_runner(self.state.clone(), schema);
         if self.runner.queues.iter().any(|other| other.name == queue.name) {
             self.problems

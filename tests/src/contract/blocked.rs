@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use super::{
-    Available, Block, Harness, NewRow, Relay, Row, When, insert, labels, published, release, retry, row,
+    Available, Block, Harness, NewRow, Relay, Row, StoreExt, When, insert, labels, published, release, retry,
+    row,
 };
 use outbox_store::{Claimed, Event, Ordering, Verdict};
 

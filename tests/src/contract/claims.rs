@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Available, Harness, Relay, When, insert, labels, row};
+use super::{Available, Harness, Relay, StoreExt, When, insert, labels, row};
 use outbox_store::Claimed;
 
 /// Checks that claiming from an empty queue returns `Empty` with no due time.
@@ -309,7 +309,7 @@ pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
     let policy = std::sync::Arc::new(outbox_store::QueuePolicy::named("default"));
     let store = h.store().await;
     store.register_queues(&["default"]).await.expect("register");
-    let mut claimer = store.claimer(policy);
+    let mut claimer = store.batch_claimer(policy);
     assert!(matches!(claimer.claim().await.expect("claim"), Claimed::Empty { next_due: None }));
     let waiting = tokio::spawn(async move {
         let deadline = std::time::Instant::now() + Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Available, Harness, NewRow, Relay, insert, labels, published, release, retry, row};
+use super::{Available, Harness, NewRow, Relay, StoreExt, insert, labels, published, release, retry, row};
 use outbox_store::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreError, Verdict};
 
 /// Checks that a relay cannot record outcomes once its expired claim has been recovered. This must hold both

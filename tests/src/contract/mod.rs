@@ -10,6 +10,7 @@
 mod harness;
 mod relay;
 mod row;
+mod shortcuts;
 
 pub mod blocked;
 pub mod bytes;
@@ -25,6 +26,7 @@ pub mod verdicts;
 pub use harness::{Harness, Writer, insert};
 pub use relay::{Relay, labels, partition, published, release, retry};
 pub use row::{Available, Block, NewRow, Row, When, row};
+pub use shortcuts::{BatchClaimer, StoreExt};
 
 /// Calls `$each!(module, case)` for every case of the contract.
 #[macro_export]

@@ -20,7 +20,7 @@ fn failed() -> Verdict {
 }
 
 fn admin(relay: &Relay) -> &dyn AdminStore {
-    relay.store.operate().expect("the store should implement AdminStore")
+    relay.store.operate()
 }
 
 async fn find(relay: &Relay, filter: &EventFilter) -> Vec<StoredEvent> {

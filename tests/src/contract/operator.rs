@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::{Harness, Relay, When, insert, published, release, retry, row};
+use super::{Harness, Relay, StoreExt, When, insert, published, release, retry, row};
 use outbox_store::{DISCARDED, FailedEvent, OnFailed, Ordering, QueueStats, SchemaState, Selection, Verdict};
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::harness::Harness;
+use super::shortcuts::{BatchClaimer, StoreExt};
 use outbox_store::{
-    Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Remainder, Settled, Store, StoreError, Swept,
-    Verdict,
+    Claim, ClaimLimits, Claimed, Event, QueuePolicy, Remainder, Settled, Store, StoreError, Swept, Verdict,
 };
 
 /// How long to retry a busy or conflicting operation before failing the test.
@@ -20,7 +20,7 @@ pub struct Relay {
     pub policy: Arc<QueuePolicy>,
     /// The mutex is never locked. It exists only to make `Relay` implement `Sync`, because a `Claimer` is
     /// not required to be `Sync`.
-    claimer: Mutex<Box<dyn Claimer>>,
+    claimer: Mutex<BatchClaimer>,
     limits: Option<ClaimLimits>,
     remainder: Remainder,
 }
@@ -83,7 +83,7 @@ impl Relay {
     /// Creates a relay on an existing store.
     #[must_use]
     pub fn on(store: Arc<dyn Store>, policy: Arc<QueuePolicy>) -> Self {
-        let claimer = Mutex::new(store.claimer(Arc::clone(&policy)));
+        let claimer = Mutex::new(store.batch_claimer(Arc::clone(&policy)));
         Self { store, policy, claimer, limits: None, remainder: Remainder::Claimable }
     }
 
@@ -94,7 +94,7 @@ impl Relay {
 
     /// Simulates a crash by discarding the claimer's state. Open claims remain in the database.
     pub fn crash(&mut self) {
-        self.claimer = Mutex::new(self.store.claimer(Arc::clone(&self.policy)));
+        self.claimer = Mutex::new(self.store.batch_claimer(Arc::clone(&self.policy)));
     }
 
     /// Tries to claim once, without retrying.
@@ -190,7 +190,7 @@ impl Relay {
     pub async fn try_settle(&self, claim: &Claim, verdicts: &[Verdict]) -> Settled {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
-            match self.store.settle(&self.policy, claim, verdicts).await {
+            match self.store.settle(&self.policy, claim, verdicts, 0).await {
                 Ok(settled) => return settled,
                 Err(StoreError::Conflict(_)) if Instant::now() < deadline => {}
                 Err(error) => panic!("settle: {error}"),

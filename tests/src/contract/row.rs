@@ -8,7 +8,6 @@ use outbox_store::Payload;
 
 /// When a test row becomes available for delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum When {
     /// Immediately: `available_at` is NULL.
     Now,
@@ -23,7 +22,6 @@ pub enum When {
 /// A row as an application inserts it.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the fields mirror the table's columns")]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct NewRow {
     pub id: Uuid,
     pub queue: String,
@@ -98,7 +96,6 @@ impl NewRow {
 
 /// The meaning of a stored row's `available_at` column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Available {
     /// The column is NULL, so the row has no delay.
     Ready,
@@ -113,7 +110,6 @@ pub enum Available {
 /// A row as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields mirror the table's columns")]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Row {
     pub id: Uuid,
     pub seq: i64,
@@ -137,7 +133,6 @@ pub struct Row {
 /// A row of `outbox_blocked_keys`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields mirror the table's columns")]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Block {
     pub key: String,
     pub hold_after: i64,

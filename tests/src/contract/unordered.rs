@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Available, Harness, Relay, When, insert, labels, published, release, retry, row};
+use super::{Available, Harness, Relay, StoreExt, When, insert, labels, published, release, retry, row};
 use outbox_store::{Claimed, Ordering};
 
 async fn unordered(h: &dyn Harness, batch: u32) -> Relay {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Available, Harness, Relay, When, insert, published, release, retry, row};
+use super::{Available, Harness, Relay, StoreExt, When, insert, published, release, retry, row};
 use outbox_store::{OnFailed, Published, Verdict};
 
 fn failed(error: &str) -> Verdict {

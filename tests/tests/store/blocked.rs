@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::{Claim, Claimed, Published, QueuePolicy, Settled, Store, Verdict};
-use outbox_tests::contract::{Available, Harness, Relay, insert, retry, row};
+use outbox_tests::contract::{Available, Harness, Relay, StoreExt, insert, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{Connection, PgConnection};
@@ -84,13 +84,13 @@ async fn deliver(url: &str, blocked: bool) {
     let mut policy = QueuePolicy::named("default");
     policy.published = Published::Delete;
     let policy = Arc::new(policy);
-    let mut claimer = store.claimer(Arc::clone(&policy));
+    let mut claimer = store.batch_claimer(Arc::clone(&policy));
     let mut delivered = 0;
     while delivered < rows() {
         match claimer.claim().await.expect("claim") {
             Claimed::Rows(claim) => {
                 let verdicts = verdicts(&claim, blocked);
-                assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
+                assert_eq!(store.settle(&policy, &claim, &verdicts, 0).await.expect("settle"), Settled::Done);
                 delivered += claim.events.iter().filter(|event| event.aggregate_id != HOT_KEY).count();
             }
             // The claim found only rows of the blocked key, so it parked them and returned no events.

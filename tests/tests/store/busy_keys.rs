@@ -149,7 +149,7 @@ async fn a_parked_backlog_still_counts_toward_the_oldest_age() {
 
 async fn publish_part(relay: &Relay, part: &Claim, rest: &Claim) {
     let verdicts = vec![published(); part.events.len()];
-    let settled = relay.store.settle_part(&relay.policy, part, &verdicts, rest.events.len()).await;
+    let settled = relay.store.settle(&relay.policy, part, &verdicts, rest.events.len()).await;
     assert_eq!(settled.unwrap(), Settled::Done);
 }
 

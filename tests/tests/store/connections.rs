@@ -7,7 +7,7 @@ use anyhow::Result;
 use outbox_postgres::{Config, PostgresOptions, PostgresStore};
 use outbox_store::{Address, Claimed, Database, QueuePolicy, ReadAgain, Store, StoreError};
 use outbox_tests::cli::{connect, sql};
-use outbox_tests::contract::{insert, row};
+use outbox_tests::contract::{StoreExt, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy, REFUSAL_CODES, REFUSAL_MESSAGE};
@@ -61,7 +61,7 @@ async fn one_connection_serves_claims_and_maintenance_if_a_pooler_is_full() -> R
     proxy.set_condition(Condition::RefuseNew("XX000"));
     let policy = Arc::new(QueuePolicy::named("default"));
     assert!(store.sweep(&policy).await?.is_none());
-    assert!(matches!(store.claimer(policy).claim().await?, Claimed::Rows(_)));
+    assert!(matches!(store.batch_claimer(policy).claim().await?, Claimed::Rows(_)));
     Ok(())
 }
 

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::{ClaimLimits, Claimed, Claimer, Ordering, QueuePolicy};
-use outbox_tests::contract::{Harness, insert, row};
+use outbox_store::{ClaimLimits, Claimed, Ordering, QueuePolicy};
+use outbox_tests::contract::{BatchClaimer, Harness, StoreExt, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection};
 
-async fn two_claimers(h: &PostgresHarness, ordering: Ordering) -> [Box<dyn Claimer>; 2] {
+async fn two_claimers(h: &PostgresHarness, ordering: Ordering) -> [BatchClaimer; 2] {
     let store = h.store().await;
     store.register_queues(&["default"]).await.expect("register");
-    [(); 2].map(|()| store.claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") })))
+    [(); 2].map(|()| store.batch_claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") })))
 }
 
 /// Inserts an event and claims after an interval. Returns whether the claimer has yielded instead.
-async fn yields(h: &PostgresHarness, claimer: &mut dyn Claimer, key: &str, concurrency: u32) -> bool {
+async fn yields(h: &PostgresHarness, claimer: &mut BatchClaimer, key: &str, concurrency: u32) -> bool {
     let mut limits = ClaimLimits::of(&QueuePolicy::named("default"));
     limits.concurrency = concurrency;
     insert(h, &[row(key, key)]).await;
@@ -35,7 +35,7 @@ async fn only_the_relay_that_claimed_last_keeps_claiming_periodically() {
         let mut claimers = two_claimers(&h, ordering).await;
         let steps = [(0, false), (0, false), (1, false), (0, true), (1, false), (0, false), (1, true)];
         for (step, (relay, expected)) in steps.into_iter().enumerate() {
-            let has_yielded = yields(&h, &mut *claimers[relay], &step.to_string(), 500).await;
+            let has_yielded = yields(&h, &mut claimers[relay], &step.to_string(), 500).await;
             assert_eq!(has_yielded, expected, "{ordering:?}, step {step}");
         }
     }
@@ -48,7 +48,7 @@ async fn both_relays_keep_claiming_while_the_sink_is_loaded() {
         let mut claimers = two_claimers(&h, ordering).await;
         for step in 0..6 {
             assert!(
-                !yields(&h, &mut *claimers[step % 2], &step.to_string(), 2).await,
+                !yields(&h, &mut claimers[step % 2], &step.to_string(), 2).await,
                 "{ordering:?}, step {step}"
             );
         }

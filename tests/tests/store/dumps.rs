@@ -4,6 +4,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use outbox_store::{Claimed, QueuePolicy, SchemaState, Store, StoreError};
+use outbox_tests::contract::StoreExt;
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::{Options, shared};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
@@ -97,7 +98,7 @@ async fn a_copy_of_the_schema_is_migrated_and_delivers() {
 
     store.register_queues(&["default"]).await.expect("register");
     run(&url, "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')").await;
-    let claimed = store.claimer(Arc::new(QueuePolicy::named("default"))).claim().await.expect("claim");
+    let claimed = store.batch_claimer(Arc::new(QueuePolicy::named("default"))).claim().await.expect("claim");
     assert!(matches!(&claimed, Claimed::Rows(claim) if claim.events.len() == 1), "{claimed:?}");
 }
 

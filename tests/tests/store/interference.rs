@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use outbox_store::{Claimed, Claimer, QueuePolicy, Selection, Store, StoreError, Verdict};
+use outbox_store::{Claimed, QueuePolicy, Selection, Store, StoreError, Verdict};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use outbox_tests::HANG_TIMEOUT;
-use outbox_tests::contract::{Harness, Relay, insert, row};
+use outbox_tests::contract::{BatchClaimer, Harness, Relay, StoreExt, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -214,20 +214,20 @@ async fn new_events_are_delivered_during_a_bulk_retry() {
 
     let policy = Arc::new(QueuePolicy::named("default"));
     insert(&h, &[row("new", "new")]).await;
-    let mut claimer = store.claimer(Arc::clone(&policy));
-    let delivery = deliver_until_new(store.as_ref(), &policy, claimer.as_mut());
+    let mut claimer = store.batch_claimer(Arc::clone(&policy));
+    let delivery = deliver_until_new(store.as_ref(), &policy, &mut claimer);
     tokio::time::timeout(HANG_TIMEOUT, delivery).await.expect("the retry holds up new events");
     assert!(statuses().await.contains(&"FAILED".to_owned()), "the retry was a single batch");
     assert_eq!(retry.await.expect("retry"), DEAD_LETTERS);
 }
 
 /// Claims and settles batches until one contains an event labelled `new`.
-async fn deliver_until_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut dyn Claimer) {
+async fn deliver_until_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut BatchClaimer) {
     loop {
         match claimer.claim().await {
             Ok(Claimed::Rows(claim)) => {
                 let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
-                while store.settle(policy, &claim, &verdicts).await.is_err() {}
+                while store.settle(policy, &claim, &verdicts, 0).await.is_err() {}
                 if claim.events.iter().any(|event| event.event_type.as_deref() == Some("new")) {
                     return;
                 }

@@ -21,17 +21,17 @@ impl Queue {
     async fn new(harness: &dyn SqlHarness, rows: &[NewRow]) -> Self {
         let (store, mut policy) = (harness.store().await, JobPolicy::default());
         (policy.max_retries, policy.on_failed) = (2, OnFailed::Block);
-        store.jobs().unwrap().replace_policy("default", None, Some(&policy)).await.unwrap();
+        store.jobs().replace_policy("default", None, Some(&policy)).await.unwrap();
         insert(harness, rows).await;
         Self(store)
     }
 
     fn admin(&self) -> &dyn AdminStore {
-        self.0.operate().unwrap()
+        self.0.operate()
     }
 
     async fn claim(&self, worker: &str) -> LeasedJob {
-        let jobs = self.0.jobs().unwrap();
+        let jobs = self.0.jobs();
         let mut claimer = jobs.job_claimer(&jobs.job_queues().await.unwrap()[0]).unwrap();
         for _ in 0..1000 {
             match claimer.claim_jobs(&[LeaseRequest::new(worker.into(), HOUR)], false).await.unwrap() {
@@ -43,7 +43,7 @@ impl Queue {
     }
 
     async fn report(&self, job: &LeasedJob, report: JobReport) {
-        let replies = self.0.jobs().unwrap().report(&[(job.token, report)]).await.unwrap();
+        let replies = self.0.jobs().report(&[(job.token, report)]).await.unwrap();
         assert_eq!(replies[0].status, JobStatus::Ok);
     }
 

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use outbox_store::jobs::{JobReport, JobsClaimed};
 use outbox_store::limits::{MAX_RATE_BURST, QueueLimits};
 use outbox_store::{ClaimLimits, Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
-use outbox_tests::contract::{Harness, Relay, insert, labels, published, retry, row};
+use outbox_tests::contract::{Harness, Relay, StoreExt, insert, labels, published, retry, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use crate::engines::{on_each_engine, on_each_postgres};
@@ -140,7 +140,7 @@ async fn a_claim_reports_when_the_next_token_is_due() {
             store.register_queues(&["default"]).await.unwrap();
             store.set_limits("default", limits).await.unwrap();
             let mut claimer =
-                store.claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") }));
+                store.batch_claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") }));
             insert_keys(h, 3).await;
             let full_batch = ClaimLimits::of(&QueuePolicy::named("default"));
             let outcome = claimer.claim_within(full_batch).await.unwrap();

@@ -21,7 +21,7 @@ async fn settled(h: &dyn SqlHarness, deliveries: &[(&str, Verdict)]) -> (Relay, 
     let sources = h.rows().await;
     let copies =
         sources.iter().zip(deliveries).map(|(source, (endpoint, _))| copy_of(source, "q", Some(endpoint)));
-    relay.store.routing().unwrap().insert_copies(copies.collect()).await.unwrap();
+    relay.store.routing().insert_copies(copies.collect()).await.unwrap();
     let claim = relay.rows().await;
     relay.settle(&claim, &Vec::from_iter(deliveries.iter().map(|(_, verdict)| verdict.clone()))).await;
     (relay, claim.events.iter().map(|event| event.seq).collect())
@@ -29,19 +29,19 @@ async fn settled(h: &dyn SqlHarness, deliveries: &[(&str, Verdict)]) -> (Relay, 
 
 async fn wake(relay: &Relay, endpoint: &str, limit: u32) -> Woken {
     let wake = Wake { line: LineId::of(endpoint), from_seq: 0, limit, is_probe: false };
-    relay.store.routing().unwrap().wake_lines("q", vec![wake]).await.unwrap()[0]
+    relay.store.routing().wake_lines("q", vec![wake]).await.unwrap()[0]
 }
 
 /// Records a result of the endpoint `a`, which may fail for five days. Returns its row.
 async fn record(store: &dyn Store, error: Option<&str>, pause: Duration) -> EndpointHealth {
     let result = EndpointResult { id: "a".to_owned(), error: error.map(str::to_owned), pause };
     let rule = DisableRule { after: 5 * DAY, max_gap: 6 * DAY };
-    store.routing().unwrap().record_endpoint_results(vec![result], Some(rule)).await.unwrap();
+    store.routing().record_endpoint_results(vec![result], Some(rule)).await.unwrap();
     health(store).await
 }
 
 async fn health(store: &dyn Store) -> EndpointHealth {
-    store.routing().unwrap().endpoint_health(&EndpointFilter::default(), 1).await.unwrap().remove(0)
+    store.routing().endpoint_health(&EndpointFilter::default(), 1).await.unwrap().remove(0)
 }
 
 /// Moves columns of the endpoint into the past.
@@ -65,7 +65,7 @@ async fn a_line_uses_no_attempts_and_is_woken_oldest_first() {
         assert_eq!(h.texts(log).await, ["waiting"; 4]);
 
         let store = h.store().await;
-        let routing = store.routing().unwrap();
+        let routing = store.routing();
         let mut expected = [(LineId::of("a"), "a", seqs[0]), (LineId::of("b"), "b", seqs[1])];
         expected.sort_unstable();
         for (from, limit, expected) in [(LineId::FIRST, 9, &expected[..]), (LineId::FIRST, 1, &expected[..1]), (expected[1].0, 9, &expected[1..])] {
@@ -90,7 +90,7 @@ async fn a_probe_is_the_newest_of_the_least_attempted_deliveries() {
         assert!(relay.store.stats().await.unwrap().iter().all(|queue| queue.blocked_keys == 0));
         h.sql(&format!("UPDATE outbox_tasks SET retry_count = 1 WHERE seq = {}", seqs[2])).await;
         let probe = Wake { line: LineId::of("a"), from_seq: 0, limit: 1, is_probe: true };
-        let woken = relay.store.routing().unwrap().wake_lines("q", vec![probe; 4]).await.unwrap();
+        let woken = relay.store.routing().wake_lines("q", vec![probe; 4]).await.unwrap();
         assert_eq!(Vec::from_iter(woken.iter().map(|woken| woken.last_seq)), [seqs[1], seqs[0], seqs[2], 0]);
     })
     .await;
@@ -100,7 +100,7 @@ async fn a_probe_is_the_newest_of_the_least_attempted_deliveries() {
 async fn a_line_is_read_in_both_directions_and_woken_from_any_seq() {
     on_each_engine(async |h| {
         let (relay, seqs) = settled(h, &["a", "a", "b", "a", "a", "a"].map(|id| (id, join_line()))).await;
-        let (routing, line) = (relay.store.routing().unwrap(), LineId::of("a"));
+        let (routing, line) = (relay.store.routing(), LineId::of("a"));
         for (is_newest_first, expected) in [(false, [seqs[1], seqs[3]]), (true, [seqs[4], seqs[3]])] {
             let page = LinePage { first_seq: seqs[1], last_seq: seqs[4], limit: 2, is_newest_first };
             let entries = routing.read_line("q", line, page).await.unwrap();
@@ -137,13 +137,13 @@ async fn a_pause_outlasts_older_results_but_not_retry_now() {
         assert_eq!(record(store, None, Duration::ZERO).await.paused_until, paused.paused_until);
         for (limit, expected) in [(1, 1), (9, 2)] {
             assert_eq!(
-                store.routing().unwrap().waiting_deliveries(&[health(store).await], limit).await.unwrap(),
+                store.routing().waiting_deliveries(&[health(store).await], limit).await.unwrap(),
                 [expected]
             );
         }
 
         let delivery = h.rows().await.pop().unwrap().id;
-        store.operate().unwrap().change(&Change::RetryNow, &[delivery], None).await.unwrap();
+        store.operate().change(&Change::RetryNow, &[delivery], None).await.unwrap();
         let resumed = health(store).await;
         assert_eq!((resumed.paused_until, resumed.failing_since), (None, paused.failing_since));
     })
@@ -170,7 +170,7 @@ async fn a_success_resumes_an_endpoints_failed_probes_and_a_change_all_its_retri
                 None => assert_eq!(record(store, None, Duration::ZERO).await.failing_since, None),
             }
             for expected in [u32::from(!resumed.is_empty()), 0] {
-                assert_eq!(store.routing().unwrap().resume_repaired_endpoints().await.unwrap(), expected);
+                assert_eq!(store.routing().resume_repaired_endpoints().await.unwrap(), expected);
             }
             assert_eq!(relay.drain().await, resumed);
         })

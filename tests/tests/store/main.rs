@@ -15,7 +15,7 @@ mod connections;
 mod contention;
 mod contract;
 mod copies;
-mod dead_letter_defaults;
+mod dead_letter_list;
 mod dumps;
 mod engines;
 mod enqueue;

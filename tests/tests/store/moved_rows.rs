@@ -43,12 +43,12 @@ async fn settle_second_after_rewrite(h: &PostgresHarness, mode: Published, is_la
     // The first row must stay in the table, so it is kept under either setting.
     let keep = QueuePolicy { published: Published::Keep, ..(*relay.policy).clone() };
     let receipt = Verdict::Published { receipt: Some("first".to_owned()) };
-    let settled = relay.store.settle_part(&keep, &first, &[receipt], in_flight + 1).await;
+    let settled = relay.store.settle(&keep, &first, &[receipt], in_flight + 1).await;
     assert_eq!(settled.expect("settle the first part"), Settled::Done);
 
     give_location(h, "second", "first").await;
     let verdicts = [verdict];
-    let settled = relay.store.settle_part(&relay.policy, &second, &verdicts, in_flight).await;
+    let settled = relay.store.settle(&relay.policy, &second, &verdicts, in_flight).await;
     assert_eq!(settled.expect("settle the second part"), Settled::Done);
 
     let mut expected = vec![("PUBLISHED", Some("first"))];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outbox_store::{Claimed, OnFailed, Ordering, Verdict};
-use outbox_tests::contract::{Relay, When, insert, labels, retry, row};
+use outbox_tests::contract::{Relay, StoreExt, When, insert, labels, retry, row};
 use outbox_tests::harness::SqlHarness;
 use sqlx::{Connection, PgConnection, raw_sql};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outbox_store::{Change, Ordering, OrphansFrom, QueuePolicy};
 use outbox_sweeper::{Sweeper, SweeperSettings};
-use outbox_tests::contract::{Harness, Relay, When, insert, row};
+use outbox_tests::contract::{Harness, Relay, StoreExt, When, insert, row};
 use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, Row};
@@ -88,7 +88,7 @@ async fn parked_rows_without_a_block_are_delivered_only_after_a_release() {
             relay.expect_nothing().await;
             relay.store.recover_orphans(&relay.policy).await.expect("recover");
             relay.expect_nothing().await;
-            let admin = relay.store.operate().expect("operate");
+            let admin = relay.store.operate();
             let held = admin.held_events(&relay.policy.name, u32::MAX).await.expect("held events");
             let ids = Vec::from_iter(held.iter().map(|event| event.id));
             assert_eq!(admin.change(&Change::Release, &ids, None).await.expect("release"), 2);

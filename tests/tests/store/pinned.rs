@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::jobs::JobReport;
-use outbox_store::{Claimed, Claimer, Event, JobPolicy, Published, QueuePolicy, Settled, Store, Verdict};
+use outbox_store::{Claimed, Event, JobPolicy, Published, QueuePolicy, Settled, Store, Verdict};
+use outbox_tests::contract::{BatchClaimer, StoreExt};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::Postgres;
 use sqlx::{Connection, PgConnection};
@@ -95,7 +96,7 @@ async fn a_pinned_snapshot_does_not_make_job_statistics_read_more_per_waiting_jo
         pages.take_count().await;
 
         let store = connect(h.url()).await;
-        let admin = store.operate().expect("operate");
+        let admin = store.operate();
         admin.outstanding("default", &[]).await.expect("outstanding work");
         assert_eq!(admin.job_stats().await.expect("statistics").len(), 1);
         store.close().await;
@@ -178,12 +179,12 @@ async fn run_workload(url: &str, batches: i64, stats_calls: u32) {
     let mut policy = QueuePolicy::named("default");
     policy.published = Published::Delete;
     let policy = Arc::new(policy);
-    let mut claimer = store.claimer(Arc::clone(&policy));
+    let mut claimer = store.batch_claimer(Arc::clone(&policy));
     for _ in 0..batches {
         let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) \
             SELECT 'Order', i::text, '{}' FROM generate_series(1, $1) i";
         sqlx::query(insert).bind(BATCH_SIZE).execute(&mut producer).await.expect("insert");
-        drain(claimer.as_mut(), &store, &policy).await;
+        drain(&mut claimer, &store, &policy).await;
     }
     for _ in 0..stats_calls {
         let stats = store.stats().await.expect("stats");
@@ -194,10 +195,10 @@ async fn run_workload(url: &str, batches: i64, stats_calls: u32) {
     producer.close().await.expect("close");
 }
 
-async fn drain(claimer: &mut dyn Claimer, store: &PostgresStore, policy: &QueuePolicy) {
+async fn drain(claimer: &mut BatchClaimer, store: &PostgresStore, policy: &QueuePolicy) {
     while let Claimed::Rows(claim) = claimer.claim().await.expect("claim") {
         let verdicts: Vec<_> = claim.events.iter().map(verdict).collect();
-        assert_eq!(store.settle(policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
+        assert_eq!(store.settle(policy, &claim, &verdicts, 0).await.expect("settle"), Settled::Done);
     }
 }
 

@@ -10,7 +10,7 @@ use outbox_postgres::{
 use outbox_store::{
     Claim, Claimed, Published, QueuePolicy, SchemaState, Settled, Store, StoreError, Verdict,
 };
-use outbox_tests::contract::{Harness, NewRow, insert, row};
+use outbox_tests::contract::{Harness, NewRow, StoreExt, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
@@ -36,7 +36,7 @@ fn published(claim: &Claim) -> Vec<Verdict> {
 }
 
 async fn claim(store: &PostgresStore, policy: &Arc<QueuePolicy>) -> Claim {
-    match store.claimer(Arc::clone(policy)).claim().await.expect("claim") {
+    match store.batch_claimer(Arc::clone(policy)).claim().await.expect("claim") {
         Claimed::Rows(claim) => claim,
         other => panic!("expected rows, got {other:?}"),
     }
@@ -86,8 +86,8 @@ async fn the_migration_script_supports_schema_names_that_need_quoting() {
     let policy = Arc::new(QueuePolicy::named("default"));
     let claim = claim(&store, &policy).await;
     assert_eq!(claim.events.len(), 2);
-    assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
-    assert!(matches!(store.claimer(policy).claim().await.expect("claim"), Claimed::Empty { .. }));
+    assert_eq!(store.settle(&policy, &claim, &published(&claim), 0).await.expect("settle"), Settled::Done);
+    assert!(matches!(store.batch_claimer(policy).claim().await.expect("claim"), Claimed::Empty { .. }));
 }
 
 /// Another session deletes one claimed row and updates another, which changes that row's `ctid`. The
@@ -101,7 +101,7 @@ async fn rows_whose_ctid_changed_are_settled() {
     let claim = claim(&store, &policy).await;
     h.edit("UPDATE outbox_tasks SET destination = 'elsewhere' WHERE aggregate_id = 'A'").await;
     h.edit("DELETE FROM outbox_tasks WHERE aggregate_id = 'B'").await;
-    assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
+    assert_eq!(store.settle(&policy, &claim, &published(&claim), 0).await.expect("settle"), Settled::Done);
     let rows = h.rows().await;
     assert_eq!(rows.len(), 2);
     assert!(rows.iter().all(|row| row.status == "PUBLISHED"), "{rows:?}");
@@ -169,7 +169,7 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
             receipt(fifth),
             receipt(sixth),
         ];
-        assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
+        assert_eq!(store.settle(&policy, &claim, &verdicts, 0).await.expect("settle"), Settled::Done);
         let rows = h.rows().await;
         let found: Vec<_> = rows
             .iter()
@@ -256,11 +256,11 @@ async fn waiting_for_a_row_lock_times_out() {
     let claim = claim(&store, &policy).await;
     let mut other_session = h.begin().await;
     other_session.lock_row(seqs[0]).await;
-    let result = store.settle(&policy, &claim, &published(&claim)).await;
+    let result = store.settle(&policy, &claim, &published(&claim), 0).await;
     assert!(matches!(result, Err(StoreError::Unavailable(_))), "{result:?}");
     assert_eq!(h.claims().await, [claim.token]);
     other_session.rollback().await;
-    assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
+    assert_eq!(store.settle(&policy, &claim, &published(&claim), 0).await.expect("settle"), Settled::Done);
 }
 
 /// A claim must fail quickly if the table is locked, even with a long statement timeout. A waiting claim
@@ -273,7 +273,7 @@ async fn a_claim_fails_quickly_on_a_locked_table() {
     let policy = Arc::new(QueuePolicy::named("default"));
     let mut index_build = PgConnection::connect(h.url()).await.expect("connect");
     run(&mut index_build, "begin; lock table outbox_tasks in share mode").await;
-    let mut claimer = store.claimer(Arc::clone(&policy));
+    let mut claimer = store.batch_claimer(Arc::clone(&policy));
     let waited = tokio::time::timeout(Duration::from_secs(60), claimer.claim()).await;
     assert!(matches!(waited, Ok(Err(StoreError::Conflict(_)))), "{waited:?}");
     run(&mut index_build, "rollback").await;
@@ -294,13 +294,13 @@ async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
     insert(&h, &[row("B", "B1")]).await;
     let verdicts = [Verdict::Retry { after: Duration::ZERO, error: "nack".to_owned() }];
     let settle =
-        async { while !matches!(store.settle(&policy, &held, &verdicts).await, Ok(Settled::Done)) {} };
+        async { while !matches!(store.settle(&policy, &held, &verdicts, 0).await, Ok(Settled::Done)) {} };
     let mut observer = PgConnection::connect(h.url()).await.expect("connect");
     let claims = async {
         let waiting = "select exists (select from pg_stat_activity \
                        where datname = current_database() and wait_event_type = 'Lock')";
         while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&mut observer).await.expect("waiting") {}
-        let mut claimer = store.claimer(Arc::clone(&policy));
+        let mut claimer = store.batch_claimer(Arc::clone(&policy));
         while !matches!(claimer.claim().await.expect("claim"), Claimed::Rows(_)) {}
         other_session.rollback().await;
     };
@@ -341,7 +341,7 @@ async fn connections_of_cancelled_calls_are_not_reused() {
     other_session.lock_row(seqs[0]).await;
     for _ in 0..20 {
         let verdicts = published(&claim);
-        let settle = store.settle(&policy, &claim, &verdicts);
+        let settle = store.settle(&policy, &claim, &verdicts, 0);
         assert!(
             tokio::time::timeout(Duration::from_millis(20), settle).await.is_err(),
             "the settle should block on the row lock"
@@ -351,7 +351,7 @@ async fn connections_of_cancelled_calls_are_not_reused() {
     other_session.rollback().await;
     // One of the cancelled statements may still acquire the row lock. Either way, the claim is settled
     // once.
-    store.settle(&policy, &claim, &published(&claim)).await.expect("settle");
+    store.settle(&policy, &claim, &published(&claim), 0).await.expect("settle");
     assert_eq!(h.rows().await[0].status, "PUBLISHED");
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use outbox_store::{OnFailed, Ordering, Verdict};
-use outbox_tests::contract::{Harness, Relay, When, insert, labels, retry, row};
+use outbox_tests::contract::{Harness, Relay, StoreExt, When, insert, labels, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness, each_engine};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, raw_sql};
@@ -176,7 +176,7 @@ async fn a_moved_dead_letter_blocks_its_key_with_its_error() {
         )
         .await;
         relay.expect_nothing().await;
-        let blocked = relay.store.operate().expect("operate").blocked_keys(10).await.expect("blocked keys");
+        let blocked = relay.store.operate().blocked_keys(10).await.expect("blocked keys");
         assert_eq!(blocked.iter().map(|key| key.reason.as_deref()).collect::<Vec<_>>(), [Some("bad")]);
     }
 }

@@ -38,7 +38,7 @@ impl History {
         relay.settle_all(&claim, retry()).await;
         h.make_due(&[]).await;
         assert_eq!(relay.drain().await.len(), 2);
-        let admin = relay.store.operate().expect("admin");
+        let admin = relay.store.operate();
         let replay = admin.begin_action("anna", "replay", "").await.expect("begin");
         assert_eq!(admin.change(&Change::Replay, &[KEPT, REUSED], Some(replay)).await.expect("replay"), 2);
         assert_eq!(relay.drain().await.len(), 2);
@@ -47,7 +47,7 @@ impl History {
     }
 
     fn admin(&self) -> &dyn AdminStore {
-        self.relay.store.operate().expect("admin")
+        self.relay.store.operate()
     }
 
     /// Returns the event's numbers of attempts, actions and earlier deliveries.

@@ -33,7 +33,7 @@ pub(crate) fn copy_of(source: &Row, queue: &str, endpoint: Option<&str>) -> NewC
 }
 
 pub(crate) async fn insert_copies(store: &dyn Store, copies: impl IntoIterator<Item = NewCopy>) {
-    store.routing().unwrap().insert_copies(copies.into_iter().collect()).await.unwrap();
+    store.routing().insert_copies(copies.into_iter().collect()).await.unwrap();
 }
 
 pub(crate) async fn add_endpoint(h: &dyn SqlHarness, id: &str, queue: &str, tenant: &str) {
@@ -45,12 +45,12 @@ pub(crate) async fn add_endpoint(h: &dyn SqlHarness, id: &str, queue: &str, tena
 async fn record(store: &dyn Store, id: &str, error: Option<&str>, disable_after: Option<Duration>) -> bool {
     let result = EndpointResult { id: id.to_owned(), error: error.map(str::to_owned), pause: Duration::ZERO };
     let rule = disable_after.map(|after| DisableRule { after, max_gap: DAY });
-    store.routing().unwrap().record_endpoint_results(vec![result], rule).await.unwrap().disabled == [id]
+    store.routing().record_endpoint_results(vec![result], rule).await.unwrap().disabled == [id]
 }
 
 /// Returns the id, state and error of each endpoint.
 async fn health(store: &dyn Store, filter: &EndpointFilter) -> Vec<String> {
-    let endpoints = store.routing().unwrap().endpoint_health(filter, 10).await.unwrap().into_iter();
+    let endpoints = store.routing().endpoint_health(filter, 10).await.unwrap().into_iter();
     endpoints.map(|found| format!("{} {} {:?}", found.id, found.state().name(), found.last_error)).collect()
 }
 
@@ -216,7 +216,7 @@ async fn subscriptions_are_the_enabled_endpoints_of_a_queues_tenants() {
         h.sql("UPDATE outbox_endpoints SET disabled_at = created_at WHERE id = 'off'").await;
         h.sql("UPDATE outbox_endpoints SET event_types = '[\"Paid\"]' WHERE id = 'b'").await;
         let store = h.store().await;
-        let routing = store.routing().unwrap();
+        let routing = store.routing();
         let found = routing.subscriptions("q", vec!["ä".to_owned(), "%".to_owned()]).await.unwrap();
         let found = found.iter().map(|row| (&*row.endpoint, &*row.tenant, row.event_types.as_deref()));
         assert_eq!(Vec::from_iter(found), [("a", "ä", None), ("b", "ä", Some("[\"Paid\"]"))]);
@@ -293,10 +293,7 @@ async fn health_lists_the_failing_endpoints_first_and_counts_each_state() {
             failing: others,
             disabled: others,
         };
-        assert_eq!(
-            store.routing().unwrap().endpoint_counts().await.unwrap(),
-            [counts("q", 1), counts("r", 0)]
-        );
+        assert_eq!(store.routing().endpoint_counts().await.unwrap(), [counts("q", 1), counts("r", 0)]);
     })
     .await;
 }
@@ -314,7 +311,7 @@ async fn the_delivery_log_shows_each_status() {
         insert_copies(&*relay.store, [copy("sending")]).await;
         relay.rows().await;
         insert_copies(&*relay.store, [copy("waiting"), copy("cancelled"), copy_of(&source, "mail", None)]).await;
-        relay.store.operate().unwrap().change(&Change::Cancel, &[copy("cancelled").ids.by_event], None).await.unwrap();
+        relay.store.operate().change(&Change::Cancel, &[copy("cancelled").ids.by_event], None).await.unwrap();
 
         let log = format!(
             "SELECT status || ' ' || attempts || CASE WHEN next_attempt_at IS NULL THEN '' ELSE ' next' END

@@ -4,28 +4,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::{Claimed, Claimer, Published, QueuePolicy, Settled, Store, Verdict};
+use outbox_store::{Claimed, Published, QueuePolicy, Settled, Store, Verdict};
 use outbox_tests::HANG_TIMEOUT;
-use outbox_tests::contract::{insert, row};
+use outbox_tests::contract::{BatchClaimer, StoreExt, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, start_installed};
 use rustix::process::{Pid, Signal, kill_process};
 use sqlx::{Connection, PgConnection};
 
 /// Returns a store and a claimer that has delivered every event, so that its cursor is past all rows.
-async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, Box<dyn Claimer>) {
+async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, BatchClaimer) {
     let mut options = PostgresOptions::from_url(h.url()).expect("url");
     options.safety_scan = safety_scan;
     let store = PostgresStore::connect(options).await.expect("connect");
     let mut policy = QueuePolicy::named("default");
     policy.published = Published::Keep;
     let policy = Arc::new(policy);
-    let mut claimer = store.claimer(Arc::clone(&policy));
+    let mut claimer = store.batch_claimer(Arc::clone(&policy));
     for label in ["A1", "A2", "A3"] {
         insert(h, &[row("A", label)]).await;
         let Claimed::Rows(claim) = claimer.claim().await.expect("claim") else { panic!("expected rows") };
         let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
-        assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
+        assert_eq!(store.settle(&policy, &claim, &verdicts, 0).await.expect("settle"), Settled::Done);
     }
     assert!(matches!(claimer.claim().await.expect("claim"), Claimed::Empty { .. }));
     (store, claimer)
@@ -42,7 +42,7 @@ async fn undo_settle(h: &PostgresHarness, label: &str) {
     .await;
 }
 
-async fn claimed(claimer: &mut dyn Claimer) -> Vec<String> {
+async fn claimed(claimer: &mut BatchClaimer) -> Vec<String> {
     match claimer.claim().await.expect("claim") {
         Claimed::Rows(claim) => {
             claim.events.into_iter().map(|event| event.event_type.unwrap_or_default()).collect()
@@ -63,7 +63,7 @@ async fn a_lost_connection_resets_the_cursor() {
         // The scan cursor can also move back when an unrelated transaction ends anywhere on the server.
         // If the claim already finds the row for that reason, the test would prove nothing, so start
         // over.
-        if claimed(claimer.as_mut()).await.is_empty() {
+        if claimed(&mut claimer).await.is_empty() {
             break (h, store, claimer);
         }
     };
@@ -71,7 +71,7 @@ async fn a_lost_connection_resets_the_cursor() {
         WHERE datname = current_database() AND pid <> pg_backend_pid()";
     h.edit(terminate_others).await;
     while store.ping().await.is_err() {}
-    assert_eq!(claimed(claimer.as_mut()).await, ["A2"]);
+    assert_eq!(claimed(&mut claimer).await, ["A2"]);
 }
 
 /// Behind a pooler, a claimer sees no lost connection, and the server's start time stays the same.
@@ -111,7 +111,7 @@ async fn a_safety_scan_finds_rows_before_the_cursor() {
     undo_settle(&h, "A2").await;
     let found = async {
         loop {
-            let found = claimed(claimer.as_mut()).await;
+            let found = claimed(&mut claimer).await;
             if !found.is_empty() {
                 return found;
             }
@@ -131,13 +131,13 @@ async fn a_transaction_that_spans_a_truncate_is_not_skipped() {
     let (_store, mut claimer) = drained(&h, Duration::from_secs(3600)).await;
     let mut producer = PgConnection::connect(h.url()).await.expect("connect");
     sqlx::raw_sql("BEGIN; SELECT pg_current_xact_id()").execute(&mut producer).await.expect("begin");
-    assert_eq!(claimed(&mut *claimer).await, [""; 0]);
+    assert_eq!(claimed(&mut claimer).await, [""; 0]);
 
     h.edit("TRUNCATE outbox_tasks RESTART IDENTITY").await;
     let late = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, payload) VALUES ('Order', 'A', 'late', '{}')";
     sqlx::raw_sql(late).execute(&mut producer).await.expect("insert");
     insert(&h, &[row("B", "B1")]).await;
-    assert_eq!(claimed(&mut *claimer).await, ["B1"]);
+    assert_eq!(claimed(&mut claimer).await, ["B1"]);
     sqlx::raw_sql("COMMIT").execute(&mut producer).await.expect("commit");
-    assert_eq!(claimed(&mut *claimer).await, ["late"]);
+    assert_eq!(claimed(&mut claimer).await, ["late"]);
 }

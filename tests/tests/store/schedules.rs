@@ -33,7 +33,7 @@ async fn read(store: &dyn ScheduleStore) -> (OffsetDateTime, ScheduleRow) {
 async fn only_one_change_of_a_revision_is_saved() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let schedules = store.schedules().unwrap();
+        let schedules = store.schedules();
         let (now, row) = read(schedules).await;
         let save = async |()| schedules.save_schedule(&row, None, Some(&run(now))).await.unwrap();
         assert_eq!(join_all([(); 4].map(save)).await.iter().filter(|saved| **saved).count(), 1);
@@ -49,7 +49,7 @@ async fn a_tick_gets_the_databases_offset_and_a_manual_run_keeps_its_id() {
     on_each_engine(async |h| {
         h.sql("INSERT INTO outbox_identity (id_offset) VALUES (281474976710655)").await;
         let store = h.store().await;
-        let schedules = store.schedules().unwrap();
+        let schedules = store.schedules();
         for is_manual in [false, true] {
             let (now, row) = read(schedules).await;
             let run =
@@ -82,7 +82,7 @@ async fn fire_as_released(h: &dyn SqlHarness, schedules: &dyn ScheduleStore, tic
 async fn an_earlier_release_fires_only_what_no_current_process_covers() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let schedules = store.schedules().unwrap();
+        let schedules = store.schedules();
         for (checked_minutes_ago, is_paused, tick_minutes_ago, fires) in [
             (None, false, 1, true),
             (None, true, 1, false),
@@ -110,7 +110,7 @@ async fn an_earlier_release_fires_only_what_no_current_process_covers() {
 async fn the_results_of_recent_runs_outlast_their_events() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let schedules = store.schedules().unwrap();
+        let schedules = store.schedules();
         let enqueue = async |days_ago| {
             let (now, row) = read(schedules).await;
             let run = run(now - Duration::days(days_ago));

@@ -77,7 +77,7 @@ async fn batches_and_copies_are_not_renumbered() {
         open.insert(&row("1", "open")).await;
         open.insert(&row("1", "open").queue("copies")).await;
         let store = h.store().await;
-        assert!(commit(store.sources().unwrap(), None, 1, &[1]).await);
+        assert!(commit(store.sources(), None, 1, &[1]).await);
         insert_copies(&*store, [copy_of(&h.rows().await[0], "copies", None)]).await;
         open.rollback().await;
         assert_eq!(Vec::from_iter(h.rows().await.iter().map(|row| row.seq)), [3, 4]);
@@ -90,7 +90,7 @@ async fn a_batch_is_inserted_in_order_and_only_under_the_current_token() {
     on_each_engine(async |h| {
         let mut relay = Relay::new(h, 10).await;
         let store = h.store().await;
-        let store = store.sources().unwrap();
+        let store = store.sources();
         assert_eq!(store.state(NAME).await.unwrap(), None);
         assert!(!commit(store, Some(1), 2, &[9]).await);
         let repeated = ImportedEvent { row: key(4), ..event(3) };
@@ -113,7 +113,7 @@ async fn a_batch_is_inserted_in_order_and_only_under_the_current_token() {
 async fn of_concurrent_commits_under_one_token_only_one_succeeds() {
     on_each_engine(async |h| {
         let (first, second) = (h.store().await, h.store().await);
-        let (first, second) = (first.sources().unwrap(), second.sources().unwrap());
+        let (first, second) = (first.sources(), second.sources());
         for round in 0..20 {
             let (token, next) = ((round > 0).then_some(i64::from(round)), i64::from(round) + 1);
             let events = [[2 * round + 1], [2 * round + 2]];
@@ -134,7 +134,7 @@ async fn events_get_a_seq_above_the_sources_and_the_counter_never_falls() {
         let mut token = None;
         for (number, seq) in [(1, 1), (2, 500), (3, 7), (4, 9_000_000)] {
             let batch = batch([ImportedEvent { row: RowKey { seq, ..key(number) }, ..event(number) }]);
-            assert!(store.sources().unwrap().commit(NAME, token, state(number.into()), batch).await.unwrap());
+            assert!(store.sources().commit(NAME, token, state(number.into()), batch).await.unwrap());
             token = Some(number.into());
             assert_eq!(relay.drain().await, [number.to_string()]);
         }
@@ -167,7 +167,7 @@ async fn an_event_keeps_its_columns_and_bytes() {
             ..event(4)
         });
         let mut relay = Relay::new(h, 10).await;
-        assert!(relay.store.sources().unwrap().commit(NAME, None, state(1), batch(events)).await.unwrap());
+        assert!(relay.store.sources().commit(NAME, None, state(1), batch(events)).await.unwrap());
 
         let claimed = relay.rows().await.events;
         assert_eq!(Vec::from_iter(claimed.iter().map(|event| event.payload.clone())), payloads);
@@ -193,7 +193,7 @@ async fn a_row_waits_while_its_event_is_waiting_claimed_or_dead() {
     on_each_engine(async |h| {
         let mut relay = Relay::new(h, 10).await;
         let store = h.store().await;
-        let store = store.sources().unwrap();
+        let store = store.sources();
         assert!(commit(store, None, 1, &[1, 2, 3]).await);
         let rows = [key(3), key(1), key(2), key(4), RowKey { inserted_us: 1, ..key(1) }];
         let progress = async || store.progress(NAME, &rows).await.unwrap();
@@ -214,7 +214,7 @@ async fn a_row_waits_while_its_event_is_waiting_claimed_or_dead() {
 async fn a_row_is_not_copied_again_until_a_commit_has_forgotten_it() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let store = store.sources().unwrap();
+        let store = store.sources();
         assert!(commit(store, None, 1, &[1, 2, 3]).await);
         assert!(store.commit("other", None, state(1), batch([event(1)])).await.unwrap());
         h.sql("DELETE FROM outbox_tasks").await;
@@ -239,7 +239,7 @@ async fn a_row_is_not_copied_again_until_a_commit_has_forgotten_it() {
 async fn a_row_waits_for_its_copies_except_the_dead_letters_of_endpoints() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let sources = store.sources().unwrap();
+        let sources = store.sources();
         add_endpoint(h, "ep", "hooks", "acme").await;
         assert!(commit(sources, None, 1, &[1, 2, 3]).await);
         let rows = h.rows().await;
@@ -266,7 +266,7 @@ async fn a_copy_gets_its_rows_id_unless_an_earlier_version_has_given_it_or_its_o
     on_each_engine(async |h| {
         let store = h.store().await;
         insert(h, &[row("A", "before the first record")]).await;
-        assert!(commit(store.sources().unwrap(), None, 1, &[5, 6]).await);
+        assert!(commit(store.sources(), None, 1, &[5, 6]).await);
         let rows = h.rows().await;
         insert_copies(&*store, [copy_of(&rows[1], "mail", None)]).await;
         let copies = Vec::from_iter(rows.iter().map(|row| copy(row, "mail", None)));
@@ -274,7 +274,7 @@ async fn a_copy_gets_its_rows_id_unless_an_earlier_version_has_given_it_or_its_o
         let ids = Vec::from_iter(h.rows().await[3..].iter().map(|row| row.id));
         assert_eq!(ids, [copies[1].ids.by_event, copies[0].ids.by_event, copies[2].ids.by_row.unwrap()]);
         Relay::new(h, 10).await.drain().await;
-        assert_eq!(store.sources().unwrap().progress(NAME, &[5, 6].map(key)).await.unwrap(), [Waiting; 2]);
+        assert_eq!(store.sources().progress(NAME, &[5, 6].map(key)).await.unwrap(), [Waiting; 2]);
     })
     .await;
 }
@@ -283,13 +283,12 @@ async fn a_copy_gets_its_rows_id_unless_an_earlier_version_has_given_it_or_its_o
 async fn a_store_that_follows_another_has_no_subscriptions_until_it_has_had_an_endpoint() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let subscriptions =
-            async || store.routing().unwrap().subscriptions("hooks", vec!["acme".to_owned()]).await;
-        assert!(commit(store.sources().unwrap(), None, 1, &[]).await);
+        let subscriptions = async || store.routing().subscriptions("hooks", vec!["acme".to_owned()]).await;
+        assert!(commit(store.sources(), None, 1, &[]).await);
         assert!(subscriptions().await.unwrap().is_empty());
         let follows = Batch { follows_other_store: true, ..Batch::default() };
-        assert!(store.sources().unwrap().commit("other", None, state(1), follows).await.unwrap());
-        assert!(commit(store.sources().unwrap(), Some(1), 2, &[]).await);
+        assert!(store.sources().commit("other", None, state(1), follows).await.unwrap());
+        assert!(commit(store.sources(), Some(1), 2, &[]).await);
         let error = subscriptions().await.unwrap_err();
         assert!(
             !matches!(error, StoreError::Failed(_)) && error.to_string().contains(ENDPOINTS_AWAITED),
@@ -308,7 +307,7 @@ async fn a_store_that_follows_another_has_no_subscriptions_until_it_has_had_an_e
 async fn a_rejected_event_leaves_the_state_unchanged() {
     on_each_engine(async |h| {
         let store = h.store().await;
-        let store = store.sources().unwrap();
+        let store = store.sources();
         assert!(commit(store, None, 1, &[1]).await);
         h.sql("CREATE UNIQUE INDEX one_of_each_type ON outbox_tasks (event_type)").await;
         let events = [event(2), ImportedEvent { event_type: event(1).event_type, ..event(3) }];
@@ -328,7 +327,7 @@ async fn the_documented_role_can_copy_unless_a_policy_hides_events() {
         let grants = format!("CREATE ROLE {role} LOGIN; {}", documented_grants(&role).unwrap());
         sql(&mut connect(h.url()).await.unwrap(), &grants).await.unwrap();
         let whole_store = crate::copies::store(&h.url().replace("postgres@", &format!("{role}@"))).await;
-        let store = whole_store.sources().unwrap();
+        let store = whole_store.sources();
         assert!(commit(store, None, 1, &[200]).await);
         insert_copies(&whole_store, [copy(&h.rows().await[0], "mail", None)]).await;
         assert_eq!(store.records(NAME, 0, 10).await.unwrap(), [key(200); 2]);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{
-    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, Ordering, QueuePolicy, Remainder, Store,
+    Claim, ClaimLimits, ClaimOutcome, Claimed, JobPolicy, Ordering, QueuePolicy, Remainder, Store,
     StoreError, Verdict,
 };
 use outbox_tests::HANG_TIMEOUT;
-use outbox_tests::contract::Harness;
+use outbox_tests::contract::{BatchClaimer, Harness, StoreExt};
 use outbox_tests::harness::SqliteHarness;
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ const QUIET_DURATION: Duration = Duration::from_millis(150);
 struct Relay {
     store: Arc<dyn Store>,
     policy: Arc<QueuePolicy>,
-    claimer: Box<dyn Claimer>,
+    claimer: BatchClaimer,
 }
 
 impl Relay {
@@ -36,7 +36,7 @@ impl Relay {
 
     fn with(store: Arc<dyn Store>, policy: QueuePolicy) -> Self {
         let policy = Arc::new(QueuePolicy { lease: HOUR, ..policy });
-        Self { claimer: store.claimer(Arc::clone(&policy)), store, policy }
+        Self { claimer: store.batch_claimer(Arc::clone(&policy)), store, policy }
     }
 
     async fn claim(&mut self) -> Claimed {
@@ -59,7 +59,7 @@ impl Relay {
     }
 
     async fn settle(&self, claim: &Claim, verdict: Verdict) {
-        self.store.settle(&self.policy, claim, &vec![verdict; claim.events.len()]).await.expect("settle");
+        self.store.settle(&self.policy, claim, &vec![verdict; claim.events.len()], 0).await.expect("settle");
     }
 
     /// Leaves a retry of key A, and a parked event behind it.
@@ -135,7 +135,7 @@ async fn idle_queues_take_no_write_lock() {
             worker.jobs().take_sql_acks(&worker.policy.name, 100).await.expect("take acks");
         }
     }
-    let busy = store.claimer(Arc::new(QueuePolicy::named("busy"))).claim().await;
+    let busy = store.batch_claimer(Arc::new(QueuePolicy::named("busy"))).claim().await;
     assert!(matches!(busy, Err(StoreError::Conflict(_))), "{busy:?}");
 }
 

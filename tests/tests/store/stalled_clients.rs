@@ -8,7 +8,7 @@ use std::sync::Arc;
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::{Claimed, JobPolicy, Ordering, Payload, QueuePolicy, Store};
-use outbox_tests::contract::{Harness, Relay, insert, labels, retry, row};
+use outbox_tests::contract::{Harness, Relay, StoreExt, insert, labels, retry, row};
 use outbox_tests::harness::{PostgresHarness, SqlHarness};
 use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::{shared, until_true};
@@ -79,7 +79,7 @@ async fn a_client_that_stops_reading_a_large_claim_holds_no_lock() {
 
             h.sql("UPDATE outbox_tasks SET lost_count = 0").await;
             let mut claimer =
-                store.claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") }));
+                store.batch_claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") }));
             assert_stall_holds_no_lock(h, pin!(claimer.claim()), &format!("events, {case}")).await;
 
             h.sql("UPDATE outbox_tasks SET lost_count = 0").await;

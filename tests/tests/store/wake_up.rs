@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::{ClaimLimits, Claimed, Claimer, QueuePolicy, Store};
-use outbox_tests::contract::{Harness, When, insert, row};
+use outbox_store::{ClaimLimits, Claimed, QueuePolicy, Store};
+use outbox_tests::contract::{BatchClaimer, Harness, StoreExt, When, insert, row};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
@@ -22,8 +22,8 @@ async fn store(h: &PostgresHarness) -> PostgresStore {
     PostgresStore::connect(PostgresOptions::from_url(h.url()).expect("options")).await.expect("connect")
 }
 
-fn claimer(store: &PostgresStore) -> Box<dyn Claimer> {
-    store.claimer(Arc::new(QueuePolicy::named("default")))
+fn claimer(store: &PostgresStore) -> BatchClaimer {
+    store.batch_claimer(Arc::new(QueuePolicy::named("default")))
 }
 
 const COUNT_SLEEPERS: &str =
@@ -35,12 +35,12 @@ async fn count_sleepers(h: &PostgresHarness) -> i64 {
     sqlx::query_scalar(COUNT_SLEEPERS).fetch_one(&mut db).await.expect("locks")
 }
 
-async fn expect_empty(claimer: &mut Box<dyn Claimer>) {
+async fn expect_empty(claimer: &mut BatchClaimer) {
     let claimed = claimer.claim().await.expect("claim");
     assert!(matches!(claimed, Claimed::Empty { .. }), "{claimed:?}");
 }
 
-async fn expect_rows(claimer: &mut Box<dyn Claimer>, rows: usize) {
+async fn expect_rows(claimer: &mut BatchClaimer, rows: usize) {
     match claimer.claim().await.expect("claim") {
         Claimed::Rows(claim) => assert_eq!(claim.events.len(), rows),
         other => panic!("{other:?}"),
@@ -49,7 +49,7 @@ async fn expect_rows(claimer: &mut Box<dyn Claimer>, rows: usize) {
 
 /// Polls an empty queue until the claimer goes to sleep. A sleeping claimer holds an advisory lock, which
 /// tells producers to send notifications.
-async fn fall_asleep(h: &PostgresHarness, claimer: &mut Box<dyn Claimer>) {
+async fn fall_asleep(h: &PostgresHarness, claimer: &mut BatchClaimer) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while count_sleepers(h).await == 0 {
         assert!(Instant::now() < deadline, "the claimer did not go to sleep");
@@ -131,7 +131,7 @@ async fn a_claimer_that_leaves_rows_behind_releases_the_lock() {
     store.register_queues(&["default"]).await.expect("register");
     let mut policy = QueuePolicy::named("default");
     policy.batch = 1;
-    let mut claimer = store.claimer(Arc::new(policy));
+    let mut claimer = store.batch_claimer(Arc::new(policy));
     insert(&h, &[row("A", "A1"), row("B", "B1")]).await;
     while count_sleepers(&h).await == 0 {
         claimer.wait(FOREVER).await;

@@ -11,8 +11,6 @@ use outbox_store::routing::NewCopy;
 use outbox_store::{ActionLease, ActionStore, Event, EventFilter, Store, StoreError};
 use uuid::Uuid;
 
-use crate::access::admin;
-
 /// Maximum number of events whose headers are read per query.
 const SOURCE_PAGE_SIZE: usize = 1_000;
 
@@ -38,7 +36,7 @@ impl Backfill {
         let (mut missing, mut existing) = (VecDeque::new(), 0);
         for page in ids.chunks(SOURCE_PAGE_SIZE) {
             let mut wanted = Vec::new();
-            for source in store.routing()?.source_events(page.to_vec()).await? {
+            for source in store.routing().source_events(page.to_vec()).await? {
                 let copy = delivery(&source.event).map_err(|error| {
                     anyhow!("cannot copy event {}, so no deliveries were created: {error}", source.event.id)
                 })?;
@@ -47,7 +45,7 @@ impl Backfill {
             // An empty list would match every event.
             if !wanted.is_empty() {
                 let filter = EventFilter::ids(wanted.iter().flat_map(|(copy, _)| copy.ids.iter()).collect());
-                let found: HashSet<Uuid> = admin(&*store)?.ids(&filter).await?.into_iter().collect();
+                let found: HashSet<Uuid> = store.operate().ids(&filter).await?.into_iter().collect();
                 existing += wanted.extract_if(.., |(copy, _)| is_among(copy, &found)).count() as u64;
                 missing.extend(wanted);
             }
@@ -68,7 +66,7 @@ impl Backfill {
         lease: ActionLease,
         limit: u32,
     ) -> Result<Option<(u64, u64)>, StoreError> {
-        let (routing, mut batch, mut bytes) = (self.store.routing()?, Vec::new(), 0);
+        let (routing, mut batch, mut bytes) = (self.store.routing(), Vec::new(), 0);
         for (copy, payload_bytes) in self.missing.iter().take(routing.max_copies().min(limit as usize)) {
             batch.push(copy.clone());
             bytes += payload_bytes;
@@ -88,7 +86,7 @@ impl Backfill {
     async fn count_created(&self, batch: &[NewCopy]) -> Result<u64, StoreError> {
         let filter =
             EventFilter::ids(batch.iter().flat_map(|copy| copy.ids.iter().chain([copy.source_id])).collect());
-        let events = admin(&*self.store)?.find(&filter, u32::MAX, u32::MAX).await?.events;
+        let events = self.store.operate().find(&filter, u32::MAX, u32::MAX).await?.events;
         let ids: HashSet<Uuid> = events.iter().map(|event| event.id).collect();
         let seqs: HashSet<i64> = events.iter().map(|event| event.seq).collect();
         Ok(batch.iter().filter(|copy| is_among(copy, &ids) || seqs.contains(&copy.source_seq)).count() as u64)

@@ -11,10 +11,8 @@ use uuid::Uuid;
 use super::backfill::Backfill;
 use super::matching::{Criteria, matching_ids};
 use super::moves::{ALLOW_REORDERING, Move, Subject};
-use super::record::action_store;
 use super::runner::Plan;
 use super::{endpoints, moves, queues, release, restore, retention};
-use crate::access::admin;
 use crate::action_kind::ActionKind;
 use crate::format::sentence;
 use crate::input::names::require_known_tenant;
@@ -65,7 +63,7 @@ pub async fn select(
     change: &Change,
     criteria: &Criteria,
 ) -> anyhow::Result<Selection> {
-    let (admin, filter) = (admin(store)?, &criteria.filter);
+    let (admin, filter) = (store.operate(), &criteria.filter);
     let is_empty_range = filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until);
     ensure!(!is_empty_range, "--since must be earlier than --until");
     if let Some(queue) = &filter.queue {
@@ -196,7 +194,7 @@ pub async fn check_abort(admin: &dyn AdminStore, view: &View, action: &Action) -
 /// Stops an unfinished action permanently, even while it is running, and keeps its changes. Returns `false` if it had
 /// already ended.
 pub async fn abort(admin: &dyn AdminStore, no: i64) -> Result<bool, StoreError> {
-    action_store(admin)?.update_action(ActionLease::new(no, 0), &ActionUpdate::Abort).await
+    admin.action_store().update_action(ActionLease::new(no, 0), &ActionUpdate::Abort).await
 }
 
 /// Returns `user@host`, which identifies the operator in the audit log.

@@ -4,7 +4,6 @@ use anyhow::{Context, bail};
 use outbox_store::routing::{EndpointFilter, EndpointHealth, EndpointState};
 use outbox_store::{ChangeKind, EventFilter, Store, StoreError};
 
-use crate::access::admin;
 use crate::command_line::CommandLine;
 use crate::input::names::most_similar;
 use crate::status::view::SEARCH_WINDOW;
@@ -37,12 +36,12 @@ fn enable_sql(id: &str, table: &str) -> String {
 
 async fn find(store: &dyn Store, id: &str) -> Result<Option<EndpointHealth>, StoreError> {
     let filter = EndpointFilter { ids: Some(vec![id.to_owned()]), ..EndpointFilter::default() };
-    Ok(store.routing()?.endpoint_health(&filter, 1).await?.pop())
+    Ok(store.routing().endpoint_health(&filter, 1).await?.pop())
 }
 
 /// Returns the endpoint, or explains why it cannot get new deliveries.
 pub(super) async fn require_enabled(store: &dyn Store, id: &str) -> anyhow::Result<EndpointHealth> {
-    let table = store.routing()?.endpoints_table().await?;
+    let table = store.routing().endpoints_table().await?;
     let endpoint = find(store, id).await?;
     let endpoint = endpoint
         .with_context(|| format!("found no endpoint {id:?}: see `{}`", CommandLine::new("endpoints")))?;
@@ -65,7 +64,7 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
     let mut deliveries = EventFilter::default();
     (deliveries.endpoint, deliveries.queue) = (Some(id.clone()), filter.queue.clone());
     if endpoint.as_ref().is_some_and(is_searched)
-        || !admin(store)?.find(&deliveries, SEARCH_WINDOW, 1).await?.events.is_empty()
+        || !store.operate().find(&deliveries, SEARCH_WINDOW, 1).await?.events.is_empty()
     {
         return Ok(());
     }
@@ -77,7 +76,7 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
         ),
         None => {
             let all =
-                store.routing()?.endpoint_health(&EndpointFilter::default(), MAX_COMPARED_ENDPOINTS).await?;
+                store.routing().endpoint_health(&EndpointFilter::default(), MAX_COMPARED_ENDPOINTS).await?;
             let known: Vec<String> = all.into_iter().map(|endpoint| endpoint.id).collect();
             let similar = (!known.is_empty())
                 .then(|| format!(". The most similar ids are: {}", most_similar(id, &known)));
@@ -102,7 +101,7 @@ pub(super) async fn disabled_warning(
     if find(store, id).await?.is_none_or(|endpoint| endpoint.state() != EndpointState::Disabled) {
         return Ok(None);
     }
-    let sql = enable_sql(id, &store.routing()?.endpoints_table().await?);
+    let sql = enable_sql(id, &store.routing().endpoints_table().await?);
     Ok(Some(format!(
         "the endpoint {id:?} is disabled, so its deliveries will become dead letters. To enable it, run: {sql}"
     )))

@@ -7,7 +7,6 @@ use outbox_store::limits::{LimitChange, LimitSetting, LimitedQueue, QueueLimits}
 use outbox_store::{AdminStore, RateLimit, Store, StoreError};
 
 use super::queues::require_known_queue;
-use crate::access::admin;
 use crate::action_kind::ActionKind;
 use crate::limit_text::compare;
 use crate::status::view::Configured;
@@ -43,7 +42,7 @@ pub async fn set_override(
     who: &str,
 ) -> anyhow::Result<Option<i64>> {
     require_known_queue(store, configured, queue).await?;
-    let admin = admin(store)?;
+    let admin = store.operate();
     let started = Instant::now();
     while started.elapsed() < RETRY_TIME {
         let stored = read(admin, queue).await?;

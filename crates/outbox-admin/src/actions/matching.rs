@@ -7,7 +7,6 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::{endpoints, queues};
-use crate::access::admin;
 use crate::action_kind::eligible_states;
 use crate::input::names::require_known_tenant;
 use crate::status::groups;
@@ -33,7 +32,7 @@ pub async fn require_known(
     if let Some(queue) = &filter.queue {
         queues::require_known_queue(store, configured, queue).await?;
     }
-    require_known_tenant(admin(store)?, filter.tenant.as_deref()).await?;
+    require_known_tenant(store.operate(), filter.tenant.as_deref()).await?;
     endpoints::require_known(store, filter).await
 }
 

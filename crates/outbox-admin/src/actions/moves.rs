@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::matching::{self, Criteria};
 use super::order::Transfer;
-use super::record::{self, Groups, action_store};
+use super::record::{self, Groups};
 use super::{PAGE_SIZE, reversal};
 use crate::format::{counted_are, number};
 use crate::status::view::View;
@@ -150,7 +150,7 @@ impl Move {
         lease: ActionLease,
         stop: &CancellationToken,
     ) -> anyhow::Result<(Groups, u64)> {
-        let (store, deadline) = (action_store(admin)?, Instant::now() + IN_FLIGHT_TIMEOUT);
+        let (store, deadline) = (admin.action_store(), Instant::now() + IN_FLIGHT_TIMEOUT);
         let mut held = self.queues.clone();
         loop {
             let queues = Vec::from_iter(held.iter().cloned());
@@ -186,7 +186,7 @@ impl Move {
             }
             Subject::Undo(no) => {
                 // An unfinished move stops here, but keeps its hold until its undo has finished.
-                let (store, original) = (action_store(admin)?, ActionLease::new(*no, lease.runner));
+                let (store, original) = (admin.action_store(), ActionLease::new(*no, lease.runner));
                 if store.update_action(original, &ActionUpdate::TakeOver).await? {
                     store.update_action(original, &ActionUpdate::Interrupt).await?;
                 }
@@ -199,7 +199,7 @@ impl Move {
 
 /// Returns the events that a move has yet to change, by target.
 pub(super) async fn remaining(admin: &dyn AdminStore, no: i64) -> anyhow::Result<Groups> {
-    let events = action_store(admin)?.remaining_events(no).await?;
+    let events = admin.action_store().remaining_events(no).await?;
     let group = |group: &[(Uuid, Option<String>)]| {
         let to = group[0].1.clone().unwrap_or_default();
         (Change::Move { to }, group.iter().map(|(id, _)| *id).collect())

@@ -3,10 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use outbox_store::jobs::JobQueue;
 use outbox_store::{QueuePolicy, Store, StoreError, turn_of_claims};
 
-use crate::access::admin;
 use crate::action_kind::ActionKind;
 use crate::command_line::CommandLine;
 use crate::status::view::{Configured, View};
@@ -32,12 +30,6 @@ pub async fn require_known_queue(
     Err(anyhow!("no queue {queue:?} in the database; known queues: {known}"))
 }
 
-/// Returns the queues that have a stored job policy.
-pub async fn job_queues(store: &dyn Store) -> Result<Vec<JobQueue>, StoreError> {
-    let Some(jobs) = store.jobs() else { return Ok(Vec::new()) };
-    jobs.job_queues().await
-}
-
 /// Pauses or resumes a known queue on behalf of `who`. Returns the number of the entry in the audit log.
 pub async fn set_paused(
     store: &dyn Store,
@@ -49,7 +41,7 @@ pub async fn set_paused(
     require_known_queue(store, configured, queue).await?;
     if !paused
         && let Some(hold) =
-            admin(store)?.holds().await?.iter().find(|hold| hold.queue == queue && !hold.is_running)
+            store.operate().holds().await?.iter().find(|hold| hold.queue == queue && !hold.is_running)
     {
         bail!(
             "cannot resume queue {queue:?}: an unfinished move has paused it. First finish the move with `{}`",
@@ -59,7 +51,7 @@ pub async fn set_paused(
     store.register_queues(&[queue]).await?;
     store.set_paused(queue, paused).await?;
     let kind = if paused { ActionKind::Pause } else { ActionKind::Resume };
-    Ok(admin(store)?.begin_action(who, kind.name(), queue).await?)
+    Ok(store.operate().begin_action(who, kind.name(), queue).await?)
 }
 
 /// The result of removing a queue.
@@ -100,11 +92,11 @@ pub async fn forget(
     // An earlier release may have removed the queue and left its events.
     if stats.is_some() || deleted == 0 {
         require_known_queue(store, &view.configured, queue).await?;
-        if !admin(store)?.forget_queue(queue).await? {
+        if !store.operate().forget_queue(queue).await? {
             return Err(not_empty(queue));
         }
     }
-    admin(store)?.begin_action(who, ActionKind::Forget.name(), queue).await?;
+    store.operate().begin_action(who, ActionKind::Forget.name(), queue).await?;
     Ok(Forgotten { deleted, is_in_use })
 }
 

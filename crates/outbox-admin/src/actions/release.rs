@@ -6,7 +6,6 @@ use anyhow::bail;
 use outbox_store::{EventFilter, Store};
 use uuid::Uuid;
 
-use crate::access::admin;
 use crate::input::filter::key_text;
 use crate::why::held::key_command;
 
@@ -23,7 +22,7 @@ pub(super) async fn retain_held(
     let matching: HashSet<Uuid> = ids.iter().copied().collect();
     let mut held_ids = HashSet::new();
     for queue in queues {
-        let held = admin(store)?.held_events(&queue, u32::MAX).await?;
+        let held = store.operate().held_events(&queue, u32::MAX).await?;
         let (selected, others): (Vec<_>, Vec<_>) =
             held.iter().partition(|event| matching.contains(&event.id));
         let keys: HashSet<_> = selected.iter().flat_map(|event| &event.ordering_key).collect();

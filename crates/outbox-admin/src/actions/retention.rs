@@ -7,8 +7,6 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::PAGE_SIZE;
-use super::queues::job_queues;
-use crate::access::admin;
 use crate::format::timestamp;
 
 /// Returns a note for each queue that may no longer have all the delivered events that a replay selects. A key or
@@ -19,12 +17,12 @@ pub(super) async fn notes(
     filter: &EventFilter,
     ids: &[Uuid],
 ) -> Result<Vec<String>, StoreError> {
-    let stored = job_queues(store).await?;
+    let stored = store.jobs().job_queues().await?;
     let stored = stored.iter().filter_map(|queue| Some(queue.policy().ok()?.for_queue(&queue.name)));
     let mut queues = BTreeSet::from_iter(filter.queue.clone());
     if queues.is_empty() && (filter.key.is_some() || filter.endpoint.is_some()) {
         for page in ids.chunks(PAGE_SIZE as usize) {
-            let found = admin(store)?.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
+            let found = store.operate().find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
             queues.extend(found.events.into_iter().map(|event| event.queue));
         }
     }

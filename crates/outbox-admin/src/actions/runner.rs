@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::backfill::Backfill;
 use super::moves::Move;
 use super::outcome::{resume_hint, undone_action};
-use super::record::{Groups, action_store};
+use super::record::Groups;
 use super::restore;
 use crate::action_kind::ActionKind;
 use crate::vocabulary::Vocabulary;
@@ -61,7 +61,7 @@ pub struct Runner {
 impl Runner {
     /// Records a new action and its selection, or takes over an unfinished action.
     pub async fn start(admin: &dyn AdminStore, plan: Plan) -> anyhow::Result<Self> {
-        let (store, runner) = (action_store(admin)?, rand::random());
+        let (store, runner) = (admin.action_store(), rand::random());
         let (mut new, mut groups, moving) = match plan {
             Plan::New(new, groups, moving) => (new, groups, moving),
             Plan::Resume(no, moving) => {
@@ -106,7 +106,7 @@ impl Runner {
         moving: &Move,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        let (store, lease, prepared) = (action_store(admin)?, self.lease, CancellationToken::new());
+        let (store, lease, prepared) = (admin.action_store(), self.lease, CancellationToken::new());
         let preparing = async {
             let _guard = prepared.drop_guard_ref();
             moving.prepare(admin, lease, stop).await
@@ -165,7 +165,7 @@ impl Runner {
         stop: &CancellationToken,
         progress: &(dyn Fn(u64, u64) + Send + Sync),
     ) -> anyhow::Result<Action> {
-        let store = action_store(admin)?;
+        let store = admin.action_store();
         if let Some(moving) = self.moving.take()
             && let Err(error) = self.prepare(admin, &moving, stop).await
         {

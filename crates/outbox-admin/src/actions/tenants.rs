@@ -7,7 +7,6 @@ use outbox_store::routing::EndpointFilter;
 use outbox_store::{EventFilter, EventState, Store, turn_of_claims};
 
 use super::queues::PURGE_BATCH_SIZE;
-use crate::access::admin;
 use crate::action_kind::ActionKind;
 use crate::command_line::CommandLine;
 use crate::format::events;
@@ -16,7 +15,7 @@ use crate::input::names::require_known_tenant;
 /// Deletes the finished events of a tenant that has no others, and the records of its rows, on behalf of `who`. Returns the number of
 /// deleted events. `databases` has the names that match the source's pattern.
 pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &str) -> anyhow::Result<u64> {
-    let admin = admin(store)?;
+    let admin = store.operate();
     require_known_tenant(admin, Some(name)).await?;
     // Without its records, the relay would copy the rows of that database again.
     ensure!(
@@ -24,7 +23,7 @@ pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &s
         "cannot remove tenant {name:?}: its database still matches source.url. Drop the database first"
     );
     let of_tenant = EndpointFilter { tenant: Some(name.to_owned()), ..EndpointFilter::default() };
-    let routing = store.routing()?;
+    let routing = store.routing();
     let endpoints = async {
         routing.require_readable_endpoints().await?;
         routing.endpoint_health(&of_tenant, 1).await
@@ -37,7 +36,7 @@ pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &s
     );
     // The token shows whether a reader commits another batch after the searches below.
     let state = store
-        .sources()?
+        .sources()
         .state(name)
         .await?
         .with_context(|| format!("tenant {name:?} has just been removed"))?;

@@ -1,7 +1,7 @@
 //! The recent runs of a schedule, as the command line and the console show them.
 
+use outbox_runtime::schedule::Snapshot;
 use outbox_runtime::schedule::control::ControlError;
-use outbox_runtime::schedule::{Snapshot, schedule_store};
 use outbox_store::schedules::Run;
 use outbox_store::{EventState, Store};
 use serde::Serialize;
@@ -23,7 +23,7 @@ pub struct RunView {
 
 /// Returns the latest runs of a schedule, newest first.
 pub async fn recent_runs(store: &dyn Store, name: &str, limit: u32) -> Result<Vec<RunView>, ControlError> {
-    let schedules = schedule_store(store)?;
+    let schedules = store.schedules();
     let runs = schedules.schedule_runs(name, limit).await?;
     if runs.is_empty() && !Snapshot::read(schedules).await?.by_name.contains_key(name) {
         return Err(ControlError::Unknown);

@@ -155,10 +155,7 @@ impl View {
     /// is returned with `is_locked` set.
     pub async fn of(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
         let mut view = Self::empty(configured);
-        let Some(admin) = store.operate() else {
-            view.queues = with_timeout(store.stats()).await?;
-            return Ok(view);
-        };
+        let admin = store.operate();
         view.sessions = with_timeout(admin.sessions()).await?;
         view.missing_standby = with_timeout(admin.missing_standby()).await?;
         // Do not start queries that would only wait for the lock. Each would keep a server connection busy.
@@ -232,9 +229,7 @@ impl View {
         };
         self.survey = Survey::take(store, subjects, Caller::Operator).await?;
         self.survey.discount_endpoint_waits(&mut self.queues);
-        if let Some(adoptions) = store.adoptions() {
-            self.broken_tables = confirm_broken(adoptions, &self.survey.tables).await;
-        }
+        self.broken_tables = confirm_broken(store.adoptions(), &self.survey.tables).await;
         self.load_unhealthy_endpoints(store).await?;
         self.count_waiting_deliveries(store).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
@@ -283,7 +278,7 @@ impl View {
                         state: Some(state),
                         ..Default::default()
                     };
-                    match store.routing()?.endpoint_health(&filter, MAX_ENDPOINTS).await {
+                    match store.routing().endpoint_health(&filter, MAX_ENDPOINTS).await {
                         // The counts can be from a heartbeat that is older than the loss of the table.
                         Err(StoreError::Unfit(_) | StoreError::Failed(_)) => {}
                         endpoints => self.unhealthy_endpoints.extend(endpoints?),
@@ -313,7 +308,7 @@ impl View {
                 queue: Some(queue.clone()),
                 ..Default::default()
             };
-            let existing = match store.routing()?.endpoint_health(&filter, ids.len() as u32).await {
+            let existing = match store.routing().endpoint_health(&filter, ids.len() as u32).await {
                 Err(StoreError::Unfit(_) | StoreError::Failed(_)) => continue,
                 existing => existing?,
             };
@@ -348,7 +343,7 @@ impl View {
             );
         }
         if !named.is_empty() {
-            let counts = store.routing()?.waiting_deliveries(&named, MAX_COUNTED_DELIVERIES).await?;
+            let counts = store.routing().waiting_deliveries(&named, MAX_COUNTED_DELIVERIES).await?;
             self.waiting_deliveries = named.into_iter().map(|endpoint| endpoint.id).zip(counts).collect();
         }
         Ok(())

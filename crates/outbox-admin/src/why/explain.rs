@@ -81,10 +81,9 @@ impl EventDetails {
         tenants::label(admin, &mut key).await?;
         history.event.tenant = key.iter().find(|event| event.id == id).and_then(|event| event.tenant.clone());
         let mut actions = Vec::new();
-        if let Some(log) = admin.action_store() {
-            for no in &history.actions {
-                actions.extend(log.action(*no).await?);
-            }
+        let log = admin.action_store();
+        for no in &history.actions {
+            actions.extend(log.action(*no).await?);
         }
         Ok(Some(Self { history, key, is_key_complete, actions, is_result_hidden: false }))
     }

@@ -173,8 +173,8 @@ impl AdminStore for PostgresStore {
         self.find_actions(i64::MAX, None, limit).await
     }
 
-    fn action_store(&self) -> Option<&dyn ActionStore> {
-        Some(self)
+    fn action_store(&self) -> &dyn ActionStore {
+        self
     }
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
@@ -236,10 +236,8 @@ impl AdminStore for PostgresStore {
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
         let mut stats = Vec::new();
-        if let Some(jobs) = self.jobs() {
-            for queue in jobs.job_queues().await? {
-                stats.push(job_stats::of_queue(&self.shared, &queue).await?);
-            }
+        for queue in self.jobs().job_queues().await? {
+            stats.push(job_stats::of_queue(&self.shared, &queue).await?);
         }
         Ok(stats)
     }

@@ -374,16 +374,7 @@ impl PostgresClaimer {
 
 #[async_trait]
 impl Claimer for PostgresClaimer {
-    async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        let claimed = self.claim_within(ClaimLimits::of(&self.policy)).await?.claimed;
-        if matches!(claimed, Claimed::Rows(_)) {
-            // Unlike the relay, this caller may rely on `wait` to find what its settle requeues.
-            self.waiter.keep_polling();
-        }
-        Ok(claimed)
-    }
-
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
+    async fn claim(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
         if self.waiter.take_known_empty()
             && self.disconnects == self.shared.disconnects()
             && !self.safety_scan.is_due()
@@ -414,6 +405,10 @@ impl Claimer for PostgresClaimer {
 
     async fn linger(&mut self, interval: Duration) {
         self.waiter.linger(interval, &self.cursor).await;
+    }
+
+    fn hears_settles(&self) -> bool {
+        false
     }
 }
 

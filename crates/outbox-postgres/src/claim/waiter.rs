@@ -251,7 +251,7 @@ impl Waiter {
     }
 
     /// Makes the next wait a short one.
-    pub(super) fn keep_polling(&mut self) {
+    fn keep_polling(&mut self) {
         self.poll_interval = MIN_POLL_INTERVAL;
     }
 

@@ -9,7 +9,6 @@ use sqlx::postgres::PgConnectOptions;
 
 /// The connection settings and tuning options of a [`PostgresStore`](crate::PostgresStore).
 #[derive(Clone)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct PostgresOptions {
     /// The server, database and credentials. See [`PostgresOptions::from_url`].
     pub connect: PgConnectOptions,

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use anyhow::anyhow;
-use outbox_admin::access::{admin, unless_blocked};
+use outbox_admin::access::unless_blocked;
 use outbox_admin::actions::outcome::{can_undo, shortfall, summary, undone_action};
 use outbox_admin::actions::runner::Runner;
 use outbox_admin::command_line::CommandLine;
@@ -132,7 +132,7 @@ pub(super) async fn words_for_action(
         return Vocabulary::Event;
     }
     let words = unless_blocked(store, async {
-        let (admin, kinds) = (admin(store)?, QueueKinds::load(store, settings.configured()).await?);
+        let (admin, kinds) = (store.operate(), QueueKinds::load(store, settings.configured()).await?);
         let ids: Vec<_> = admin.events_of(action.no).await?.into_iter().map(|(id, _)| id).collect();
         kinds.words_for_ids(admin, &ids, None).await
     });

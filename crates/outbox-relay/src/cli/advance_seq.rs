@@ -2,7 +2,6 @@
 
 use anyhow::Context;
 use clap::builder::RangedI64ValueParser;
-use outbox_admin::access::admin;
 use outbox_admin::action_kind::ActionKind;
 use outbox_admin::actions::bulk;
 use outbox_store::SeqAdvance;
@@ -51,7 +50,7 @@ pub(super) async fn advance_seq(settings: &ResolvedConfig, args: &AdvanceSeqArgs
     };
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let admin = admin(&*store)?;
+    let admin = store.operate();
     let (previous, seq) = admin.advance_seq(advance).await.context("cannot advance the seq counter")?;
     let action = admin
         .begin_action(&bulk::operator_name(), ActionKind::AdvanceSeq.name(), &options)

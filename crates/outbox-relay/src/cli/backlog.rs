@@ -1,6 +1,5 @@
 //! `outbox backlog`: shows a queue's waiting work by type, by key and by tenant, and its retries by error.
 
-use outbox_admin::access::admin;
 use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::status::backlog::{Backlog, Share, main_tenant};
@@ -20,7 +19,7 @@ pub(super) async fn backlog(settings: &ResolvedConfig, args: &QueueArgs) -> Resu
     let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
     require_known_queue(&*store, &view.configured, queue).await?;
-    let backlog = Backlog::of(admin(&*store)?, &view, queue).await?;
+    let backlog = Backlog::of(store.operate(), &view, queue).await?;
     store.close().await;
     if args.format == Format::Json {
         return out::json(&backlog);

@@ -3,14 +3,12 @@
 use std::io::{self, BufRead, IsTerminal};
 
 use anyhow::anyhow;
-use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::access::unless_locked;
 use outbox_admin::actions::bulk::{self, BulkOptions, Selection};
 use outbox_admin::actions::matching;
 use outbox_admin::actions::matching::Criteria;
 use outbox_admin::actions::outcome::{missing_ids, proposed_change, summary};
-use outbox_admin::actions::queues::job_queues;
 use outbox_admin::actions::record;
-use outbox_admin::actions::record::action_store;
 use outbox_admin::actions::runner::Runner;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, counted_are, number, timestamp};
@@ -79,7 +77,7 @@ async fn apply(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let (admin, events) = (admin(&*store)?, args.filters());
+    let (admin, events) = (store.operate(), args.filters());
     let mut filter = events.filter(Vec::new());
     filter.phase = args.phase();
     let request = Request { settings, store: &*store, admin, args, events, filter, options };
@@ -198,7 +196,7 @@ impl Request<'_> {
         let (mut endpoint_warning, mut warnings) = (None, Vec::new());
         for Step { kind, selection, unfinished } in &mut steps {
             if let Some(action) = unfinished {
-                let remaining = action_store(self.admin)?.remaining_events(action.no).await?;
+                let remaining = self.admin.action_store().remaining_events(action.no).await?;
                 selection.ids = remaining.into_iter().map(|(id, _)| id).collect();
                 let view = View::of(self.store, configured.clone()).await?;
                 selection.checks = bulk::check_resume(self.admin, &view, action).await?;
@@ -321,7 +319,7 @@ impl Request<'_> {
 
 /// Explains how a cancel treats running jobs, after it has left events in flight.
 async fn note_running_jobs(store: &dyn Store, kind: &Change, filter: &EventFilter) -> Result<(), Failure> {
-    let queues = job_queues(store).await?;
+    let queues = store.jobs().job_queues().await?;
     let has_jobs = queues.iter().any(|queue| filter.queue.as_ref().is_none_or(|name| *name == queue.name));
     match kind {
         Change::Cancel if has_jobs => out::note("To cancel running jobs too, add --running."),

@@ -113,15 +113,14 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
         let detail = "This role is read-only. It can inspect the outbox, but cannot run a relay or change events. See \"Privileges\" in docs/databases/postgres.md.";
         findings.push(Finding::note("privileges", detail));
     }
-    if let Some(admin) = store.operate() {
-        let warnings = with_timeout(setup_warnings(&*store, admin, settings))
-            .await
-            .unwrap_or_else(|error| vec![format!("cannot check for unsafe grants and settings: {error}")]);
-        findings.extend(warnings.into_iter().map(|warning| Finding::note("database setup", warning)));
-        match with_timeout(admin.role_access()).await {
-            Ok(lines) => findings.extend(lines.into_iter().map(|line| Finding::passed("access", line))),
-            Err(error) => findings.push(Finding::note("access", format!("cannot list the roles: {error}"))),
-        }
+    let admin = store.operate();
+    let warnings = with_timeout(setup_warnings(&*store, admin, settings))
+        .await
+        .unwrap_or_else(|error| vec![format!("cannot check for unsafe grants and settings: {error}")]);
+    findings.extend(warnings.into_iter().map(|warning| Finding::note("database setup", warning)));
+    match with_timeout(admin.role_access()).await {
+        Ok(lines) => findings.extend(lines.into_iter().map(|line| Finding::passed("access", line))),
+        Err(error) => findings.push(Finding::note("access", format!("cannot list the roles: {error}"))),
     }
     let (queues, view) = match is_current {
         true => queues(&*store, settings).await,
@@ -153,14 +152,13 @@ async fn setup_warnings(
 ) -> Result<Vec<String>, StoreError> {
     let mut warnings = admin.setup_warnings().await?;
     if settings.sinks.values().any(|sink| sink.kind.tenant_header().is_some()) {
-        warnings.extend(store.routing()?.policy_warnings().await?);
+        warnings.extend(store.routing().policy_warnings().await?);
     }
     Ok(warnings)
 }
 
 async fn is_read_only(store: &dyn Store) -> bool {
-    let Some(admin) = store.operate() else { return false };
-    with_timeout(admin.is_read_only()).await.unwrap_or(false)
+    with_timeout(store.operate().is_read_only()).await.unwrap_or(false)
 }
 
 async fn schema(store: &dyn Store) -> Option<Finding> {

@@ -1,9 +1,9 @@
 //! `outbox list` and `outbox show`: search for events and show their details.
 
 use anyhow::anyhow;
-use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::access::unless_locked;
 use outbox_admin::actions::endpoints;
-use outbox_admin::actions::queues::{job_queues, require_known_queue};
+use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::copies::{self, Copies};
 use outbox_admin::format::{counted, number, timestamp};
@@ -36,7 +36,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     announce::search(&events);
     let mut filter = events.filter(Vec::new());
     (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
-    let admin = admin(&*store)?;
+    let admin = store.operate();
     let (mut found, kinds) = unless_locked(admin, async {
         require_known_tenant(admin, filter.tenant.as_deref()).await?;
         let group = events.group.as_deref();
@@ -44,7 +44,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
         if found.events.is_empty() {
             warn_about_unknown_names(&*store, settings, &events).await;
         }
-        for queue in job_queues(&*store).await? {
+        for queue in store.jobs().job_queues().await? {
             found.events.iter_mut().filter(|event| event.queue == queue.name).for_each(hide_markers);
         }
         Ok((found, QueueKinds::load(&*store, settings.configured()).await?))
@@ -126,7 +126,7 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
-    let Some(mut details) = EventDetails::of(admin(&*store)?, &view, args.id).await? else {
+    let Some(mut details) = EventDetails::of(store.operate(), &view, args.id).await? else {
         return Err(anyhow!(
             "job or event {} not found: it was never committed, or it has been deleted",
             args.id

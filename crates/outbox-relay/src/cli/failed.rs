@@ -1,6 +1,6 @@
 //! `outbox failed`: lists, groups, retries, discards and restores dead letters.
 
-use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::access::unless_locked;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::timestamp;
 use outbox_admin::input::filter::resolve_key;
@@ -10,7 +10,7 @@ use outbox_admin::status::dead_letters::DeadLetters;
 use outbox_admin::status::groups::{self, Group};
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store};
+use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store, list_dead_letters};
 
 use super::args::FailedCommand;
 use super::change::{change, note_truncated};
@@ -42,12 +42,12 @@ async fn list(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::search(args);
-    let (events, all) = unless_locked(admin(&*store)?, async {
+    let (events, all) = unless_locked(store.operate(), async {
         let (selection, all) = select(&*store, args).await?;
         if all == Some(0) {
             warn_about_unknown_names(&*store, settings, args).await;
         }
-        Ok((store.failed(&selection, limit).await?, all))
+        Ok((list_dead_letters(store.operate(), &selection, limit).await?, all))
     })
     .await?;
     store.close().await;
@@ -66,7 +66,7 @@ async fn list(
 
 /// Returns the dead letters that match the options, and their number unless they are too many to count.
 async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, Option<u64>)> {
-    let (admin, filter) = (admin(store)?, args.filter(vec![EventState::Failed]));
+    let (admin, filter) = (store.operate(), args.filter(vec![EventState::Failed]));
     require_known_tenant(admin, filter.tenant.as_deref()).await?;
     let mut whole_queue = EventFilter::default();
     (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), filter.states.clone());
@@ -108,7 +108,7 @@ async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) 
     let store = database::migrated(settings).await?;
     announce::search(events);
     let filter = events.filter(Vec::new());
-    let admin = admin(&*store)?;
+    let admin = store.operate();
     let (found, kinds) = unless_locked(admin, async {
         require_known_tenant(admin, filter.tenant.as_deref()).await?;
         let found = DeadLetters::list(admin, &store.stats().await?, &filter, events.group.as_deref()).await?;

@@ -1,7 +1,7 @@
 //! `outbox limit`: shows, overrides or resets the limits of a queue.
 
 use clap::Args;
-use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::access::unless_locked;
 use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::actions::{bulk, limits};
 use outbox_admin::command_line::CommandLine;
@@ -46,7 +46,7 @@ pub(super) struct LimitArgs {
 /// Runs `outbox limit`.
 pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result<(), Failure> {
     let (store, queue) = (database::migrated(settings).await?, args.queue.queue());
-    let (admin, configured) = (admin(&*store)?, settings.configured());
+    let (admin, configured) = (store.operate(), settings.configured());
     let requested = QueueLimits::new(args.max_in_flight, args.rate);
     unless_locked(admin, require_known_queue(&*store, &configured, queue)).await?;
     let mut action = None;

@@ -81,8 +81,7 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
 /// Migrations leave out `outbox_endpoints` if it would need grants, which only the owner can choose.
 async fn warn_about_unusable_endpoints(settings: &ResolvedConfig, store: &dyn Store) {
     if settings.sinks.values().any(|sink| sink.kind.tenant_header().is_some())
-        && let Ok(routing) = store.routing()
-        && let Err(StoreError::Unfit(problem)) = routing.endpoints(Vec::new()).await
+        && let Err(StoreError::Unfit(problem)) = store.routing().endpoints(Vec::new()).await
     {
         out::warning(format_args!(
             "cannot deliver to customers' endpoints yet: {problem} See \"Roles and grants\" in docs/reference/routing.md."

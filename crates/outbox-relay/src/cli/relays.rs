@@ -1,6 +1,6 @@
 //! `outbox relays`: lists the relay and worker processes, and the status of their sinks.
 
-use outbox_admin::access::{admin, unless_blocked};
+use outbox_admin::access::unless_blocked;
 use outbox_admin::format::{duration, number, timestamp};
 use outbox_admin::vocabulary::Vocabulary;
 use outbox_runtime::status::WORKERS_SINK;
@@ -15,7 +15,7 @@ use crate::config::ResolvedConfig;
 /// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let mut relays = unless_blocked(&*store, RelayView::all(admin(&*store)?)).await?;
+    let mut relays = unless_blocked(&*store, RelayView::all(store.operate())).await?;
     // Earlier releases list an engine as a relay, which stays in the JSON after it has stopped.
     relays.retain(|relay| !relay.is_finished_worker() || format == Format::Json && relay.is_engine());
     store.close().await;

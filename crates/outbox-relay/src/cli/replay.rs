@@ -1,7 +1,7 @@
 //! `outbox replay`: queues delivered events again, or creates the deliveries that one endpoint has missed.
 
 use anyhow::anyhow;
-use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::access::unless_locked;
 use outbox_admin::actions::backfill::Backfill;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::matching::Criteria;
@@ -43,7 +43,7 @@ async fn backfill(settings: &ResolvedConfig, endpoint: &str, args: &ReplayArgs) 
     let mut criteria =
         Criteria { filter: filters.filter(Vec::new()), group: filters.group, is_until_implied: false };
     criteria.filter.phase = args.phase();
-    let (admin, configured) = (admin(&*store)?, settings.configured());
+    let (admin, configured) = (store.operate(), settings.configured());
     let (backfill, warnings) = unless_locked(admin, Backfill::select(&store, &configured, &criteria)).await?;
     warnings.into_iter().for_each(out::note);
     out::note(format_args!(

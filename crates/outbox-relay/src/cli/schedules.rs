@@ -2,13 +2,13 @@
 
 use anyhow::Context;
 use clap::{Args, Subcommand, value_parser};
-use outbox_admin::access::{admin, unless_blocked, unless_locked};
+use outbox_admin::access::{unless_blocked, unless_locked};
 use outbox_admin::actions::bulk::operator_name;
 use outbox_admin::actions::schedules::{run_now, set_paused};
 use outbox_admin::status::schedule_list::SCHEDULE_HEADINGS;
 use outbox_admin::status::schedule_list::{Listed, rows};
 use outbox_admin::status::schedule_runs::{RunView, recent_runs};
-use outbox_runtime::schedule::{ScheduleSummary, Snapshot, schedule_store};
+use outbox_runtime::schedule::{ScheduleSummary, Snapshot};
 use outbox_runtime::status::{RelayView, ScheduleState, ScheduleView};
 use outbox_store::Store;
 use serde_json::json;
@@ -147,7 +147,7 @@ async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Resu
             .await
             .with_context(|| format!("cannot list the runs of schedule {name:?}"))
     };
-    let runs = unless_locked(admin(store)?, read).await?;
+    let runs = unless_locked(store.operate(), read).await?;
     let row = |run: RunView| {
         let [finished_at, error] =
             [run.finished_at, run.last_error].map(|text| text.unwrap_or_else(|| "-".to_owned()));
@@ -166,7 +166,7 @@ async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Resu
 
 async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs) -> Result<(), Failure> {
     let read =
-        async { Ok((RelayView::all(admin(store)?).await?, Snapshot::read(schedule_store(store)?).await?)) };
+        async { Ok((RelayView::all(store.operate()).await?, Snapshot::read(store.schedules()).await?)) };
     let (relays, snapshot) = unless_blocked(store, read).await?;
     print_list(settings, &relays, &snapshot, args)
 }

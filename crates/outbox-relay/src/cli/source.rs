@@ -47,7 +47,7 @@ pub(super) async fn beside<T, E: From<anyhow::Error>>(
 ) -> Result<T, E> {
     let Some(SourceTask { source, status, backlog_copied }) = task else { return work.await };
     let catalog = source.open().map_err(|error| source.error(&error))?;
-    let store = store.sources().map_err(anyhow::Error::from)?;
+    let store = store.sources();
     let mut readers = Readers::new(catalog, store, process, source.poll_interval, Arc::clone(status));
     let mut outcome = interrupted(Some(source), once);
     let reading = async {

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::access::unless_locked;
 use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::timestamp;
@@ -37,7 +37,7 @@ pub(super) async fn status(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     if let Some(queue) = only {
-        unless_locked(admin(&*store)?, require_known_queue(&*store, &settings.configured(), queue)).await?;
+        unless_locked(store.operate(), require_known_queue(&*store, &settings.configured(), queue)).await?;
     }
     loop {
         match load(settings, &*store).await {

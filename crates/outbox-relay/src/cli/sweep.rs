@@ -67,16 +67,14 @@ async fn policies(
     let mut policies: BTreeMap<_, _> =
         pushed.chain(declared).map(|policy| (policy.name.clone(), policy)).collect();
     let mut unreadable = Vec::new();
-    if let Some(jobs) = store.jobs() {
-        for queue in jobs.job_queues().await? {
-            match queue.policy() {
-                Ok(policy) => {
-                    policies.insert(queue.name.clone(), Arc::new(policy.for_queue(&queue.name)));
-                }
-                Err(error) => {
-                    policies.remove(&queue.name);
-                    unreadable.push(error.to_string());
-                }
+    for queue in store.jobs().job_queues().await? {
+        match queue.policy() {
+            Ok(policy) => {
+                policies.insert(queue.name.clone(), Arc::new(policy.for_queue(&queue.name)));
+            }
+            Err(error) => {
+                policies.remove(&queue.name);
+                unreadable.push(error.to_string());
             }
         }
     }

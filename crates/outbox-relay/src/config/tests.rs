@@ -116,9 +116,10 @@ fn the_documented_values_are_the_defaults() {
         [relay]
         shutdown_grace = "10s"
     "#;
-    let written = settings(&format!("{written}{SINK}")).unwrap();
-    let default = settings(&format!("queues.default.sink = \"out\"\n{SINK}")).unwrap();
-    assert_eq!(format!("{written:?}"), format!("{default:?}"));
+    let minimal = format!("queues.default.sink = \"out\"\n{SINK}");
+    let config = |text: &str| format!("{:?}", loaded(text, &[], &[]).unwrap().config);
+    assert_eq!(config(&format!("{written}{SINK}")), config(&minimal));
+    let default = settings(&minimal).unwrap();
     assert!(default.relay.ends_with(&format!("-{}", std::process::id())), "{}", default.relay);
 }
 
@@ -140,7 +141,7 @@ fn precedence_is_flags_then_environment_then_file() {
 #[test]
 fn unknown_keys_are_named_with_the_file_and_a_suggestion() {
     let text = "[queues.default]\nsink = \"out\"\nleese = \"60s\"\n[stores]\nurl = \"x\"\n";
-    let problems = settings(&format!("{text}{SINK}")).unwrap_err().problems;
+    let problems = settings(&format!("{text}{SINK}")).err().unwrap().problems;
     assert_eq!(problems.len(), 2, "{problems:?}");
     assert_contains(&problems[0], &["queues.default.leese", "did you mean \"lease\"?", "/"]);
     assert_contains(&problems[1], &["\"stores\"", "did you mean \"store\"?"]);
@@ -364,10 +365,10 @@ fn secrets_are_read_from_files_and_redacted() {
     let mut from_file = loaded(&format!("store.url_file = \"{path}\""), &[], &[]).unwrap();
     assert_eq!(from_file.config.store.url.expose(), "postgres://u:hunter2@h/db");
     assert!(from_file.config.store.url.file().is_some(), "the path must be kept for reloading");
-    let settings = from_file.resolve().unwrap();
+    let store = from_file.resolve().unwrap().store;
     let shown = serde_json::to_string(&from_file.entries()).unwrap() + &format!("{:?}", from_file.config);
     assert!(shown.contains("u:***@h"), "{shown}");
-    assert!(!shown.contains("hunter2") && !format!("{settings:?}").contains("hunter2"), "{shown}");
+    assert!(!shown.contains("hunter2") && !format!("{:?}", store.url).contains("hunter2"), "{shown}");
 
     let both = format!("[store]\nurl = \"sqlite://x.db\"\nurl_file = \"{path}\"");
     assert_contains(&problem(&both), &["store.url_file", "both set"]);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::scripted::Reply;
-use outbox_store::{Claimed, QueuePolicy};
+use outbox_store::{ClaimLimits, Claimed, QueuePolicy};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,8 @@ use crate::fixture::{Fixture, until};
 async fn claim_and_die(fixture: &Fixture, lease: Duration) {
     fixture.store.register_queues(&["default"]).await.unwrap();
     let policy = QueuePolicy { lease, ..QueuePolicy::named("default") };
-    let claimed = fixture.store.claimer(Arc::new(policy)).claim().await.unwrap();
+    let limits = ClaimLimits::of(&policy);
+    let claimed = fixture.store.claimer(Arc::new(policy)).claim(limits).await.unwrap().claimed;
     assert!(matches!(claimed, Claimed::Rows(_)), "{claimed:?}");
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use outbox_store::jobs::{JobQueue, JobStore, PolicyChange};
+use outbox_store::jobs::{JobQueue, PolicyChange};
 use outbox_store::limits::{LimitOverride, QueueLimits};
 use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
 use tracing::{info, warn};
@@ -24,11 +24,6 @@ pub enum Declaration {
     Bare,
     /// The policy replaces the stored one.
     Policy(Box<JobPolicy>),
-}
-
-/// Returns the store's interface for job queues.
-pub(super) fn job_store(store: &dyn Store) -> Result<&dyn JobStore, StoreError> {
-    store.jobs().ok_or_else(|| StoreError::Unfit("this store does not support job queues".to_owned()))
 }
 
 /// Reads and changes stored policies on behalf of one process.
@@ -111,7 +106,7 @@ impl<'a> Policies<'a> {
     ///
     /// Fails without changing anything if another running process serves one of the queues to workers.
     pub async fn clear(&self, queues: &[&str]) -> Result<(), StoreError> {
-        let Some(jobs) = self.store.jobs() else { return Ok(()) };
+        let jobs = self.store.jobs();
         loop {
             let mut stored = jobs.job_queues().await?;
             stored.retain(|queue| queues.contains(&queue.name.as_str()));
@@ -142,10 +137,7 @@ impl<'a> Policies<'a> {
     ///
     /// Returns the errors of the store.
     pub async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<(), StoreError> {
-        let stored = match self.store.operate() {
-            Some(admin) => admin.limits().await?.into_iter().find(|stored| stored.queue == queue),
-            None => None,
-        };
+        let stored = self.store.operate().limits().await?.into_iter().find(|stored| stored.queue == queue);
         if self.store.set_limits(queue, limits).await? {
             if let Some(stored) = stored {
                 warn_about_removed_limits(queue, stored.configured(), limits);
@@ -158,7 +150,7 @@ impl<'a> Policies<'a> {
 
     /// Warns about each of these queues whose configured limits are not in force.
     pub async fn warn_about_overrides(&self, queues: &[&str]) {
-        let Some(admin) = self.store.operate() else { return };
+        let admin = self.store.operate();
         // A process can work without this warning, and its claims report an unusable database.
         for stored in admin.limits().await.unwrap_or_default() {
             if let Some(LimitOverride { configured, who, .. }) = &stored.overridden
@@ -176,18 +168,20 @@ impl<'a> Policies<'a> {
     }
 
     async fn record(&self, queue: &str, policy: &str) -> Result<(), StoreError> {
-        let Some(admin) = self.store.operate() else { return Ok(()) };
-        admin.begin_action(self.process, POLICY_ACTION, &format!("{queue}: {policy}")).await.map(drop)
+        self.store
+            .operate()
+            .begin_action(self.process, POLICY_ACTION, &format!("{queue}: {policy}"))
+            .await
+            .map(drop)
     }
 
     async fn stored(&self, queue: &str) -> Result<Option<JobQueue>, StoreError> {
-        Ok(job_store(self.store)?.job_queues().await?.into_iter().find(|stored| stored.name == queue))
+        Ok(self.store.jobs().job_queues().await?.into_iter().find(|stored| stored.name == queue))
     }
 
     /// Returns the processes that have consumed the queue in the given way during the last day.
     async fn served_by(&self, queue: &str, consumer: Consumer) -> Result<Vec<RelayHeartbeat>, StoreError> {
-        let Some(admin) = self.store.operate() else { return Ok(Vec::new()) };
-        let mut processes = admin.relays().await?;
+        let mut processes = self.store.operate().relays().await?;
         processes.retain(|process| status::consumer(process, queue) == Some(consumer));
         Ok(processes)
     }
@@ -206,7 +200,7 @@ impl<'a> Policies<'a> {
         policy: Option<&JobPolicy>,
     ) -> Result<(), StoreError> {
         let expected = stored.map(|stored| stored.policy_json.as_str());
-        match job_store(self.store)?.replace_policy(queue, expected, policy).await? {
+        match self.store.jobs().replace_policy(queue, expected, policy).await? {
             PolicyChange::Applied => {
                 if let Some((old, new)) = stored.and_then(|stored| stored.policy().ok()).zip(policy) {
                     warn_about_removed_limits(queue, old.limits(), new.limits());

@@ -35,7 +35,7 @@ impl HeartbeatWriter {
 
     /// Sends a heartbeat.
     pub async fn send(&mut self, store: &dyn Store, report: &RelayReport) {
-        let Some(admin) = store.operate() else { return };
+        let admin = store.operate();
         self.heartbeat.report = serde_json::to_string(report).unwrap_or_default();
         match admin.tell(&self.heartbeat).await {
             Ok(()) => {
@@ -73,7 +73,7 @@ impl HeartbeatWriter {
 
     /// Deletes expired audit log entries, attempt history and heartbeats, unless it has done so recently.
     pub async fn purge_history_if_due(&mut self, store: &dyn Store) {
-        let Some(admin) = store.operate() else { return };
+        let admin = store.operate();
         if self.purged_at.is_some_and(|at| at.elapsed() < PURGE_INTERVAL) {
             return;
         }

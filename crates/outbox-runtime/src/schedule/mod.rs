@@ -18,5 +18,5 @@ pub use definition::{Missed, Overlap, ScheduleOptions, ScheduleSummary, ValidSch
 pub use firing::LATE_THRESHOLD;
 pub use removal::Source;
 pub use scheduler::{ScheduleError, Scheduler};
-pub use stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, State, StoredSchedule, schedule_store};
+pub use stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, State, StoredSchedule};
 pub use tick_set::TickSet;

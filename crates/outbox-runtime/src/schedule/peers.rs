@@ -19,7 +19,7 @@ pub(super) struct Peers(Vec<(RelayHeartbeat, Report)>);
 
 impl Peers {
     pub(super) async fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        let Some(admin) = store.operate() else { return Ok(Self::default()) };
+        let admin = store.operate();
         let parse = |process: RelayHeartbeat| {
             let report = serde_json::from_str(&process.report).unwrap_or_default();
             (process, report)

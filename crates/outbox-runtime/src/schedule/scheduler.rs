@@ -14,7 +14,7 @@ use super::definition::ValidSchedule;
 use super::entry::{Entry, Round};
 use super::peers::Peers;
 use super::removal::{self, Source};
-use super::stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, Unsaved, schedule_store};
+use super::stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, Unsaved};
 
 /// The longest sleep, after which the scheduler notices that the database clock was set or this machine was suspended.
 /// The cursor of a schedule also advances once per interval, which shows that its definition is in use.
@@ -172,7 +172,7 @@ impl Scheduler {
     }
 
     async fn advance_all(&mut self, store: &dyn Store, outcome: &mut Outcome) -> Result<(), StoreError> {
-        let schedules = schedule_store(store)?;
+        let schedules = store.schedules();
         let Snapshot { now, mut by_name } = Snapshot::read(schedules).await?;
         self.clock = (now, Instant::now());
         let round = Round {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outbox_store::schedules::{NewRun, ScheduleRow, ScheduleStore};
-use outbox_store::{EventState, Store, StoreError};
+use outbox_store::{EventState, StoreError};
 use serde::{Deserialize, Serialize};
 use time::serde::rfc3339;
 use time::{Duration, OffsetDateTime};
@@ -24,15 +24,6 @@ pub(super) const ABANDONED_AFTER: Duration = Duration::seconds(30);
 
 /// A process that still runs this long after its successor has started is not part of a deployment.
 pub const MAX_DEPLOYMENT_OVERLAP: Duration = Duration::minutes(10);
-
-/// Returns the store's interface for schedules.
-///
-/// # Errors
-///
-/// Returns [`StoreError::Unfit`] if the store has none.
-pub fn schedule_store(store: &dyn Store) -> Result<&dyn ScheduleStore, StoreError> {
-    store.schedules().ok_or_else(|| StoreError::Unfit("this store does not support schedules".to_owned()))
-}
 
 /// All stored schedules at one moment.
 #[derive(Debug)]

@@ -74,7 +74,7 @@ impl EndpointReader<'_> {
         idle: Option<Duration>,
     ) -> Result<Option<EndpointSummary>, StoreError> {
         if self.counts.is_none() {
-            self.counts = Some(match self.store.routing()?.endpoint_counts().await {
+            self.counts = Some(match self.store.routing().endpoint_counts().await {
                 // The sink reports a missing table, and the rest of the survey must not depend on it.
                 Err(StoreError::Unfit(_) | StoreError::Failed(_)) => Vec::new(),
                 counts => counts?,
@@ -89,7 +89,7 @@ impl EndpointReader<'_> {
         if let Some(idle) = idle.filter(|_| failing >= MIN_TOTAL_OUTAGE_TENANTS as u64) {
             let (queue, state) = (Some(queue.to_owned()), Some(EndpointState::Failing));
             let filter = EndpointFilter { queue, state, ..EndpointFilter::default() };
-            let endpoints = self.store.routing()?.endpoint_health(&filter, MAX_READ_ENDPOINTS).await?;
+            let endpoints = self.store.routing().endpoint_health(&filter, MAX_READ_ENDPOINTS).await?;
             let mut undelivered = EventFilter::default();
             undelivered.queue = filter.queue;
             undelivered.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];

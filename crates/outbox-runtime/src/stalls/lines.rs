@@ -39,7 +39,7 @@ impl LineProgress {
         processes: &[RelayView],
         now: OffsetDateTime,
     ) -> Result<(Self, Option<FirstRow>), StoreError> {
-        let routing = store.routing()?;
+        let routing = store.routing();
         let mut lines = routing.lines(queue, LineId::FIRST, MAX_READ_LINES).await?;
         if lines.is_empty() {
             return Ok((Self::default(), None));

@@ -80,16 +80,15 @@ impl Survey {
         subjects: Subjects<'_>,
         caller: Caller<'_>,
     ) -> Result<Self, StoreError> {
-        let (mut survey, mut now) = (Self::default(), OffsetDateTime::now_utc());
-        let Some(admin) = store.operate() else { return Ok(survey) };
+        let mut survey = Self::default();
+        let admin = store.operate();
         let Subjects { queues, jobs, processes, schedules, source } = subjects;
         survey.source = SourceProgress::of(source, processes);
         survey.limits = admin.limits().await?;
-        if let Some(stored) = store.schedules() {
-            let snapshot = Snapshot::read(stored).await?;
-            (now, survey.schedules) = (snapshot.now, ScheduleView::all(schedules, processes, &snapshot));
-            survey.schedules.retain(|schedule| schedule.state != ScheduleState::Removed);
-        }
+        let snapshot = Snapshot::read(store.schedules()).await?;
+        let now = snapshot.now;
+        survey.schedules = ScheduleView::all(schedules, processes, &snapshot);
+        survey.schedules.retain(|schedule| schedule.state != ScheduleState::Removed);
         let (own_queues, table_check) = match caller {
             Caller::Process { queues, table_check } => (Some(queues), table_check),
             Caller::Operator => (None, None),
@@ -155,10 +154,9 @@ impl Survey {
             add_operator_delays(admin, now, &mut enabled_for).await?;
             survey.find_stalls(&enabled_for);
         }
-        if let Some(adoptions) = store.adoptions() {
-            (survey.tables, survey.observations.tables) =
-                tables::inspect(adoptions, processes, now, may_count, table_check).await?;
-        }
+        let adoptions = store.adoptions();
+        (survey.tables, survey.observations.tables) =
+            tables::inspect(adoptions, processes, now, may_count, table_check).await?;
         Ok(survey)
     }
 

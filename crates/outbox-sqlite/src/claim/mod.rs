@@ -133,11 +133,7 @@ impl SqliteClaimer {
 
 #[async_trait]
 impl Claimer for SqliteClaimer {
-    async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        Ok(self.claim_within(ClaimLimits::of(&self.policy)).await?.claimed)
-    }
-
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
+    async fn claim(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome, StoreError> {
         let has_backlog = std::mem::take(&mut self.has_backlog);
         self.standby.concurrency = limits.concurrency;
         let outlook = if has_backlog { Outlook::default() } else { self.runner.look().await };

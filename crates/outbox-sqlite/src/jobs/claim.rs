@@ -58,6 +58,10 @@ impl JobClaimer for SqliteJobClaimer {
     async fn wait(&mut self, at_most: Duration) {
         let _ = tokio::time::timeout(at_most, self.runner.changed()).await;
     }
+
+    fn skip_claim(&mut self, _poll_interval: Duration) -> Option<Duration> {
+        None
+    }
 }
 
 impl SqliteJobClaimer {

@@ -8,8 +8,8 @@ use outbox_store::limits::{LimitChange, LimitedQueue};
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BacklogSample, BlockedKey, Change,
     EventFilter, EventHistory, FoundEvents, HeldEvent, Hold, JobQueueStats, NewAction, OpenClaims,
-    OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat, SampledRows, SeqAdvance, Session, Store,
-    StoreError, StoredPayload, find_job_ids, find_jobs,
+    OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SampledRows, SeqAdvance, Session,
+    Store, StoreError, StoredPayload, find_job_ids, find_jobs,
 };
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -75,8 +75,8 @@ impl AdminStore for SqliteStore {
         self.find_actions(i64::MAX, None, limit).await
     }
 
-    fn action_store(&self) -> Option<&dyn ActionStore> {
-        Some(self)
+    fn action_store(&self) -> &dyn ActionStore {
+        self
     }
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
@@ -239,6 +239,32 @@ impl AdminStore for SqliteStore {
     async fn tidy(&self) -> Result<bool, StoreError> {
         let actions = self.read(retention::find_old_actions).await?;
         self.write(move |conn| retention::purge_history(conn, &actions)).await
+    }
+
+    async fn pause_between_changes(&self, _took: Duration) {}
+
+    async fn missing_standby(&self) -> Result<Option<String>, StoreError> {
+        Ok(None)
+    }
+
+    async fn row_locks(&self) -> Result<Vec<RowLock>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    async fn unsettled_count(&self, _queue: &str, _time_limit: Duration) -> Result<Option<u64>, StoreError> {
+        Ok(None)
+    }
+
+    async fn is_read_only(&self) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
+    async fn role_access(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    async fn setup_warnings(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
     }
 }
 

@@ -156,20 +156,11 @@ impl Store for SqliteStore {
         policy: &QueuePolicy,
         claim: &Claim,
         verdicts: &[Verdict],
-    ) -> Result<Settled, StoreError> {
-        self.settle_part(policy, claim, verdicts, 0).await
-    }
-
-    async fn settle_part(
-        &self,
-        policy: &QueuePolicy,
-        part: &Claim,
-        verdicts: &[Verdict],
         remaining: usize,
     ) -> Result<Settled, StoreError> {
-        part.check(verdicts)?;
-        let (policy, token) = (policy.clone(), part.token);
-        let decided: Vec<RowVerdict> = part
+        claim.check(verdicts)?;
+        let (policy, token) = (policy.clone(), claim.token);
+        let decided: Vec<RowVerdict> = claim
             .events
             .iter()
             .zip(verdicts)
@@ -195,10 +186,6 @@ impl Store for SqliteStore {
             self.write(move |conn| sweep::restart_leases(conn, &future)).await?;
         }
         self.recover_expired_claim(policy).await
-    }
-
-    async fn recover_orphans(&self, policy: &QueuePolicy) -> Result<u64, StoreError> {
-        outbox_store::recover_in_parts(self, policy).await
     }
 
     async fn recover_some_orphans(
@@ -278,28 +265,28 @@ impl Store for SqliteStore {
         }
     }
 
-    fn operate(&self) -> Option<&dyn AdminStore> {
-        Some(self)
+    fn operate(&self) -> &dyn AdminStore {
+        self
     }
 
-    fn jobs(&self) -> Option<&dyn JobStore> {
-        Some(self)
+    fn jobs(&self) -> &dyn JobStore {
+        self
     }
 
-    fn schedules(&self) -> Option<&dyn ScheduleStore> {
-        Some(self)
+    fn schedules(&self) -> &dyn ScheduleStore {
+        self
     }
 
-    fn routing(&self) -> Result<&dyn RoutingStore, StoreError> {
-        Ok(self)
+    fn routing(&self) -> &dyn RoutingStore {
+        self
     }
 
-    fn sources(&self) -> Result<&dyn SourceStore, StoreError> {
-        Ok(self)
+    fn sources(&self) -> &dyn SourceStore {
+        self
     }
 
-    fn adoptions(&self) -> Option<&dyn AdoptionStore> {
-        Some(self)
+    fn adoptions(&self) -> &dyn AdoptionStore {
+        self
     }
 
     async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {
@@ -377,5 +364,9 @@ impl JobStore for SqliteStore {
             return Ok(Vec::new());
         }
         self.write(move |conn| jobs::report::take_sql_acks(conn, &queue, limit)).await
+    }
+
+    fn quoted_schema(&self) -> Option<String> {
+        None
     }
 }

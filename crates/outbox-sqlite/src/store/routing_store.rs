@@ -308,6 +308,10 @@ impl RoutingStore for SqliteStore {
         self.read(move |conn| query_all(conn, include_str!("../sql/routing/endpoint_counts.sql"), [], counts))
             .await
     }
+
+    async fn policy_warnings(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
 }
 
 /// Returns the copy's id. If its original came from a source's row, it makes that row wait for the copy.

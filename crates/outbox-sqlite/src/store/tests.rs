@@ -1,6 +1,6 @@
 //! Tests the first claim of a queue.
 
-use outbox_store::Claimed;
+use outbox_store::{ClaimLimits, Claimed};
 
 use super::*;
 
@@ -16,7 +16,8 @@ async fn first_claim(last_error: Option<&'static str>) -> bool {
         VALUES ('T', 'A', '1', (unixepoch() + 3600) * 1000, ?1), ('T', 'A', '2', NULL, NULL)";
     store.write(move |conn| Ok(conn.execute(insert, [last_error])?)).await.unwrap();
 
-    let claimed = store.claimer(Arc::new(QueuePolicy::named("default"))).claim().await.unwrap();
+    let policy = Arc::new(QueuePolicy::named("default"));
+    let claimed = store.claimer(Arc::clone(&policy)).claim(ClaimLimits::of(&policy)).await.unwrap().claimed;
     matches!(claimed, Claimed::Rows(_))
 }
 

@@ -13,7 +13,6 @@ pub const ACTION_LEASE: Duration = Duration::from_secs(5);
 
 /// A bulk action that is about to start.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct NewAction {
     /// See [`Action::who`].
     pub who: String,
@@ -33,7 +32,6 @@ pub struct NewAction {
 
 /// Identifies an action and the process that works on it. A lease becomes invalid when another process takes over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ActionLease {
     /// The action's number.
     pub no: i64,
@@ -51,7 +49,6 @@ impl ActionLease {
 
 /// A change to the state of an unfinished action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ActionUpdate {
     /// Makes the lease valid, and invalidates any other.
     TakeOver,
@@ -157,9 +154,11 @@ pub trait ActionStore: Send + Sync {
 
     /// Returns the page that shows a form's result, if one is recorded.
     async fn form_result(&self, id: Uuid) -> Result<Option<String>, StoreError>;
+}
 
-    /// Returns one audit log entry.
-    async fn action(&self, no: i64) -> Result<Option<Action>, StoreError> {
+impl dyn ActionStore + '_ {
+    /// Returns the audit log entry with this number.
+    pub async fn action(&self, no: i64) -> Result<Option<Action>, StoreError> {
         Ok(self.find_actions(no, None, 1).await?.pop().filter(|action| action.no == no))
     }
 }

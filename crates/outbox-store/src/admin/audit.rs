@@ -7,7 +7,6 @@ use time::OffsetDateTime;
 
 /// An operator action, as recorded in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Action {
     /// The number that identifies the action.
     pub no: i64,
@@ -36,7 +35,6 @@ pub struct Action {
     /// Whether the action is unfinished and still has its selection, so that it can be resumed or aborted.
     pub can_resume: bool,
     /// The time per event, if the rate is limited.
-    #[doc(hidden)]
     #[serde(skip)]
     pub interval: Option<Duration>,
 }
@@ -44,7 +42,6 @@ pub struct Action {
 /// The state of an operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ActionState {
     /// A process is working on the action.
     Running,
@@ -69,7 +66,6 @@ impl ActionState {
     }
 
     /// Parses a stored state. An action without one is done.
-    #[doc(hidden)]
     #[must_use]
     pub fn of(name: Option<&str>) -> Self {
         let unfinished = [Self::Running, Self::Interrupted, Self::Failed];

@@ -5,7 +5,6 @@ use std::time::Duration;
 /// A change that an operator makes to events. Each change applies only to events in certain states, and skips
 /// all other events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Change {
     /// Queues dead letters for delivery again, and resets `retry_count` and `lost_count` to 0.
     Retry,
@@ -32,12 +31,10 @@ pub enum Change {
     /// its lease has expired. A job that an open transaction has acked is skipped.
     CancelRunning,
     /// Queues held events. In an ordered queue, this releases all held events of their keys.
-    #[doc(hidden)]
     Release,
 }
 
 /// A [`Change`] without its data. It is exhaustive, so that the other crates of this project cannot overlook a new kind.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::exhaustive_enums, reason = "not part of the public API")]
 pub enum ChangeKind {
@@ -86,7 +83,6 @@ impl Change {
         self.kind().name()
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn kind(&self) -> ChangeKind {
         match self {
@@ -104,14 +100,12 @@ impl Change {
     }
 
     /// Returns whether this is either kind of cancel.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_cancel(&self) -> bool {
         matches!(self, Self::Cancel | Self::CancelRunning)
     }
 
     /// Returns the change with this [name](Self::name). `to` is the target queue of a move.
-    #[doc(hidden)]
     #[must_use]
     pub fn named(name: &str, to: Option<&str>) -> Option<Self> {
         let all = [

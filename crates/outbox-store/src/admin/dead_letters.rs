@@ -1,25 +1,16 @@
-//! Listing, retrying and discarding dead letters.
-//!
-//! The functions here implement the dead letter methods of [`Store`](crate::Store) for every engine.
-
-use std::time::Instant;
+//! Lists dead letters.
 
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::{AdminStore, Change, EventFilter, EventState, FoundEvents, StoreError, StoredEvent};
-
-/// The number of dead letters changed per transaction. Relays cannot claim events from the affected queues
-/// until the transaction ends.
-const CHANGE_BATCH_SIZE: usize = 500;
+use crate::{AdminStore, EventFilter, EventState, FoundEvents, StoreError, StoredEvent};
 
 /// The number of ids per search, which limits the rows that a list holds in memory.
 const LOOKUP_BATCH_SIZE: usize = 10_000;
 
 /// The metadata of a dead letter. It never includes the payload.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct FailedEvent {
     /// The event's id.
     pub id: Uuid,
@@ -44,9 +35,8 @@ pub struct FailedEvent {
     pub failed_at: OffsetDateTime,
 }
 
-/// Selects the dead letters to list, retry or discard.
+/// Selects the dead letters to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Selection {
     /// The dead letters with these ids. An empty list selects nothing.
     Ids(Vec<Uuid>),
@@ -57,12 +47,11 @@ pub enum Selection {
 }
 
 /// Returns up to `limit` of the selected dead letters, most recently failed first.
-pub(crate) async fn list(
-    admin: Option<&dyn AdminStore>,
+pub async fn list_dead_letters(
+    admin: &dyn AdminStore,
     selection: &Selection,
     limit: u32,
 ) -> Result<Vec<FailedEvent>, StoreError> {
-    let admin = admin.ok_or_else(|| unsupported("list"))?;
     let Some(mut filter) = to_filter(selection) else { return Ok(Vec::new()) };
     let (mut ids, mut events) = (std::mem::take(&mut filter.ids), Vec::new());
     loop {
@@ -76,25 +65,6 @@ pub(crate) async fn list(
         }
     }
     Ok(events.into_iter().map(to_failed_event).collect())
-}
-
-/// Applies `change` to the selected dead letters in `seq` order, and returns how many it changed.
-pub(crate) async fn apply(
-    admin: Option<&dyn AdminStore>,
-    selection: &Selection,
-    change: &Change,
-) -> Result<u64, StoreError> {
-    let admin = admin.ok_or_else(|| unsupported(change.name()))?;
-    let Some(filter) = to_filter(selection) else { return Ok(0) };
-    let mut changed = 0;
-    for batch in admin.ids(&filter).await?.chunks(CHANGE_BATCH_SIZE) {
-        let started_at = Instant::now();
-        changed += admin.change(change, batch, None).await?;
-        if batch.len() == CHANGE_BATCH_SIZE {
-            admin.pause_between_changes(started_at.elapsed()).await;
-        }
-    }
-    Ok(changed)
 }
 
 /// Converts a selection to a search filter, or returns `None` if it selects nothing.
@@ -128,11 +98,4 @@ fn to_failed_event(event: StoredEvent) -> FailedEvent {
         lost_count: event.lost_count,
         last_error: event.last_error,
     }
-}
-
-fn unsupported(action: &str) -> StoreError {
-    StoreError::Unfit(format!(
-        "cannot {action} dead letters: this store has no administrative interface; \
-         implement `AdminStore` and return it from `Store::operate`"
-    ))
 }

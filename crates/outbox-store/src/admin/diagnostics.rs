@@ -12,7 +12,6 @@ use crate::EventState;
 /// An ordering key whose later events are waiting because one event (the blocking event) could not be
 /// delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct BlockedKey {
     /// The queue in which the key is blocked.
     pub queue: String,
@@ -41,7 +40,6 @@ impl BlockedKey {
 
 /// A database session that may be blocking delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Session {
     /// The session's process id, or 0 if the database does not report one.
     pub pid: i64,
@@ -63,7 +61,6 @@ pub struct Session {
     pub is_hidden: bool,
     /// The process id and the statement of the first session that waits for this one in order to lock a table. It is
     /// set only if this session's own locks would block nothing else.
-    #[doc(hidden)]
     #[serde(skip)]
     pub waiter: Option<(i64, String)>,
 }
@@ -91,7 +88,6 @@ impl Session {
 
 /// A transaction whose row locks keep events of a queue from being claimed or recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RowLock {
     /// The affected queue.
     pub queue: String,
@@ -111,7 +107,6 @@ impl RowLock {
 
 /// The events of a queue that wait for another attempt after the same error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PostponedEvents {
     /// The events' queue.
     pub queue: String,
@@ -132,16 +127,13 @@ pub struct PostponedEvents {
     /// Whether the scan of the queue reached its limit, so that there may be more such events.
     pub is_capped: bool,
     /// The number of events of each type.
-    #[doc(hidden)]
     pub types: BTreeMap<Option<String>, u64>,
     /// The id of one of the events.
-    #[doc(hidden)]
     pub example: Option<Uuid>,
 }
 
 impl PostponedEvents {
     /// Combines the adjacent rows of a store's `postponed.sql` that differ only in their type.
-    #[doc(hidden)]
     #[must_use]
     pub fn combine_types(mut rows: Vec<Self>) -> Vec<Self> {
         rows.dedup_by(|row, group| {
@@ -161,7 +153,6 @@ impl PostponedEvents {
 
 /// An unfinished action's hold on a queue, which prevents claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "the stores construct it")]
 pub struct Hold {
     /// The queue's name.
     pub queue: String,
@@ -173,7 +164,6 @@ pub struct Hold {
 
 /// The open claims of one relay or worker process in one queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OpenClaims {
     /// The claims' queue.
     pub queue: String,

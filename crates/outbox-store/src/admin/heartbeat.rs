@@ -6,7 +6,6 @@ use time::OffsetDateTime;
 
 /// The status that a relay periodically writes to the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RelayHeartbeat {
     /// The relay's name.
     pub relay: String,

@@ -7,7 +7,6 @@ use crate::{JobRun, Payload, StoredEvent};
 
 /// The full record of one event, including its payload, failed attempts and operator actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EventHistory {
     /// The event's metadata and state.
     pub event: StoredEvent,
@@ -42,7 +41,6 @@ pub struct EventHistory {
 
 /// An earlier delivery of a replayed event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Delivery {
     /// When the event was delivered.
     #[serde(with = "time::serde::rfc3339")]
@@ -82,13 +80,11 @@ impl EventHistory {
     }
 
     /// Sets `tries`, each with its worker.
-    #[doc(hidden)]
     pub fn set_tries(&mut self, rows: Vec<(EventTry, Option<String>)>) {
         (self.tries, self.try_workers) = rows.into_iter().unzip();
     }
 
     /// Returns the worker of the attempt at this index of `tries`. Events have none.
-    #[doc(hidden)]
     #[must_use]
     pub fn worker_of_try(&self, index: usize) -> Option<&str> {
         self.try_workers.get(index)?.as_deref()
@@ -97,7 +93,6 @@ impl EventHistory {
 
 /// A failed delivery attempt that counted toward `max_retries`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct EventTry {
     /// When the attempt failed.
     #[serde(with = "time::serde::rfc3339")]

@@ -10,7 +10,6 @@ use crate::{JobPolicy, Ordering};
 
 /// Statistics that only job queues have. Each figure covers at most 10,000 jobs.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct JobQueueStats {
     /// The queue's name.
     pub queue: String,
@@ -32,20 +31,16 @@ pub struct JobQueueStats {
     /// The workers that hold unexpired leases, sorted by name.
     pub workers: Vec<BusyWorker>,
     /// The jobs counted in `expired_leases`.
-    #[doc(hidden)]
     pub expired_ids: Vec<Uuid>,
     /// The jobs counted in `running`, including cancelled jobs that their workers have not stopped yet.
-    #[doc(hidden)]
     pub running_ids: Vec<Uuid>,
     /// The keys that have reached `max_in_flight_per_key` and have parked jobs, with the longest wait first. Each has the id
     /// of its oldest running job, and the time for which it has been waiting for a free slot.
-    #[doc(hidden)]
     pub limited_keys: Vec<OutstandingRow>,
 }
 
 /// A worker's running jobs in one queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BusyWorker {
     /// The worker's name.
     pub name: String,
@@ -61,7 +56,6 @@ pub struct BusyWorker {
 
 /// The current run of a job. Times are measured by the database clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobRun {
     /// The name of the worker that holds the lease.
     pub worker: String,
@@ -73,7 +67,6 @@ pub struct JobRun {
     pub is_expired: bool,
 }
 
-#[doc(hidden)]
 impl JobQueueStats {
     /// The maximum number of rows that a store reads for one figure.
     pub const MAX_ROWS: i64 = 10_000;

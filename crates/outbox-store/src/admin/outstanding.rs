@@ -6,7 +6,6 @@ use uuid::Uuid;
 
 /// One row that stands for a kind of unfinished work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OutstandingRow {
     /// The row's id, or `None` for a blocking event that no longer exists.
     pub id: Option<Uuid>,
@@ -32,7 +31,6 @@ pub struct HeldEvent {
 
 /// A queue's oldest work of each kind, whether or not a claim would find it. Delayed rows count once they are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OutstandingWork {
     /// The time since the latest delivery whose row was kept.
     pub since_delivery: Option<Duration>,

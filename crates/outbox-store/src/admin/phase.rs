@@ -2,7 +2,6 @@
 
 /// What an unfinished event is waiting for, or that it is a running job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "this type is internal")]
 pub enum Phase {
     /// The event is due. It waits for a claim, or for an earlier event with the same key.
     Ready,
@@ -35,7 +34,6 @@ impl Phase {
 
 /// The number of a queue's events in one phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PhaseCount {
     /// The phase that was counted.
     pub phase: Phase,

@@ -4,7 +4,6 @@ use crate::StoredEvent;
 
 /// Rows that were picked at random from one index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SampledRows {
     /// The number of index entries that they were picked from.
     pub total: u64,
@@ -38,7 +37,6 @@ impl SampledRows {
 
 /// The samples of one queue. Each unsettled row is either `ready` or `parked`, even while it is in flight.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BacklogSample {
     /// The rows without an `available_at`.
     pub ready: SampledRows,

@@ -11,7 +11,6 @@ use crate::routing::ENDPOINT_KEY_PREFIX;
 /// The state of an event as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum EventState {
     /// The event awaits delivery. It may be ready, delayed, scheduled for a retry, or waiting for an earlier
     /// event with the same ordering key.
@@ -57,7 +56,6 @@ impl EventState {
 
 /// A category of rows that has its own index. A search scans each category separately, in index order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RowKind {
     /// Rows with no delay or retry time, whether waiting or in flight. Indexed by `seq`.
     Ready,
@@ -69,22 +67,16 @@ pub enum RowKind {
     /// Delivered, discarded and cancelled rows. Indexed by the time they reached that state.
     Settled,
     /// Rows whose delay, backoff or snooze has ended. Indexed by due time.
-    #[doc(hidden)]
     Due,
     /// Rows that wait for an earlier event with the same key. They are found through the blocked keys.
-    #[doc(hidden)]
     Behind,
     /// Rows in [`Phase::Delayed`]. They share the index by due time with all rows that are due later.
-    #[doc(hidden)]
     Delayed,
     /// Rows in [`Phase::Retrying`], which are in the same index.
-    #[doc(hidden)]
     Retrying,
     /// Rows in [`Phase::Snoozed`]. Indexed by the time of the snooze.
-    #[doc(hidden)]
     Snoozed,
     /// Running jobs. They are found through their claims.
-    #[doc(hidden)]
     Running,
 }
 
@@ -131,7 +123,6 @@ impl Phase {
 
 /// Search criteria for events. An event must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EventFilter {
     /// Matches events with one of these ids. An empty list matches all events.
     pub ids: Vec<Uuid>,
@@ -142,7 +133,6 @@ pub struct EventFilter {
     /// Matches events with this ordering key (aggregate type and aggregate id).
     pub key: Option<(String, String)>,
     /// Matches the deliveries to the customer endpoint with this id.
-    #[doc(hidden)]
     pub endpoint: Option<String>,
     /// Matches the events from the source's tenant with this name, and their copies and deliveries.
     pub tenant: Option<String>,
@@ -151,7 +141,6 @@ pub struct EventFilter {
     /// Matches events in one of these states. An empty list matches all states.
     pub states: Vec<EventState>,
     /// Matches unfinished events in this phase.
-    #[doc(hidden)]
     pub phase: Option<Phase>,
     /// Matches events whose timestamp ([`StoredEvent::at`]) is at or after this time.
     pub since: Option<OffsetDateTime>,
@@ -192,7 +181,6 @@ impl EventFilter {
 
     /// Returns the aggregate type and the aggregate id that an event must have. An endpoint determines only the type. Returns
     /// `None` if the key is not one of the endpoint's, so that nothing can match.
-    #[doc(hidden)]
     #[must_use]
     pub fn key_parts(&self) -> Option<(Option<String>, Option<String>)> {
         let (key_type, key_id) = self.key.clone().unzip();
@@ -263,7 +251,6 @@ impl EventFilter {
     }
 
     /// Works like [`Self::fits`] for an event that was looked up by one of the `ids`, without searching that list again.
-    #[doc(hidden)]
     #[must_use]
     pub fn fits_ignoring_ids(&self, event: &StoredEvent) -> bool {
         let matches =
@@ -302,7 +289,6 @@ impl EventFilter {
 
 /// A row of `outbox_tasks` without its payload and headers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct StoredEvent {
     /// The event's id.
     pub id: Uuid,
@@ -329,7 +315,6 @@ pub struct StoredEvent {
     /// Whether the event is waiting for an earlier event with the same ordering key.
     pub is_behind: bool,
     /// Whether the event's last run or delivery was postponed without counting an attempt.
-    #[doc(hidden)]
     #[serde(skip)]
     pub is_snoozed: bool,
     /// When the event was delivered, dead-lettered, discarded or cancelled.
@@ -391,7 +376,6 @@ impl StoredEvent {
     }
 
     /// Returns the phase of an unfinished event at the time `now`. Every event in flight counts as running.
-    #[doc(hidden)]
     #[must_use]
     pub fn phase(&self, now: OffsetDateTime) -> Option<Phase> {
         match self.state {
@@ -405,7 +389,6 @@ impl StoredEvent {
     }
 
     /// Returns the id of the customer endpoint for which fan-out made this copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn endpoint(&self) -> Option<&str> {
         self.aggregate_type.strip_prefix(ENDPOINT_KEY_PREFIX)
@@ -421,7 +404,6 @@ impl StoredEvent {
     }
 
     /// Returns whether the event waits in its endpoint's line. Its `due_at` then identifies the line, and must not be shown.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_in_line(&self) -> bool {
         self.is_snoozed && self.due_at.and_then(LineId::at).is_some()
@@ -436,7 +418,6 @@ impl StoredEvent {
 
 /// An event's payload, as [`AdminStore::payloads`](crate::AdminStore::payloads) returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "this type is internal")]
 pub enum StoredPayload {
     /// The whole payload.
     Bytes(Vec<u8>),
@@ -446,7 +427,6 @@ pub enum StoredPayload {
 
 /// The result of an event search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FoundEvents {
     /// The matching events, newest first.
     pub events: Vec<StoredEvent>,

@@ -4,7 +4,6 @@ use crate::StoreError;
 
 /// How far to advance the counter that assigns `seq`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SeqAdvance {
     /// Skips this many values.
     By(i64),

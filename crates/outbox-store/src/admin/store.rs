@@ -25,23 +25,16 @@ pub trait AdminStore: Send + Sync {
     /// Returns the ids of all events that match `filter`, in `seq` order. This can be slow on a large table.
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError>;
 
-    /// Counts a queue's events in each phase, scanning at most `window` rows for each. The default
-    /// implementation returns an empty list.
-    #[doc(hidden)]
-    async fn phase_counts(&self, _queue: &str, _window: u32) -> Result<Vec<PhaseCount>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Counts a queue's events in each phase, scanning at most `window` rows for each.
+    async fn phase_counts(&self, queue: &str, window: u32) -> Result<Vec<PhaseCount>, StoreError>;
 
     /// Returns the payloads of those events that exist and have one. Payloads of more than about `max_bytes`
-    /// are not read. The default implementation returns no payloads.
-    #[doc(hidden)]
+    /// are not read.
     async fn payloads(
         &self,
-        _ids: &[Uuid],
-        _max_bytes: u32,
-    ) -> Result<HashMap<Uuid, StoredPayload>, StoreError> {
-        Ok(HashMap::new())
-    }
+        ids: &[Uuid],
+        max_bytes: u32,
+    ) -> Result<HashMap<Uuid, StoredPayload>, StoreError>;
 
     /// Returns the history of an event, or `None` if the event does not exist.
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError>;
@@ -57,10 +50,7 @@ pub trait AdminStore: Send + Sync {
 
     /// Waits between two calls of [`Self::change`], so that relays can claim events. `took` is the duration of the
     /// previous call.
-    #[doc(hidden)]
-    async fn pause_between_changes(&self, took: Duration) {
-        let _ = took;
-    }
+    async fn pause_between_changes(&self, took: Duration);
 
     /// Adds an entry to the audit log and returns the entry's number. The arguments become the [`Action`]
     /// fields of the same names.
@@ -69,11 +59,8 @@ pub trait AdminStore: Send + Sync {
     /// Returns up to `limit` audit log entries, newest first.
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError>;
 
-    /// Returns the storage of resumable bulk actions. The default implementation returns `None`.
-    #[doc(hidden)]
-    fn action_store(&self) -> Option<&dyn ActionStore> {
-        None
-    }
+    /// Returns the storage of resumable bulk actions.
+    fn action_store(&self) -> &dyn ActionStore;
 
     /// Returns the id and original queue of each event that an action changed, in `seq` order.
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError>;
@@ -94,116 +81,75 @@ pub trait AdminStore: Send + Sync {
     /// Returns up to `limit` blocked ordering keys.
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError>;
 
-    /// Returns the queues that have limits. The default implementation returns an empty list.
-    #[doc(hidden)]
-    async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Returns the queues that have limits.
+    async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError>;
 
     /// Replaces the override of a registered queue's limits, and returns the number of its entry in the audit log.
-    /// Returns `None` without a change if the queue does not have the expected limits. The default implementation
-    /// returns an error.
-    #[doc(hidden)]
-    async fn override_limits(&self, _change: &LimitChange) -> Result<Option<i64>, StoreError> {
-        Err(StoreError::Unfit("this store does not support overriding limits".to_owned()))
-    }
+    /// Returns `None` without a change if the queue does not have the expected limits.
+    async fn override_limits(&self, change: &LimitChange) -> Result<Option<i64>, StoreError>;
 
-    /// Returns the statistics of every job queue, sorted by name. The default implementation returns an empty
-    /// list.
-    async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Returns the statistics of every job queue, sorted by name.
+    async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError>;
 
     /// Returns the database sessions that are delaying events. Never waits indefinitely for a lock.
     ///
     /// A session is included if it has locked the outbox table, or has written to it in a long-running
-    /// transaction. The default implementation returns an empty list.
-    async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// transaction.
+    async fn sessions(&self) -> Result<Vec<Session>, StoreError>;
 
     /// Returns the setting that names the synchronous standbys, if commits have to wait for a missing one.
-    #[doc(hidden)]
-    async fn missing_standby(&self) -> Result<Option<String>, StoreError> {
-        Ok(None)
-    }
+    async fn missing_standby(&self) -> Result<Option<String>, StoreError>;
 
     /// Returns the long transactions that have locked events which could otherwise be claimed or recovered.
-    /// Only the front of each queue is inspected. The default implementation returns an empty list.
-    async fn row_locks(&self) -> Result<Vec<RowLock>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Only the front of each queue is inspected.
+    async fn row_locks(&self) -> Result<Vec<RowLock>, StoreError>;
 
     /// Returns the events that wait for another attempt, grouped by queue, error and destination. At most
-    /// `window` snoozed and `window` other events of each queue are scanned. The default implementation
-    /// returns an empty list.
-    async fn postponed(&self, _window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// `window` snoozed and `window` other events of each queue are scanned.
+    async fn postponed(&self, window: u32) -> Result<Vec<PostponedEvents>, StoreError>;
 
-    /// Returns the oldest unfinished work of a queue. The default implementation finds none.
+    /// Returns the oldest unfinished work of a queue.
     ///
     /// `successes` has the types and ages of recently completed jobs, which matter if those rows were deleted.
-    #[doc(hidden)]
     async fn outstanding(
         &self,
-        _queue: &str,
-        _successes: &[(String, Duration)],
-    ) -> Result<OutstandingWork, StoreError> {
-        Ok(OutstandingWork::default())
-    }
+        queue: &str,
+        successes: &[(String, Duration)],
+    ) -> Result<OutstandingWork, StoreError>;
 
-    /// Returns the held events of a queue in `seq` order, after reading at most `window` rows. The default
-    /// implementation finds none.
-    #[doc(hidden)]
-    async fn held_events(&self, _queue: &str, _window: u32) -> Result<Vec<HeldEvent>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Returns the held events of a queue in `seq` order, after reading at most `window` rows.
+    async fn held_events(&self, queue: &str, window: u32) -> Result<Vec<HeldEvent>, StoreError>;
 
     /// Counts the ready, due, parked and snoozed rows of a queue that have been waiting for at least `min_age`. Deliveries that
-    /// wait for their endpoints are left out. The default implementation finds none.
+    /// wait for their endpoints are left out.
     ///
     /// After `time_limit`, the database stops counting, and the result is `None`.
-    #[doc(hidden)]
     async fn backlog_size(
         &self,
-        _queue: &str,
-        _min_age: Duration,
-        _time_limit: Duration,
-    ) -> Result<Option<u64>, StoreError> {
-        Ok(Some(0))
-    }
+        queue: &str,
+        min_age: Duration,
+        time_limit: Duration,
+    ) -> Result<Option<u64>, StoreError>;
 
     /// Returns the number of a queue's unsettled rows from which [`Store::stats`](crate::Store::stats) may be inexact.
-    #[doc(hidden)]
-    fn stats_count_limit(&self) -> u64 {
-        u64::MAX
-    }
+    fn stats_count_limit(&self) -> u64;
 
     /// Counts the unsettled rows of a queue, up to [`OutstandingWork::MAX_BACKLOG_SIZE`] in each index. Returns `None`
     /// after `time_limit`, or if the store's statistics already count that far.
-    #[doc(hidden)]
-    async fn unsettled_count(&self, _queue: &str, _time_limit: Duration) -> Result<Option<u64>, StoreError> {
-        Ok(None)
-    }
+    async fn unsettled_count(&self, queue: &str, time_limit: Duration) -> Result<Option<u64>, StoreError>;
 
     /// Picks rows at random from the first `window` entries of each of a queue's indexes. Returns `None` after
-    /// `time_limit`. The default implementation returns an error.
-    #[doc(hidden)]
+    /// `time_limit`.
     async fn backlog_sample(
         &self,
-        _queue: &str,
-        _window: i64,
-        _time_limit: Duration,
-    ) -> Result<Option<BacklogSample>, StoreError> {
-        Err(StoreError::Unfit("this store does not support sampling a backlog".to_owned()))
-    }
+        queue: &str,
+        window: i64,
+        time_limit: Duration,
+    ) -> Result<Option<BacklogSample>, StoreError>;
 
     /// Returns the open claims, grouped by queue and relay. A claim is overdue if it expired more than
-    /// `overdue` ago. The default implementation returns an empty list.
-    async fn open_claims(&self, _overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// `overdue` ago.
+    async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError>;
 
     /// Returns the holds with which cancels and moves prevent claims.
     async fn holds(&self) -> Result<Vec<Hold>, StoreError>;
@@ -233,31 +179,18 @@ pub trait AdminStore: Send + Sync {
     /// the row still has `token`.
     async fn forget_tenant(&self, name: &str, token: i64) -> Result<bool, StoreError>;
 
-    /// Returns whether the database user may read the outbox tables, but not write to any of them. The default
-    /// implementation returns `false`.
-    async fn is_read_only(&self) -> Result<bool, StoreError> {
-        Ok(false)
-    }
+    /// Returns whether the database user may read the outbox tables, but not write to any of them.
+    async fn is_read_only(&self) -> Result<bool, StoreError>;
 
-    /// Describes which database roles can read or change events. The default implementation returns nothing.
-    #[doc(hidden)]
-    async fn role_access(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Describes which database roles can read or change events.
+    async fn role_access(&self) -> Result<Vec<String>, StoreError>;
 
-    /// Returns warnings about a setup that works, but can lose or expose events. The default implementation
-    /// returns none.
-    #[doc(hidden)]
-    async fn setup_warnings(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Returns warnings about a setup that works, but can lose or expose events.
+    async fn setup_warnings(&self) -> Result<Vec<String>, StoreError>;
 
     /// Advances the counter that assigns `seq`, and returns its old and new values. The counter never moves
-    /// backwards, even if events are inserted concurrently. The default implementation returns an error.
-    #[doc(hidden)]
-    async fn advance_seq(&self, _advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
-        Err(StoreError::Unfit("this store does not support advancing the seq counter".to_owned()))
-    }
+    /// backwards, even if events are inserted concurrently.
+    async fn advance_seq(&self, advance: SeqAdvance) -> Result<(i64, i64), StoreError>;
 
     /// Deletes one batch of old heartbeats, attempt history and audit log data. Returns `true` if more may
     /// remain.

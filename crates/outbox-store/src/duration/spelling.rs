@@ -8,7 +8,6 @@ pub const FOREVER: Duration = Duration::from_secs(1000 * 31_557_600);
 
 /// The reason that text is not a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidDuration {
     /// The text has the unit `M`, which is often meant as minutes, and is months in other programs.
     #[error("the unit M is ambiguous: write m for minutes, or months")]

@@ -8,7 +8,6 @@ use crate::{Claimed, Event};
 
 /// A worker's request for one job.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct LeaseRequest {
     /// The worker's name, which operators see.
     pub worker: Arc<str>,
@@ -26,7 +25,6 @@ impl LeaseRequest {
 
 /// A job that a worker may now run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct LeasedJob {
     /// The token for reporting on this run.
     pub token: JobToken,
@@ -46,7 +44,6 @@ impl LeasedJob {
 
 /// The result of trying to claim jobs.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum JobsClaimed {
     /// At least one job was claimed. The job at index `i` was leased for the request at index `i`. More jobs
     /// may be claimable even if some requests got no job.

@@ -72,7 +72,6 @@ impl Default for JobPolicy {
     }
 }
 
-#[doc(hidden)]
 impl JobPolicy {
     /// The valid lengths of a job's lease.
     pub const LEASE_RANGE: std::ops::RangeInclusive<Duration> =
@@ -161,7 +160,6 @@ impl JobPolicy {
 
 /// A job queue and its stored policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobQueue {
     /// The queue's name.
     pub name: String,
@@ -212,7 +210,6 @@ impl JobQueue {
 
 /// The result of trying to replace a stored policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PolicyChange {
     /// The policy was replaced.
     Applied,

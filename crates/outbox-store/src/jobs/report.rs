@@ -12,7 +12,6 @@ const MAX_RESULT_BYTES: usize = 64 << 10;
 
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum JobReport {
     /// The job is still running. Its lease restarts.
     Heartbeat,
@@ -57,7 +56,6 @@ impl JobReport {
     pub const REQUEUE: Self = Self::Snooze { delay: Some(Duration::ZERO) };
 
     /// Returns the job to its queue without a delay, and records that a shutdown has interrupted its run.
-    #[doc(hidden)]
     #[must_use]
     pub fn interrupted() -> Self {
         Self::snooze(Some(Duration::ZERO), INTERRUPTED, false)
@@ -146,7 +144,6 @@ impl JobReport {
 /// Whether a report took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum JobStatus {
     /// The report was recorded. A repeated ack also gets this status, as long as the row is kept.
     Ok,
@@ -160,7 +157,6 @@ pub enum JobStatus {
 
 /// How a run of a job ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum JobOutcome {
     /// The job succeeded.
     Ack,
@@ -187,7 +183,6 @@ impl JobOutcome {
 
 /// A completed run of a job, for metrics and logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FinishedJob {
     /// The job's queue.
     pub queue: String,
@@ -200,7 +195,6 @@ pub struct FinishedJob {
     /// How the run ended.
     pub outcome: JobOutcome,
     /// The worker that claimed the job. Stores need not read it for an ack.
-    #[doc(hidden)]
     pub worker: Option<String>,
 }
 
@@ -215,7 +209,6 @@ impl FinishedJob {
 
 /// The store's reply to a [`JobReport`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Reply {
     /// Whether the report took effect.
     pub status: JobStatus,

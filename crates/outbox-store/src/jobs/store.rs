@@ -44,9 +44,7 @@ pub trait JobStore: Send + Sync {
     async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, StoreError>;
 
     /// Returns the quoted name of the schema that contains `outbox_ack`, if the engine has schemas.
-    fn quoted_schema(&self) -> Option<String> {
-        None
-    }
+    fn quoted_schema(&self) -> Option<String>;
 }
 
 /// Claims jobs from one queue.
@@ -71,20 +69,16 @@ pub trait JobClaimer: Send {
     /// After `None`, nothing has changed. After `None` or an error, report the acks on their own.
     async fn ack_and_claim(
         &mut self,
-        _acks: &[(JobToken, JobReport)],
-        _requests: &[LeaseRequest],
-        _defer_suspects: bool,
-    ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError> {
-        Ok(None)
-    }
+        acks: &[(JobToken, JobReport)],
+        requests: &[LeaseRequest],
+        defer_suspects: bool,
+    ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>, StoreError>;
 
     /// Returns how long the caller can [wait](Self::wait) instead of claiming, because the last claim took all jobs and the store
     /// would have signalled a new one. The time ends at most `poll_interval` after that claim.
     ///
     /// The store does not know what reports have changed, so claim after any report other than the ack of a job without a key.
-    fn skip_claim(&mut self, _poll_interval: Duration) -> Option<Duration> {
-        None
-    }
+    fn skip_claim(&mut self, poll_interval: Duration) -> Option<Duration>;
 
     /// Waits until new jobs may be available or `at_most` has elapsed. The future may be dropped at any time.
     ///

@@ -8,7 +8,6 @@ use uuid::fmt::Hyphenated;
 
 /// Identifies one run of a job. Its text form is `<job id>.<claim token>`, which `outbox_ack` also parses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct JobToken {
     /// The id of the job's row.
     pub id: Uuid,
@@ -33,7 +32,6 @@ impl fmt::Display for JobToken {
 /// The error for text that is not a [`JobToken`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed job token; send the token exactly as you received it with the job")]
-#[non_exhaustive]
 pub struct InvalidToken;
 
 impl FromStr for JobToken {

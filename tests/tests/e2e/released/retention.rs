@@ -1,15 +1,13 @@
-//! Tests `Store::purge` and `outbox forget` with the PostgreSQL schemas and roles of earlier releases.
+//! Tests `outbox forget` with the upgraded PostgreSQL databases and the roles of earlier releases.
 
 use anyhow::Result;
-use outbox_postgres::{PostgresOptions, PostgresStore};
-use outbox_store::{QueuePolicy, Store};
 use outbox_tests::cli::{Cli, connect, sql};
 use outbox_tests::fixture::Engine;
 use outbox_tests::grants::documented_grants;
 use outbox_tests::released::{RELEASES, restore};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relays_role_purges_before_an_upgrade_and_forgets_a_queue_after_it() -> Result<()> {
+async fn a_relays_role_forgets_a_queue_after_an_upgrade() -> Result<()> {
     const EVENTS: &str = "
         INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, status, settled_at)
         SELECT 'retired', 'Order', n::text, 'PUBLISHED', now() - interval '1 year' FROM generate_series(1, 1200) n";
@@ -20,10 +18,6 @@ async fn a_relays_role_purges_before_an_upgrade_and_forgets_a_queue_after_it() -
         // The manuals of earlier releases granted these privileges and more.
         sql(&mut db, &format!("CREATE ROLE {role} LOGIN; {} {EVENTS}", documented_grants(&role)?)).await?;
         let role_url = url.replace("postgres@", &format!("{role}@"));
-
-        let store = PostgresStore::connect(PostgresOptions::from_url(&role_url)?).await?;
-        assert_eq!(store.purge(&QueuePolicy::named("retired"), 100).await?, 100, "{release}");
-        store.close().await;
 
         Cli::new(&format!("url = \"{url}\""))?.succeeds(&["migrate", "up"])?;
         sql(

@@ -30,9 +30,17 @@ pub(super) const SERIES_LENGTH: usize = 5;
 
 pub(super) const ORDERINGS: [Ordering; 2] = [Ordering::Key, Ordering::None];
 
-pub(super) const DISABLE_IDLE_POLL: &str = "DO $$ BEGIN EXECUTE format(
+const DISABLE_IDLE_POLL: &str = "DO $$ BEGIN EXECUTE format(
     'CREATE OR REPLACE FUNCTION outbox_idle_queues_v1(%s) RETURNS SETOF bigint LANGUAGE sql AS %L',
     pg_get_function_arguments('outbox_idle_queues_v1'::regproc), 'SELECT 0::bigint WHERE false'); END $$";
+
+const IGNORE_HEARTBEATS: &str =
+    "CREATE TRIGGER ignore_heartbeats BEFORE INSERT ON outbox_relays BEGIN SELECT RAISE(IGNORE); END";
+
+/// Removes what would hide a lost wake-up: PostgreSQL's idle poll, and the commits of heartbeats, which SQLite's watcher notices.
+pub(super) async fn disable_other_wake_ups(h: &dyn SqlHarness) {
+    h.sql(if h.concurrent_writers() { DISABLE_IDLE_POLL } else { IGNORE_HEARTBEATS }).await;
+}
 
 /// Runs `test` on an ordered and an unordered queue of each engine.
 pub(super) async fn on_each_queue(test: impl AsyncFn(&mut Fixture<'_>)) {
@@ -49,9 +57,7 @@ pub(super) async fn on_each_postgres_queue(test: impl AsyncFn(&mut Fixture<'_>))
 }
 
 async fn run(h: &dyn SqlHarness, ordering: Ordering, test: &impl AsyncFn(&mut Fixture<'_>)) {
-    if h.concurrent_writers() {
-        h.sql(DISABLE_IDLE_POLL).await;
-    }
+    disable_other_wake_ups(h).await;
     let mut fixture = Fixture {
         h,
         policy: QueuePolicy { ordering, lease: HOUR * 3, ..QueuePolicy::named("default") },

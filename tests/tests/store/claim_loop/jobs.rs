@@ -13,7 +13,7 @@ use outbox_tests::contract::{NewRow, When, insert, row};
 use outbox_tests::harness::SqlHarness;
 use tokio::time::{sleep, timeout};
 
-use super::fixture::{DELAY, DISABLE_IDLE_POLL, ORDERINGS, QUIET_TIME, SERIES_LENGTH};
+use super::fixture::{DELAY, ORDERINGS, QUIET_TIME, SERIES_LENGTH, disable_other_wake_ups};
 use super::observed_store::{HOUR, ObservedStore, Observer, Phase};
 use crate::engines::on_each_postgres;
 use crate::jobs::worker::{ACK, REQUEUE, Worker, keyless};
@@ -35,7 +35,7 @@ async fn on_each_queue(test: impl AsyncFn(&Fixture<'_>)) {
 async fn on_queue(ordering: Ordering, test: &impl AsyncFn(&Fixture<'_>)) {
     on_each_postgres(async |h| {
         let h: &dyn SqlHarness = h;
-        h.sql(DISABLE_IDLE_POLL).await;
+        disable_other_wake_ups(h).await;
         let (mut policy, observer) = (JobPolicy::default(), Arc::<Observer>::default());
         (policy.ordering, policy.lease) = (ordering, HOUR * 3);
         let store = Arc::new(ObservedStore { inner: h.store().await, observer: Arc::clone(&observer) });
@@ -83,7 +83,7 @@ impl Fixture<'_> {
 
     /// Requeues a job through another process, which sends no notification.
     async fn requeue_elsewhere(&self, token: JobToken) {
-        self.h.store().await.jobs().unwrap().report(&[(token, REQUEUE)]).await.unwrap();
+        self.h.store().await.jobs().report(&[(token, REQUEUE)]).await.unwrap();
     }
 
     /// Runs isolated jobs until each job of a series has cost exactly one claim. A busy machine can add claims for

@@ -1,19 +1,27 @@
 //! Wraps a store to record what a claim loop does, and to lengthen its waits.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_store::adoption::AdoptionStore;
 use outbox_store::jobs::{
-    FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, JobsClaimed, LeaseRequest,
+    FinishedJob, JobClaimer, JobQueue, JobReport, JobStore, JobToken, JobsClaimed, LeaseRequest, LeasedJob,
     PolicyChange, Reply,
 };
+use outbox_store::limits::QueueLimits;
+use outbox_store::routing::RoutingStore;
+use outbox_store::schedules::ScheduleStore;
+use outbox_store::sources::SourceStore;
 use outbox_store::{
-    Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, QueuePolicy, QueueStats, SchemaState,
-    Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    AdminStore, Claim, ClaimLimits, ClaimOutcome, Claimed, Claimer, JobPolicy, OrphansFrom, PurgeBatch,
+    PurgeCursor, QueuePolicy, QueueStats, SchemaState, Settled, Store, StoreError, Swept, Verdict,
+    WalCheckpoint,
 };
 use outbox_tests::contract::labels;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 type Result<T> = std::result::Result<T, StoreError>;
 
@@ -77,14 +85,10 @@ struct ObservedClaimer {
 
 #[async_trait]
 impl Claimer for ObservedClaimer {
-    async fn claim(&mut self) -> Result<Claimed> {
-        unreachable!("the relay always passes limits")
-    }
-
-    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome> {
+    async fn claim(&mut self, limits: ClaimLimits) -> Result<ClaimOutcome> {
         self.observer.activity().phase = Phase::Working;
         let _gate = self.observer.claim_gate.lock().await;
-        let claimed = self.inner.claim_within(limits).await;
+        let claimed = self.inner.claim(limits).await;
         let mut activity = self.observer.activity();
         activity.claims += 1;
         activity.unprompted_claims += usize::from(std::mem::take(&mut self.has_just_claimed));
@@ -129,6 +133,15 @@ impl JobClaimer for ObservedJobClaimer {
         claimed
     }
 
+    async fn ack_and_claim(
+        &mut self,
+        _acks: &[(JobToken, JobReport)],
+        _requests: &[LeaseRequest],
+        _defer_suspects: bool,
+    ) -> Result<Option<(Vec<Reply>, Vec<LeasedJob>)>> {
+        Ok(None)
+    }
+
     fn skip_claim(&mut self, poll_interval: Duration) -> Option<Duration> {
         self.inner.skip_claim(without_poll(poll_interval))
     }
@@ -138,22 +151,15 @@ impl JobClaimer for ObservedJobClaimer {
     }
 }
 
-/// This store has no administrative interface, so no heartbeat is written that could wake a claimer.
 pub(super) struct ObservedStore {
     pub(super) inner: Arc<dyn Store>,
     pub(super) observer: Arc<Observer>,
 }
 
-impl ObservedStore {
-    fn inner_jobs(&self) -> &dyn JobStore {
-        self.inner.jobs().expect("the store supports jobs")
-    }
-}
-
 #[async_trait]
 impl JobStore for ObservedStore {
     async fn job_queues(&self) -> Result<Vec<JobQueue>> {
-        self.inner_jobs().job_queues().await
+        self.inner.jobs().job_queues().await
     }
 
     async fn replace_policy(
@@ -162,26 +168,33 @@ impl JobStore for ObservedStore {
         expected: Option<&str>,
         policy: Option<&JobPolicy>,
     ) -> Result<PolicyChange> {
-        self.inner_jobs().replace_policy(queue, expected, policy).await
+        self.inner.jobs().replace_policy(queue, expected, policy).await
     }
 
     fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>> {
-        let (inner, observer) = (self.inner_jobs().job_claimer(queue)?, Arc::clone(&self.observer));
+        let (inner, observer) = (self.inner.jobs().job_claimer(queue)?, Arc::clone(&self.observer));
         Ok(Box::new(ObservedJobClaimer { inner, observer }))
     }
 
     async fn report(&self, reports: &[(JobToken, JobReport)]) -> Result<Vec<Reply>> {
-        self.inner_jobs().report(reports).await
+        self.inner.jobs().report(reports).await
     }
 
     async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>> {
-        self.inner_jobs().take_sql_acks(queue, limit).await
+        self.inner.jobs().take_sql_acks(queue, limit).await
+    }
+
+    fn quoted_schema(&self) -> Option<String> {
+        self.inner.jobs().quoted_schema()
     }
 }
 
-/// Implements [`Store`], and forwards the listed asynchronous methods.
+/// Implements [`Store`], and forwards the listed methods.
 macro_rules! impl_store {
-    ($($method:ident($($name:ident: $type:ty),*) $(-> $output:ty)?;)*) => {
+    (
+        { $($getter:ident() -> $result:ty;)* }
+        async { $($method:ident($($name:ident: $type:ty),*) $(-> $output:ty)?;)* }
+    ) => {
         #[async_trait]
         impl Store for ObservedStore {
             fn claimer(&self, policy: Arc<QueuePolicy>) -> Box<dyn Claimer> {
@@ -189,13 +202,13 @@ macro_rules! impl_store {
                 Box::new(ObservedClaimer { inner, observer, has_just_claimed: false })
             }
 
-            fn jobs(&self) -> Option<&dyn JobStore> {
-                Some(self)
+            fn jobs(&self) -> &dyn JobStore {
+                self
             }
 
-            fn longest_call(&self) -> Duration {
-                self.inner.longest_call()
-            }
+            $(fn $getter(&self) -> $result {
+                self.inner.$getter()
+            })*
 
             $(async fn $method(&self, $($name: $type),*) $(-> $output)? {
                 self.inner.$method($($name),*).await
@@ -205,17 +218,33 @@ macro_rules! impl_store {
 }
 
 impl_store! {
-    schema_state() -> Result<SchemaState>;
-    migrate() -> Result<Vec<i64>>;
-    register_queues(queues: &[&str]) -> Result<()>;
-    settle(policy: &QueuePolicy, claim: &Claim, verdicts: &[Verdict]) -> Result<Settled>;
-    settle_part(policy: &QueuePolicy, part: &Claim, verdicts: &[Verdict], rest: usize) -> Result<Settled>;
-    sweep(policy: &QueuePolicy) -> Result<Option<Swept>>;
-    recover_orphans(policy: &QueuePolicy) -> Result<u64>;
-    purge(policy: &QueuePolicy, limit: u32) -> Result<u64>;
-    checkpoint() -> Result<Option<WalCheckpoint>>;
-    stats() -> Result<Vec<QueueStats>>;
-    set_paused(queue: &str, paused: bool) -> Result<()>;
-    ping() -> Result<()>;
-    close();
+    {
+        operate() -> &dyn AdminStore;
+        schedules() -> &dyn ScheduleStore;
+        routing() -> &dyn RoutingStore;
+        sources() -> &dyn SourceStore;
+        adoptions() -> &dyn AdoptionStore;
+        in_place() -> Result<()>;
+        longest_call() -> Duration;
+    }
+    async {
+        schema_state() -> Result<SchemaState>;
+        migrate() -> Result<Vec<i64>>;
+        register_queues(queues: &[&str]) -> Result<()>;
+        settle(policy: &QueuePolicy, claim: &Claim, verdicts: &[Verdict], rest: usize) -> Result<Settled>;
+        snooze_errors(ids: &[Uuid]) -> Result<HashMap<Uuid, String>>;
+        sweep(policy: &QueuePolicy) -> Result<Option<Swept>>;
+        recover_some_orphans(policy: &QueuePolicy, from: &OrphansFrom) -> Result<(u64, Option<OrphansFrom>)>;
+        purge(policy: &QueuePolicy, limit: u32) -> Result<u64>;
+        purge_batch(policy: &QueuePolicy, from: &PurgeCursor, limit: u32) -> Result<PurgeBatch>;
+        checkpoint() -> Result<Option<WalCheckpoint>>;
+        stats() -> Result<Vec<QueueStats>>;
+        set_paused(queue: &str, paused: bool) -> Result<()>;
+        set_limits(queue: &str, limits: QueueLimits) -> Result<bool>;
+        return_tokens(queue: &str, unsent: u32) -> Result<bool>;
+        flaws() -> Result<Vec<String>>;
+        reopen(relay: &str) -> Result<Arc<dyn Store>>;
+        ping() -> Result<()>;
+        close();
+    }
 }

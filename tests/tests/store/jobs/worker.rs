@@ -47,7 +47,7 @@ impl Worker {
 
     /// Stores `policy` unless the queue already has one, and creates a worker that expects `policy`.
     pub(crate) async fn declare(store: Arc<dyn Store>, queue: &str, policy: &JobPolicy) -> Self {
-        let jobs = store.jobs().expect("the store supports jobs");
+        let jobs = store.jobs();
         jobs.replace_policy(queue, None, Some(policy)).await.expect("store the policy");
         let claimer = jobs.job_claimer(&JobQueue::new(queue.to_owned(), policy.to_json())).expect("claimer");
         Self { store, policy: policy.for_queue(queue), claimer, claims: 0 }
@@ -62,7 +62,7 @@ impl Worker {
     }
 
     pub(crate) fn jobs(&self) -> &dyn JobStore {
-        self.store.jobs().expect("the store supports jobs")
+        self.store.jobs()
     }
 
     /// Tries once to claim up to `max` jobs. A conflict counts as a busy queue.

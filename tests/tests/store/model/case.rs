@@ -8,7 +8,7 @@ use std::time::Duration;
 use outbox_store::limits::QueueLimits;
 use outbox_store::schedules::WaitingRetry;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
-use outbox_tests::contract::{Available, NewRow, Relay, When, Writer, row};
+use outbox_tests::contract::{Available, NewRow, Relay, StoreExt, When, Writer, row};
 use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -250,7 +250,7 @@ impl<'a> Case<'a> {
             ManualChange::SetStatus(status) => self.h.sql(&update("status", status)).await,
             ManualChange::SetQueue(queue) => self.h.sql(&update("queue", queue)).await,
             ManualChange::RetryEarly { counts } => {
-                let schedules = self.relays[0].store.schedules().expect("schedules");
+                let schedules = self.relays[0].store.schedules();
                 for row in &rows {
                     let (retry_count, due_at) =
                         (row.retry_count.try_into().expect("count"), OffsetDateTime::UNIX_EPOCH);
@@ -262,12 +262,12 @@ impl<'a> Case<'a> {
                 assert_eq!(self.run_action(change, &ids).await, rows.len() as u64);
             }
             ManualChange::Command(change) => {
-                let operate = self.relays[0].store.operate().expect("operate");
+                let operate = self.relays[0].store.operate();
                 assert_eq!(operate.change(change, &ids, None).await.expect("change"), rows.len() as u64);
             }
         }
         // Only applications hold rows. Releasing other rows must change neither their order nor their times.
-        let operate = self.relays[0].store.operate().expect("operate");
+        let operate = self.relays[0].store.operate();
         for queue in QUEUES {
             assert_eq!(operate.held_events(queue, u32::MAX).await.expect("held events"), []);
         }
@@ -301,7 +301,7 @@ impl<'a> Case<'a> {
         let (sources, copies): (Vec<_>, Vec<_>) =
             sources.take(MAX_COPIES).map(|row| (row, copy_of(row, QUEUES[1], None))).unzip();
         self.log_step(format!("fan-out of {:?}", Vec::from_iter(sources.iter().map(|row| row.seq))));
-        let routing = self.relays[0].store.routing().expect("routing");
+        let routing = self.relays[0].store.routing();
         routing.insert_copies(copies.clone()).await.expect("insert copies");
         let after = self.h.rows().await;
         let missing = sources

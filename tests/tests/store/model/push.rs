@@ -286,7 +286,7 @@ impl PushCase<'_> {
         let is_active = self.case.model.active_claims.contains_key(&part.token);
         // A relay repeats the call if the response is lost.
         for _ in 0..self.case.rng.random_range(1..=2) {
-            let settled = store.settle_part(policy, &part, &verdicts, rest.events.len()).await;
+            let settled = store.settle(policy, &part, &verdicts, rest.events.len()).await;
             assert_eq!(
                 settled.expect("settle_part"),
                 if is_active { Settled::Done } else { Settled::LeaseLost }
@@ -325,8 +325,7 @@ impl PushCase<'_> {
         let seqs: Vec<i64> = line.map(|(seq, _)| *seq).take(limit as usize).collect();
         self.case.log_step(format!("relay {relay} wakes {seqs:?}"));
         let wake = Wake { line: LineId::of(&endpoint), from_seq: 0, limit, is_probe: false };
-        let woken =
-            store.routing().expect("routing").wake_lines(&policy.name, vec![wake]).await.expect("wake");
+        let woken = store.routing().wake_lines(&policy.name, vec![wake]).await.expect("wake");
         assert_eq!(woken, [Woken { count: seqs.len() as u32, last_seq: seqs.last().copied().unwrap_or(0) }]);
         if !seqs.is_empty() {
             self.case.model.made_due(&seqs);

@@ -32,8 +32,7 @@ enum Output {
 pub(super) async fn adopt(settings: &ResolvedConfig, args: &AdoptArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let adoptions = store.adoptions().context("this store does not support adoption")?;
-    let adopter = Adopter { adoptions, args, settings };
+    let adopter = Adopter { adoptions: store.adoptions(), args, settings };
     let run = async {
         match args.undo {
             true => {

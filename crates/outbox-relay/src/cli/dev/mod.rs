@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use outbox_admin::command_line::shell::quote;
 use outbox_sqlite::{SqliteOptions, SqliteStore, url_of_file};
-use outbox_store::{QueuePolicy, SchemaState, Selection, Store};
+use outbox_store::{Change, QueuePolicy, SchemaState, Store};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -51,7 +51,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     if !dead.is_empty() {
         // Retry the event that failed on purpose, so that a database kept with `--file` has no leftover dead
         // letter.
-        store.retry_failed(&Selection::Ids(dead)).await?;
+        store.operate().change(&Change::Retry, &dead, None).await?;
     }
     store.close().await;
     ended?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_store::{Selection, Store};
+use outbox_store::{Change, Store};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -27,7 +27,7 @@ pub(super) async fn repair(
         ))?;
         sleep(RETRY_DELAY).await;
         // The count is 0 if the user has already retried the event from a second terminal.
-        if store.retry_failed(&Selection::Ids(std::mem::take(dead))).await? > 0 {
+        if store.operate().change(&Change::Retry, &std::mem::take(dead), None).await? > 0 {
             out::line(format_args!("retrying  now that the receiver is fixed: outbox retry {id}"))?;
         }
     }

@@ -33,8 +33,7 @@ impl BoundSink {
     /// Ends the pauses that began before a retry of one of the sink's queues.
     pub(crate) async fn apply_retries(&self, store: &dyn Store) {
         if let Some(since) = self.pauses().iter().map(|pause| pause.since).min()
-            && let Some(admin) = store.operate()
-            && let Err(error) = self.apply_retries_since(admin, since).await
+            && let Err(error) = self.apply_retries_since(store.operate(), since).await
         {
             debug!(sink = self.name, %error, "cannot search the audit log for retries");
         }

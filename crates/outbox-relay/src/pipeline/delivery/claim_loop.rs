@@ -212,7 +212,7 @@ impl QueueLoop {
         }
         loop {
             let began = Instant::now();
-            match self.claimer.claim_within(limits).await {
+            match self.claimer.claim(limits).await {
                 Ok(ClaimOutcome { claimed: Claimed::Rows(claim), .. })
                     if permit.is_probe() && self.probe_search.skips(&claim) =>
                 {

@@ -131,8 +131,10 @@ impl Misconfiguration {
         if let Some((_, error)) = self.first_snooze.get() {
             return Leftovers::Undelivered(error.clone());
         }
-        let Some(admin) = store.operate().filter(|_| has_later_events) else { return Leftovers::None };
-        let groups = admin.postponed(SNOOZED_WINDOW).await.unwrap_or_else(|error| {
+        if !has_later_events {
+            return Leftovers::None;
+        }
+        let groups = store.operate().postponed(SNOOZED_WINDOW).await.unwrap_or_else(|error| {
             debug!(queue, %error, "cannot read the snoozed events");
             Vec::new()
         });

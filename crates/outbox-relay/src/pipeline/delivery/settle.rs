@@ -148,10 +148,7 @@ impl Delivery {
         let (mut tries, mut response_lost) = (0, false);
         loop {
             let began = Instant::now();
-            let settled = match remaining {
-                0 => self.shared.store.settle(policy, claim, verdicts).await,
-                _ => self.shared.store.settle_part(policy, claim, verdicts, remaining).await,
-            };
+            let settled = self.shared.store.settle(policy, claim, verdicts, remaining).await;
             self.shared.health.record_operation(SETTLING, &policy.name, settled.as_ref().err());
             let error = match settled {
                 Ok(Settled::Done) => {

@@ -102,7 +102,7 @@ impl QueueClaimer {
             Some(current) => current,
             none => {
                 let (stored, policy) = self.queue.policy.lock().clone();
-                none.insert((self.state.jobs()?.job_claimer(&stored)?, policy))
+                none.insert((self.state.store.jobs().job_claimer(&stored)?, policy))
             }
         };
         let leases = requests.iter().flat_map(|request| {

@@ -70,7 +70,7 @@ async fn poll(state: &State, interval: Duration) {
 
 pub(super) async fn count_sql_acks(state: &State, queue: &Queue) -> Result<(), StoreError> {
     loop {
-        let acked = state.jobs()?.take_sql_acks(&queue.name, SQL_ACKS_BATCH_SIZE).await?;
+        let acked = state.store.jobs().take_sql_acks(&queue.name, SQL_ACKS_BATCH_SIZE).await?;
         acked.iter().for_each(|job| state.activity.finished(job, None));
         if acked.len() < SQL_ACKS_BATCH_SIZE as usize {
             return Ok(());

@@ -86,7 +86,7 @@ async fn write(state: &State, doing: &'static str, batch: Vec<Submission>) {
     let mut results = Vec::with_capacity(reports.len());
     let mut parts = vec![&reports[..]];
     while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
-        match async { state.jobs()?.report(part).await }.await {
+        match state.store.jobs().report(part).await {
             Ok(replies) => results.extend(observe_all(state, part, replies)),
             // One row can fail the whole write, for example through an application's trigger. Isolate that row.
             Err(StoreError::Failed(_)) if part.len() > 1 => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use outbox_store::jobs::{JobQueue, JobStore};
+use outbox_store::jobs::JobQueue;
 use outbox_store::{JobPolicy, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -13,7 +13,7 @@ use tracing::{debug, info, warn};
 
 use super::deferrals::Deferrals;
 use super::runs::Runs;
-use crate::jobs::policy::{Policies, job_store};
+use crate::jobs::policy::Policies;
 use crate::process::database_errors::DatabaseErrors;
 use crate::status::Activity;
 
@@ -86,10 +86,6 @@ impl State {
         })
     }
 
-    pub(super) fn jobs(&self) -> Result<&dyn JobStore, StoreError> {
-        job_store(self.store.as_ref())
-    }
-
     /// Reads a queue's policy again. If it has been deleted, the last known policy is written back.
     pub(super) async fn refresh_policy(&self, queue: &Queue) -> Result<(), StoreError> {
         let (known, fallback) = queue.policy.lock().clone();
@@ -106,8 +102,7 @@ impl State {
 
     /// Returns whether a job that this process has claimed still has a lease.
     pub(super) async fn has_running_jobs(&self) -> Result<bool, StoreError> {
-        let Some(admin) = self.store.operate() else { return Ok(false) };
-        let mut claims = admin.open_claims(Duration::ZERO).await?.into_iter();
+        let mut claims = self.store.operate().open_claims(Duration::ZERO).await?.into_iter();
         Ok(claims.any(|claims| {
             claims.relay == self.process
                 && self.queues.contains_key(&claims.queue)

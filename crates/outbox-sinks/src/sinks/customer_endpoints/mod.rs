@@ -54,7 +54,7 @@ struct Endpoints {
 impl Endpoints {
     /// Runs the sink's statements without rows, which shows a missing table or privilege.
     async fn try_statements(&self) -> Result<(), StoreError> {
-        let store = self.store.routing()?;
+        let store = self.store.routing();
         store.endpoints(Vec::new()).await?;
         store.record_endpoint_results(Vec::new(), None).await.map(drop)
     }

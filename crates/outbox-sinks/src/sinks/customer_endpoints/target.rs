@@ -49,7 +49,7 @@ pub(super) async fn read_endpoints(
         return Ok(Vec::new());
     }
     let began = Instant::now();
-    let endpoints = store.routing()?.endpoints(ids.into_iter().map(str::to_owned).collect()).await?;
+    let endpoints = store.routing().endpoints(ids.into_iter().map(str::to_owned).collect()).await?;
     limiter.state().connections.update(&endpoints, began);
     Ok(endpoints)
 }

@@ -92,7 +92,7 @@ impl Waker {
 
     /// Resumes some repaired endpoints. Returns whether there were any.
     async fn resume(&mut self) -> bool {
-        let result = async { self.store.routing()?.resume_repaired_endpoints().await }.await;
+        let result = self.store.routing().resume_repaired_endpoints().await;
         let count = self.report(result);
         if count == MAX_RESUMED_ENDPOINTS {
             self.list_at = self.list_at.min(Instant::now() + WRITE_INTERVAL);
@@ -149,7 +149,7 @@ impl Waker {
                 continue;
             }
             let results = results.into_iter().map(|(result, _)| result).collect();
-            let recorded = self.store.routing()?.record_endpoint_results(results, rule).await?;
+            let recorded = self.store.routing().record_endpoint_results(results, rule).await?;
             for endpoint in &recorded.disabled {
                 warn!(endpoint, "disabled an endpoint that keeps failing");
             }
@@ -161,7 +161,7 @@ impl Waker {
     /// Looks up the next lines and their endpoints. Returns whether it has woken deliveries whose endpoint is gone, so that they
     /// become dead letters.
     async fn list(&mut self) -> Result<bool, StoreError> {
-        let (store, ServedQueue { name, batch, .. }) = (self.store.routing()?, &self.queue);
+        let (store, ServedQueue { name, batch, .. }) = (self.store.routing(), &self.queue);
         let listed = store.lines(name, self.list_from, MAX_LISTED_LINES).await?;
         let last_of_full_page = listed.last().filter(|_| listed.len() == MAX_LISTED_LINES as usize);
         self.list_from = last_of_full_page.map_or(LineId::FIRST, |line| LineId(line.id.0 + 1));
@@ -214,7 +214,7 @@ impl Waker {
         }
         let results = match wakes.is_empty() {
             true => Vec::new(),
-            false => self.store.routing()?.wake_lines(&self.queue.name, wakes).await?,
+            false => self.store.routing().wake_lines(&self.queue.name, wakes).await?,
         };
         let State { connections, lines } = &mut *self.limiter.state();
         for (endpoint, whole_line, positions) in plans {
@@ -251,7 +251,7 @@ impl Waker {
                 Some(Step::Read(search)) if pages < MIN_SEARCH_PAGES || Instant::now() < deadline => search,
                 Some(Step::Read(_) | Step::Wait) => break,
             };
-            let entries = self.store.routing()?.read_line(&self.queue.name, wake.line, search.page).await?;
+            let entries = self.store.routing().read_line(&self.queue.name, wake.line, search.page).await?;
             seqs = self
                 .with_traffic(endpoint, |traffic| traffic.types.apply(search, &entries))
                 .unwrap_or_default();
