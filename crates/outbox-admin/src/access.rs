@@ -54,6 +54,6 @@ pub async fn result_or_lock<T>(
 }
 
 async fn describe_lock(store: &dyn Store) -> Option<String> {
-    let sessions = with_timeout(store.operate().sessions()).await.ok()?;
+    let sessions = with_timeout(store.admin().sessions()).await.ok()?;
     sessions.iter().filter(|session| session.blocks_reads).find_map(table_lock).map(|lock| lock.paragraph())
 }

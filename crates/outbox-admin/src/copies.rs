@@ -68,9 +68,9 @@ impl Copies {
         let ids = targets.flat_map(|(queue, endpoint)| original.copy_ids(queue, endpoint).iter());
         // An empty list would match every event, so include the source.
         let ids = EventFilter::ids(ids.chain([source.id]).collect());
-        let mut copies = with_timeout(store.operate().find(&ids, u32::MAX, u32::MAX)).await?.events;
+        let mut copies = with_timeout(store.admin().find(&ids, u32::MAX, u32::MAX)).await?.events;
         copies.retain(|copy| copy.id != source.id);
-        tenants::label(store.operate(), &mut copies).await?;
+        tenants::label(store.admin(), &mut copies).await?;
         // A copy's own page has its result.
         copies
             .iter_mut()

@@ -70,7 +70,7 @@ impl EndpointSearch {
 
     /// Returns up to `limit` endpoints: the failing ones, then the disabled ones, and then the rest.
     pub async fn run(&self, store: &dyn Store, limit: u32) -> Result<EndpointList, StoreError> {
-        let relays = RelayView::all(store.operate()).await?;
+        let relays = RelayView::all(store.admin()).await?;
         let store = store.routing();
         let table = store.endpoints_table().await?;
         let Self { id, queue, tenant, state } = self.clone();

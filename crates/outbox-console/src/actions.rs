@@ -136,7 +136,7 @@ fn action_number(params: &Params) -> Result<i64, PageError> {
 
 async fn undo(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
     // The safety checks must not rely on the cached snapshot.
-    let (admin, view) = (console.store.operate(), View::of(&*console.store, console.configured()).await?);
+    let (admin, view) = (console.store.admin(), View::of(&*console.store, console.configured()).await?);
     let mut undo = Undo::check(admin, &view, action_number(params)?).await?;
     if is_sent && is_accepted(params, &mut undo.checks) {
         return run_in_background(console, undo.plan(admin, &console.operator()).await?).await;
@@ -149,7 +149,7 @@ async fn undo(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Resul
 }
 
 async fn resume(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
-    let (admin, view) = (console.store.operate(), View::of(&*console.store, console.configured()).await?);
+    let (admin, view) = (console.store.admin(), View::of(&*console.store, console.configured()).await?);
     let action = record::find(admin, action_number(params)?).await?;
     let mut checks = bulk::check_resume(admin, &view, &action).await?;
     if is_sent && is_accepted(params, &mut checks) {
@@ -160,7 +160,7 @@ async fn resume(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Res
 
 /// Aborts an action. If it has already ended, its page shows how.
 async fn abort(console: &ConsoleRequest, params: &Params, is_sent: bool) -> Result<Outcome, PageError> {
-    let (admin, no, view) = (console.store.operate(), action_number(params)?, console.view().await?);
+    let (admin, no, view) = (console.store.admin(), action_number(params)?, console.view().await?);
     let action = record::find(admin, no).await?;
     let mut checks = bulk::check_abort(admin, &view, &action).await?;
     if !is_sent || !is_accepted(params, &mut checks) {

@@ -60,7 +60,7 @@ pub(super) async fn find(
     newest: i64,
     limit: u32,
 ) -> Result<Vec<Action>, PageError> {
-    Ok(console.store.operate().action_store().find_actions(newest, None, limit).await?)
+    Ok(console.store.admin().action_store().find_actions(newest, None, limit).await?)
 }
 
 /// Prepares audit log entries for display. The log does not record whether an action changed events or jobs, so the
@@ -73,7 +73,7 @@ pub(super) async fn entries(
     let mut filters = Vec::new();
     for action in actions {
         let undone = match undone_action(action) {
-            Some(no) => console.store.operate().action_store().action(no).await?,
+            Some(no) => console.store.admin().action_store().action(no).await?,
             None => None,
         };
         filters.push(past_command(undone.as_ref().unwrap_or(action)));
@@ -83,7 +83,7 @@ pub(super) async fn entries(
     };
     let (ids, mut queues) = (filters.iter().flat_map(ids_of).collect::<Vec<_>>(), HashMap::new());
     if !ids.is_empty() && !view.jobs.is_empty() {
-        let found = console.store.operate().find(&EventFilter::ids(ids), 1, u32::MAX).await?;
+        let found = console.store.admin().find(&EventFilter::ids(ids), 1, u32::MAX).await?;
         queues.extend(found.events.into_iter().map(|event| (event.id, event.queue)));
     }
     let entry = |(action, filter): (&Action, &CommandLine)| {

@@ -21,14 +21,14 @@ const RESULT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn run_in_background(console: &ConsoleRequest, plan: Plan) -> Result<Outcome, PageError> {
     let (own, is_resumed) = (console.clone(), matches!(plan, Plan::Resume(..)));
     let started = tokio::spawn(async move {
-        let runner = Runner::start(own.store.operate(), plan).await.inspect_err(log_failure)?;
+        let runner = Runner::start(own.store.admin(), plan).await.inspect_err(log_failure)?;
         let no = runner.action().no;
         if is_resumed {
             tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
         }
         let run = async move {
             runner
-                .run(own.store.operate(), &CancellationToken::new(), &|_, _| {})
+                .run(own.store.admin(), &CancellationToken::new(), &|_, _| {})
                 .await
                 .inspect_err(log_failure)
         };

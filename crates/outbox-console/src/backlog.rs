@@ -32,7 +32,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
     if !queue::exists(view, name) {
         return Err(queue::not_found(view, name));
     }
-    let backlog = Backlog::of(console.store.operate(), view, name).await?;
+    let backlog = Backlog::of(console.store.admin(), view, name).await?;
     let shares = |shares: &[Share]| -> Vec<Value> {
         let row = |ShareRow { name, waiting, due, filter }| {
             context! { name, waiting, due, links => filter.map(|filter| links(filter, None)) }

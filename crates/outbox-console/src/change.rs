@@ -75,7 +75,7 @@ impl ChangeRequest {
         if self.needs_target() {
             // The move is checked on the next page, when its target is known.
             let ids = matching::matching_ids(
-                console.store.operate(),
+                console.store.admin(),
                 &self.change,
                 self.filter(),
                 self.scope.fields.group(),
@@ -144,7 +144,7 @@ impl ChangeRequest {
         if queues.is_empty() && (1..=MAX_LOOKED_UP_EVENTS as usize).contains(&count) {
             let selected = EventFilter::ids(selection.ids.clone());
             let found =
-                console.store.operate().find(&selected, MAX_LOOKED_UP_EVENTS, MAX_LOOKED_UP_EVENTS).await?;
+                console.store.admin().find(&selected, MAX_LOOKED_UP_EVENTS, MAX_LOOKED_UP_EVENTS).await?;
             queues.extend(found.events.into_iter().map(|event| event.queue));
         }
         let words = Vocabulary::of(&view, &queues);
@@ -187,7 +187,7 @@ impl ChangeRequest {
         selection: &Selection,
         words: Vocabulary,
     ) -> Result<Vec<String>, PageError> {
-        let (admin, mut notes) = (console.store.operate(), Vec::new());
+        let (admin, mut notes) = (console.store.admin(), Vec::new());
         if self.change.is_cancel() || self.change.to().is_some() {
             let count = matching::count_not_due(admin, self.filter(), &selection.ids).await?;
             notes.extend(

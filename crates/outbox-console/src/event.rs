@@ -33,7 +33,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
     };
     let id = Uuid::parse_str(&id).map_err(|_| missing())?;
     let view = console.unlocked_view().await?;
-    let admin = console.store.operate();
+    let admin = console.store.admin();
     let mut found = EventDetails::of(admin, &view, id)
         .await
         .map_err(|error| console.error_page(error.into()))?

@@ -48,7 +48,7 @@ async fn list(
     form: Value,
 ) -> Result<Response, PageError> {
     let filter = fields.filter()?;
-    let found = DeadLetters::list(console.store.operate(), &view.queues, &filter, fields.group()).await?;
+    let found = DeadLetters::list(console.store.admin(), &view.queues, &filter, fields.group()).await?;
     if found.count == 0 {
         require_known_names(console, &filter).await?;
     }

@@ -69,7 +69,7 @@ pub(super) async fn submit(console: ConsoleRequest, Form(pairs): Form<Vec<(Strin
 
 async fn preview(console: &ConsoleRequest, params: &Params) -> Result<Outcome, PageError> {
     if let Some(id) = params.form_id().filter(|_| console.settings.actions)
-        && let Some(result) = console.store.operate().action_store().form_result(id).await?
+        && let Some(result) = console.store.admin().action_store().form_result(id).await?
     {
         return Ok(Outcome::Done(result));
     }
@@ -77,7 +77,7 @@ async fn preview(console: &ConsoleRequest, params: &Params) -> Result<Outcome, P
 }
 
 async fn carry_out_once(console: &ConsoleRequest, id: Uuid, params: &Params) -> Result<Outcome, PageError> {
-    let (forms, deadline) = (console.store.operate().action_store(), Instant::now() + REPEAT_TIMEOUT);
+    let (forms, deadline) = (console.store.admin().action_store(), Instant::now() + REPEAT_TIMEOUT);
     while !forms.claim_form(id).await? {
         if let Some(result) = forms.form_result(id).await? {
             return Ok(Outcome::Done(result));

@@ -20,7 +20,7 @@ use super::vocabulary::Vocabulary;
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.unlocked_view().await?;
-    let admin = console.store.operate();
+    let admin = console.store.admin();
     let mut queues = Vec::new();
     for (name, queue) in &view.jobs {
         let counts = phases::links(admin, &view, name).await;

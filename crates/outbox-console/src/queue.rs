@@ -94,7 +94,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
         pause => (exists && !stats.paused).then_some(pause),
         limit => exists.then(|| limit_form(view, name)),
         delivers_to_endpoints => view.survey.endpoints(name).is_some(),
-        tabs => phases::tabs(console.store.operate(), view, Some(name), words).await?,
+        tabs => phases::tabs(console.store.admin(), view, Some(name), words).await?,
         facts,
         chart => traffic.chart(job_queue.is_some()),
         policy => policy::describe(view, name),

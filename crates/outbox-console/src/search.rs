@@ -126,7 +126,7 @@ impl Search {
 
     /// Returns a page of matches, and for a search in payloads also how far it got.
     async fn run(&self, console: &ConsoleRequest) -> Result<(FoundEvents, Option<Progress>), PageError> {
-        let admin = console.store.operate();
+        let admin = console.store.admin();
         let limit = if self.payload.is_some() { MAX_SEARCHED_EVENTS } else { PAGE_SIZE };
         let found = match self.fields.group() {
             None => {
@@ -163,7 +163,7 @@ impl Search {
         other.fields.status.clear();
         let is_whole_queue = other.url(None) == url("/events", &[("queue", self.fields.queue.clone())]);
         let mut tabs =
-            phases::tabs(console.store.operate(), view, is_whole_queue.then_some(&self.fields.queue), words)
+            phases::tabs(console.store.admin(), view, is_whole_queue.then_some(&self.fields.queue), words)
                 .await?;
         for tab in &mut tabs {
             tab.status.clone_into(&mut other.fields.status);
@@ -308,7 +308,7 @@ async fn list(
         }
     };
     let previewed: Vec<Uuid> = found.events.iter().filter(|_| shows_payloads).map(|event| event.id).collect();
-    let payloads = console.store.operate().payloads(&previewed, MAX_PREVIEWED_BYTES).await?;
+    let payloads = console.store.admin().payloads(&previewed, MAX_PREVIEWED_BYTES).await?;
     let equivalent = CommandLine::new("list")
         .filter(filter, fields.group())
         .options("status", filter.states.iter().copied().map(state_name));
@@ -340,7 +340,7 @@ async fn exact_target(console: &ConsoleRequest, search: &Search) -> Result<Optio
     let Some(id) = search.filter.text.as_deref().and_then(|text| Uuid::parse_str(text).ok()) else {
         return Ok(None);
     };
-    let found = console.store.operate().find(&EventFilter::ids(vec![id]), 1, 1).await?;
+    let found = console.store.admin().find(&EventFilter::ids(vec![id]), 1, 1).await?;
     Ok((!found.events.is_empty()).then(|| format!("/event/{id}")))
 }
 

@@ -103,7 +103,7 @@ impl Database for Config {
             .map_err(|error| StoreError::Unfit(format!("store.postgres.schema: {error}")))
     }
 
-    fn understood(&self, url: &str) -> Result<String, StoreError> {
+    fn normalize_url(&self, url: &str) -> Result<String, StoreError> {
         url::normalize(url).map_err(|refused| StoreError::Unfit(refused.0))
     }
 
@@ -153,7 +153,7 @@ impl Database for Config {
         }
     }
 
-    fn may_come_up(&self) -> bool {
+    fn can_become_available(&self) -> bool {
         true
     }
 

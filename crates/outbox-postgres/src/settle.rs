@@ -88,11 +88,11 @@ impl<'a> GroupedVerdicts<'a> {
                     grouped.published.push(row, event);
                     grouped.receipts.push(receipt.as_deref().map(storable_text));
                 }
-                Verdict::Release => grouped.released.push(row, event),
+                Verdict::Requeue => grouped.released.push(row, event),
                 Verdict::Retry { after, error } => {
                     grouped.push_error(row, event, "R", delay_ms(*after), error);
                 }
-                Verdict::Hold { after, error } => match LineId::joined_by(event, verdict) {
+                Verdict::Snooze { after, error } => match LineId::joined_by(event, verdict) {
                     Some(line) => grouped.push_error(row, event, "L", line.0, error),
                     None => grouped.push_error(row, event, "H", delay_ms(*after), error),
                 },

@@ -192,7 +192,7 @@ impl Store for PostgresStore {
         limits::return_tokens(&self.shared, queue, unsent).await
     }
 
-    async fn flaws(&self) -> Result<Vec<String>, StoreError> {
+    async fn setup_problems(&self) -> Result<Vec<String>, StoreError> {
         let mut found = diagnostics::missing_privileges(&self.shared).await?;
         if found.is_empty() && matches!(self.schema_state().await?, SchemaState::Current { .. }) {
             found = diagnostics::schema_problems(&self.shared).await?;
@@ -201,7 +201,7 @@ impl Store for PostgresStore {
         Ok(found)
     }
 
-    fn operate(&self) -> &dyn AdminStore {
+    fn admin(&self) -> &dyn AdminStore {
         self
     }
 

@@ -53,7 +53,7 @@ impl Config {
 
 #[async_trait]
 impl Database for Config {
-    fn understood(&self, url: &str) -> Result<String, StoreError> {
+    fn normalize_url(&self, url: &str) -> Result<String, StoreError> {
         Ok(url::expand_home(url))
     }
 
@@ -94,7 +94,7 @@ impl Database for Config {
         self.checkpoint
     }
 
-    fn may_come_up(&self) -> bool {
+    fn can_become_available(&self) -> bool {
         false
     }
 

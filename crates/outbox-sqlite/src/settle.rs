@@ -75,8 +75,8 @@ fn settle_blocks(
     let mut blocking = Vec::new();
     for RowVerdict { seq, verdict, .. } in verdicts {
         match verdict {
-            Verdict::Release => {}
-            Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => blocking.push((*seq, error)),
+            Verdict::Requeue => {}
+            Verdict::Retry { error, .. } | Verdict::Snooze { error, .. } => blocking.push((*seq, error)),
             Verdict::Failed { error } if failed_blocks(conn, policy, *seq)? => blocking.push((*seq, error)),
             Verdict::Published { .. } | Verdict::Failed { .. } if may_be_blocking(*seq) => {
                 release_key(conn, *seq)?;
@@ -138,7 +138,7 @@ fn settle_rows(
                 record_attempt(conn, *seq, now, error)?;
                 retry.execute(params![seq, token, now, rows::after(now, *after), error, 1])?
             }
-            Verdict::Hold { after, error } => {
+            Verdict::Snooze { after, error } => {
                 let until = line.map_or_else(|| rows::after(now, *after), |line| line.0);
                 retry.execute(params![seq, token, now, until, error, 0])?
             }
@@ -146,7 +146,7 @@ fn settle_rows(
                 record_attempt(conn, *seq, now, error)?;
                 fail.execute(params![seq, token, now, error, 1, 0])?
             }
-            Verdict::Release => release.execute(params![seq, token, now, 0])?,
+            Verdict::Requeue => release.execute(params![seq, token, now, 0])?,
         };
     }
     if !receipts.is_empty() {

@@ -470,7 +470,7 @@ async fn a_held_write_lock_is_reported_after_the_busy_timeout() {
     assert!(matches!(&error, StoreError::Conflict(_)), "{error:?}");
     assert!(error.to_string().contains("store.sqlite.busy_timeout"), "{error}");
     assert!(!store.stats().await.expect("readers do not wait").is_empty());
-    let operate = store.operate();
+    let operate = store.admin();
     assert!(operate.sessions().await.expect("sessions").iter().any(|session| session.locks_table));
 
     let patient = SqliteStore::open(database.options()).await.expect("open");

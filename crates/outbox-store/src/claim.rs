@@ -161,7 +161,7 @@ pub enum Verdict {
     },
     /// Snoozes the event: it is retried as with `Retry`, but the failure does not count as an attempt. Used
     /// when the sink or the destination caused the failure, or when the cause is not known yet.
-    Hold {
+    Snooze {
         /// The delay until the event is due again, by the database clock.
         after: Duration,
         /// The error message to store in `last_error`.
@@ -173,7 +173,7 @@ pub enum Verdict {
         error: String,
     },
     /// Requeues the event: it returns to PENDING at its original position.
-    Release,
+    Requeue,
 }
 
 impl Verdict {
@@ -183,7 +183,7 @@ impl Verdict {
         match self {
             Self::Published { .. } => true,
             Self::Failed { .. } => !policy.failed_blocks(aggregate_type),
-            Self::Retry { .. } | Self::Hold { .. } | Self::Release => false,
+            Self::Retry { .. } | Self::Snooze { .. } | Self::Requeue => false,
         }
     }
 }

@@ -48,7 +48,7 @@ pub trait Database: Send + Sync {
     ///
     /// Returns an error if the URL would be misread, for example because its password contains an unescaped
     /// `/`.
-    fn understood(&self, url: &str) -> Result<String, StoreError>;
+    fn normalize_url(&self, url: &str) -> Result<String, StoreError>;
 
     /// Validates a URL without connecting, and returns a warning for each part of it that has no effect.
     ///
@@ -99,5 +99,5 @@ pub trait Database: Send + Sync {
 
     /// Returns whether the relay should wait for an unavailable database. Waiting helps if a database server
     /// is still starting. It does not help if a database file cannot be opened.
-    fn may_come_up(&self) -> bool;
+    fn can_become_available(&self) -> bool;
 }

@@ -41,7 +41,7 @@ impl LineId {
     #[must_use]
     pub fn joined_by(event: &Event, verdict: &Verdict) -> Option<Self> {
         match (verdict, &event.destination) {
-            (Verdict::Hold { after: Duration::MAX, error }, Some(endpoint))
+            (Verdict::Snooze { after: Duration::MAX, error }, Some(endpoint))
                 if StoredError::parse(error) == StoredError::WaitingForEndpoint =>
             {
                 Some(Self::of(endpoint))
@@ -67,7 +67,7 @@ impl LineId {
 /// Returns the verdict that puts a delivery into the line of the endpoint that is its destination.
 #[must_use]
 pub fn join_line() -> Verdict {
-    Verdict::Hold { after: Duration::MAX, error: WAITING_FOR_ENDPOINT.to_owned() }
+    Verdict::Snooze { after: Duration::MAX, error: WAITING_FOR_ENDPOINT.to_owned() }
 }
 
 /// A line, described by its first delivery.

@@ -116,10 +116,10 @@ pub trait Store: Send + Sync {
     /// Checks the schema and the role's privileges, and returns a description of each problem with its fix.
     ///
     /// This works with any schema version. It is meant for diagnostic commands and is too expensive to poll.
-    async fn flaws(&self) -> Result<Vec<String>, StoreError>;
+    async fn setup_problems(&self) -> Result<Vec<String>, StoreError>;
 
     /// Returns the store's administrative interface.
-    fn operate(&self) -> &dyn AdminStore;
+    fn admin(&self) -> &dyn AdminStore;
 
     /// Returns the store's interface for job queues.
     fn jobs(&self) -> &dyn JobStore;

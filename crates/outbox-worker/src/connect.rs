@@ -8,7 +8,7 @@ use tracing::warn;
 /// Checks the URL and the credentials. The returned store is closed, and serves only for [`Store::reopen`].
 pub(crate) async fn connect(url: &str) -> Result<Arc<dyn Store>, StoreError> {
     let engine = engine(url).map_err(|problem| StoreError::Unfit(problem.to_owned()))?;
-    let url = engine.understood(url)?;
+    let url = engine.normalize_url(url)?;
     for remark in engine.check(&url)? {
         warn!(remark, "part of the database URL has no effect");
     }

@@ -504,13 +504,13 @@ pub async fn due_row_of_a_held_key_waits(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2", "A3"]);
 }
 
-/// Checks that `Verdict::Hold` makes later events with the same key wait, as a retry does, but leaves
+/// Checks that `Verdict::Snooze` makes later events with the same key wait, as a retry does, but leaves
 /// `retry_count` unchanged.
 pub async fn hold_charges_nothing(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
     let claim = relay.expect(&["A1", "A2", "B1"]).await;
-    let hold = Verdict::Hold { after: HOUR, error: "no such topic".to_owned() };
+    let hold = Verdict::Snooze { after: HOUR, error: "no such topic".to_owned() };
     relay.settle(&claim, &[hold, release(), published()]).await;
     relay.expect_empty().await;
     let rows = h.rows().await;

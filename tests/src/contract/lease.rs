@@ -18,7 +18,7 @@ pub async fn stale_settle_changes_nothing(h: &dyn Harness) {
         vec![published(), retry(), release()],
         vec![
             Verdict::Failed { error: "no".into() },
-            Verdict::Hold { after: Duration::ZERO, error: "no".into() },
+            Verdict::Snooze { after: Duration::ZERO, error: "no".into() },
             published(),
         ],
         vec![release(), release(), release()],

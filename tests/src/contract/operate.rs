@@ -20,7 +20,7 @@ fn failed() -> Verdict {
 }
 
 fn admin(relay: &Relay) -> &dyn AdminStore {
-    relay.store.operate()
+    relay.store.admin()
 }
 
 async fn find(relay: &Relay, filter: &EventFilter) -> Vec<StoredEvent> {
@@ -43,7 +43,7 @@ fn of_type(event_type: &str) -> EventFilter {
 }
 
 async fn history(relay: &Relay, id: Uuid) -> EventHistory {
-    admin(relay).story(id).await.expect("read the history").expect("the event should exist")
+    admin(relay).event_history(id).await.expect("read the history").expect("the event should exist")
 }
 
 /// Sets up waiting, delivered, failed, discarded and cancelled events, using two queues.
@@ -146,7 +146,7 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     h.make_due(&seqs[..1]).await;
     let claim = relay.expect(&["A1"]).await;
     relay
-        .settle_all(&claim, Verdict::Hold { after: Duration::ZERO, error: "no such topic".to_owned() })
+        .settle_all(&claim, Verdict::Snooze { after: Duration::ZERO, error: "no such topic".to_owned() })
         .await;
     h.make_due(&seqs[..1]).await;
     let claim = relay.expect(&["A1"]).await;
@@ -156,7 +156,7 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     assert_eq!((found.event.state, found.payload, found.claim), (EventState::Failed, body, None));
     let errors: Vec<_> = found.tries.iter().map(|one| one.error.as_str()).collect();
     assert_eq!(errors, ["nack", "too LARGE: 7 bytes"]);
-    assert_eq!(admin(&relay).story(Uuid::now_v7()).await.expect("read the history"), None);
+    assert_eq!(admin(&relay).event_history(Uuid::now_v7()).await.expect("read the history"), None);
 }
 
 /// Checks that waiting events can be cancelled and restored. Cancelling an event that awaits a retry must let
@@ -316,15 +316,15 @@ pub async fn relays_say_how_they_are(h: &dyn Harness) {
     let started_at = OffsetDateTime::from_unix_timestamp(1_700_000_000).expect("valid timestamp");
     let mut heartbeat = RelayHeartbeat::new("a relay".to_owned(), "host".to_owned(), started_at);
     (heartbeat.version, heartbeat.report) = (Some("1.2".to_owned()), r#"{"queues": {}}"#.to_owned());
-    admin(&relay).tell(&heartbeat).await.expect("write the heartbeat");
+    admin(&relay).write_heartbeat(&heartbeat).await.expect("write the heartbeat");
     heartbeat.report = "{}".to_owned();
-    admin(&relay).tell(&heartbeat).await.expect("write the heartbeat");
+    admin(&relay).write_heartbeat(&heartbeat).await.expect("write the heartbeat");
     relay.publish(&claim).await;
     let mut relays = admin(&relay).relays().await.expect("relays");
     assert!(relays[0].silent_for < HOUR);
     relays[0].silent_for = Duration::ZERO;
     assert_eq!(relays, [heartbeat.clone()]);
     heartbeat.has_stopped = true;
-    admin(&relay).tell(&heartbeat).await.expect("write the heartbeat");
+    admin(&relay).write_heartbeat(&heartbeat).await.expect("write the heartbeat");
     assert!(admin(&relay).relays().await.expect("relays")[0].has_stopped);
 }

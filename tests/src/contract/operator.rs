@@ -62,7 +62,7 @@ fn assert_aged(stats: &QueueStats, expected: Duration) {
 /// An intentional delay, such as a reminder for next week, is not a backlog. The delay never counts toward
 /// the age, even if the event is retried after it becomes due.
 pub async fn age_of_what_is_held_up(h: &dyn Harness) {
-    let hold = Verdict::Hold { after: HOUR, error: "no such topic".to_owned() };
+    let hold = Verdict::Snooze { after: HOUR, error: "no such topic".to_owned() };
     let cases = [
         ("released", Ordering::Key, OnFailed::Skip, release()),
         ("retried", Ordering::Key, OnFailed::Skip, retry()),

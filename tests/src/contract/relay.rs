@@ -40,7 +40,7 @@ pub fn retry() -> Verdict {
 /// Returns the verdict that requeues an unsent event.
 #[must_use]
 pub fn release() -> Verdict {
-    Verdict::Release
+    Verdict::Requeue
 }
 
 /// Returns the label (event type) of each event, in order.

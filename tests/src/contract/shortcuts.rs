@@ -57,7 +57,7 @@ pub trait StoreExt: Store {
     }
 
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
-        list_dead_letters(self.operate(), selection, limit).await
+        list_dead_letters(self.admin(), selection, limit).await
     }
 
     async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
@@ -78,7 +78,7 @@ pub trait StoreExt: Store {
                 failed.iter().map(|event| event.id).collect()
             }
         };
-        self.operate().change(change, &ids, None).await
+        self.admin().change(change, &ids, None).await
     }
 }
 

@@ -191,7 +191,7 @@ pub async fn all_verdicts_in_one_settle(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1"), row("D", "D1"), row("E", "E1")]).await;
     let mut relay = Relay::skipping(h, 10).await;
     let claim = relay.rows().await;
-    let hold = Verdict::Hold { after: Duration::from_secs(3600), error: "no topic".into() };
+    let hold = Verdict::Snooze { after: Duration::from_secs(3600), error: "no topic".into() };
     relay.settle(&claim, &[published(), retry(), hold, failed("bad"), release()]).await;
     let rows = h.rows().await;
     let statuses: Vec<_> = rows.iter().map(|row| row.status.as_str()).collect();

@@ -4,7 +4,7 @@ use outbox_store::{ActionLease, ActionStore, Change, NewAction, Store};
 use uuid::Uuid;
 
 pub(super) fn action_store(store: &dyn Store) -> &dyn ActionStore {
-    store.operate().action_store()
+    store.admin().action_store()
 }
 
 /// Stores an action with this selection, and changes no event yet.

@@ -13,7 +13,7 @@ use crate::claim_table::database::{Database, Engine};
 use crate::jobs::worker::{ACK, HOUR, SNOOZE, Worker, keyless, nack};
 
 async fn outstanding(worker: &Worker, successes: &[(String, Duration)]) -> OutstandingWork {
-    worker.store.operate().outstanding("default", successes).await.unwrap()
+    worker.store.admin().outstanding("default", successes).await.unwrap()
 }
 
 /// Enqueues and fails `count` jobs of one type, and lets an hour pass.
@@ -64,7 +64,7 @@ async fn delayed_rows_change_neither_the_result_nor_its_cost() {
             let found = [work.retried, work.several_retried, work.polling]
                 .map(|row| row.map(|row| (row.count, row.age >= HOUR)));
             assert_eq!(found, [Some((20, true)), Some((1, true)), Some((1, false))], "{engine:?}");
-            let groups = db.store.operate().postponed(1000).await.unwrap();
+            let groups = db.store.admin().postponed(1000).await.unwrap();
             assert_eq!(groups.iter().map(|group| group.events).sum::<u64>(), 21, "{groups:?}");
             costs.push(cost);
         }
@@ -159,7 +159,7 @@ async fn the_ages_of_rows_that_leave_without_a_row_trigger_are_ignored_and_delet
     fail(&h, &mut worker, "new", 1).await;
     let retried = outstanding(&worker, &[]).await.retried.unwrap();
     assert_eq!((retried.count, retried.age.as_secs() / 3600), (1, 1));
-    worker.store.operate().tidy().await.unwrap();
+    worker.store.admin().tidy().await.unwrap();
     assert_eq!(entries().await, ["1"]);
     h.sql("TRUNCATE outbox_tasks").await;
     assert_eq!(entries().await, ["0"]);

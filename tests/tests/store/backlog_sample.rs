@@ -55,7 +55,7 @@ async fn pending(store: &dyn Store, queue: &str) -> u64 {
 }
 
 async fn assert_floods_are_found(store: &dyn Store) {
-    let admin = store.operate();
+    let admin = store.admin();
     for queue in ["ready", "parked"] {
         let count = admin.unsettled_count(queue, HOUR).await.unwrap();
         assert_eq!(count.unwrap_or(pending(store, queue).await), MILLION, "{queue}");
@@ -136,7 +136,7 @@ async fn a_sample_covers_only_its_window_and_is_exact_up_to_its_size() {
         h.sql(&insert(engine_of(h), 10_001, "'default', n, NULL, NULL")).await;
         let store = h.store().await;
         for (window, is_partial) in [(100, false), (10_000, false), (10_001, true)] {
-            let rows = store.operate().backlog_sample("default", window, HOUR).await.unwrap().unwrap().ready;
+            let rows = store.admin().backlog_sample("default", window, HOUR).await.unwrap().unwrap().ready;
             assert_eq!((rows.total.cast_signed(), rows.is_partial()), (window, is_partial));
             let seqs: BTreeSet<_> = rows.events.iter().map(|event| event.seq).collect();
             assert_eq!(seqs.len() as i64, window.min(SampledRows::MAX_ROWS));
@@ -150,7 +150,7 @@ async fn a_sample_covers_only_its_window_and_is_exact_up_to_its_size() {
 async fn postgres_stops_a_count_and_a_sample_at_their_time_limit() {
     let h = PostgresHarness::new(shared()).await;
     let store = h.store().await;
-    let (admin, limit) = (store.operate(), Duration::from_millis(100));
+    let (admin, limit) = (store.admin(), Duration::from_millis(100));
     let mut blocker = PgConnection::connect(h.url()).await.unwrap();
     raw_sql("BEGIN; LOCK outbox_tasks").execute(&mut blocker).await.unwrap();
     assert_eq!(admin.unsettled_count("default", limit).await.unwrap(), None);

@@ -31,7 +31,7 @@ fn hours_ago(h: &dyn SqlHarness, hours: i32) -> String {
 
 async fn count(h: &dyn SqlHarness) -> u64 {
     let store = h.store().await;
-    let size = store.operate().backlog_size("default", HOUR, HOUR).await.unwrap();
+    let size = store.admin().backlog_size("default", HOUR, HOUR).await.unwrap();
     store.close().await;
     size.unwrap()
 }
@@ -99,7 +99,7 @@ async fn sqlite_does_not_read_the_early_rows_from_the_table() {
 async fn postgres_stops_a_count_at_its_time_limit() {
     let h = PostgresHarness::new(shared()).await;
     let store = h.store().await;
-    let admin = store.operate();
+    let admin = store.admin();
     let mut blocker = PgConnection::connect(h.url()).await.unwrap();
     raw_sql("BEGIN; LOCK outbox_tasks").execute(&mut blocker).await.unwrap();
     assert_eq!(admin.backlog_size("default", HOUR, Duration::from_millis(100)).await.unwrap(), None);

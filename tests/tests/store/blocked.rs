@@ -111,7 +111,7 @@ fn verdicts(claim: &Claim, blocked: bool) -> Vec<Verdict> {
             return Verdict::Published { receipt: None };
         }
         if !std::mem::take(&mut is_first) {
-            return Verdict::Release;
+            return Verdict::Requeue;
         }
         let after = Duration::from_secs(if event.retry_count % 3 == 2 { 3600 } else { 0 });
         Verdict::Retry { after, error: "unclear".to_owned() }

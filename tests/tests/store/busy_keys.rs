@@ -82,7 +82,7 @@ async fn a_backlog_behind_an_event_in_flight_does_not_hide_other_keys() {
         h.assert_invariants().await;
         assert_eq!(relay.store.stats().await.unwrap()[0].blocked_keys, 0, "a busy key is not a failure");
 
-        relay.settle_all(&slow, Verdict::Release).await;
+        relay.settle_all(&slow, Verdict::Requeue).await;
         // A relay of an earlier release takes whole batches.
         assert_eq!(drain_in_order(&mut Relay::new(h, BATCH).await).await, BACKLOG as usize + 1);
         assert_eq!(h.blocks().await, []);
@@ -183,7 +183,7 @@ async fn settling_a_part_never_settles_a_row_that_is_still_in_flight() {
             let (mut part, rest) = partition(&claim, [false, true]);
             part.events[0].row = rest.events[0].row;
             publish_part(&relay, &part, &rest).await;
-            relay.settle_all(&rest, Verdict::Release).await;
+            relay.settle_all(&rest, Verdict::Requeue).await;
             assert_eq!(relay.drain().await, ["B1"]);
         })
         .await;

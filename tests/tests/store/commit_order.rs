@@ -270,10 +270,10 @@ async fn forced_row_level_security_is_refused_until_the_owner_has_a_policy() -> 
     let mut outbox = Outbox::new().await?;
     let (owner, store) = (hand_over(&mut outbox).await?, store(&outbox.url).await);
     sql(&mut outbox.db, "alter table outbox_tasks enable row level security").await?;
-    assert_eq!(store.flaws().await?, [""; 0]);
+    assert_eq!(store.setup_problems().await?, [""; 0]);
 
     sql(&mut outbox.db, "alter table outbox_tasks force row level security").await?;
-    let flaws = store.flaws().await?;
+    let flaws = store.setup_problems().await?;
     let (_, fix) = flaws[0].split_once("run: ").expect("a statement");
     assert!(fix.contains(&owner), "{flaws:?}");
     // A missing function makes a migration pending.
@@ -283,7 +283,7 @@ async fn forced_row_level_security_is_refused_until_the_owner_has_a_policy() -> 
 
     sql(&mut outbox.db, fix).await?;
     store.migrate().await?;
-    assert_eq!(store.flaws().await?, [""; 0]);
+    assert_eq!(store.setup_problems().await?, [""; 0]);
     outbox.overtake(INSERT, "commit").await?;
     assert_eq!(outbox.take_order().await?, "a b");
     Ok(())
@@ -293,7 +293,7 @@ async fn forced_row_level_security_is_refused_until_the_owner_has_a_policy() -> 
 async fn a_disabled_trigger_is_reported() -> Result<()> {
     let mut outbox = Outbox::new().await?;
     sql(&mut outbox.db, "alter table outbox_tasks disable trigger outbox_at_commit").await?;
-    let flaws = store(&outbox.url).await.flaws().await?;
+    let flaws = store(&outbox.url).await.setup_problems().await?;
     assert!(flaws.concat().contains("outbox_at_commit is missing or disabled"), "{flaws:?}");
     Ok(())
 }

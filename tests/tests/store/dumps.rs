@@ -94,7 +94,7 @@ async fn a_copy_of_the_schema_is_migrated_and_delivers() {
     let versions = store.migrate().await.expect("migrate");
     assert!(versions.iter().copied().eq(1..=versions.len() as i64), "{versions:?}");
     assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
-    assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
+    assert_eq!(store.setup_problems().await.expect("check schema"), [""; 0]);
 
     store.register_queues(&["default"]).await.expect("register");
     run(&url, "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')").await;
@@ -128,5 +128,5 @@ async fn migrate_recreates_missing_triggers() {
     let mut copy = PgConnection::connect(&url).await.expect("connect");
     let recreated: Vec<String> = sqlx::query_scalar(triggers).fetch_all(&mut copy).await.expect("triggers");
     assert_eq!(recreated, h.texts(triggers).await);
-    assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
+    assert_eq!(store.setup_problems().await.expect("check schema"), [""; 0]);
 }

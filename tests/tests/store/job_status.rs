@@ -27,7 +27,7 @@ impl Queue {
     }
 
     fn admin(&self) -> &dyn AdminStore {
-        self.0.operate()
+        self.0.admin()
     }
 
     async fn claim(&self, worker: &str) -> LeasedJob {
@@ -94,7 +94,7 @@ async fn running_and_snoozed_jobs_are_healthy_until_a_lease_expires() {
             (jobs.workers.len(), jobs.workers[0].name.as_str(), jobs.workers[0].running),
             (1, "one", 2)
         );
-        let run = queue.admin().story(first).await.unwrap().unwrap().run.unwrap();
+        let run = queue.admin().event_history(first).await.unwrap().unwrap().run.unwrap();
         assert_eq!((run.worker.as_str(), run.is_expired), ("one", false));
         // The delayed jobs fill the search window.
         assert_eq!(queue.find(2, |filter| filter.states = vec![EventState::InFlight]).await, ["a1", "b1"]);
@@ -195,7 +195,7 @@ async fn workers_that_stopped_over_an_hour_ago_are_not_listed() {
             let mut process =
                 RelayHeartbeat::new(name.to_owned(), String::new(), std::time::SystemTime::now().into());
             (process.report, process.has_stopped) = (format!(r#"{{"is_worker":{is_worker}}}"#), has_stopped);
-            queue.admin().tell(&process).await.unwrap();
+            queue.admin().write_heartbeat(&process).await.unwrap();
         }
         assert_eq!(queue.admin().relays().await.unwrap().len(), 3);
         let two_hours = if harness.concurrent_writers() { "interval '2 hours'" } else { "7200000" };

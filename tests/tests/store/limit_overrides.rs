@@ -26,7 +26,7 @@ fn rate(limit: RateLimit) -> QueueLimits {
 
 /// Returns the limits in force and the configured limits of the queue `default`.
 pub(crate) async fn stored_limits(store: &dyn Store) -> [QueueLimits; 2] {
-    let queues = store.operate().limits().await.expect("limits");
+    let queues = store.admin().limits().await.expect("limits");
     let queue = queues.iter().find(|limited| limited.queue == QUEUE);
     queue.map(|queue| [queue.limits, queue.configured()]).unwrap_or_default()
 }
@@ -41,7 +41,7 @@ async fn try_override(store: &dyn Store, limits: QueueLimits, expected: [QueueLi
         what: "limit".to_owned(),
         filter: limits.to_string(),
     };
-    store.operate().override_limits(&change).await.expect("override").is_some()
+    store.admin().override_limits(&change).await.expect("override").is_some()
 }
 
 /// Overrides these limits of the queue `default`, as `outbox limit` does. The default limits remove the override.

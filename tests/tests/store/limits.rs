@@ -191,7 +191,7 @@ async fn events_that_are_always_due_do_not_starve_a_single_slot() {
             for _ in 0..4 * 3 {
                 let claim = relay.rows().await;
                 let is_good = labels(&claim.events) == ["good"];
-                let snooze = Verdict::Hold { after: Duration::ZERO, error: "HTTP 500".to_owned() };
+                let snooze = Verdict::Snooze { after: Duration::ZERO, error: "HTTP 500".to_owned() };
                 relay.settle(&claim, &[if is_good { published() } else { snooze }]).await;
                 delivered += usize::from(is_good);
             }

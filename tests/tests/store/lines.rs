@@ -143,7 +143,7 @@ async fn a_pause_outlasts_older_results_but_not_retry_now() {
         }
 
         let delivery = h.rows().await.pop().unwrap().id;
-        store.operate().change(&Change::RetryNow, &[delivery], None).await.unwrap();
+        store.admin().change(&Change::RetryNow, &[delivery], None).await.unwrap();
         let resumed = health(store).await;
         assert_eq!((resumed.paused_until, resumed.failing_since), (None, paused.failing_since));
     })

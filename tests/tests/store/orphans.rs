@@ -88,7 +88,7 @@ async fn parked_rows_without_a_block_are_delivered_only_after_a_release() {
             relay.expect_nothing().await;
             relay.store.recover_orphans(&relay.policy).await.expect("recover");
             relay.expect_nothing().await;
-            let admin = relay.store.operate();
+            let admin = relay.store.admin();
             let held = admin.held_events(&relay.policy.name, u32::MAX).await.expect("held events");
             let ids = Vec::from_iter(held.iter().map(|event| event.id));
             assert_eq!(admin.change(&Change::Release, &ids, None).await.expect("release"), 2);

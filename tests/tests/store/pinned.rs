@@ -96,7 +96,7 @@ async fn a_pinned_snapshot_does_not_make_job_statistics_read_more_per_waiting_jo
         pages.take_count().await;
 
         let store = connect(h.url()).await;
-        let admin = store.operate();
+        let admin = store.admin();
         admin.outstanding("default", &[]).await.expect("outstanding work");
         assert_eq!(admin.job_stats().await.expect("statistics").len(), 1);
         store.close().await;

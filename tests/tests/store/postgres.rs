@@ -165,7 +165,7 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
             Verdict::Failed { error: error() },
             receipt(second),
             Verdict::Retry { after: Duration::ZERO, error: error() },
-            Verdict::Release,
+            Verdict::Requeue,
             receipt(fifth),
             receipt(sixth),
         ];

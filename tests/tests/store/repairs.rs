@@ -176,7 +176,7 @@ async fn a_moved_dead_letter_blocks_its_key_with_its_error() {
         )
         .await;
         relay.expect_nothing().await;
-        let blocked = relay.store.operate().blocked_keys(10).await.expect("blocked keys");
+        let blocked = relay.store.admin().blocked_keys(10).await.expect("blocked keys");
         assert_eq!(blocked.iter().map(|key| key.reason.as_deref()).collect::<Vec<_>>(), [Some("bad")]);
     }
 }

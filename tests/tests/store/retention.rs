@@ -234,7 +234,7 @@ async fn the_selection_of_an_expired_action_is_deleted_in_batches_on_sqlite() {
     h.sql("UPDATE outbox_actions SET lease_until = 0").await;
     let (mut left, mut has_more) = (2 * PROTECTED_ROWS, true);
     while has_more {
-        has_more = store.operate().tidy().await.expect("tidy");
+        has_more = store.admin().tidy().await.expect("tidy");
         let before = std::mem::replace(&mut left, count(&h, "outbox_action_selection").await);
         assert!(before - left <= 1000, "one transaction deleted {} rows", before - left);
     }

@@ -38,7 +38,7 @@ impl History {
         relay.settle_all(&claim, retry()).await;
         h.make_due(&[]).await;
         assert_eq!(relay.drain().await.len(), 2);
-        let admin = relay.store.operate();
+        let admin = relay.store.admin();
         let replay = admin.begin_action("anna", "replay", "").await.expect("begin");
         assert_eq!(admin.change(&Change::Replay, &[KEPT, REUSED], Some(replay)).await.expect("replay"), 2);
         assert_eq!(relay.drain().await.len(), 2);
@@ -47,12 +47,12 @@ impl History {
     }
 
     fn admin(&self) -> &dyn AdminStore {
-        self.relay.store.operate()
+        self.relay.store.admin()
     }
 
     /// Returns the event's numbers of attempts, actions and earlier deliveries.
     async fn counts(&self, id: Uuid) -> [usize; 3] {
-        let history = self.admin().story(id).await.expect("history").expect("event");
+        let history = self.admin().event_history(id).await.expect("history").expect("event");
         [history.tries.len(), history.actions.len(), history.deliveries.len()]
     }
 

@@ -311,7 +311,7 @@ async fn the_delivery_log_shows_each_status() {
         insert_copies(&*relay.store, [copy("sending")]).await;
         relay.rows().await;
         insert_copies(&*relay.store, [copy("waiting"), copy("cancelled"), copy_of(&source, "mail", None)]).await;
-        relay.store.operate().change(&Change::Cancel, &[copy("cancelled").ids.by_event], None).await.unwrap();
+        relay.store.admin().change(&Change::Cancel, &[copy("cancelled").ids.by_event], None).await.unwrap();
 
         let log = format!(
             "SELECT status || ' ' || attempts || CASE WHEN next_attempt_at IS NULL THEN '' ELSE ' next' END

@@ -22,7 +22,7 @@ async fn page_through(admin: &dyn AdminStore, mut filter: EventFilter, size: u32
 async fn paging_lists_every_event_once_even_if_timestamps_are_equal() {
     for harness in each_engine().await {
         let store = harness.store().await;
-        let admin = store.operate();
+        let admin = store.admin();
         harness
             .sql(
                 "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type) \
@@ -51,7 +51,7 @@ async fn paging_lists_every_event_once_even_if_timestamps_are_equal() {
 async fn text_matches_an_aggregate_id_an_id_prefix_or_part_of_a_type() {
     for harness in each_engine().await {
         let store = harness.store().await;
-        let admin = store.operate();
+        let admin = store.admin();
         harness
             .sql(
                 "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type) VALUES \
@@ -90,7 +90,7 @@ async fn text_matches_an_aggregate_id_an_id_prefix_or_part_of_a_type() {
 async fn only_the_size_of_a_large_payload_is_read() {
     for harness in each_engine().await {
         let store = harness.store().await;
-        let (admin, large) = (store.operate(), format!("\"{}\"", "x".repeat(19_998)));
+        let (admin, large) = (store.admin(), format!("\"{}\"", "x".repeat(19_998)));
         let (column, binary) = if harness.concurrent_writers() {
             ("payload_bytes", r"'\xff00'")
         } else {

@@ -170,7 +170,7 @@ async fn the_stores_own_commits_wake_its_claimers() {
         .await
         .expect("resume");
 
-    for verdict in [Verdict::Release, Verdict::Retry { after: QUIET_DURATION, error: "failed".to_owned() }] {
+    for verdict in [Verdict::Requeue, Verdict::Retry { after: QUIET_DURATION, error: "failed".to_owned() }] {
         let (claim, remainder) = relay.rows_and_remainder().await;
         assert_eq!(remainder, Remainder::Nothing);
         assert_ended_by(relay.claimer.wait(HOUR), admin.settle(&claim, verdict)).await;

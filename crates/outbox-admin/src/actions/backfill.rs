@@ -45,7 +45,7 @@ impl Backfill {
             // An empty list would match every event.
             if !wanted.is_empty() {
                 let filter = EventFilter::ids(wanted.iter().flat_map(|(copy, _)| copy.ids.iter()).collect());
-                let found: HashSet<Uuid> = store.operate().ids(&filter).await?.into_iter().collect();
+                let found: HashSet<Uuid> = store.admin().ids(&filter).await?.into_iter().collect();
                 existing += wanted.extract_if(.., |(copy, _)| is_among(copy, &found)).count() as u64;
                 missing.extend(wanted);
             }
@@ -86,7 +86,7 @@ impl Backfill {
     async fn count_created(&self, batch: &[NewCopy]) -> Result<u64, StoreError> {
         let filter =
             EventFilter::ids(batch.iter().flat_map(|copy| copy.ids.iter().chain([copy.source_id])).collect());
-        let events = self.store.operate().find(&filter, u32::MAX, u32::MAX).await?.events;
+        let events = self.store.admin().find(&filter, u32::MAX, u32::MAX).await?.events;
         let ids: HashSet<Uuid> = events.iter().map(|event| event.id).collect();
         let seqs: HashSet<i64> = events.iter().map(|event| event.seq).collect();
         Ok(batch.iter().filter(|copy| is_among(copy, &ids) || seqs.contains(&copy.source_seq)).count() as u64)

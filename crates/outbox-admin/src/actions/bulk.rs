@@ -63,7 +63,7 @@ pub async fn select(
     change: &Change,
     criteria: &Criteria,
 ) -> anyhow::Result<Selection> {
-    let (admin, filter) = (store.operate(), &criteria.filter);
+    let (admin, filter) = (store.admin(), &criteria.filter);
     let is_empty_range = filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until);
     ensure!(!is_empty_range, "--since must be earlier than --until");
     if let Some(queue) = &filter.queue {

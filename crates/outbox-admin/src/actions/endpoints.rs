@@ -64,7 +64,7 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
     let mut deliveries = EventFilter::default();
     (deliveries.endpoint, deliveries.queue) = (Some(id.clone()), filter.queue.clone());
     if endpoint.as_ref().is_some_and(is_searched)
-        || !store.operate().find(&deliveries, SEARCH_WINDOW, 1).await?.events.is_empty()
+        || !store.admin().find(&deliveries, SEARCH_WINDOW, 1).await?.events.is_empty()
     {
         return Ok(());
     }

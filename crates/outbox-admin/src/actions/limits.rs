@@ -42,7 +42,7 @@ pub async fn set_override(
     who: &str,
 ) -> anyhow::Result<Option<i64>> {
     require_known_queue(store, configured, queue).await?;
-    let admin = store.operate();
+    let admin = store.admin();
     let started = Instant::now();
     while started.elapsed() < RETRY_TIME {
         let stored = read(admin, queue).await?;

@@ -32,7 +32,7 @@ pub async fn require_known(
     if let Some(queue) = &filter.queue {
         queues::require_known_queue(store, configured, queue).await?;
     }
-    require_known_tenant(store.operate(), filter.tenant.as_deref()).await?;
+    require_known_tenant(store.admin(), filter.tenant.as_deref()).await?;
     endpoints::require_known(store, filter).await
 }
 

@@ -41,7 +41,7 @@ pub async fn set_paused(
     require_known_queue(store, configured, queue).await?;
     if !paused
         && let Some(hold) =
-            store.operate().holds().await?.iter().find(|hold| hold.queue == queue && !hold.is_running)
+            store.admin().holds().await?.iter().find(|hold| hold.queue == queue && !hold.is_running)
     {
         bail!(
             "cannot resume queue {queue:?}: an unfinished move has paused it. First finish the move with `{}`",
@@ -51,7 +51,7 @@ pub async fn set_paused(
     store.register_queues(&[queue]).await?;
     store.set_paused(queue, paused).await?;
     let kind = if paused { ActionKind::Pause } else { ActionKind::Resume };
-    Ok(store.operate().begin_action(who, kind.name(), queue).await?)
+    Ok(store.admin().begin_action(who, kind.name(), queue).await?)
 }
 
 /// The result of removing a queue.
@@ -92,11 +92,11 @@ pub async fn forget(
     // An earlier release may have removed the queue and left its events.
     if stats.is_some() || deleted == 0 {
         require_known_queue(store, &view.configured, queue).await?;
-        if !store.operate().forget_queue(queue).await? {
+        if !store.admin().forget_queue(queue).await? {
             return Err(not_empty(queue));
         }
     }
-    store.operate().begin_action(who, ActionKind::Forget.name(), queue).await?;
+    store.admin().begin_action(who, ActionKind::Forget.name(), queue).await?;
     Ok(Forgotten { deleted, is_in_use })
 }
 

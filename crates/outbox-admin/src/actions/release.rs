@@ -22,7 +22,7 @@ pub(super) async fn retain_held(
     let matching: HashSet<Uuid> = ids.iter().copied().collect();
     let mut held_ids = HashSet::new();
     for queue in queues {
-        let held = store.operate().held_events(&queue, u32::MAX).await?;
+        let held = store.admin().held_events(&queue, u32::MAX).await?;
         let (selected, others): (Vec<_>, Vec<_>) =
             held.iter().partition(|event| matching.contains(&event.id));
         let keys: HashSet<_> = selected.iter().flat_map(|event| &event.ordering_key).collect();

@@ -22,7 +22,7 @@ pub(super) async fn notes(
     let mut queues = BTreeSet::from_iter(filter.queue.clone());
     if queues.is_empty() && (filter.key.is_some() || filter.endpoint.is_some()) {
         for page in ids.chunks(PAGE_SIZE as usize) {
-            let found = store.operate().find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
+            let found = store.admin().find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?;
             queues.extend(found.events.into_iter().map(|event| event.queue));
         }
     }

@@ -26,7 +26,7 @@ fn failure(action: ScheduleAction, name: &str) -> String {
 }
 
 async fn record(store: &dyn Store, action: ScheduleAction, name: &str, who: &str) -> anyhow::Result<i64> {
-    let recorded = store.operate().begin_action(who, ActionKind::Schedule(action).name(), name).await;
+    let recorded = store.admin().begin_action(who, ActionKind::Schedule(action).name(), name).await;
     recorded.with_context(|| {
         format!(
             "the request to {} schedule {name:?} took effect, but is missing from the audit log",

@@ -15,7 +15,7 @@ use crate::input::names::require_known_tenant;
 /// Deletes the finished events of a tenant that has no others, and the records of its rows, on behalf of `who`. Returns the number of
 /// deleted events. `databases` has the names that match the source's pattern.
 pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &str) -> anyhow::Result<u64> {
-    let admin = store.operate();
+    let admin = store.admin();
     require_known_tenant(admin, Some(name)).await?;
     // Without its records, the relay would copy the rows of that database again.
     ensure!(

@@ -155,7 +155,7 @@ impl View {
     /// is returned with `is_locked` set.
     pub async fn of(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
         let mut view = Self::empty(configured);
-        let admin = store.operate();
+        let admin = store.admin();
         view.sessions = with_timeout(admin.sessions()).await?;
         view.missing_standby = with_timeout(admin.missing_standby()).await?;
         // Do not start queries that would only wait for the lock. Each would keep a server connection busy.
@@ -236,7 +236,7 @@ impl View {
         let holdups = self.survey.stalls.iter().chain(&self.survey.delays);
         for stall in holdups.filter(|stall| stall.symptom == Symptom::Snoozing) {
             if let Some(id) = stall.row.id
-                && let Some(reason) = admin.story(id).await?.and_then(|job| job.snooze_reason)
+                && let Some(reason) = admin.event_history(id).await?.and_then(|job| job.snooze_reason)
             {
                 self.snooze_reasons.insert(stall.queue.clone(), reason);
             }

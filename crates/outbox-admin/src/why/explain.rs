@@ -64,7 +64,7 @@ pub struct EventDetails {
 impl EventDetails {
     /// Loads an event, or returns `None` if it does not exist.
     pub async fn of(admin: &dyn AdminStore, view: &View, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
-        let Some(mut history) = with_timeout(admin.story(id)).await? else { return Ok(None) };
+        let Some(mut history) = with_timeout(admin.event_history(id)).await? else { return Ok(None) };
         let mut filter = EventFilter::default();
         filter.queue = Some(history.event.queue.clone());
         filter.key = Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone()));

@@ -120,7 +120,7 @@ impl AdminStore for PostgresStore {
         Ok(payloads.into_iter().collect())
     }
 
-    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
+    async fn event_history(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
         let shared = &self.shared;
         let rows = shared.rows(&shared.slow, shared.query(&shared.statements.event_history).bind(id)).await?;
         let Some(mut history) = read(&rows, read_history)?.pop() else { return Ok(None) };
@@ -189,7 +189,7 @@ impl AdminStore for PostgresStore {
         Ok(!shared.rows(&shared.slow, query).await?.is_empty())
     }
 
-    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
+    async fn write_heartbeat(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
         let shared = &self.shared;
         let query = shared
             .query(&shared.statements.relay_heartbeat)

@@ -158,9 +158,9 @@ impl Batch<'_> {
             }));
             let (kind, delay, error) = match verdict.map(|(verdict, _)| verdict) {
                 Some(Verdict::Retry { after, error }) => ("R", millis(after), Some(error)),
-                Some(Verdict::Hold { after, error }) => ("H", millis(after), Some(error)),
+                Some(Verdict::Snooze { after, error }) => ("H", millis(after), Some(error)),
                 Some(Verdict::Failed { error }) => ("F", 0, Some(error)),
-                Some(Verdict::Release) => ("Q", 0, None),
+                Some(Verdict::Requeue) => ("Q", 0, None),
                 Some(Verdict::Published { .. }) | None => ("A", 0, None),
             };
             kinds.push(kind);

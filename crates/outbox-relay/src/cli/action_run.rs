@@ -132,7 +132,7 @@ pub(super) async fn words_for_action(
         return Vocabulary::Event;
     }
     let words = unless_blocked(store, async {
-        let (admin, kinds) = (store.operate(), QueueKinds::load(store, settings.configured()).await?);
+        let (admin, kinds) = (store.admin(), QueueKinds::load(store, settings.configured()).await?);
         let ids: Vec<_> = admin.events_of(action.no).await?.into_iter().map(|(id, _)| id).collect();
         kinds.words_for_ids(admin, &ids, None).await
     });

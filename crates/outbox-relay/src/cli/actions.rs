@@ -20,7 +20,7 @@ use crate::config::ResolvedConfig;
 /// Runs `outbox actions`.
 pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let actions = store.operate().actions(limit).await?;
+    let actions = store.admin().actions(limit).await?;
     store.close().await;
     match format {
         Format::Json => out::json(&actions),
@@ -59,7 +59,7 @@ pub(super) async fn change(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let (admin, view) = (store.operate(), View::of(&*store, settings.configured()).await?);
+    let (admin, view) = (store.admin(), View::of(&*store, settings.configured()).await?);
     view.require_unlocked()?;
     let plan = match command {
         ActionsCommand::Undo { no, order } => {
@@ -91,8 +91,8 @@ fn decide(checks: &mut Checks, order: &OrderArgs) -> anyhow::Result<()> {
 }
 
 async fn abort(settings: &ResolvedConfig, store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {
-    let was_unfinished = bulk::abort(store.operate(), no).await?;
-    let action = record::find(store.operate(), no).await?;
+    let was_unfinished = bulk::abort(store.admin(), no).await?;
+    let action = record::find(store.admin(), no).await?;
     let words = words_for_action(settings, store, &action, format).await;
     store.close().await;
     match format {

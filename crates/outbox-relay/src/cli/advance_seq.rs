@@ -50,7 +50,7 @@ pub(super) async fn advance_seq(settings: &ResolvedConfig, args: &AdvanceSeqArgs
     };
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let admin = store.operate();
+    let admin = store.admin();
     let (previous, seq) = admin.advance_seq(advance).await.context("cannot advance the seq counter")?;
     let action = admin
         .begin_action(&bulk::operator_name(), ActionKind::AdvanceSeq.name(), &options)

@@ -19,7 +19,7 @@ pub(super) async fn backlog(settings: &ResolvedConfig, args: &QueueArgs) -> Resu
     let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
     require_known_queue(&*store, &view.configured, queue).await?;
-    let backlog = Backlog::of(store.operate(), &view, queue).await?;
+    let backlog = Backlog::of(store.admin(), &view, queue).await?;
     store.close().await;
     if args.format == Format::Json {
         return out::json(&backlog);

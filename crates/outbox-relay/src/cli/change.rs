@@ -77,7 +77,7 @@ async fn apply(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let (admin, events) = (store.operate(), args.filters());
+    let (admin, events) = (store.admin(), args.filters());
     let mut filter = events.filter(Vec::new());
     filter.phase = args.phase();
     let request = Request { settings, store: &*store, admin, args, events, filter, options };

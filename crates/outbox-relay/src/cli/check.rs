@@ -113,7 +113,7 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
         let detail = "This role is read-only. It can inspect the outbox, but cannot run a relay or change events. See \"Privileges\" in docs/databases/postgres.md.";
         findings.push(Finding::note("privileges", detail));
     }
-    let admin = store.operate();
+    let admin = store.admin();
     let warnings = with_timeout(setup_warnings(&*store, admin, settings))
         .await
         .unwrap_or_else(|error| vec![format!("cannot check for unsafe grants and settings: {error}")]);
@@ -128,7 +128,7 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     };
     // Skip the schema inspection if a table is locked, because the inspection would wait for the lock.
     if view.as_ref().is_none_or(|view| !view.is_locked) {
-        match unless_blocked(&*store, store.flaws()).await {
+        match unless_blocked(&*store, store.setup_problems()).await {
             Ok(problems) => {
                 findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)));
             }
@@ -158,7 +158,7 @@ async fn setup_warnings(
 }
 
 async fn is_read_only(store: &dyn Store) -> bool {
-    with_timeout(store.operate().is_read_only()).await.unwrap_or(false)
+    with_timeout(store.admin().is_read_only()).await.unwrap_or(false)
 }
 
 async fn schema(store: &dyn Store) -> Option<Finding> {

@@ -138,7 +138,7 @@ pub(super) async fn wait_until_ready(
 ) -> anyhow::Result<bool> {
     let url = &settings.store.url;
     let (max_attempts, timeout) = match limit {
-        _ if !settings.store.database.may_come_up() => (1, Duration::MAX),
+        _ if !settings.store.database.can_become_available() => (1, Duration::MAX),
         WaitLimit::Unlimited => (u32::MAX, Duration::MAX),
         WaitLimit::Attempts => (MAX_DRAIN_CONNECT_ATTEMPTS, Duration::MAX),
         WaitLimit::Timeout => (u32::MAX, ENGINE_CONNECT_TIMEOUT),
@@ -193,7 +193,7 @@ async fn store(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>
         let database = Arc::clone(database);
         Arc::new(move || {
             let url = secrets::read_url(&file).map_err(|error| error.to_string())?;
-            database.understood(&url).map_err(|error| error.to_string())
+            database.normalize_url(&url).map_err(|error| error.to_string())
         })
     });
     let address = Address { url: url.expose().to_owned(), read_again };

@@ -122,7 +122,7 @@ async fn report_duplicate(settings: &ResolvedConfig, id: Uuid) -> Result<(), Fai
 /// Returns the row with this id, and whether it is a job.
 async fn find(settings: &ResolvedConfig, id: Uuid) -> anyhow::Result<Option<(StoredEvent, bool)>> {
     let store = database::open_lazily(settings).await?;
-    let found = store.operate().find(&EventFilter::ids(vec![id]), 1, 1).await;
+    let found = store.admin().find(&EventFilter::ids(vec![id]), 1, 1).await;
     // The kind only selects the wording, so a role that cannot read the policies still gets the event.
     let kinds = QueueKinds::load(&*store, settings.configured()).await;
     store.close().await;

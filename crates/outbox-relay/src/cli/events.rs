@@ -36,7 +36,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     announce::search(&events);
     let mut filter = events.filter(Vec::new());
     (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
-    let admin = store.operate();
+    let admin = store.admin();
     let (mut found, kinds) = unless_locked(admin, async {
         require_known_tenant(admin, filter.tenant.as_deref()).await?;
         let group = events.group.as_deref();
@@ -126,7 +126,7 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
-    let Some(mut details) = EventDetails::of(store.operate(), &view, args.id).await? else {
+    let Some(mut details) = EventDetails::of(store.admin(), &view, args.id).await? else {
         return Err(anyhow!(
             "job or event {} not found: it was never committed, or it has been deleted",
             args.id

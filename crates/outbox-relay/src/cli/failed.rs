@@ -42,12 +42,12 @@ async fn list(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::search(args);
-    let (events, all) = unless_locked(store.operate(), async {
+    let (events, all) = unless_locked(store.admin(), async {
         let (selection, all) = select(&*store, args).await?;
         if all == Some(0) {
             warn_about_unknown_names(&*store, settings, args).await;
         }
-        Ok((list_dead_letters(store.operate(), &selection, limit).await?, all))
+        Ok((list_dead_letters(store.admin(), &selection, limit).await?, all))
     })
     .await?;
     store.close().await;
@@ -66,7 +66,7 @@ async fn list(
 
 /// Returns the dead letters that match the options, and their number unless they are too many to count.
 async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, Option<u64>)> {
-    let (admin, filter) = (store.operate(), args.filter(vec![EventState::Failed]));
+    let (admin, filter) = (store.admin(), args.filter(vec![EventState::Failed]));
     require_known_tenant(admin, filter.tenant.as_deref()).await?;
     let mut whole_queue = EventFilter::default();
     (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), filter.states.clone());
@@ -108,7 +108,7 @@ async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) 
     let store = database::migrated(settings).await?;
     announce::search(events);
     let filter = events.filter(Vec::new());
-    let admin = store.operate();
+    let admin = store.admin();
     let (found, kinds) = unless_locked(admin, async {
         require_known_tenant(admin, filter.tenant.as_deref()).await?;
         let found = DeadLetters::list(admin, &store.stats().await?, &filter, events.group.as_deref()).await?;

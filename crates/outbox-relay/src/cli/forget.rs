@@ -56,7 +56,7 @@ async fn forget_tenant(settings: &ResolvedConfig, name: &str, format: Format) ->
     });
     let databases = databases.await.flatten().map_err(|error| source.error(&error))?.with_context(unknown)?;
     let who = bulk::operator_name();
-    let deleted = unless_locked(store.operate(), tenants::forget(&*store, name, &databases, &who)).await?;
+    let deleted = unless_locked(store.admin(), tenants::forget(&*store, name, &databases, &who)).await?;
     store.close().await;
     if format == Format::Json {
         return out::json(&json!({ "tenant": name, "deleted_events": deleted }));

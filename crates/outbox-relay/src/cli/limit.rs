@@ -46,7 +46,7 @@ pub(super) struct LimitArgs {
 /// Runs `outbox limit`.
 pub(super) async fn limit(settings: &ResolvedConfig, args: &LimitArgs) -> Result<(), Failure> {
     let (store, queue) = (database::migrated(settings).await?, args.queue.queue());
-    let (admin, configured) = (store.operate(), settings.configured());
+    let (admin, configured) = (store.admin(), settings.configured());
     let requested = QueueLimits::new(args.max_in_flight, args.rate);
     unless_locked(admin, require_known_queue(&*store, &configured, queue)).await?;
     let mut action = None;

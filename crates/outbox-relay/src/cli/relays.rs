@@ -15,7 +15,7 @@ use crate::config::ResolvedConfig;
 /// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let mut relays = unless_blocked(&*store, RelayView::all(store.operate())).await?;
+    let mut relays = unless_blocked(&*store, RelayView::all(store.admin())).await?;
     // Earlier releases list an engine as a relay, which stays in the JSON after it has stopped.
     relays.retain(|relay| !relay.is_finished_worker() || format == Format::Json && relay.is_engine());
     store.close().await;

@@ -43,7 +43,7 @@ async fn backfill(settings: &ResolvedConfig, endpoint: &str, args: &ReplayArgs) 
     let mut criteria =
         Criteria { filter: filters.filter(Vec::new()), group: filters.group, is_until_implied: false };
     criteria.filter.phase = args.phase();
-    let (admin, configured) = (store.operate(), settings.configured());
+    let (admin, configured) = (store.admin(), settings.configured());
     let (backfill, warnings) = unless_locked(admin, Backfill::select(&store, &configured, &criteria)).await?;
     warnings.into_iter().for_each(out::note);
     out::note(format_args!(

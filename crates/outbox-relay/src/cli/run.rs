@@ -94,7 +94,7 @@ pub(super) async fn run(
             WorkerApi::start(bound, relay.worker_api_state(), queues, on_token_check, shutdown.clone())
         })
         .transpose()?;
-    let is_replaceable = owner.is_some() && settings.store.database.may_come_up();
+    let is_replaceable = owner.is_some() && settings.store.database.can_become_available();
     if let (Some(Owner { on_ready, .. }), Some(WorkerApi { address, .. })) = (owner, &worker_api) {
         let (started, address) = (Arc::clone(&relay.started), *address);
         tokio::spawn(async move {

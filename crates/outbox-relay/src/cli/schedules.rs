@@ -147,7 +147,7 @@ async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Resu
             .await
             .with_context(|| format!("cannot list the runs of schedule {name:?}"))
     };
-    let runs = unless_locked(store.operate(), read).await?;
+    let runs = unless_locked(store.admin(), read).await?;
     let row = |run: RunView| {
         let [finished_at, error] =
             [run.finished_at, run.last_error].map(|text| text.unwrap_or_else(|| "-".to_owned()));
@@ -165,8 +165,7 @@ async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Resu
 }
 
 async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs) -> Result<(), Failure> {
-    let read =
-        async { Ok((RelayView::all(store.operate()).await?, Snapshot::read(store.schedules()).await?)) };
+    let read = async { Ok((RelayView::all(store.admin()).await?, Snapshot::read(store.schedules()).await?)) };
     let (relays, snapshot) = unless_blocked(store, read).await?;
     print_list(settings, &relays, &snapshot, args)
 }

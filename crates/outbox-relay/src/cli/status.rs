@@ -37,7 +37,7 @@ pub(super) async fn status(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     if let Some(queue) = only {
-        unless_locked(store.operate(), require_known_queue(&*store, &settings.configured(), queue)).await?;
+        unless_locked(store.admin(), require_known_queue(&*store, &settings.configured(), queue)).await?;
     }
     loop {
         match load(settings, &*store).await {

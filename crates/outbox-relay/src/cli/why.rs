@@ -60,7 +60,7 @@ async fn subject<'a>(
     what: &'a str,
 ) -> Result<Subject<'a>, Failure> {
     if let Ok(id) = Uuid::parse_str(what.trim()) {
-        let details = EventDetails::of(store.operate(), view, id).await?;
+        let details = EventDetails::of(store.admin(), view, id).await?;
         let missing =
             || anyhow!("job or event {id} not found: it was never committed, or it has been deleted");
         return Ok(Subject::Event(details.ok_or_else(missing)?));
@@ -85,7 +85,7 @@ async fn subject<'a>(
         return Ok(Subject::Queues(Some(what)));
     }
     for key in keys {
-        if let Some(details) = EventDetails::of_key(store.operate(), view, key).await? {
+        if let Some(details) = EventDetails::of_key(store.admin(), view, key).await? {
             return Ok(Subject::Key(details));
         }
     }

@@ -226,7 +226,7 @@ impl LoadedConfig {
         })?;
         database.check_settings().map_err(|error| error.to_string())?;
         let (url, remarks) = database
-            .understood(store.url.expose())
+            .normalize_url(store.url.expose())
             .and_then(|url| Ok((SecretUrl::new(&url), database.check(&url)?)))
             .map_err(|error| format!("store.url ({origin}): {error}"))?;
         let url = match store.url.file() {

@@ -137,7 +137,7 @@ impl<'a> Policies<'a> {
     ///
     /// Returns the errors of the store.
     pub async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<(), StoreError> {
-        let stored = self.store.operate().limits().await?.into_iter().find(|stored| stored.queue == queue);
+        let stored = self.store.admin().limits().await?.into_iter().find(|stored| stored.queue == queue);
         if self.store.set_limits(queue, limits).await? {
             if let Some(stored) = stored {
                 warn_about_removed_limits(queue, stored.configured(), limits);
@@ -150,7 +150,7 @@ impl<'a> Policies<'a> {
 
     /// Warns about each of these queues whose configured limits are not in force.
     pub async fn warn_about_overrides(&self, queues: &[&str]) {
-        let admin = self.store.operate();
+        let admin = self.store.admin();
         // A process can work without this warning, and its claims report an unusable database.
         for stored in admin.limits().await.unwrap_or_default() {
             if let Some(LimitOverride { configured, who, .. }) = &stored.overridden
@@ -169,7 +169,7 @@ impl<'a> Policies<'a> {
 
     async fn record(&self, queue: &str, policy: &str) -> Result<(), StoreError> {
         self.store
-            .operate()
+            .admin()
             .begin_action(self.process, POLICY_ACTION, &format!("{queue}: {policy}"))
             .await
             .map(drop)
@@ -181,7 +181,7 @@ impl<'a> Policies<'a> {
 
     /// Returns the processes that have consumed the queue in the given way during the last day.
     async fn served_by(&self, queue: &str, consumer: Consumer) -> Result<Vec<RelayHeartbeat>, StoreError> {
-        let mut processes = self.store.operate().relays().await?;
+        let mut processes = self.store.admin().relays().await?;
         processes.retain(|process| status::consumer(process, queue) == Some(consumer));
         Ok(processes)
     }

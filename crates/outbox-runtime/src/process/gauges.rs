@@ -126,7 +126,7 @@ impl Gauges {
     }
 
     async fn survey(&mut self, store: &dyn Store, queues: &[QueueStats]) -> Result<Survey, StoreError> {
-        let admin = store.operate();
+        let admin = store.admin();
         let (jobs, processes) = (admin.job_stats().await?, RelayView::all(admin).await?);
         self.record_processes(&jobs, &processes);
         let report = self.source.as_deref().map(SourceStatus::report);

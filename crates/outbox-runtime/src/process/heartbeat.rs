@@ -35,9 +35,9 @@ impl HeartbeatWriter {
 
     /// Sends a heartbeat.
     pub async fn send(&mut self, store: &dyn Store, report: &RelayReport) {
-        let admin = store.operate();
+        let admin = store.admin();
         self.heartbeat.report = serde_json::to_string(report).unwrap_or_default();
-        match admin.tell(&self.heartbeat).await {
+        match admin.write_heartbeat(&self.heartbeat).await {
             Ok(()) => {
                 if self.failing.take().is_some_and(|mut ended| ended.log.reset()) {
                     info!("the relay heartbeat is being written again");
@@ -73,7 +73,7 @@ impl HeartbeatWriter {
 
     /// Deletes expired audit log entries, attempt history and heartbeats, unless it has done so recently.
     pub async fn purge_history_if_due(&mut self, store: &dyn Store) {
-        let admin = store.operate();
+        let admin = store.admin();
         if self.purged_at.is_some_and(|at| at.elapsed() < PURGE_INTERVAL) {
             return;
         }

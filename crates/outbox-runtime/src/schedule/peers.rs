@@ -19,7 +19,7 @@ pub(super) struct Peers(Vec<(RelayHeartbeat, Report)>);
 
 impl Peers {
     pub(super) async fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        let admin = store.operate();
+        let admin = store.admin();
         let parse = |process: RelayHeartbeat| {
             let report = serde_json::from_str(&process.report).unwrap_or_default();
             (process, report)

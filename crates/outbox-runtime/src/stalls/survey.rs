@@ -81,7 +81,7 @@ impl Survey {
         caller: Caller<'_>,
     ) -> Result<Self, StoreError> {
         let mut survey = Self::default();
-        let admin = store.operate();
+        let admin = store.admin();
         let Subjects { queues, jobs, processes, schedules, source } = subjects;
         survey.source = SourceProgress::of(source, processes);
         survey.limits = admin.limits().await?;

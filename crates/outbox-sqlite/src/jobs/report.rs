@@ -129,7 +129,7 @@ fn record_one(
 fn settle_job(conn: &Connection, policy: &QueuePolicy, claim: i64, mut job: RowVerdict) -> Result<(), Error> {
     let mut last_error = None;
     match &mut job.verdict {
-        Verdict::Hold { error, .. } => {
+        Verdict::Snooze { error, .. } => {
             let (message, reason) = error.split_once(DETAILS_SEPARATOR).unzip();
             conn.prepare_cached(include_str!("../sql/jobs/snooze_record.sql"))?.execute(params![
                 job.seq,

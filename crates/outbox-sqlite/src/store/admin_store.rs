@@ -57,7 +57,7 @@ impl AdminStore for SqliteStore {
         self.read(move |conn| events::payloads(conn, &ids, max_bytes)).await
     }
 
-    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
+    async fn event_history(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
         self.read(move |conn| events::history(conn, id)).await
     }
 
@@ -87,7 +87,7 @@ impl AdminStore for SqliteStore {
         self.write(move |conn| audit_log::mark_undone(conn, action)).await
     }
 
-    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
+    async fn write_heartbeat(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
         let relay = relay.clone();
         self.write(move |conn| heartbeats::record(conn, relay)).await
     }

@@ -255,7 +255,7 @@ impl Store for SqliteStore {
         Ok(has_rate_limit)
     }
 
-    async fn flaws(&self) -> Result<Vec<String>, StoreError> {
+    async fn setup_problems(&self) -> Result<Vec<String>, StoreError> {
         match self.schema_state().await? {
             SchemaState::Current { .. } => {
                 let sequence = self.read(diagnostics::sequence_set_back).await?;
@@ -265,7 +265,7 @@ impl Store for SqliteStore {
         }
     }
 
-    fn operate(&self) -> &dyn AdminStore {
+    fn admin(&self) -> &dyn AdminStore {
         self
     }
 

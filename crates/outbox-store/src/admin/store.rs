@@ -37,7 +37,7 @@ pub trait AdminStore: Send + Sync {
     ) -> Result<HashMap<Uuid, StoredPayload>, StoreError>;
 
     /// Returns the history of an event, or `None` if the event does not exist.
-    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError>;
+    async fn event_history(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError>;
 
     /// Applies `change` to the given events in one transaction, and returns how many it changed.
     ///
@@ -69,7 +69,7 @@ pub trait AdminStore: Send + Sync {
     async fn undone(&self, action: i64) -> Result<bool, StoreError>;
 
     /// Records a relay's heartbeat, replacing its previous one.
-    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError>;
+    async fn write_heartbeat(&self, relay: &RelayHeartbeat) -> Result<(), StoreError>;
 
     /// Returns the relays seen in the last day, sorted by name. Worker processes that stopped more than an
     /// hour ago may be omitted.

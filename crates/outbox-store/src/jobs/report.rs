@@ -128,14 +128,14 @@ impl JobReport {
                     == Some(StoredError::Interrupted)
                     && retry_count == 0;
                 if delay == Some(Duration::ZERO) && !needs_record {
-                    return Some((Verdict::Release, JobOutcome::Snooze));
+                    return Some((Verdict::Requeue, JobOutcome::Snooze));
                 }
                 let error = reason.map_or_else(
                     || SNOOZED.to_owned(),
                     |reason| format!("{SNOOZED}{DETAILS_SEPARATOR}{reason}"),
                 );
                 let after = delay.unwrap_or(policy.retry.initial).min(RetryPolicy::MAX_DELAY);
-                (Verdict::Hold { after, error }, JobOutcome::Snooze)
+                (Verdict::Snooze { after, error }, JobOutcome::Snooze)
             }
         })
     }

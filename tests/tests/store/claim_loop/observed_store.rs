@@ -219,7 +219,7 @@ macro_rules! impl_store {
 
 impl_store! {
     {
-        operate() -> &dyn AdminStore;
+        admin() -> &dyn AdminStore;
         schedules() -> &dyn ScheduleStore;
         routing() -> &dyn RoutingStore;
         sources() -> &dyn SourceStore;
@@ -242,7 +242,7 @@ impl_store! {
         set_paused(queue: &str, paused: bool) -> Result<()>;
         set_limits(queue: &str, limits: QueueLimits) -> Result<bool>;
         return_tokens(queue: &str, unsent: u32) -> Result<bool>;
-        flaws() -> Result<Vec<String>>;
+        setup_problems() -> Result<Vec<String>>;
         reopen(relay: &str) -> Result<Arc<dyn Store>>;
         ping() -> Result<()>;
         close();

@@ -10,7 +10,7 @@ use crate::engines::{on_each_engine, on_each_postgres};
 
 async fn change(worker: &Worker, change: Change, tokens: &[JobToken]) -> u64 {
     let ids: Vec<_> = tokens.iter().map(|token| token.id).collect();
-    worker.store.operate().change(&change, &ids, None).await.unwrap()
+    worker.store.admin().change(&change, &ids, None).await.unwrap()
 }
 
 #[tokio::test]

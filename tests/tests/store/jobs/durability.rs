@@ -231,7 +231,7 @@ async fn a_missing_standby_is_reported_unless_no_commit_waits_for_it() {
     db.run("ALTER ROLE postgres SET synchronous_commit = local; SELECT outbox_enqueue_job('default', 'job')")
         .await;
     let mut worker = Worker::declare(db.store().await, "default", &JobPolicy::default()).await;
-    assert_eq!(worker.store.operate().missing_standby().await.unwrap(), None);
+    assert_eq!(worker.store.admin().missing_standby().await.unwrap(), None);
     worker.claim(1).await;
     db.run("UPDATE outbox_claims SET lease_until = now()").await;
     assert!(worker.store.sweep(&worker.policy).await.unwrap().is_some());

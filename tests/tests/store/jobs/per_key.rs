@@ -86,7 +86,7 @@ async fn a_cancelled_job_keeps_its_slot_after_its_row_is_deleted() {
         let mut worker = worker(h, 1).await;
         let [running] = worker.expect(["A1"]).await;
         assert_eq!(
-            worker.store.operate().change(&Change::CancelRunning, &[running.id], None).await.expect("cancel"),
+            worker.store.admin().change(&Change::CancelRunning, &[running.id], None).await.expect("cancel"),
             1
         );
         h.sql("DELETE FROM outbox_tasks WHERE event_type = 'A1'").await;
@@ -168,12 +168,12 @@ async fn the_statistics_name_the_keys_whose_jobs_wait_for_the_limit() {
         insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
         let mut worker = worker(h, 1).await;
         let [running, _] = worker.expect(["A1", "B1"]).await;
-        let stats = worker.store.operate().job_stats().await.expect("statistics").remove(0);
+        let stats = worker.store.admin().job_stats().await.expect("statistics").remove(0);
         let keys: Vec<_> = stats.limited_keys.iter().map(|key| (key.key.1.as_str(), key.id)).collect();
         assert_eq!((keys, stats.due_for), (vec![("A", Some(running.id))], None));
 
         insert(h, &[row("C", "C1")]).await;
-        let stats = worker.store.operate().job_stats().await.expect("statistics").remove(0);
+        let stats = worker.store.admin().job_stats().await.expect("statistics").remove(0);
         assert!(stats.due_for.is_some(), "a job that waits only for a worker does not count as due");
     })
     .await;

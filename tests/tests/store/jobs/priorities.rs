@@ -42,7 +42,7 @@ async fn in_an_ordered_queue_only_jobs_without_a_key_start_by_priority() {
             insert(h, &[row("A", "A1"), row("A", "A2").priority(99)]).await;
             insert(h, &[keyless("5a").priority(5), keyless("9").priority(9), keyless("5b").priority(5)])
                 .await;
-            let stats = worker.store.operate().job_stats().await.expect("statistics");
+            let stats = worker.store.admin().job_stats().await.expect("statistics");
             assert_eq!(stats[0].priority_ignored, 1);
             assert_eq!(run(&mut worker, 7).await, ["9", "5a", "5b", "negative", "plain", "A1", "A2"]);
         }
@@ -222,7 +222,7 @@ async fn the_statistics_name_the_keys_whose_urgent_jobs_wait_for_the_limit() {
         h.make_due(&seqs).await;
         let claimed = worker.try_claim(1, false).await;
         assert!(matches!(claimed, JobsClaimed::Nothing(Claimed::Held)), "{claimed:?}");
-        let stats = worker.store.operate().job_stats().await.expect("statistics").remove(0);
+        let stats = worker.store.admin().job_stats().await.expect("statistics").remove(0);
         assert_eq!((stats.limited_keys.len(), stats.due_for), (2, None));
     })
     .await;

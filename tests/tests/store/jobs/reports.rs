@@ -55,8 +55,8 @@ async fn a_result_is_stored_whole_or_replaced_by_a_note_and_lists_read_only_its_
             rows.iter().map(|row| row.receipt.as_deref().filter(|_| row.settled).unwrap()).collect();
         assert!(receipts == [&largest, &largest, note, note], "{:?}", receipts.iter().map(|text| text.len()));
 
-        let admin = worker.store.operate();
-        assert_eq!(admin.story(rows[0].id).await.unwrap().unwrap().event.receipt, Some(largest));
+        let admin = worker.store.admin();
+        assert_eq!(admin.event_history(rows[0].id).await.unwrap().unwrap().event.receipt, Some(largest));
         let listed = admin.find(&EventFilter::default(), 10, 10).await.unwrap().events;
         let lengths = listed.iter().map(|event| event.receipt.as_ref().unwrap().chars().count());
         assert_eq!(lengths.max(), Some(1000));
@@ -99,7 +99,7 @@ async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
         ] {
             let [token] = worker.expect(["A1"]).await;
             worker.report(token, report).await;
-            let history = worker.store.operate().story(token.id).await.unwrap().unwrap();
+            let history = worker.store.admin().event_history(token.id).await.unwrap().unwrap();
             assert_eq!(history.event.last_error.as_deref(), Some(last_error));
             assert_eq!((history.snooze_count, history.snooze_reason.as_deref()), (snoozes, reason));
             h.make_due(&[]).await;

@@ -9,7 +9,7 @@ use super::case::Case;
 impl Case<'_> {
     /// Returns the number of changed events.
     pub(super) async fn run_action(&mut self, change: &Change, ids: &[Uuid]) -> u64 {
-        let store = self.relays[0].store.operate().action_store();
+        let store = self.relays[0].store.admin().action_store();
         let mut new = NewAction::default();
         (new.what, new.total) = (change.kind().recorded().name().to_owned(), ids.len() as u64);
         let mut lease = ActionLease::new(store.open_action(&new, 0).await.expect("open"), 0);

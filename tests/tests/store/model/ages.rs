@@ -32,7 +32,7 @@ impl Case<'_> {
         );
         let snoozed = self.h.texts(&snoozed).await;
         for queue in QUEUES {
-            let admin = self.relays[0].store.operate();
+            let admin = self.relays[0].store.admin();
             let work = admin.outstanding(queue, &[]).await.expect("outstanding work");
             let (mut failing, mut polling, mut running_polls) = (Vec::new(), Vec::new(), Vec::new());
             for (seq, entry) in self.model.rows.iter().filter(|(_, entry)| entry.queue == queue) {

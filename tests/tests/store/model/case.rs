@@ -262,12 +262,12 @@ impl<'a> Case<'a> {
                 assert_eq!(self.run_action(change, &ids).await, rows.len() as u64);
             }
             ManualChange::Command(change) => {
-                let operate = self.relays[0].store.operate();
+                let operate = self.relays[0].store.admin();
                 assert_eq!(operate.change(change, &ids, None).await.expect("change"), rows.len() as u64);
             }
         }
         // Only applications hold rows. Releasing other rows must change neither their order nor their times.
-        let operate = self.relays[0].store.operate();
+        let operate = self.relays[0].store.admin();
         for queue in QUEUES {
             assert_eq!(operate.held_events(queue, u32::MAX).await.expect("held events"), []);
         }

@@ -120,7 +120,7 @@ impl Leases {
             {
                 (release(), JobOutcome::Snooze)
             }
-            _ => (Verdict::Hold { after: HOUR, error: String::new() }, JobOutcome::Snooze),
+            _ => (Verdict::Snooze { after: HOUR, error: String::new() }, JobOutcome::Snooze),
         };
         self.active.remove(index);
         model.settled(token.claim, &[verdict]);

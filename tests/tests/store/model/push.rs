@@ -218,7 +218,7 @@ impl PushCase<'_> {
         let mut verdicts = Vec::new();
         for event in &claim.events {
             if stopped.contains(&event.aggregate_id) {
-                verdicts.push(Verdict::Release);
+                verdicts.push(Verdict::Requeue);
                 continue;
             }
             let verdict = match self.case.rng.random_range(0..10) {
@@ -226,15 +226,15 @@ impl PushCase<'_> {
                 0..6 => Verdict::Published { receipt: Some("r".to_owned()) },
                 6 | 7 => Verdict::Retry { after: HOUR, error: "nack".to_owned() },
                 8 if self.case.rng.random_bool(0.5) => {
-                    Verdict::Hold { after: HOUR, error: "no topic".to_owned() }
+                    Verdict::Snooze { after: HOUR, error: "no topic".to_owned() }
                 }
                 8 => Verdict::Failed { error: "too large".to_owned() },
-                _ => Verdict::Release,
+                _ => Verdict::Requeue,
             };
             let published = matches!(verdict, Verdict::Published { .. });
             // The sink may have received the event even though no acknowledgement arrived.
             if published
-                || matches!(verdict, Verdict::Retry { .. } | Verdict::Release)
+                || matches!(verdict, Verdict::Retry { .. } | Verdict::Requeue)
                     && self.case.rng.random_bool(0.3)
             {
                 self.case.model.deliver(event.seq);
@@ -395,10 +395,10 @@ impl PushCase<'_> {
             let (mut verdicts, mut stopped) = (Vec::new(), HashSet::new());
             for event in &batch.claim.events {
                 verdicts.push(if stopped.contains(&event.key()) {
-                    Verdict::Release
+                    Verdict::Requeue
                 } else if progress.fails(&event.aggregate_id) {
                     stopped.extend((self.case.policy.ordering == Ordering::Key).then(|| event.key()));
-                    Verdict::Hold { after: HOUR, error: "HTTP 500".to_owned() }
+                    Verdict::Snooze { after: HOUR, error: "HTTP 500".to_owned() }
                 } else {
                     self.case.model.deliver(event.seq);
                     published()

@@ -261,12 +261,12 @@ impl Reference {
                     entry.retry_count += 1;
                     entry.ages.fail(operation);
                 }
-                Verdict::Hold { .. } => {
+                Verdict::Snooze { .. } => {
                     entry.state = State::Waiting;
                     entry.ages.snooze(operation);
                 }
                 Verdict::Failed { .. } => entry.state = State::Failed,
-                Verdict::Release => entry.state = State::Pending,
+                Verdict::Requeue => entry.state = State::Pending,
             }
         }
     }

@@ -51,7 +51,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     if !dead.is_empty() {
         // Retry the event that failed on purpose, so that a database kept with `--file` has no leftover dead
         // letter.
-        store.operate().change(&Change::Retry, &dead, None).await?;
+        store.admin().change(&Change::Retry, &dead, None).await?;
     }
     store.close().await;
     ended?;

@@ -27,7 +27,7 @@ pub(super) async fn repair(
         ))?;
         sleep(RETRY_DELAY).await;
         // The count is 0 if the user has already retried the event from a second terminal.
-        if store.operate().change(&Change::Retry, &std::mem::take(dead), None).await? > 0 {
+        if store.admin().change(&Change::Retry, &std::mem::take(dead), None).await? > 0 {
             out::line(format_args!("retrying  now that the receiver is fixed: outbox retry {id}"))?;
         }
     }

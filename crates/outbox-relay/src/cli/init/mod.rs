@@ -104,7 +104,7 @@ fn check_url(store: &StoreOptions) -> Result<Vec<String>, String> {
         .engine()
         .map_err(|_| format!("the URL has an unknown scheme: use {URLS}, or mysql://USER@HOST/DATABASE"))?;
     database
-        .understood(store.url.expose())
+        .normalize_url(store.url.expose())
         .and_then(|url| database.check(&url))
         .map_err(|error| error.to_string())
 }

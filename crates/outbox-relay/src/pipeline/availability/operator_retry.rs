@@ -33,7 +33,7 @@ impl BoundSink {
     /// Ends the pauses that began before a retry of one of the sink's queues.
     pub(crate) async fn apply_retries(&self, store: &dyn Store) {
         if let Some(since) = self.pauses().iter().map(|pause| pause.since).min()
-            && let Err(error) = self.apply_retries_since(store.operate(), since).await
+            && let Err(error) = self.apply_retries_since(store.admin(), since).await
         {
             debug!(sink = self.name, %error, "cannot search the audit log for retries");
         }

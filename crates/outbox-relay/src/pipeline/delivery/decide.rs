@@ -90,15 +90,15 @@ pub(crate) fn decide(
         let is_blocked = ordered && blocked.contains(&key);
         let verdict = match outcome {
             Outcome::Accepted { receipt } => Verdict::Published { receipt: receipt.as_deref().map(sanitize) },
-            _ if is_blocked => Verdict::Release,
+            _ if is_blocked => Verdict::Requeue,
             Outcome::NotSent => match context.next_probe.filter(|_| context.was_probe) {
-                Some(next) => Verdict::Hold { after: after_probe(next), error: SINK_IS_DOWN.to_owned() },
-                None => Verdict::Release,
+                Some(next) => Verdict::Snooze { after: after_probe(next), error: SINK_IS_DOWN.to_owned() },
+                None => Verdict::Requeue,
             },
             // Add up to 20% jitter to this unsent event's delay. Rejected events get 25% extra (see
             // `after_probe`), so unsent events become due first and the next probe uses them.
             Outcome::DestinationUnavailable { after, error } => {
-                Verdict::Hold { after: after.mul_f64(1.0 + random() / 5.0), error: sanitize(error) }
+                Verdict::Snooze { after: after.mul_f64(1.0 + random() / 5.0), error: sanitize(error) }
             }
             Outcome::InLine => join_line(),
             Outcome::Invalid(error) => Verdict::Failed { error: sanitize(error) },
@@ -139,19 +139,19 @@ fn failure_verdict(event: &Event, failure: &Failure, context: &RetryContext<'_>,
             Verdict::Retry { after: delay(backoff, event.retry_count, random, requested_delay), error }
         }
         FailureClass::Place => {
-            Verdict::Hold { after: after_probe(delay(backoff, 0, random, requested_delay)), error }
+            Verdict::Snooze { after: after_probe(delay(backoff, 0, random, requested_delay)), error }
         }
         FailureClass::Sink => {
             match context.next_probe.map(after_probe).unwrap_or_default().max(requested_delay) {
-                Duration::ZERO => Verdict::Release,
-                after => Verdict::Hold { after, error: sanitize(&format!("{SINK_IS_DOWN}: {error}")) },
+                Duration::ZERO => Verdict::Requeue,
+                after => Verdict::Snooze { after, error: sanitize(&format!("{SINK_IS_DOWN}: {error}")) },
             }
         }
         _ => {
             let snooze =
                 ExponentialBackoff { longest: SNOOZE_BACKOFF.longest.min(backoff.max), ..SNOOZE_BACKOFF };
             let after = snooze.pause(failure.doubts, random);
-            Verdict::Hold { after: after.max(requested_delay), error }
+            Verdict::Snooze { after: after.max(requested_delay), error }
         }
     }
 }

@@ -58,9 +58,9 @@ fn letters(verdicts: &[Verdict]) -> String {
     let letter = |verdict: &Verdict| match verdict {
         Verdict::Published { .. } => 'P',
         Verdict::Retry { .. } => 'R',
-        Verdict::Hold { .. } => 'H',
+        Verdict::Snooze { .. } => 'H',
         Verdict::Failed { .. } => 'F',
-        Verdict::Release => '-',
+        Verdict::Requeue => '-',
     };
     verdicts.iter().map(letter).collect()
 }
@@ -106,7 +106,7 @@ fn each_probe_uses_different_events() {
     assert_eq!(letters(&Case::down(false).decide(&rows)), "H-", "the batch that opened the breaker");
     assert_eq!(letters(&Case::down(true).decide(&rows)), "HH");
     for verdict in Case::down(true).decide(&rows) {
-        let Verdict::Hold { after, .. } = verdict else { panic!("{verdict:?}") };
+        let Verdict::Snooze { after, .. } = verdict else { panic!("{verdict:?}") };
         assert_eq!(after.as_millis(), 5050, "the snooze must end just after the next probe starts");
     }
 }
@@ -212,14 +212,14 @@ fn jitter_is_symmetric_and_respects_retry_after() {
 fn a_destination_failure_uses_the_initial_delay_regardless_of_retry_count() {
     let row = Event { retry_count: 4, ..event("a") };
     let decision = Case::new().decide(&[(row, failed(FailureClass::Place))]);
-    assert_eq!(decision, [Verdict::Hold { after: Duration::from_millis(12_550), error: "why".into() }]);
+    assert_eq!(decision, [Verdict::Snooze { after: Duration::from_millis(12_550), error: "why".into() }]);
 }
 
 #[test]
 fn a_failure_of_unknown_cause_is_snoozed_with_backoff() {
     let millis = |failures| {
         let verdicts = Case::new().decide(&[(event("a"), failed_with(FailureClass::Nobody, failures, None))]);
-        let Verdict::Hold { after, .. } = verdicts[0] else { panic!("{verdicts:?}") };
+        let Verdict::Snooze { after, .. } = verdicts[0] else { panic!("{verdicts:?}") };
         after.as_millis()
     };
     assert_eq!([1, 2, 3, 9, 100].map(millis), [187, 375, 750, 45_000, 45_000]);
@@ -230,7 +230,7 @@ fn retry_after_is_capped_at_the_maximum_delay() {
     for fault in [FailureClass::Attempt, FailureClass::Nobody] {
         for (requested_delay, expected) in [(600, 600), (31_536_000, 14_400)] {
             let verdicts = Case::new().decide(&[(event("a"), failed_with(fault, 1, Some(requested_delay)))]);
-            let (Verdict::Hold { after, .. } | Verdict::Retry { after, .. }) = verdicts[0] else {
+            let (Verdict::Snooze { after, .. } | Verdict::Retry { after, .. }) = verdicts[0] else {
                 panic!("{verdicts:?}")
             };
             assert_eq!(after.as_secs(), expected, "{fault:?}");

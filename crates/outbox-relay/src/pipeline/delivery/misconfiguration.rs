@@ -134,7 +134,7 @@ impl Misconfiguration {
         if !has_later_events {
             return Leftovers::None;
         }
-        let groups = store.operate().postponed(SNOOZED_WINDOW).await.unwrap_or_else(|error| {
+        let groups = store.admin().postponed(SNOOZED_WINDOW).await.unwrap_or_else(|error| {
             debug!(queue, %error, "cannot read the snoozed events");
             Vec::new()
         });

@@ -210,18 +210,18 @@ impl Delivery {
                 Verdict::Retry { error, .. } => retried.push((event, error)),
                 // Report events that were sent to an unavailable destination, or that wait for the configuration
                 // to be corrected. Other events that were postponed without being sent are not reported here.
-                Verdict::Hold { error, .. }
+                Verdict::Snooze { error, .. }
                     if outcome.failure_class() == Some(FailureClass::Place)
                         || matches!(StoredError::parse(error), StoredError::InvalidConfiguration { .. }) =>
                 {
                     held.push((event, error));
                 }
-                Verdict::Hold { .. } => {}
+                Verdict::Snooze { .. } => {}
                 Verdict::Failed { error } => {
                     failed += 1;
                     log_failed(queue, event, outcome, error);
                 }
-                Verdict::Release => {}
+                Verdict::Requeue => {}
             }
         }
         self.queue.counts.add(published, failed);

@@ -142,7 +142,7 @@ impl Dispatcher {
 
     /// Returns whether the next sweep will recover jobs of the queue. An error counts as no.
     pub async fn has_expired_leases(&self, queue: &str) -> bool {
-        let claims = self.state.store.operate().open_claims(Duration::ZERO).await.unwrap_or_default();
+        let claims = self.state.store.admin().open_claims(Duration::ZERO).await.unwrap_or_default();
         claims.iter().any(|claims| claims.queue == queue && claims.overdue > 0)
     }
 

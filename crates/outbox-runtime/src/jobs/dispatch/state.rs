@@ -102,7 +102,7 @@ impl State {
 
     /// Returns whether a job that this process has claimed still has a lease.
     pub(super) async fn has_running_jobs(&self) -> Result<bool, StoreError> {
-        let mut claims = self.store.operate().open_claims(Duration::ZERO).await?.into_iter();
+        let mut claims = self.store.admin().open_claims(Duration::ZERO).await?.into_iter();
         Ok(claims.any(|claims| {
             claims.relay == self.process
                 && self.queues.contains_key(&claims.queue)

@@ -25,7 +25,7 @@ impl LimitsInForce {
     /// Returns the limits from the latest read that succeeded. Claims obey the stored limits in any case.
     pub(super) async fn get(&mut self, store: &dyn Store, queue: &str) -> QueueLimits {
         if self.next_read <= Instant::now() {
-            if let Ok(Ok(all)) = timeout(READ_TIMEOUT, store.operate().limits()).await {
+            if let Ok(Ok(all)) = timeout(READ_TIMEOUT, store.admin().limits()).await {
                 self.limits = all.into_iter().find(|stored| stored.queue == queue).unwrap_or_default().limits;
             }
             self.next_read = Instant::now() + READ_INTERVAL;
