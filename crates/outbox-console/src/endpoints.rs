@@ -52,8 +52,11 @@ async fn list(
     let search = parse_search(params)?;
     let list = with_timeout(search.run(&*console.store, MAX_ENDPOINTS)).await?;
     if list.endpoints.is_empty() {
-        let mut named = EventFilter::default();
-        (named.queue, named.endpoint) = (search.queue.clone(), search.id.clone());
+        let mut named = EventFilter {
+            queue: search.queue.clone(),
+            endpoint: search.id.clone(),
+            ..EventFilter::default()
+        };
         require_known_names(console, &named).await?;
     }
     let (mut banner, reasons) = (banner(&list, counts), reasons(view));

@@ -75,8 +75,11 @@ impl Search {
 
     /// Returns whether the search only selects a queue or a phase, as the links between the pages do.
     fn is_listing(&self) -> bool {
-        let mut listing = EventFilter::default();
-        (listing.queue, listing.phase) = (self.filter.queue.clone(), self.filter.phase);
+        let mut listing = EventFilter {
+            queue: self.filter.queue.clone(),
+            phase: self.filter.phase,
+            ..EventFilter::default()
+        };
         // Later pages of an unfiltered list need the full window to reach older ready events.
         listing.before = self.filter.before.filter(|_| listing.phase.is_some());
         listing == self.filter

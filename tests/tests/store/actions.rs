@@ -10,9 +10,12 @@ pub(super) fn action_store(store: &dyn Store) -> &dyn ActionStore {
 /// Stores an action with this selection, and changes no event yet.
 pub(super) async fn select(store: &dyn Store, change: &Change, ids: &[Uuid]) -> ActionLease {
     const RUNNER: i64 = 7;
-    let mut action = NewAction::default();
-    (action.what, action.command) = (change.name().to_owned(), change.name().to_owned());
-    action.total = ids.len() as u64;
+    let mut action = NewAction {
+        what: change.name().to_owned(),
+        command: change.name().to_owned(),
+        total: ids.len() as u64,
+        ..NewAction::default()
+    };
     let actions = action_store(store);
     let lease = ActionLease::new(actions.open_action(&action, RUNNER).await.expect("open"), RUNNER);
     assert!(actions.add_events(lease, ids, change).await.expect("select"));

@@ -154,9 +154,13 @@ pub fn plan_backfill(backfill: Backfill, options: &BulkOptions<'_>) -> Plan {
 }
 
 pub(super) fn new_action(kind: ActionKind, options: &BulkOptions<'_>) -> NewAction {
-    let mut new = NewAction::default();
-    (new.who, new.what) = (options.who.to_owned(), kind.name().to_owned());
-    (new.filter, new.command) = (options.filter.to_owned(), options.command.to_owned());
+    let mut new = NewAction {
+        who: options.who.to_owned(),
+        what: kind.name().to_owned(),
+        filter: options.filter.to_owned(),
+        command: options.command.to_owned(),
+        ..NewAction::default()
+    };
     new.filter.extend(options.rate.map(|rate| format!(" --rate {rate}")));
     new.interval = interval(options.rate);
     new

@@ -65,8 +65,8 @@ impl Transfer {
         })
         .await?;
         for queue in Vec::from_iter(transfer.keys.keys().cloned()) {
-            let mut filter = EventFilter::default();
-            (filter.queue, filter.states) = (Some(queue), UNFINISHED.to_vec());
+            let mut filter =
+                EventFilter { queue: Some(queue), states: UNFINISHED.to_vec(), ..EventFilter::default() };
             let mut others = admin.ids(&filter).await?;
             others.retain(|id| !selected.contains(id));
             for_each_event(admin, &others, |event| transfer.add_other(event)).await?;
@@ -108,8 +108,12 @@ impl Transfer {
     async fn find_overtaken(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
         let Some(oldest) = self.oldest else { return Ok(()) };
         for (state, since) in [(EventState::InFlight, None), (EventState::Delivered, Some(oldest))] {
-            let mut sent = EventFilter::default();
-            (sent.queue, sent.states, sent.since) = (Some(self.to.clone()), vec![state], since);
+            let mut sent = EventFilter {
+                queue: Some(self.to.clone()),
+                states: vec![state],
+                since,
+                ..EventFilter::default()
+            };
             for event in admin.find(&sent, SEARCH_WINDOW, SEARCH_WINDOW).await?.events {
                 let key = key_of(&event);
                 if self.keys.values().any(|keys| keys.get(&key).is_some_and(|first| *first < event.seq)) {

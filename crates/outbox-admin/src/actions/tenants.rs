@@ -40,9 +40,11 @@ pub async fn forget(store: &dyn Store, name: &str, databases: &[String], who: &s
         .state(name)
         .await?
         .with_context(|| format!("tenant {name:?} has just been removed"))?;
-    let mut filter = EventFilter::default();
-    filter.tenant = Some(name.to_owned());
-    filter.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];
+    let mut filter = EventFilter {
+        tenant: Some(name.to_owned()),
+        states: vec![EventState::Waiting, EventState::InFlight, EventState::Failed],
+        ..EventFilter::default()
+    };
     let unfinished = admin.ids(&filter).await?.len() as u64;
     if unfinished > 0 {
         let [cancel, discard] =

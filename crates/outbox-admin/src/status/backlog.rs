@@ -74,8 +74,7 @@ impl Subject {
 
     /// Returns the filter that selects these rows in `queue`.
     pub fn filter(&self, queue: &str) -> EventFilter {
-        let mut filter = EventFilter::default();
-        filter.queue = Some(queue.to_owned());
+        let mut filter = EventFilter { queue: Some(queue.to_owned()), ..EventFilter::default() };
         match self {
             Self::Type(name) => filter.event_type = Some(name.clone().unwrap_or_default()),
             Self::Key(key) => filter.key = Some(key.clone()),

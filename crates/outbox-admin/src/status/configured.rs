@@ -39,11 +39,11 @@ impl Configured {
 
     /// Returns a filter for each fan-out, with which a replay creates the deliveries that the endpoint has missed since a time.
     pub fn backfills(&self, endpoint: &EndpointHealth, since: Option<OffsetDateTime>) -> Vec<EventFilter> {
-        let backfill = |feed: &dyn EndpointFeed| {
-            let mut filter = EventFilter::default();
-            (filter.queue, filter.endpoint) = (Some(feed.source().to_owned()), Some(endpoint.id.clone()));
-            filter.since = since.map(OffsetDateTime::truncate_to_second);
-            filter
+        let backfill = |feed: &dyn EndpointFeed| EventFilter {
+            queue: Some(feed.source().to_owned()),
+            endpoint: Some(endpoint.id.clone()),
+            since: since.map(OffsetDateTime::truncate_to_second),
+            ..EventFilter::default()
         };
         self.feeds_of(&endpoint.queue).map(backfill).collect()
     }

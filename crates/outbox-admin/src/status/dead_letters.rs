@@ -65,8 +65,11 @@ impl DeadLetters {
         size: u32,
         time_limit: Duration,
     ) -> Result<Self, StoreError> {
-        let mut whole_queue = EventFilter::default();
-        (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), vec![EventState::Failed]);
+        let mut whole_queue = EventFilter {
+            queue: filter.queue.clone(),
+            states: vec![EventState::Failed],
+            ..EventFilter::default()
+        };
         let mut filter = filter.clone();
         (filter.states, filter.phase) = (vec![EventState::Failed], None);
         let is_whole_queue = filter == whole_queue && only.is_none();

@@ -47,9 +47,12 @@ pub(super) async fn read(
     enabled: u64,
     now: OffsetDateTime,
 ) -> Result<Vec<RejectedType>, StoreError> {
-    let mut filter = EventFilter::default();
-    (filter.queue, filter.error) = (Some(queue.to_owned()), Some("HTTP ".to_owned()));
-    filter.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];
+    let mut filter = EventFilter {
+        queue: Some(queue.to_owned()),
+        error: Some("HTTP ".to_owned()),
+        states: vec![EventState::Waiting, EventState::InFlight, EventState::Failed],
+        ..EventFilter::default()
+    };
     let mut events = admin.find(&filter, MAX_SCANNED_DELIVERIES, MAX_READ_DELIVERIES).await?.events;
     events.retain(|event| !event.is_snoozed && now - event.created_at < MAX_REJECTION_AGE);
     if events.len() >= MIN_REJECTING_ENDPOINTS {

@@ -200,8 +200,7 @@ impl View {
         for stats in queues {
             let mut is_exact = stats.failed < admin.stats_count_limit();
             if let Some(time) = deadline.checked_duration_since(Instant::now()) {
-                let mut filter = EventFilter::default();
-                filter.queue = Some(stats.queue.clone());
+                let mut filter = EventFilter { queue: Some(stats.queue.clone()), ..EventFilter::default() };
                 let read = DeadLetters::read(admin, &filter, None, GROUPED_DEAD_LETTERS, time);
                 if let Some(found) = timeout_while_running(QUERY_TIMEOUT, read).await.transpose()? {
                     if !is_exact {
@@ -419,8 +418,11 @@ impl View {
         if has_sink || self.queue(name).is_none_or(|queue| queue.pending == 0) {
             return Ok(false);
         }
-        let mut waiting = EventFilter::default();
-        (waiting.queue, waiting.states) = (Some(name.clone()), vec![EventState::Waiting]);
+        let mut waiting = EventFilter {
+            queue: Some(name.clone()),
+            states: vec![EventState::Waiting],
+            ..EventFilter::default()
+        };
         let sample = admin.find(&waiting, SAMPLE_SIZE, SAMPLE_SIZE).await?;
         Ok(sample.events.iter().any(|event| event.aggregate_type == KEYLESS_JOB_TYPE))
     }

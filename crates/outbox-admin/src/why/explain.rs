@@ -65,9 +65,11 @@ impl EventDetails {
     /// Loads an event, or returns `None` if it does not exist.
     pub async fn of(admin: &dyn AdminStore, view: &View, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
         let Some(mut history) = with_timeout(admin.event_history(id)).await? else { return Ok(None) };
-        let mut filter = EventFilter::default();
-        filter.queue = Some(history.event.queue.clone());
-        filter.key = Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone()));
+        let mut filter = EventFilter {
+            queue: Some(history.event.queue.clone()),
+            key: Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone())),
+            ..EventFilter::default()
+        };
         let found = with_timeout(admin.find(&filter, KEY_SEARCH_WINDOW, MAX_KEY_EVENTS)).await?;
         let (mut key, is_key_complete) =
             (found.events, found.is_complete || own_key(&history.event).is_none());
@@ -114,8 +116,7 @@ impl EventDetails {
         view: &View,
         key: (String, String),
     ) -> Result<Option<Self>, StoreError> {
-        let mut filter = EventFilter::default();
-        filter.key = Some(key);
+        let mut filter = EventFilter { key: Some(key), ..EventFilter::default() };
         filter = with_timeout(resolve_key(admin, &filter, SEARCH_WINDOW)).await?;
         let blocked = view.blocked.iter().filter(|blocked| Some(&blocked.key) == filter.key.as_ref());
         let mut id = blocked.filter_map(|blocked| blocked.head.as_ref()).map(|head| head.0).next();

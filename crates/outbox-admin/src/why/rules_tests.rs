@@ -66,17 +66,24 @@ fn busy_relay(silent_for: u64) -> RelayView {
 }
 
 fn postponed(error: &str, events: u64, is_snoozed: bool) -> PostponedEvents {
-    let mut group = PostponedEvents::default();
-    (group.queue, group.error, group.events) = ("orders".to_owned(), error.to_owned(), events);
-    (group.is_snoozed, group.attempts) = (is_snoozed, u32::from(!is_snoozed));
-    group
+    PostponedEvents {
+        queue: "orders".to_owned(),
+        error: error.to_owned(),
+        events,
+        is_snoozed,
+        attempts: u32::from(!is_snoozed),
+        ..PostponedEvents::default()
+    }
 }
 
 fn claims(overdue: u64) -> OpenClaims {
-    let mut claims = OpenClaims::default();
-    (claims.queue, claims.relay) = ("orders".to_owned(), "relay-1".to_owned());
-    (claims.events, claims.overdue) = (5, overdue);
-    claims
+    OpenClaims {
+        queue: "orders".to_owned(),
+        relay: "relay-1".to_owned(),
+        events: 5,
+        overdue,
+        ..OpenClaims::default()
+    }
 }
 
 fn row_lock() -> RowLock {
@@ -279,8 +286,7 @@ fn worker(silent_for: u64) -> RelayView {
 fn job_view(processes: Vec<RelayView>, change: impl FnOnce(&mut JobQueueStats)) -> View {
     let mut view = view(vec![queue("orders", 5, 900)], processes);
     view.configured.queues.clear();
-    let mut stats = JobQueueStats::default();
-    stats.queue = "orders".to_owned();
+    let mut stats = JobQueueStats { queue: "orders".to_owned(), ..JobQueueStats::default() };
     change(&mut stats);
     view.jobs.insert("orders".to_owned(), JobQueueView::new(stats, &view.relays, view.now));
     view
@@ -379,8 +385,7 @@ fn only_a_failing_job_is_reported_for_holding_its_key() {
 }
 
 fn stall(symptom: Symptom) -> Stall {
-    let mut row = OutstandingRow::default();
-    (row.id, row.count) = (Some(Uuid::now_v7()), 1);
+    let mut row = OutstandingRow { id: Some(Uuid::now_v7()), count: 1, ..OutstandingRow::default() };
     Stall { queue: "orders".to_owned(), symptom, duration: Duration::from_mins(9), row, schedule: None }
 }
 

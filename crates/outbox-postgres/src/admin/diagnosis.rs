@@ -39,11 +39,13 @@ pub(super) async fn outstanding(
 }
 
 pub(super) fn outstanding_row(row: &sqlx::postgres::PgRow) -> sqlx::Result<OutstandingRow> {
-    let mut found = OutstandingRow::default();
-    (found.id, found.seq) = (row.try_get("id")?, row.try_get("seq")?);
-    found.key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
-    (found.age, found.count) = (seconds(row, "age")?, big_count(row, "count")?);
-    Ok(found)
+    Ok(OutstandingRow {
+        id: row.try_get("id")?,
+        seq: row.try_get("seq")?,
+        key: (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?),
+        age: seconds(row, "age")?,
+        count: big_count(row, "count")?,
+    })
 }
 
 pub(super) async fn blocked_keys(shared: &Shared, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
@@ -65,13 +67,19 @@ pub(super) async fn blocked_keys(shared: &Shared, limit: u32) -> Result<Vec<Bloc
 pub(super) async fn postponed(shared: &Shared, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
     let query = shared.query(&shared.statements.postponed).bind(i64::from(window));
     let rows = read(&shared.rows(&shared.slow, query).await?, |row| {
-        let mut group = PostponedEvents::default();
-        (group.queue, group.error) = (row.try_get("queue")?, row.try_get("error")?);
-        (group.destination, group.is_snoozed) = (row.try_get("destination")?, row.try_get("is_snoozed")?);
-        (group.events, group.attempts) = (big_count(row, "events")?, count(row, "attempts")?);
-        (group.waited, group.due_in) = (seconds(row, "waited")?, seconds(row, "due_in")?);
-        group.is_capped = row.try_get("is_capped")?;
-        group.example = row.try_get("example")?;
+        let mut group = PostponedEvents {
+            queue: row.try_get("queue")?,
+            error: row.try_get("error")?,
+            destination: row.try_get("destination")?,
+            is_snoozed: row.try_get("is_snoozed")?,
+            events: big_count(row, "events")?,
+            attempts: count(row, "attempts")?,
+            waited: seconds(row, "waited")?,
+            due_in: seconds(row, "due_in")?,
+            is_capped: row.try_get("is_capped")?,
+            example: row.try_get("example")?,
+            ..PostponedEvents::default()
+        };
         group.types.insert(row.try_get("event_type")?, group.events);
         Ok(group)
     })?;
@@ -81,11 +89,13 @@ pub(super) async fn postponed(shared: &Shared, window: u32) -> Result<Vec<Postpo
 pub(super) async fn open_claims(shared: &Shared, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
     let query = shared.query(&shared.statements.open_claims).bind(millis(overdue));
     read(&shared.rows(&shared.slow, query).await?, |row| {
-        let mut claims = OpenClaims::default();
-        (claims.queue, claims.relay) = (row.try_get("queue")?, row.try_get("relay")?);
-        (claims.events, claims.overdue) = (big_count(row, "events")?, big_count(row, "overdue")?);
-        claims.expires_in = seconds(row, "expires_in")?;
-        Ok(claims)
+        Ok(OpenClaims {
+            queue: row.try_get("queue")?,
+            relay: row.try_get("relay")?,
+            events: big_count(row, "events")?,
+            overdue: big_count(row, "overdue")?,
+            expires_in: seconds(row, "expires_in")?,
+        })
     })
 }
 

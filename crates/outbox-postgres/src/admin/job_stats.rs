@@ -44,11 +44,12 @@ pub(super) async fn runs(
 ) -> Result<Vec<(Uuid, String, JobRun)>, StoreError> {
     let query = shared.query(&shared.statements.job_runs).bind(queue).bind(job).bind(JobQueueStats::MAX_ROWS);
     read(&shared.rows(&shared.slow, query).await?, |row| {
-        let mut run = JobRun::default();
-        run.worker = row.try_get("worker")?;
-        run.running_for = seconds(row, "running_for")?;
-        run.silent_for = seconds(row, "silent_for")?;
-        run.is_expired = row.try_get("is_expired")?;
+        let mut run = JobRun {
+            worker: row.try_get("worker")?,
+            running_for: seconds(row, "running_for")?,
+            silent_for: seconds(row, "silent_for")?,
+            is_expired: row.try_get("is_expired")?,
+        };
         Ok((row.try_get("job_id")?, row.try_get("relay")?, run))
     })
 }

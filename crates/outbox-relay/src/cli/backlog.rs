@@ -57,9 +57,11 @@ fn print_errors(backlog: &Backlog) -> Result<(), Failure> {
     });
     out::line("")?;
     out::table(["GROUP", "RETRYING", "TYPE", "ERROR"], &rows.collect::<Vec<_>>())?;
-    let mut filter = EventFilter::default();
-    filter.queue = Some(backlog.queue.clone());
-    filter.tenant = main_tenant(first.events.iter().map(|event| (event, 1.0)));
+    let mut filter = EventFilter {
+        queue: Some(backlog.queue.clone()),
+        tenant: main_tenant(first.events.iter().map(|event| (event, 1.0))),
+        ..EventFilter::default()
+    };
     out::line(format_args!("To retry {} now, or to cancel it:", first_group(filter.tenant.as_deref())))?;
     [ChangeKind::RetryNow, ChangeKind::Cancel].into_iter().try_for_each(|change| {
         print_command(&CommandLine::for_change(change).filter(&filter, Some(&first.group_id)))

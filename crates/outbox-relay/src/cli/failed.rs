@@ -68,8 +68,8 @@ async fn list(
 async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, Option<u64>)> {
     let (admin, filter) = (store.admin(), args.filter(vec![EventState::Failed]));
     require_known_tenant(admin, filter.tenant.as_deref()).await?;
-    let mut whole_queue = EventFilter::default();
-    (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), filter.states.clone());
+    let mut whole_queue =
+        EventFilter { queue: filter.queue.clone(), states: filter.states.clone(), ..EventFilter::default() };
     let ids = match &args.group {
         Some(group) => groups::members(admin, &filter, group).await?,
         None if filter != whole_queue => admin.ids(&resolve_key(admin, &filter, u32::MAX).await?).await?,

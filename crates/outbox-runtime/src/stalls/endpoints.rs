@@ -54,8 +54,11 @@ impl EndpointReader<'_> {
         let queue = &stats.queue;
         let mut dead_letters = Vec::new();
         if stats.failed > 0 {
-            let mut failed = EventFilter::default();
-            (failed.queue, failed.states) = (Some(queue.clone()), vec![EventState::Failed]);
+            let mut failed = EventFilter {
+                queue: Some(queue.clone()),
+                states: vec![EventState::Failed],
+                ..EventFilter::default()
+            };
             dead_letters =
                 self.admin.find(&failed, MAX_READ_DEAD_LETTERS, MAX_READ_DEAD_LETTERS).await?.events;
         }
@@ -90,9 +93,11 @@ impl EndpointReader<'_> {
             let (queue, state) = (Some(queue.to_owned()), Some(EndpointState::Failing));
             let filter = EndpointFilter { queue, state, ..EndpointFilter::default() };
             let endpoints = self.store.routing().endpoint_health(&filter, MAX_READ_ENDPOINTS).await?;
-            let mut undelivered = EventFilter::default();
-            undelivered.queue = filter.queue;
-            undelivered.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];
+            let mut undelivered = EventFilter {
+                queue: filter.queue,
+                states: vec![EventState::Waiting, EventState::InFlight, EventState::Failed],
+                ..EventFilter::default()
+            };
             let found = self.admin.find(&undelivered, MAX_READ_DELIVERIES, MAX_READ_DELIVERIES).await?.events;
             let new = found.iter().filter(|event| self.now - event.created_at < idle);
             let with_new_events = new.filter_map(outbox_store::StoredEvent::endpoint).collect();

@@ -45,8 +45,11 @@ impl LineProgress {
             return Ok((Self::default(), None));
         }
         lines.sort_by_key(|line| line.first_seq);
-        let mut in_flight = EventFilter::default();
-        (in_flight.queue, in_flight.states) = (Some(queue.to_owned()), vec![EventState::InFlight]);
+        let mut in_flight = EventFilter {
+            queue: Some(queue.to_owned()),
+            states: vec![EventState::InFlight],
+            ..EventFilter::default()
+        };
         let in_flight = admin.find(&in_flight, MAX_READ_IN_FLIGHT, MAX_READ_IN_FLIGHT).await?.events;
         let busy: HashSet<&str> = in_flight.iter().filter_map(outbox_store::StoredEvent::endpoint).collect();
         let ids = lines.iter().map(|line| line.endpoint.as_str()).chain(busy.iter().copied());

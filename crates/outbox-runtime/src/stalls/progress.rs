@@ -112,10 +112,11 @@ impl QueueProgress {
         let started_at = live().map(|(process, _)| process.heartbeat.started_at).max();
         let is_recent = |age: &Duration| stats.failed > 0 && since_success.is_none_or(|idle| *age < idle);
         let dead_letters = live().map(|(_, report)| report.dead_letter_ages());
-        let longest_run = jobs.and_then(|jobs| jobs.longest_run).map(|(id, time)| {
-            let mut job = OutstandingRow::default();
-            (job.id, job.age, job.count) = (Some(id), time, 1);
-            job
+        let longest_run = jobs.and_then(|jobs| jobs.longest_run).map(|(id, time)| OutstandingRow {
+            id: Some(id),
+            age: time,
+            count: 1,
+            ..OutstandingRow::default()
         });
         let mut progress = Self {
             limits,

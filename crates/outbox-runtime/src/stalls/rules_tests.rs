@@ -21,8 +21,7 @@ const fn seconds(count: u64) -> Duration {
 }
 
 fn row(age: u64) -> Option<OutstandingRow> {
-    let mut row = OutstandingRow::default();
-    (row.age, row.count, row.seq) = (seconds(age), 1, 7);
+    let mut row = OutstandingRow { age: seconds(age), count: 1, seq: 7, ..OutstandingRow::default() };
     Some(row)
 }
 

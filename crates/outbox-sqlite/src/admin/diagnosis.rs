@@ -48,11 +48,13 @@ pub(crate) fn backlog_size(conn: &Connection, queue: &str, min_age: Duration) ->
 }
 
 pub(super) fn outstanding_row(row: &rusqlite::Row<'_>) -> Result<OutstandingRow, Error> {
-    let mut found = OutstandingRow::default();
-    (found.age, found.count) = (duration(row, 1)?, row.get(2)?);
-    (found.id, found.seq) = (rows::id(row, 3).ok(), row.get(4)?);
-    found.key = (rows::text(row, 5)?, rows::text(row, 6)?);
-    Ok(found)
+    Ok(OutstandingRow {
+        age: duration(row, 1)?,
+        count: row.get(2)?,
+        id: rows::id(row, 3).ok(),
+        seq: row.get(4)?,
+        key: (rows::text(row, 5)?, rows::text(row, 6)?),
+    })
 }
 
 /// Returns up to `limit` blocked keys, starting with those that need operator action.
@@ -86,14 +88,19 @@ pub(crate) fn postponed(conn: &Connection, window: u32) -> Result<Vec<PostponedE
     for queue in queues(conn)? {
         let sql = include_str!("../sql/status/postponed.sql");
         groups.extend(query_all(conn, sql, params![queue, window, now], |row| {
-            let mut group = PostponedEvents::default();
-            group.queue = String::from_utf8_lossy(&queue.0).into_owned();
-            (group.is_snoozed, group.error) = (row.get(0)?, rows::text(row, 1)?);
-            group.destination = rows::optional_text(row, 2)?;
-            (group.events, group.attempts) = (row.get(3)?, rows::count(row.get(4)?));
-            (group.waited, group.due_in, group.is_capped) =
-                (duration(row, 5)?, duration(row, 6)?, row.get(7)?);
-            group.example = rows::id(row, 9).ok();
+            let mut group = PostponedEvents {
+                queue: String::from_utf8_lossy(&queue.0).into_owned(),
+                is_snoozed: row.get(0)?,
+                error: rows::text(row, 1)?,
+                destination: rows::optional_text(row, 2)?,
+                events: row.get(3)?,
+                attempts: rows::count(row.get(4)?),
+                waited: duration(row, 5)?,
+                due_in: duration(row, 6)?,
+                is_capped: row.get(7)?,
+                example: rows::id(row, 9).ok(),
+                ..PostponedEvents::default()
+            };
             group.types.insert(rows::optional_text(row, 8)?, group.events);
             Ok(group)
         })?);
@@ -105,10 +112,13 @@ pub(crate) fn postponed(conn: &Connection, window: u32) -> Result<Vec<PostponedE
 pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<OpenClaims>, Error> {
     let arguments = [rows::milliseconds(overdue), rows::now(conn)?];
     query_all(conn, include_str!("../sql/status/open_claims.sql"), arguments, |row| {
-        let mut claims = OpenClaims::default();
-        (claims.queue, claims.relay) = (rows::text(row, 0)?, rows::text(row, 1)?);
-        (claims.events, claims.overdue, claims.expires_in) = (row.get(2)?, row.get(3)?, duration(row, 4)?);
-        Ok(claims)
+        Ok(OpenClaims {
+            queue: rows::text(row, 0)?,
+            relay: rows::text(row, 1)?,
+            events: row.get(2)?,
+            overdue: row.get(3)?,
+            expires_in: duration(row, 4)?,
+        })
     })
 }
 

@@ -49,11 +49,12 @@ pub(super) fn runs(
 ) -> Result<Vec<(Uuid, String, JobRun)>, Error> {
     let arguments = params![queue, job.map(|id| id.to_string()), JobQueueStats::MAX_ROWS, rows::now(conn)?];
     query_all(conn, include_str!("../sql/status/job_runs.sql"), arguments, |row| {
-        let mut run = JobRun::default();
-        run.worker = rows::text(row, 2)?;
-        run.running_for = Duration::from_millis(row.get(3)?);
-        run.silent_for = Duration::from_millis(row.get(4)?);
-        run.is_expired = row.get(5)?;
+        let mut run = JobRun {
+            worker: rows::text(row, 2)?,
+            running_for: Duration::from_millis(row.get(3)?),
+            silent_for: Duration::from_millis(row.get(4)?),
+            is_expired: row.get(5)?,
+        };
         Ok((rows::id(row, 0)?, rows::text(row, 1)?, run))
     })
 }

@@ -10,8 +10,11 @@ impl Case<'_> {
     /// Returns the number of changed events.
     pub(super) async fn run_action(&mut self, change: &Change, ids: &[Uuid]) -> u64 {
         let store = self.relays[0].store.admin().action_store();
-        let mut new = NewAction::default();
-        (new.what, new.total) = (change.kind().recorded().name().to_owned(), ids.len() as u64);
+        let mut new = NewAction {
+            what: change.kind().recorded().name().to_owned(),
+            total: ids.len() as u64,
+            ..NewAction::default()
+        };
         let mut lease = ActionLease::new(store.open_action(&new, 0).await.expect("open"), 0);
         for ids in ids.chunks(self.rng.random_range(1..=ids.len())) {
             assert!(store.add_events(lease, ids, change).await.expect("add events"));
