@@ -1,4 +1,4 @@
-//! Parses TOML. Syntax errors give the line number but never quote the line, which may contain a password.
+//! Parses TOML. Syntax errors give the line and column, but never quote the line, which may contain a password.
 
 use std::path::Path;
 
@@ -7,55 +7,23 @@ use super::error::ConfigError;
 /// Parses the text of a configuration file.
 pub(super) fn parse(path: &Path, text: &str) -> Result<toml::Table, ConfigError> {
     toml::from_str(text).map_err(|error| {
-        let line = line_of(text, &error);
-        let cause = if text.contains('\0') {
-            "it contains a NUL byte: save the file as UTF-8 text".to_owned()
-        } else {
-            let message = || error.message().lines().collect::<Vec<_>>().join(", ");
-            lookalike_hint(text, line).unwrap_or_else(message)
+        let span = error.span().unwrap_or_default();
+        let start = text.floor_char_boundary(span.start);
+        // An empty span refers to the character after it.
+        let (before, faulty) =
+            (&text[..start], &text[start..text.ceil_char_boundary(span.end.max(start + 1))]);
+        let line = before.matches('\n').count() + 1;
+        let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+        let message = error.message().lines().collect::<Vec<_>>().join(", ");
+        let cause = match faulty.chars().find(|c| !c.is_ascii()) {
+            _ if text.contains('\0') => "it contains a NUL byte: save the file as UTF-8 text".to_owned(),
+            // A curly quote or a non-breaking space looks like its ASCII counterpart.
+            Some(c) => {
+                format!("{message} (found the non-ASCII character U+{:04X})", u32::from(c))
+            }
+            None => message,
         };
-        format!("{} line {line} is not valid TOML: {cause}", path.display()).into()
-    })
-}
-
-fn line_of(text: &str, error: &toml::de::Error) -> usize {
-    error.span().map_or(1, |span| text[..span.start.min(text.len())].matches('\n').count() + 1)
-}
-
-/// Returns the ASCII replacement for a typographic character, such as a curly quote pasted from a web page.
-/// The replacement for an invisible character is empty.
-fn ascii_replacement(c: char) -> Option<&'static str> {
-    Some(match c {
-        '“' | '”' | '„' | '‟' | '«' | '»' | '″' | '＂' => "\"",
-        '‘' | '’' | '‚' | '‛' | '′' | '´' | '`' => "'",
-        '‐' | '‑' | '–' | '—' | '−' => "-",
-        '＝' => "=",
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => "",
-        c if c.is_whitespace() && !c.is_ascii() => " ",
-        _ => return None,
-    })
-}
-
-/// Returns a hint if a typographic character, such as a curly quote, caused the syntax error on `line`.
-///
-/// Such characters are valid inside strings, so the hint is given only if replacing them with ASCII fixes the
-/// line.
-fn lookalike_hint(text: &str, line: usize) -> Option<String> {
-    let lines: Vec<&str> = text.split('\n').collect();
-    let (before, rest) = lines.split_at_checked(line - 1)?;
-    let (faulty, after) = rest.split_first()?;
-    let (found, instead) = faulty.chars().find_map(|c| Some((c, ascii_replacement(c)?)))?;
-    let fixed: String =
-        faulty.chars().map(|c| ascii_replacement(c).map_or_else(|| c.to_string(), str::to_owned)).collect();
-    let fixed = [before, &[fixed.as_str()], after].concat().join("\n");
-    if toml::from_str::<toml::Table>(&fixed).is_err_and(|error| line_of(&fixed, &error) <= line) {
-        return None;
-    }
-    let code = u32::from(found);
-    Some(match instead {
-        "" => format!("it contains an invisible character (U+{code:04X}): delete it"),
-        " " => format!("it contains a non-ASCII space (U+{code:04X}): replace it with a regular space"),
-        _ => format!("it contains {found} (U+{code:04X}): write {instead} instead"),
+        format!("{} line {line}, column {column} is not valid TOML: {cause}", path.display()).into()
     })
 }
 
@@ -68,27 +36,32 @@ mod tests {
     }
 
     #[test]
-    fn a_typographic_character_is_reported_with_its_replacement() {
-        for (text, line, cause) in [
-            ("[store]\nurl = “sqlite://x.db”\n", 2, "“ (U+201C): write \" instead"),
-            ("[store]\nurl = \"sqlite://x.db”\n[http]\n", 2, "” (U+201D): write \" instead"),
-            ("a = ‘x’", 1, "‘ (U+2018): write ' instead"),
-            ("[http]\n\u{a0}\u{a0}listen = \"off\"", 2, "non-ASCII space (U+00A0)"),
-            ("[http]\u{a0}\nlisten = \"off\"", 1, "non-ASCII space (U+00A0)"),
-            ("a = 1\n\u{200b}b = 2\n", 2, "invisible character (U+200B): delete it"),
-            ("a = –1\n", 1, "– (U+2013): write - instead"),
+    fn a_non_ascii_character_is_reported_with_its_position_and_code_point() {
+        for (text, position, code_point) in [
+            ("[store]\nurl = “sqlite://x.db”\n", "line 2, column 7", "U+201C"),
+            ("'é' = ‘x’", "line 1, column 7", "U+2018"),
+            ("[http]\r\n\u{a0}\u{a0}listen = \"off\"", "line 2, column 1", "U+00A0"),
+            ("[http]\u{a0}\nlisten = \"off\"", "line 1, column 7", "U+00A0"),
+            ("a = 1\n\u{200b}b = 2\n", "line 2, column 1", "U+200B"),
+            ("a = 1\u{a0}\n", "line 1, column 5", "U+00A0"),
+            ("a = –1\n", "line 1, column 5", "U+2013"),
         ] {
             let error = error(text);
-            assert!(error.starts_with(&format!("outbox.toml line {line} is not valid TOML: ")), "{error}");
-            assert!(error.contains(cause), "{error}");
+            assert!(error.starts_with(&format!("outbox.toml {position} is not valid TOML: ")), "{error}");
+            assert!(error.contains(code_point), "{error}");
         }
     }
 
     #[test]
     fn typographic_characters_in_strings_are_not_reported() {
         let text = "password = \"hun“ter2\" x\n";
-        assert!(!error(text).contains('“'), "{}", error(text));
+        assert!(!error(text).contains("hun") && !error(text).contains("U+"), "{}", error(text));
         assert_eq!(parse(Path::new("x"), "a = \"“\u{a0}”\"").unwrap()["a"].as_str(), Some("“\u{a0}”"));
+    }
+
+    #[test]
+    fn an_error_at_the_end_of_the_file_has_a_position() {
+        assert!(error("a =").starts_with("outbox.toml line 1, column 4 "), "{}", error("a ="));
     }
 
     #[test]
