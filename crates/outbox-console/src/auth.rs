@@ -196,7 +196,7 @@ fn sign(key: &[u8], purpose: &str, text: &str) -> String {
     for part in [purpose.as_bytes(), b"\0", text.as_bytes()] {
         mac.update(part);
     }
-    mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(mac.finalize().into_bytes())
 }
 
 /// Returns a cookie value of the form `EXPIRY.NONCE.SIGNATURE`. The nonce prevents anyone from deriving an

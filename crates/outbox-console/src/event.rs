@@ -2,8 +2,8 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use minijinja::Value;
 use minijinja::value::Serde;
+use minijinja::{HtmlEscape, Value};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::copies::{Copies, ListedCopy};
 use outbox_admin::format::{number, timestamp};
@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::history::steps;
-use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
+use super::json::{MAX_DISPLAY_BYTES, highlight};
 use super::render::{Banner, PageError, PageResult, context};
 use super::request::ConsoleRequest;
 use super::rows::{Row, icon, split_error, type_name};
@@ -157,11 +157,7 @@ fn payload(payload: &Payload, content_type: Option<&str>, is_shown: bool) -> Val
     let cut = if shown.len() < text.len() { ", truncated" } else { "" };
     let html = match payload {
         Payload::Json(_) if cut.is_empty() => highlight(shown),
-        _ => {
-            let mut html = String::new();
-            push_escaped(shown, &mut html);
-            html
-        }
+        _ => HtmlEscape(shown).to_string(),
     };
     context! { about => format!("{size}, {kind}{cut}"), html => Value::from_safe_string(html) }
 }

@@ -2,22 +2,11 @@
 
 use std::fmt::Write as _;
 
+use minijinja::HtmlEscape;
+use serde::de::IgnoredAny;
+
 /// Payloads are truncated to this size for display.
 pub(super) const MAX_DISPLAY_BYTES: usize = 64 * 1024;
-
-/// Appends text with HTML special characters escaped.
-pub(super) fn push_escaped(text: &str, into: &mut String) {
-    for c in text.chars() {
-        match c {
-            '<' => into.push_str("&lt;"),
-            '>' => into.push_str("&gt;"),
-            '&' => into.push_str("&amp;"),
-            '"' => into.push_str("&quot;"),
-            '\'' => into.push_str("&#39;"),
-            c => into.push(c),
-        }
-    }
-}
 
 /// Formats valid JSON with one member per line. Wraps keys in `<b>`, strings in `<i>` and other values in
 /// `<u>`.
@@ -71,9 +60,7 @@ pub(super) fn highlight(json: &str) -> String {
             c if c.is_whitespace() => continue,
             _ => 'u',
         };
-        let _ = write!(html, "<{mark}>");
-        push_escaped(token, &mut html);
-        let _ = write!(html, "</{mark}>");
+        let _ = write!(html, "<{mark}>{}</{mark}>", HtmlEscape(token));
     }
     html
 }
@@ -85,16 +72,8 @@ fn line(html: &mut String, depth: usize) {
 
 /// Returns the length of the JSON string at the start of `text`, including its quotes.
 fn string_length(text: &str) -> usize {
-    let mut is_escaped = false;
-    for (at, c) in text.char_indices().skip(1) {
-        match c {
-            _ if is_escaped => is_escaped = false,
-            '\\' => is_escaped = true,
-            '"' => return at + 1,
-            _ => {}
-        }
-    }
-    text.len()
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    values.next().and_then(Result::ok).map_or(text.len(), |_| values.byte_offset())
 }
 
 #[cfg(test)]
@@ -116,7 +95,7 @@ mod tests {
     fn any(random: &mut StdRng, depth: u32) -> Value {
         let text = |random: &mut StdRng| {
             (0..random.random_range(0..5))
-                .map(|_| ['"', '\\', '<', ':', ',', '{', 'é', '\n'][random.random_range(0..8)])
+                .map(|_| ['"', '\\', '<', ':', ',', '{', 'é', '\n', '\'', '/'][random.random_range(0..10)])
                 .collect::<String>()
         };
         match random.random_range(0..if depth > 3 { 4 } else { 6 }) {
@@ -142,9 +121,14 @@ mod tests {
                 text = text.replace(mark, "");
             }
             assert!(!text.contains('<'));
-            for (escape, c) in
-                [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#39;", "'"), ("&amp;", "&")]
-            {
+            for (escape, c) in [
+                ("&lt;", "<"),
+                ("&gt;", ">"),
+                ("&quot;", "\""),
+                ("&#x27;", "'"),
+                ("&#x2f;", "/"),
+                ("&amp;", "&"),
+            ] {
                 text = text.replace(escape, c);
             }
             assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value, "{text}");

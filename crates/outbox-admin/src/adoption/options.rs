@@ -6,7 +6,7 @@ use clap::Parser;
 use outbox_store::adoption::{COLUMNS, Mapping, SourceTable};
 
 use super::presets::Preset;
-use crate::command_line::{CommandLine, decode_arguments, shell};
+use crate::command_line::{CommandLine, decode_arguments};
 use outbox_runtime::hints::suggestion;
 
 const MAPPING_HEADING: &str = "Mapping";
@@ -75,7 +75,7 @@ impl MappingOptions {
             #[command(flatten)]
             options: MappingOptions,
         }
-        let words = decode_arguments(shell::split(recorded).into_iter().map(OsString::from));
+        let words = decode_arguments(shlex::split(recorded)?.into_iter().map(OsString::from));
         Recorded::try_parse_from(words).ok().map(|recorded| recorded.options)
     }
 

@@ -87,7 +87,9 @@ impl CommandLine {
     /// Adds options from the audit log. They are parsed and quoted again, because the stored text may not be
     /// safe to paste.
     pub fn with_recorded(mut self, recorded: &str) -> Self {
-        let words = decode_arguments(shell::split(recorded).into_iter().map(OsString::from));
+        // Text with an unclosed quote stays one word, because a command without a part of it could select more events.
+        let words = shlex::split(recorded).unwrap_or_else(|| vec![recorded.to_owned()]);
+        let words = decode_arguments(words.into_iter().map(OsString::from));
         let mut words = words.into_iter().skip_while(|word| word == ENCODED_FLAG);
         while let Some(word) = words.next() {
             match word.to_str() {

@@ -32,20 +32,3 @@ pub fn quote(text: &str) -> String {
 fn is_plain(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_./:@%+,=".contains(c)
 }
-
-/// Splits a line at spaces, honouring single quotes and backslashes as sh does. Variables and globs are not
-/// expanded.
-pub fn split(line: &str) -> Vec<String> {
-    let (mut words, mut word) = (Vec::new(), None::<String>);
-    let mut chars = line.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            ' ' => words.extend(word.take()),
-            '\'' => word.get_or_insert_default().extend(chars.by_ref().take_while(|c| *c != '\'')),
-            '\\' => word.get_or_insert_default().extend(chars.next()),
-            _ => word.get_or_insert_default().push(c),
-        }
-    }
-    words.extend(word);
-    words
-}

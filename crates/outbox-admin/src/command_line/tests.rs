@@ -129,6 +129,7 @@ fn unsafe_text_in_the_audit_log_is_quoted() {
         (r"--type 'a\'\''b'", r"--type 'a'\\\''b'"),
         ("--type -x", "--type=-x"),
         ("--type 'a\nb'", "--percent-encoded --type a%0Ab"),
+        ("--queue a '--type b", r"'--queue a '\''--type b'"),
         ("--all; echo $x", "'--all;' echo '$x'"),
     ] {
         assert_eq!(

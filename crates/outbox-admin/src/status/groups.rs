@@ -97,7 +97,7 @@ pub(crate) fn group_id_of(event: &StoredEvent) -> String {
     let error = without_numbers(event.last_error.as_deref().unwrap_or_default());
     let kind = if is_retry(event) { "retry" } else { "" };
     let name = format!("{kind}{:?}", (&event.queue, &event.event_type, error));
-    Sha256::digest(name).iter().take(GROUP_ID_BYTES).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(name)[..GROUP_ID_BYTES])
 }
 
 /// Parses the value of `--group`.

@@ -1,7 +1,6 @@
 //! Parses event metadata from message headers.
 
-use std::borrow::Cow;
-
+use percent_encoding::{percent_decode, percent_decode_str};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
@@ -101,9 +100,13 @@ impl Headers {
         if slot.is_some() {
             return;
         }
-        let text = String::from_utf8_lossy(value);
-        let encoded = is_attribute && binding.is_percent_encoded();
-        *slot = Some(if encoded { percent_decoded(&text).into_owned() } else { text.into_owned() });
+        let is_encoded = is_attribute && binding.is_percent_encoded();
+        let text = if is_encoded {
+            percent_decode(value).decode_utf8_lossy()
+        } else {
+            String::from_utf8_lossy(value)
+        };
+        *slot = Some(text.into_owned());
     }
 
     /// Returns the field that stores this header, or `None` if the header is unknown.
@@ -185,7 +188,7 @@ impl Attributes {
             seq: seq("outboxseq", self.outboxseq)?,
             store: self.outboxstore,
             queue: None,
-            aggregate_type: percent_decoded(path).into_owned(),
+            aggregate_type: percent_decode_str(path).decode_utf8_lossy().into_owned(),
             // CloudEvents forbids an empty subject, so the relay omits `subject` when the aggregate id is
             // empty.
             aggregate_id: self.subject.unwrap_or_default(),
@@ -216,24 +219,4 @@ pub(super) fn created_at(name: &'static str, value: Option<String>) -> Result<Of
     let value = required(name, value)?;
     OffsetDateTime::parse(&value, &Rfc3339)
         .map_err(|_| MetaError::Invalid { name, expected: "an RFC 3339 timestamp" })
-}
-
-/// Decodes percent-encoding, leaving invalid escape sequences unchanged.
-fn percent_decoded(text: &str) -> Cow<'_, str> {
-    if !text.contains('%') {
-        return text.into();
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        let escaped = tail.first_chunk().filter(|_| *first == b'%').and_then(hex_byte);
-        bytes.push(escaped.unwrap_or(*first));
-        rest = if escaped.is_some() { &tail[2..] } else { tail };
-    }
-    String::from_utf8_lossy(&bytes).into_owned().into()
-}
-
-fn hex_byte(digits: &[u8; 2]) -> Option<u8> {
-    let value = |digit: u8| char::from(digit).to_digit(16);
-    u8::try_from(value(digits[0])? * 16 + value(digits[1])?).ok()
 }
