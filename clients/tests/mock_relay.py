@@ -72,6 +72,8 @@ class MockRelay:
         job = {"id": job_id, "token": f"{job_id}.1", "queue": "mail", "event_type": job_type, "payload": {}}
         job |= {"attempt": 1, "max_attempts": 6, "lost_count": 0, "lease_seconds": 60, "headers": {}}
         job |= {"aggregate_type": "User", "aggregate_id": "42", "created_at": "2027-01-05T09:00:00.25Z"}
+        # No claim waits this long, so by default the lease begins when the worker reads the response.
+        job["lease_offset_seconds"] = 3600
         with self._lock:
             self._jobs.append(job | fields)
         return job_id

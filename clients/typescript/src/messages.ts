@@ -59,8 +59,7 @@ export interface ClaimedJob {
   max_attempts: number;
   lost_count: number;
   lease_seconds: number;
-  /** Older relays do not send this field. */
-  lease_offset_seconds?: number;
+  lease_offset_seconds: number;
   created_at: string;
   payload?: unknown;
   payload_base64?: string;

@@ -107,7 +107,7 @@ impl RelayRow {
             name: relay.heartbeat.relay.clone(),
             is_worker: relay.report.is_worker,
             host: relay.heartbeat.host.clone(),
-            version: relay.heartbeat.version.clone().unwrap_or_else(|| "an older version".to_owned()),
+            version: relay.heartbeat.version.clone().unwrap_or_else(|| "unknown version".to_owned()),
             state: relay.state_label(),
             seen: (view.now - relay.heartbeat.silent_for).unix_timestamp(),
             started: relay.heartbeat.started_at.unix_timestamp(),

@@ -6,7 +6,7 @@ use outbox_tests::grants::{documented_grants, unprivileged_role};
 use outbox_tests::postgres::shared;
 
 const ENQUEUE: [&str; 7] =
-    ["enqueue", "--aggregate-type", "shop/Order", "--aggregate-id", "7", "--key", "order:7"];
+    ["enqueue", "--aggregate-type", "shop/Order", "--aggregate-id", "7", "--idempotency-key", "order:7"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_idempotency_key_is_reported_with_any_privileges() -> Result<()> {

@@ -33,8 +33,8 @@ class ClaimedJob:
         self.queue, self.fields, self.control = queue, fields, JobControl()
         self.token: str = fields["token"]
         self.lease: float = fields["lease_seconds"]
-        # The response may be old if this process was suspended. Older relays do not send the offset.
-        offset: float = fields.get("lease_offset_seconds", math.inf)
+        # The response may be old if this process was suspended.
+        offset: float = fields["lease_offset_seconds"]
         leased_at = min(requested_at + offset, time.monotonic())
         self.expires_at, self.heartbeat_at = leased_at + self.lease, leased_at + self.lease / 3
         # If the lease has ended, another worker may have taken the job. Only a heartbeat can tell.

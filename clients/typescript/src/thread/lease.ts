@@ -48,7 +48,7 @@ export class Lease {
     private readonly owner: SlotOwner,
   ) {
     // The response may be old if this process was suspended.
-    this.#renewedAt = Math.min(requestedAt + (job.lease_offset_seconds ?? Infinity) * 1000, performance.now());
+    this.#renewedAt = Math.min(requestedAt + job.lease_offset_seconds * 1000, performance.now());
     this.#lengthMs = job.lease_seconds * 1000;
     this.#heartbeatAt = this.#renewedAt + this.#lengthMs / 3;
   }

@@ -383,9 +383,9 @@ impl View {
         own.or(configured.filter(|destination| !destination.contains('{')))
     }
 
-    /// Returns whether any running relay has a version that predates heartbeats. The queues of such a relay
-    /// are unknown, so it could be serving any queue.
-    pub(crate) fn has_legacy_relay(&self) -> bool {
+    /// Returns whether any running relay has claimed events but has written no heartbeat. The queues of such a
+    /// relay are unknown, so it could be serving any queue.
+    pub(crate) fn has_relay_without_heartbeat(&self) -> bool {
         self.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
     }
 

@@ -25,7 +25,7 @@ pub(super) const CLAIM_THRESHOLD: Duration = Duration::from_secs(3);
 /// Reports a queue that has no responsive relay.
 pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
-    if queue.paused || view.has_legacy_relay() {
+    if queue.paused || view.has_relay_without_heartbeat() {
         return None;
     }
     let (count, age) = (queue.pending + queue.processing, queue.oldest_pending_age.unwrap_or_default());

@@ -222,14 +222,13 @@ fn each_problem_is_reported_with_the_expected_code() {
 }
 
 #[test]
-fn an_authentication_failure_is_recognised_by_its_kind_or_by_the_text_of_an_older_relay() {
+fn an_authentication_failure_is_recognised_by_its_kind_and_not_by_its_text() {
     for (kind, error, expected) in [
         (Some("authentication"), "wrong password", true),
         (Some("access"), "HTTP 407", true),
         (Some("sink"), "noauth.example.com: connection refused", false),
         (Some("from-a-later-version"), "HTTP 401", false),
-        (None, "WRONGPASS invalid username-password pair", true),
-        (None, "connection refused", false),
+        (None, "WRONGPASS invalid username-password pair", false),
     ] {
         let mut relay = relay(3, Some(error));
         relay.report.sinks.get_mut("kafka").unwrap().error_kind = kind.map(str::to_owned);
@@ -626,7 +625,7 @@ fn one_server_error_is_not_an_outage_of_the_sinks_other_queues() {
 }
 
 #[test]
-fn severities_keep_their_released_json_values() {
+fn severities_have_their_documented_json_values() {
     let severities = [Severity::Stopped, Severity::NeedsAttention, Severity::Notice];
     assert_eq!(serde_json::to_string(&severities).unwrap(), r#"["stopped","needs-you","can-wait"]"#);
 }

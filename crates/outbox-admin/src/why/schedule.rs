@@ -144,7 +144,7 @@ fn not_started(schedule: &ScheduleView) -> Option<Reason> {
 pub fn unserved(view: &View, schedule: &ScheduleView) -> Option<String> {
     let queue = schedule.definition.queue.as_str();
     let known = view.known_queues();
-    if known.contains(&queue) || view.has_legacy_relay() {
+    if known.contains(&queue) || view.has_relay_without_heartbeat() {
         return None;
     }
     let same_letters = known.iter().copied().find(|other| other.eq_ignore_ascii_case(queue));

@@ -16,33 +16,14 @@ use crate::format::{capitalized, duration, events_waiting, sentence, timestamp};
 use crate::status::view::View;
 use outbox_runtime::status::RelayView;
 
-/// Lowercase fragments of sink errors that indicate an authentication failure. They apply only to the
-/// heartbeats of older relays, which have no error kind.
-const REFUSED_LOGINS: [&str; 10] = [
-    "http 401",
-    "http 403",
-    "unauthorized",
-    "authentication failed",
-    "authentication failure",
-    "authorization violation",
-    "access_refused",
-    "access refused",
-    "wrongpass",
-    "noauth",
-];
-
 /// The advice for a sink that needs only the database.
 const DATABASE_ADVICE: &str = "Fix the error in the database, and delivery resumes automatically.";
 
-fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
-    let Some(kind) = kind else {
-        let lowercase = error.to_lowercase();
-        return REFUSED_LOGINS.iter().any(|words| lowercase.contains(words));
-    };
+fn is_authentication_failure(kind: Option<&str>) -> bool {
     // An access error causes a sink outage only if all events get it, which points to the credentials.
     [ErrorKind::Authentication, ErrorKind::Access]
         .into_iter()
-        .any(|known| kind == error_kind_name(Some(known)))
+        .any(|known| kind == Some(error_kind_name(Some(known))))
 }
 
 /// Reports a sink that is unavailable to some or all of the queue's relays. That is only a note while no event waits.
@@ -120,7 +101,7 @@ fn outage(view: &View, queue: &QueueStats) -> Option<Reason> {
         let reason = Reason::new(ReasonCode::SinkPartlyDown, Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
-    let (problem, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
+    let (problem, hint) = match is_authentication_failure(report.error_kind.as_deref()) {
         true => (
             format!("authentication to sink {sink:?} failed"),
             "Update the credentials. The relay reloads secret files and tokens automatically. If the credentials are in the configuration or the environment, restart the relay.",

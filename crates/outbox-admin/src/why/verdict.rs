@@ -98,7 +98,9 @@ fn is_headline(view: &View, note: &Reason) -> bool {
 }
 
 fn lacks_relay(view: &View, queue: &str) -> bool {
-    !view.jobs.contains_key(queue) && view.serving(queue).next().is_none() && !view.has_legacy_relay()
+    !view.jobs.contains_key(queue)
+        && view.serving(queue).next().is_none()
+        && !view.has_relay_without_heartbeat()
 }
 
 /// The most important fact about one queue's delivery. The more important states come first.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::adopt::AdoptArgs;
 use super::advance_seq::AdvanceSeqArgs;
 use super::change_args::{
-    ActionsArgs, CancelArgs, ChangeArgs, ForgetArgs, MoveArgs, QueueArgs, ReplayArgs, hide_status,
+    ActionsArgs, CancelArgs, ChangeArgs, ForgetArgs, MoveArgs, QueueArgs, ReplayArgs, UnfinishedArgs,
     retry_status,
 };
 use super::endpoint_list::EndpointsArgs;
@@ -243,7 +243,7 @@ Examples:
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// List, group, discard or restore failed events and jobs (dead letters)
+    /// List, group, retry, discard or restore failed events and jobs (dead letters)
     #[command(subcommand)]
     Failed(FailedCommand),
     /// Retry dead letters, and end the backoff of events and jobs that wait for a retry
@@ -258,25 +258,19 @@ Examples:
   outbox retry --queue mail
   outbox retry --status failed --type OrderShipped --error 422 --since 1d"
     )]
-    Retry(ChangeArgs),
+    Retry(UnfinishedArgs),
     /// End the backoff of events and jobs that wait for a retry. `outbox retry` also retries dead letters
-    #[command(hide = true)]
-    RetryNow(ChangeArgs),
+    RetryNow(UnfinishedArgs),
     /// Queue events or jobs that are held with an infinite available_at
-    #[command(
-        mut_arg("status", hide_status),
-        after_help = "\
+    #[command(after_help = "\
 With ordering or a limit per key, you must select all held events of a key. A release cannot be undone.
 
 Examples:
   outbox release --all --dry-run
-  outbox release --queue payouts --key Account/7"
-    )]
+  outbox release --queue payouts --key Account/7")]
     Release(ChangeArgs),
     /// Queue delivered events or completed jobs again, oldest first
-    #[command(
-        mut_arg("status", hide_status),
-        after_help = "\
+    #[command(after_help = "\
 Replayed events keep their ids, so consumers may drop them as duplicates. --new-ids avoids this.
 Once an event is delivered again, --since and --until match its new delivery time.
 If the command is interrupted, run it again to resume the replay.
@@ -284,8 +278,7 @@ With --endpoint and a --queue that fans out, it creates only the deliveries that
 
 Examples:
   outbox replay --queue orders --since \"2026-12-15 14:00 UTC\" --until \"2026-12-15 15:00 UTC\"
-  outbox replay --queue default --endpoint acme --since 2h"
-    )]
+  outbox replay --queue default --endpoint acme --since 2h")]
     Replay(ReplayArgs),
     /// Cancel waiting events or jobs, so that they are not delivered or run
     #[command(after_help = "\
@@ -355,12 +348,11 @@ impl Command {
             Self::Actions(args) => args.format,
             Self::Adopt(args) => args.format,
             Self::AdvanceSeq(args) => args.format,
-            Self::Replay(ReplayArgs { change, .. })
-            | Self::Move(MoveArgs { change, .. })
-            | Self::Retry(change)
-            | Self::RetryNow(change)
-            | Self::Release(change)
-            | Self::Cancel(CancelArgs { change, .. }) => change.format,
+            Self::Replay(ReplayArgs { change, .. }) | Self::Release(change) => change.format,
+            Self::Move(MoveArgs { unfinished, .. })
+            | Self::Retry(unfinished)
+            | Self::RetryNow(unfinished)
+            | Self::Cancel(CancelArgs { unfinished, .. }) => unfinished.change.format,
             Self::Backlog(args)
             | Self::Limit(LimitArgs { queue: args, .. })
             | Self::Pause(args)
@@ -531,7 +523,7 @@ pub(super) struct EnqueueArgs {
 
     /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the
     /// same idempotency key, nothing is inserted. The exit code is 1 if that event was cancelled or discarded
-    #[arg(long, alias = "key", value_name = "KEY", allow_negative_numbers = true)]
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     pub(super) idempotency_key: Option<String>,
 
     /// Unique key of a job. When the job starts, waiting jobs with the same type and unique key are merged into it
@@ -571,20 +563,15 @@ pub(super) enum FailedCommand {
         format: Format,
     },
     /// Retry dead letters and reset their attempt counts. The same as `outbox retry --status failed`
-    #[command(hide = true, mut_arg("status", hide_status))]
     Retry(ChangeArgs),
     /// Discard dead letters, so that later events and jobs with the same key can continue
-    #[command(
-        mut_arg("status", hide_status),
-        after_help = "\
+    #[command(after_help = "\
 You can undo this with `outbox failed restore` until retention deletes the events.
 
 Example:
-  outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90"
-    )]
+  outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
     Discard(ChangeArgs),
     /// Return discarded dead letters to the failed list, and cancelled events and jobs to their queue
-    #[command(mut_arg("status", hide_status))]
     Restore(ChangeArgs),
     /// Show dead letters grouped by queue, type and error
     Groups {

@@ -21,7 +21,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::action_run::{Report, run_until};
-use super::change_args::{ChangeArgs, MoveArgs};
+use super::change_args::{ChangeArgs, MoveArgs, UnfinishedArgs};
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::FilterArgs;
@@ -41,26 +41,42 @@ pub(super) async fn change(
     apply(settings, &[kind], args, Options { rate, ..Options::default() }).await
 }
 
+/// Runs a command that applies one change to unfinished events.
+pub(super) async fn change_unfinished(
+    settings: &ResolvedConfig,
+    kind: Change,
+    args: &UnfinishedArgs,
+) -> Result<(), Failure> {
+    apply(settings, &[kind], &args.change, Options { phase: args.phase(), ..Options::default() }).await
+}
+
 /// Runs `outbox move`.
 pub(super) async fn move_events(settings: &ResolvedConfig, args: &MoveArgs) -> Result<(), Failure> {
-    let options = Options { allows_reordering: args.order.allow_reordering, ..Options::default() };
-    apply(settings, &[Change::Move { to: args.to.clone() }], &args.change, options).await
+    let MoveArgs { unfinished, to, order } = args;
+    let options = Options {
+        phase: unfinished.phase(),
+        allows_reordering: order.allow_reordering,
+        ..Options::default()
+    };
+    apply(settings, &[Change::Move { to: to.clone() }], &unfinished.change, options).await
 }
 
 /// Runs `outbox retry`.
-pub(super) async fn retry(settings: &ResolvedConfig, args: &ChangeArgs) -> Result<(), Failure> {
+pub(super) async fn retry(settings: &ResolvedConfig, args: &UnfinishedArgs) -> Result<(), Failure> {
     let kinds: &[Change] = match args.status {
         // Dead letters go first. Otherwise a later event with the same key could leave its backoff and overtake them.
         None => &[Change::Retry, Change::RetryNow],
         Some(Status::Phase(_)) => &[Change::RetryNow],
         Some(Status::State(_) | Status::Cancelled) => &[Change::Retry],
     };
-    apply(settings, kinds, args, Options { lists_actions: true, ..Options::default() }).await
+    let options = Options { phase: args.phase(), lists_actions: true, ..Options::default() };
+    apply(settings, kinds, &args.change, options).await
 }
 
 /// The options that only some of the commands have.
 #[derive(Clone, Copy, Default)]
 struct Options {
+    phase: Option<Phase>,
     rate: Option<f64>,
     allows_reordering: bool,
     /// See [`Report::lists_actions`].
@@ -79,7 +95,7 @@ async fn apply(
     announce::database(settings);
     let (admin, events) = (store.admin(), args.filters());
     let mut filter = events.filter(Vec::new());
-    filter.phase = args.phase();
+    filter.phase = options.phase;
     let request = Request { settings, store: &*store, admin, args, events, filter, options };
     let (mut steps, words) = unless_locked(admin, request.select(kinds)).await?;
     let (count, proposal) = (steps.iter().map(Step::count).sum(), proposal(&steps, words));

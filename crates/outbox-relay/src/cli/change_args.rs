@@ -12,7 +12,7 @@ use super::selection::{self, FILTER_HEADING, FilterArgs, QueueName};
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.
-const SELECTORS: [&str; 13] = [
+const SELECTORS: [&str; 12] = [
     "operands",
     "ids",
     "queue",
@@ -24,7 +24,6 @@ const SELECTORS: [&str; 13] = [
     "group",
     "since",
     "until",
-    "status",
     "all",
 ];
 
@@ -41,10 +40,6 @@ pub(super) struct ChangeArgs {
 
     #[command(flatten)]
     events: FilterArgs,
-
-    /// Match this state: ready, delayed, retrying, snoozed or running
-    #[arg(long, value_name = "STATE", value_parser = unfinished_status, help_heading = FILTER_HEADING)]
-    pub(super) status: Option<Status>,
 
     /// Select all events and jobs
     #[arg(long, conflicts_with_all = &SELECTORS[..SELECTORS.len() - 1], help_heading = FILTER_HEADING)]
@@ -69,7 +64,21 @@ impl ChangeArgs {
         filters.ids.extend(&self.operands);
         filters
     }
+}
 
+/// Options of the commands that change unfinished events, which can also select them by their state.
+#[derive(Debug, Args)]
+pub(super) struct UnfinishedArgs {
+    /// Match this state: ready, delayed, retrying, snoozed or running
+    #[arg(long, value_name = "STATE", value_parser = unfinished_status, help_heading = FILTER_HEADING,
+        group = SELECTOR_GROUP, conflicts_with = "all")]
+    pub(super) status: Option<Status>,
+
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+}
+
+impl UnfinishedArgs {
     pub(super) fn phase(&self) -> Option<Phase> {
         match self.status? {
             Status::Phase(phase) => Some(phase),
@@ -82,11 +91,6 @@ fn unfinished_status(text: &str) -> Result<Status, &'static str> {
     status::phase(text).map(Status::Phase)
 }
 
-/// Hides `--status` from a command that changes only finished events. Earlier releases offered it there.
-pub(super) fn hide_status(status: Arg) -> Arg {
-    status.hide(true)
-}
-
 /// Adapts `--status` to `outbox retry`.
 pub(super) fn retry_status(status: Arg) -> Arg {
     status.value_parser(status::retryable).help("Match only this state: failed, retrying or snoozed")
@@ -95,7 +99,7 @@ pub(super) fn retry_status(status: Arg) -> Arg {
 #[derive(Debug, Args)]
 pub(super) struct CancelArgs {
     #[command(flatten)]
-    pub(super) change: ChangeArgs,
+    pub(super) unfinished: UnfinishedArgs,
 
     /// Also cancel running jobs. Their workers stop them at the next heartbeat
     #[arg(long)]
@@ -123,7 +127,7 @@ fn rate(text: &str) -> Result<f64, &'static str> {
 #[derive(Debug, Args)]
 pub(super) struct MoveArgs {
     #[command(flatten)]
-    pub(super) change: ChangeArgs,
+    pub(super) unfinished: UnfinishedArgs,
 
     /// The target queue
     #[arg(long, value_name = "NAME")]

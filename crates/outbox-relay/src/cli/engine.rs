@@ -31,7 +31,7 @@ struct Request {
     token: String,
     application: Option<String>,
     config: Dict,
-    worker: Option<Worker>,
+    worker: Worker,
     /// The queues that only schedules use.
     schedule_queues: Option<Vec<String>>,
     #[serde(default)]
@@ -75,10 +75,10 @@ async fn serve() -> Result<(), Failure> {
     let source =
         application.map(|application| schedule_source(&application, &settings, schedule_queues.as_deref()));
     if settings.relay == host_and_pid() {
-        settings.relay = process_name(worker.as_ref(), parent);
+        settings.relay = process_name(&worker, parent);
     }
     let mut client = ClientWorker::default();
-    (client.language, client.pid) = (worker.map(|worker| worker.language), parent);
+    (client.language, client.pid) = (Some(worker.language), parent);
     let console = loaded.config.console.settings().map_err(ConfigError::from)?;
     let on_ready = |address: SocketAddr| reply(json!({ "url": format!("http://{address}"), "drains": true }));
     let drains = once.then_some(Drains { requests, on_drained });
@@ -108,12 +108,8 @@ fn on_drained(request: u64, result: anyhow::Result<DrainReport>) {
 }
 
 /// Names the engine after its worker's process. The name must be unique, because it is the key of the heartbeat.
-fn process_name(worker: Option<&Worker>, parent: u32) -> String {
+fn process_name(Worker { name, instance, .. }: &Worker, parent: u32) -> String {
     let process = host_and(parent);
-    let Some(Worker { name, instance, .. }) = worker else {
-        // An older client may have several workers in its process. In decimal, the suffix would look like its id.
-        return format!("{process}-e{:x}", std::process::id());
-    };
     let parts = [Some(name).filter(|name| **name != process), Some(&process), instance.as_ref()];
     parts.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join("-")
 }
@@ -125,7 +121,8 @@ fn read_request() -> Result<Request, ConfigError> {
     let problem = match request["protocol"].as_u64() {
         Some(PROTOCOL) => match serde_json::from_value::<Request>(request) {
             Ok(request) if !request.token.trim().is_empty() => return Ok(request),
-            _ => "the engine's request needs a string in `token` and an object in `config`".to_owned(),
+            _ => "the engine's request needs a string in `token`, and objects in `worker` and `config`"
+                .to_owned(),
         },
         Some(other) => format!(
             "the client uses engine protocol {other}, but outbox {} supports only {PROTOCOL}: upgrade outbox",

@@ -185,11 +185,11 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Show(args) => events::show(&settings, args).await,
         Command::Replay(args) => replay::replay(&settings, &args).await,
         Command::Retry(args) => change::retry(&settings, &args).await,
-        Command::RetryNow(args) => change::change(&settings, Change::RetryNow, &args, None).await,
+        Command::RetryNow(args) => change::change_unfinished(&settings, Change::RetryNow, &args).await,
         Command::Release(args) => change::change(&settings, Change::Release, &args, None).await,
         Command::Cancel(args) => {
             let kind = if args.running { Change::CancelRunning } else { Change::Cancel };
-            change::change(&settings, kind, &args.change, None).await
+            change::change_unfinished(&settings, kind, &args.unfinished).await
         }
         Command::Move(args) => change::move_events(&settings, &args).await,
         Command::Actions(args) => match args.command {

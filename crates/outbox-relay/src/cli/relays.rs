@@ -64,7 +64,7 @@ fn row(relay: &RelayView) -> [String; 8] {
         relay.heartbeat.relay.clone(),
         relay.kind(),
         state,
-        relay.heartbeat.version.clone().unwrap_or_else(|| "unknown (older release)".to_owned()),
+        relay.heartbeat.version.clone().unwrap_or_else(|| "unknown (no heartbeat)".to_owned()),
         timestamp(relay.heartbeat.started_at),
         number(report.queues.values().map(|queue| queue.delivered).sum()),
         report.queues.keys().cloned().collect::<Vec<_>>().join(", "),

@@ -40,9 +40,8 @@ async fn backfill(settings: &ResolvedConfig, endpoint: &str, args: &ReplayArgs) 
     announce::database(settings);
     let filters = args.filters();
     announce::change(&filters).map_err(anyhow::Error::from)?;
-    let mut criteria =
+    let criteria =
         Criteria { filter: filters.filter(Vec::new()), group: filters.group, is_until_implied: false };
-    criteria.filter.phase = args.phase();
     let (admin, configured) = (store.admin(), settings.configured());
     let (backfill, warnings) = unless_locked(admin, Backfill::select(&store, &configured, &criteria)).await?;
     warnings.into_iter().for_each(out::note);

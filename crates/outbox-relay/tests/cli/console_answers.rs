@@ -22,7 +22,17 @@ fn link(page: &str, label: &str) -> String {
 fn a_result_is_hidden_like_a_payload() {
     let sandbox = Sandbox::migrated();
     sandbox
-        .run(&["enqueue", "--queue", "mail", "--type", "send", "--key", "User/1", "--payload", "\"hunter2\""])
+        .run(&[
+            "enqueue",
+            "--queue",
+            "mail",
+            "--type",
+            "send",
+            "--idempotency-key",
+            "User/1",
+            "--payload",
+            "\"hunter2\"",
+        ])
         .success();
     let work = || sandbox.run(&["work", "mail", "--once", "--", "cat"]).success();
     work();

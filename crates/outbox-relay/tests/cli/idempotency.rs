@@ -3,7 +3,7 @@
 use crate::sandbox::{Outcome, Sandbox};
 
 fn enqueue(sandbox: &Sandbox, payload: &str) -> Outcome {
-    let key = ["--aggregate-type", "Invoice", "--aggregate-id", "7", "--key", "invoice:7"];
+    let key = ["--aggregate-type", "Invoice", "--aggregate-id", "7", "--idempotency-key", "invoice:7"];
     sandbox.run(&[&["enqueue", "--payload", payload], &key[..]].concat())
 }
 

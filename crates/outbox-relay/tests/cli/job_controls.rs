@@ -30,7 +30,7 @@ fn an_invalid_unique_key_is_rejected() {
     for (options, code, error) in [
         (&["--unique", ""][..], 1, "must not be empty"),
         (&["--unique", &long], 1, "unique_key"),
-        (&["--unique", "1", "--key", "1"], 2, "--idempotency-key"),
+        (&["--unique", "1", "--idempotency-key", "1"], 2, "--idempotency-key"),
         (&["--unique", "1", "--priority", "1"], 2, "--priority"),
         (&["--unique", "1", "--aggregate-type", "User", "--aggregate-id", "1"], 2, "--aggregate-type"),
     ] {

@@ -159,7 +159,7 @@ fn an_idempotency_key_inserts_once() {
         "Invoice",
         "--aggregate-id",
         "123",
-        "--key",
+        "--idempotency-key",
         "invoice:123:send-email",
     ];
     let first = sandbox.run(&event);

@@ -71,7 +71,7 @@ fn a_failure_in_the_second_step_names_the_first_and_is_resumed() {
 }
 
 #[test]
-fn the_earlier_commands_point_to_what_they_miss() {
+fn the_narrower_commands_point_to_what_they_miss() {
     for command in [&["failed", "retry", "--all"][..], &["retry-now", "--all"]] {
         let (sandbox, _) = with_failures();
         assert_eq!(sandbox.json(command)["events"], 1);

@@ -70,13 +70,25 @@ fn a_queue_can_be_an_operand_or_an_option() {
 }
 
 #[test]
-fn earlier_names_work_but_are_hidden() {
+fn only_commands_that_change_unfinished_rows_accept_a_status() {
     let sandbox = unconfigured();
-    let ids = ["--key", "--idempotency-key"].map(|flag| sandbox.enqueue_job("mail", "welcome", &[flag, "7"]));
-    assert_eq!(ids[0], ids[1]);
-    assert!(!sandbox.run(&["enqueue", "--help"]).success().contains("--key"));
-    for command in [&["replay"][..], &["failed", "discard"], &["failed", "restore"]] {
-        assert!(!sandbox.run(&[command, &["--help"]].concat()).success().contains("--status"), "{command:?}");
-        sandbox.run(&[command, &["--status", "ready"]].concat()).success();
+    sandbox.enqueue_job("mail", "welcome", &[]);
+    sandbox.enqueue_job("mail", "welcome", &["--delay", "1h"]);
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    for command in ["cancel --dry-run", "move --to default --dry-run"].map(words) {
+        let command = [&command[..], &["--status", "delayed"]].concat();
+        assert_eq!(sandbox.json(&command)["events"], 1, "{command:?}");
+        assert_eq!(sandbox.run(&[&command[..], &["--all"]].concat()).code, 2, "{command:?}");
     }
+    for command in ["replay", "release", "failed retry", "failed discard", "failed restore"].map(words) {
+        let outcome = sandbox.run(&[&command[..], &["--status", "ready"]].concat());
+        assert_contains(&outcome.stderr, &["unexpected argument '--status'"]);
+    }
+}
+
+#[test]
+fn the_help_lists_the_retry_commands_that_diagnoses_suggest() {
+    let sandbox = unconfigured();
+    assert_contains(&sandbox.run(&["commands"]).success(), &["\n  retry-now "]);
+    assert_contains(&sandbox.run(&["failed", "--help"]).success(), &["\n  retry "]);
 }

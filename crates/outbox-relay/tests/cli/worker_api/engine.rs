@@ -13,7 +13,8 @@ const AUTHORIZATION: &str = "Authorization: Bearer hunter2";
 
 fn request() -> Value {
     let config = json!({"store": {"url": "sqlite://outbox.db"}, "workers": {"queues": ["mail"]}});
-    json!({"protocol": 1, "token": "hunter2", "config": config})
+    let worker = json!({"name": "mailer", "language": "Python"});
+    json!({"protocol": 1, "token": "hunter2", "worker": worker, "config": config})
 }
 
 fn start(mut command: Command, request: &Value) -> (Api, PipeWriter) {
@@ -61,32 +62,27 @@ fn an_engine_stops_after_its_parent_has_died_although_its_input_is_open() {
 
 #[test]
 fn the_advice_for_a_frozen_or_stopped_client_is_to_restart_that_worker() {
-    for (worker, subject) in
-        [(json!({"name": "mailer", "language": "Python"}), "Python worker mailer-"), (json!(null), "Worker ")]
-    {
-        let (sandbox, mut request) = (sandbox(), request());
-        sandbox.enqueue_job("mail", "welcome", &[]);
-        sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 86400000");
-        request["worker"] = worker;
-        let (api, input) = start(sandbox.command(&["engine"]), &request);
-        wait_until("the first heartbeat", || sandbox.json(&["relays"])[0]["report"]["is_worker"] == true);
-        let process = sandbox.json(&["relays"])[0]["relay"].as_str().unwrap().to_owned();
-        assert!(process.contains(&format!("-{}", std::process::id())), "{process}");
-        let assert_advice = |cause: &str| {
-            let reason = &sandbox.json(&["why"])[0];
-            let text = reason["text"].as_str().unwrap();
-            for words in [subject, &process, cause, "Restart the worker"] {
-                assert!(text.contains(words), "{words:?} is missing in: {text}");
-            }
-            assert!(!reason.to_string().contains("outbox work "), "{reason}");
-        };
-        assert_advice("frozen");
-        drop(input);
-        api.relay.wait_for_exit();
-        assert_advice("exited");
-        sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 7200000");
-        assert_advice("exited 2 h");
-    }
+    let sandbox = sandbox();
+    sandbox.enqueue_job("mail", "welcome", &[]);
+    sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 86400000");
+    let (api, input) = start(sandbox.command(&["engine"]), &request());
+    wait_until("the first heartbeat", || sandbox.json(&["relays"])[0]["report"]["is_worker"] == true);
+    let process = sandbox.json(&["relays"])[0]["relay"].as_str().unwrap().to_owned();
+    assert!(process.contains(&format!("-{}", std::process::id())), "{process}");
+    let assert_advice = |cause: &str| {
+        let reason = &sandbox.json(&["why"])[0];
+        let text = reason["text"].as_str().unwrap();
+        for words in ["Python worker mailer-", &process, cause, "Restart the worker"] {
+            assert!(text.contains(words), "{words:?} is missing in: {text}");
+        }
+        assert!(!reason.to_string().contains("outbox work "), "{reason}");
+    };
+    assert_advice("frozen");
+    drop(input);
+    api.relay.wait_for_exit();
+    assert_advice("exited");
+    sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 7200000");
+    assert_advice("exited 2 h");
 }
 
 #[test]
@@ -97,6 +93,7 @@ fn a_failed_start_is_reported_as_one_line_without_secrets() {
         ("/protocol", json!(2), "upgrade outbox"),
         ("/protocol", json!(null), "use `outbox run`"),
         ("/token", json!(""), "`token`"),
+        ("/worker", json!(null), "`worker`"),
         ("/config", json!("hunter2"), "`config`"),
         ("/config/store", json!({}), "store.url is missing"),
         ("/config/store/url", json!("sqlite://empty.db"), "has no outbox tables"),
@@ -124,6 +121,7 @@ fn an_engine_refuses_the_schedule_that_another_application_runs_in_another_queue
     let request_of = |application: &str, queue: &str| {
         let mut request = request();
         request["application"] = json!(application);
+        request["worker"]["name"] = json!(format!("{application}-{queue}"));
         request["config"]["workers"]["queues"] = json!([queue]);
         request["config"]["schedules"] = json!({"cleanup": {"cron": "0 3 * * *", "queue": queue}});
         request
