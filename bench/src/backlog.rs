@@ -52,26 +52,11 @@ SELECT CASE ?2 WHEN 0 THEN 'outbox-job' ELSE 'Order' END, coalesce(i * 7919 % nu
   'bench', json_object('n', i, 'pad', printf('%.*c', ?3, 'x'))
 FROM n";
 
-/// Inserts the workload's events in a single transaction.
-pub(crate) async fn insert(engine: Engine, url: &str, work: &Workload) -> Result<()> {
-    load(engine, url, work, INSERT_PENDING_POSTGRES, INSERT_PENDING_SQLITE).await
-}
-
 /// Inserts the workload's events, then runs a vacuum on PostgreSQL or a checkpoint on SQLite. Doing this
 /// maintenance now keeps it out of the measurement.
 pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<()> {
-    insert(engine, url, work).await?;
+    load(engine, url, work, INSERT_PENDING_POSTGRES, INSERT_PENDING_SQLITE).await?;
     maintain(engine, url).await
-}
-
-/// Registers the queue and turns its oldest `count` pending events into dead letters. Then maintains the table as in [`fill`].
-pub(crate) async fn fail_oldest(engine: Engine, url: &str, count: u32) -> Result<()> {
-    let sql = format!(
-        "INSERT INTO outbox_queues (queue) VALUES ('default') ON CONFLICT DO NOTHING;
-         UPDATE outbox_tasks SET status = 'FAILED', last_error = 'HTTP 42' || (seq % 3)
-         WHERE id IN (SELECT id FROM outbox_tasks WHERE settled_at IS NULL ORDER BY seq LIMIT {count})"
-    );
-    update(engine, url, sql).await
 }
 
 /// Gives every event the context of a trace that is not sampled. Then maintains the table as in [`fill`].

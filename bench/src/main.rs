@@ -2,18 +2,13 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod backlog;
-mod blocked;
-mod bulkhead;
-mod burst;
 mod cost;
 mod drain;
 mod engine;
 mod enqueue;
-mod failures;
 mod http_receiver;
 mod in_process;
 mod limits;
-mod operate;
 mod peers;
 mod pinned;
 mod producers;
@@ -25,7 +20,6 @@ mod sqlite_contention;
 mod steady;
 mod sustained;
 mod textbook;
-mod timed_relay;
 mod token;
 mod traffic;
 mod work;
@@ -104,34 +98,6 @@ enum Benchmark {
         #[arg(long, default_value_t = 60)]
         seconds: u64,
     },
-    /// Measure how a blocked key with many waiting events affects other keys.
-    Blocked {
-        /// The database engine.
-        engine: Engine,
-        #[command(flatten)]
-        work: Workload,
-    },
-    /// Measure throughput when some events fail their first attempt.
-    Failures {
-        /// The database engine.
-        engine: Engine,
-        #[command(flatten)]
-        work: Workload,
-        /// Fail the first attempt of every Nth event.
-        #[arg(long, default_value_t = 33)]
-        one_in: u64,
-    },
-    /// Measure delivery latency after many events are committed in one transaction.
-    Burst {
-        /// The database engine.
-        engine: Engine,
-        /// Number of events in the transaction.
-        #[arg(long, default_value_t = 50_000)]
-        rows: u32,
-        /// Number of runs.
-        #[arg(long, default_value_t = 5)]
-        runs: u32,
-    },
     /// Measure delivery latency and the relay's effect on producers under continuous load.
     Sustained {
         /// The database engine.
@@ -150,36 +116,6 @@ enum Benchmark {
         engine: Engine,
         #[command(flatten)]
         load: enqueue::application::Load,
-    },
-    /// Measure how long the diagnostic commands and the web console take on a large table.
-    Operate {
-        /// The database engine.
-        engine: Engine,
-        /// Number of events in the table.
-        #[arg(long, default_value_t = 2_000_000)]
-        rows: u32,
-        /// Number of runs.
-        #[arg(long, default_value_t = 5)]
-        runs: u32,
-    },
-    /// Compare a broker sink with the broker's client library, without a database.
-    Sink {
-        /// The broker to publish to.
-        broker: sinks::Kind,
-        #[command(flatten)]
-        work: Workload,
-    },
-    /// Compare the HTTP sink with a plain HTTP client, without a database.
-    Http {
-        #[command(flatten)]
-        work: Workload,
-    },
-    /// Measure a queue's throughput while another queue's sink is unavailable.
-    Bulkhead {
-        /// The database engine.
-        engine: Engine,
-        #[command(flatten)]
-        work: Workload,
     },
     /// Measure an application's commit latency on SQLite, with and without a busy relay.
     Beside {
@@ -215,16 +151,9 @@ async fn measure(benchmark: Benchmark) -> Result<Report> {
         Benchmark::Drain { engine, work, options } => drain::run(engine, work, options).await,
         Benchmark::Work { engine, options } => work::run(engine, options).await,
         Benchmark::Limits { engine, seconds } => limits::run(engine, seconds).await,
-        Benchmark::Blocked { engine, work } => blocked::run(engine, work).await,
-        Benchmark::Failures { engine, work, one_in } => failures::run(engine, work, one_in).await,
-        Benchmark::Burst { engine, rows, runs } => burst::run(engine, rows, runs).await,
         Benchmark::Sustained { engine, load } => sustained::run(engine, load).await,
         Benchmark::Pinned { load } => pinned::run(load).await,
         Benchmark::Enqueue { engine, load } => enqueue::run(engine, load).await,
-        Benchmark::Operate { engine, rows, runs } => operate::run(engine, rows, runs).await,
-        Benchmark::Sink { broker, work } => sinks::run(broker, work).await,
-        Benchmark::Http { work } => sinks::http::run(work).await,
-        Benchmark::Bulkhead { engine, work } => bulkhead::run(engine, work).await,
         Benchmark::Beside { work } => sqlite_contention::run(work).await,
     }
 }

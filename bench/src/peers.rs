@@ -1,11 +1,10 @@
 //! Builds and runs the programs in `bench/peers`, which drain the same backlog with third-party queue
 //! libraries.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::cost::{Cost, Meter};
 use crate::engine::Server;
@@ -15,12 +14,11 @@ use crate::workload::Workload;
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     name: String,
-    /// The executable, followed by its fixed arguments.
-    command: Vec<PathBuf>,
+    program: PathBuf,
 }
 
 impl Peer {
-    /// Builds the program in `bench/peers/<name>`.
+    /// Builds the Go program in `bench/peers/<name>`.
     pub(crate) fn build(name: &str) -> Result<Self> {
         let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
         let source = home.join(name);
@@ -28,12 +26,13 @@ impl Peer {
         let target = target()?.join(name);
         std::fs::create_dir_all(&target)?;
         eprintln!("building {name}");
-        let command = if source.join("go.mod").exists() {
-            build_go(name, &source, &target)?
-        } else {
-            build_node(name, &source, &target)?
-        };
-        Ok(Self { name: name.to_owned(), command })
+        let program = target.join(name);
+        let mut go = Command::new("go");
+        go.arg("build").arg("-o").arg(&program).arg(".").current_dir(source);
+        let status =
+            go.stdout(Stdio::null()).status().with_context(|| format!("starting Go to build {name}"))?;
+        ensure!(status.success(), "the build of {name} exited with {status}");
+        Ok(Self { name: name.to_owned(), program })
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -57,9 +56,8 @@ impl Peer {
 
     /// Runs the program's `fill` or `drain` subcommand and returns its standard output.
     fn run(&self, url: &str, work: &Workload, subcommand: &str) -> Result<String> {
-        let (program, arguments) = self.command.split_first().context("the peer's command is empty")?;
-        let mut command = Command::new(program);
-        command.args(arguments).arg(subcommand).env("DATABASE_URL", url).stderr(Stdio::inherit());
+        let mut command = Command::new(&self.program);
+        command.arg(subcommand).env("DATABASE_URL", url).stderr(Stdio::inherit());
         let numbers =
             [("ROWS", work.rows), ("PAYLOAD", work.payload), ("KEYS", work.keys), ("BATCH", work.batch)];
         command.envs(numbers.map(|(variable, number)| (variable, number.to_string())));
@@ -75,34 +73,4 @@ fn target() -> Result<PathBuf> {
     let target =
         exe.ancestors().nth(2).context("cannot find Cargo's target directory from the executable's path")?;
     Ok(target.join("bench/peers"))
-}
-
-fn build_go(name: &str, source: &Path, target: &Path) -> Result<Vec<PathBuf>> {
-    let program = target.join(name);
-    let mut go = Command::new("go");
-    go.arg("build").arg("-o").arg(&program).arg(".").current_dir(source);
-    run_build(&mut go, name, "Go")?;
-    Ok(vec![program])
-}
-
-fn build_node(name: &str, source: &Path, target: &Path) -> Result<Vec<PathBuf>> {
-    for file in ["package.json", "main.mjs"] {
-        std::fs::copy(source.join(file), target.join(file)).with_context(|| format!("copying {file}"))?;
-    }
-    let mut npm = Command::new("npm");
-    npm.args(["install", "--silent", "--no-audit", "--no-fund", "--no-package-lock", "--ignore-scripts"]);
-    run_build(npm.current_dir(target), name, "Node.js")?;
-    Ok(vec!["node".into(), target.join("main.mjs")])
-}
-
-fn run_build(build: &mut Command, name: &str, language: &str) -> Result<()> {
-    let program = build.get_program().display().to_string();
-    match build.stdout(Stdio::null()).status() {
-        Ok(status) => ensure!(status.success(), "the build of {name} exited with {status}"),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            bail!("cannot build {name}: {program} was not found; install {language}")
-        }
-        Err(error) => return Err(error).with_context(|| format!("starting {program}")),
-    }
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Generates events and times their delivery for the `sink` and `http` benchmarks.
+//! Generates events, and publishes them without a database.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -9,9 +9,7 @@ use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use outbox_sinks::{Answer, Message, Sink, SinkSpec};
 use outbox_store::{Event, Payload};
-use tokio::task::JoinSet;
 
-use crate::report::Report;
 use crate::workload::Workload;
 
 /// The number of concurrent batches, matching what the relay uses per queue.
@@ -64,30 +62,6 @@ impl Batches {
     }
 }
 
-pub(super) async fn time_sink(
-    sink: &Arc<dyn Sink>,
-    events: &Arc<Vec<Event>>,
-    work: &Workload,
-    destination: &str,
-) -> Result<Duration> {
-    let start = Instant::now();
-    let batches = Batches::new(events, work);
-    let mut tasks = JoinSet::new();
-    for _ in 0..BATCHES_IN_FLIGHT {
-        let (sink, batches, destination) = (Arc::clone(sink), batches.clone(), destination.to_owned());
-        tasks.spawn(async move {
-            while let Some(batch) = batches.next() {
-                publish(&*sink, batch, &destination).await?;
-            }
-            anyhow::Ok(())
-        });
-    }
-    for ended in tasks.join_all().await {
-        ended?;
-    }
-    Ok(start.elapsed())
-}
-
 pub(crate) async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str) -> Result<()> {
     let message = |event| Message {
         event,
@@ -101,29 +75,4 @@ pub(crate) async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str)
     let answers = sink.publish(&messages, tokio::time::Instant::now() + Duration::from_secs(60)).await;
     ensure!(answers.iter().all(Answer::is_acked), "the sink did not acknowledge every message");
     Ok(())
-}
-
-/// The throughput of the client library and of the sink, with one value per run.
-#[derive(Default)]
-pub(super) struct Runs {
-    baseline: Vec<f64>,
-    sink: Vec<f64>,
-}
-
-impl Runs {
-    pub(super) fn add(&mut self, work: &Workload, baseline: Duration, sink: Duration) {
-        self.baseline.push(f64::from(work.rows) / baseline.as_secs_f64());
-        self.sink.push(f64::from(work.rows) / sink.as_secs_f64());
-    }
-
-    pub(super) fn report(&self, name: &str, work: &Workload) -> Report {
-        let mut report = Report::new(format!(
-            "{name}: {} messages of {} B over {} keys, batch {}, {} runs",
-            work.rows, work.payload, work.keys, work.batch, work.runs
-        ));
-        report.line("client library", "messages/s", self.baseline.clone());
-        report.line("sink", "messages/s", self.sink.clone());
-        report.ratio("sink / client", &self.sink, &self.baseline);
-        report
-    }
 }

@@ -1,8 +1,6 @@
-//! The `sink` benchmark: measures a sink's overhead by publishing the same messages through the sink and
-//! directly through the broker's client library. No database is involved.
+//! Starts the brokers for `drain` and `traffic`, and measures each broker's client library as a baseline.
 
 pub(crate) mod harness;
-pub(crate) mod http;
 mod kafka;
 mod nats;
 mod rabbitmq;
@@ -23,8 +21,7 @@ use outbox_tests::brokers::rabbitmq::RabbitMq;
 use outbox_tests::brokers::redis::Redis;
 use serde_json::json;
 
-use self::harness::{Batches, Runs, event, events, publish, sink, time_sink};
-use crate::report::Report;
+use self::harness::{Batches, event, events, publish, sink};
 use crate::workload::Workload;
 
 /// The broker to benchmark.
@@ -137,23 +134,6 @@ impl Broker {
             Self::Sqs(_) => sqs::time_client(&url, events, destination).await,
         }
     }
-}
-
-pub(crate) async fn run(kind: Kind, work: Workload) -> Result<Report> {
-    let broker = Broker::start(kind)?;
-    let events = events(&work);
-    let sink = sink(broker.options())?;
-    let mut runs = Runs::default();
-    for run in 0..work.runs {
-        let [alone, through] = [format!("alone-{run}"), format!("sink-{run}")];
-        for destination in [&alone, &through] {
-            broker.create_destination(&*sink, &work, destination).await?;
-        }
-        let baseline = broker.time_client(&events, &work, &alone).await?;
-        runs.add(&work, baseline, time_sink(&sink, &events, &work, &through).await?);
-    }
-    sink.close().await;
-    Ok(runs.report(&format!("{kind:?}"), &work))
 }
 
 /// Measures the broker's client library as the baseline for one `drain` run. Returns the library's throughput
