@@ -105,7 +105,7 @@ pub(crate) fn nack(fields: &mut Fields) -> Result<JobReport, ApiError> {
 
 pub(crate) fn snooze(fields: &mut Fields) -> Result<JobReport, ApiError> {
     let (delay, reason) = (delay(fields)?, fields.optional("reason", "a string", string)?);
-    // The default must stay false, because released clients send a plain snooze for suspected poison jobs.
+    // The default is false, because workers requeue a suspected poison job with a plain snooze, which must keep its count.
     Ok(JobReport::snooze(delay, &reason.unwrap_or_default(), flag(fields, "reset_lost_count")?))
 }
 

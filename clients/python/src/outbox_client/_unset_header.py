@@ -1,6 +1,6 @@
 """The header in which a job definition records what the producer has not set.
 
-The payload cannot hold this, because a worker that predates the header takes every stored field as set.
+The payload cannot hold this, because a worker in another language takes every stored field as set.
 Stored jobs have the header, so its format can only gain keys.
 """
 
@@ -28,7 +28,7 @@ class Node(TypedDict, total=False):
 
 
 class Record(TypedDict, total=False):
-    # The job's type. An older worker can copy a job's headers to the jobs that it enqueues.
+    # The job's type. A worker in another language can copy a job's headers to the jobs that it enqueues.
     type: str
     # The whole payload was omitted, and JSON cannot represent the parameter's default.
     omitted: bool

@@ -39,7 +39,8 @@ export function fromKysely(tx: KyselyTransaction): Executor {
   };
   return {
     dialect,
-    // Older versions run the queries of a transaction that has ended, so the server's answer is better where there is one.
+    // Some versions of Kysely run the queries of a transaction that has ended, so the server's answer is better where
+    // there is one.
     inTransaction: dialect === "sqlite" ? tx.isTransaction : undefined,
     run: async (sql, values) => Number((await execute(sql, values)).numAffectedRows ?? 0),
     query: async (sql, values) => (await execute(sql, values)).rows as Row[],

@@ -89,7 +89,7 @@ pub async fn forget(
         );
     }
     let deleted = if is_empty && !is_in_use { delete_settled(store, queue).await? } else { 0 };
-    // An earlier release may have removed the queue and left its events.
+    // In a database of 0.1.0, `outbox forget` may have removed the queue and left its events.
     if stats.is_some() || deleted == 0 {
         require_known_queue(store, &view.configured, queue).await?;
         if !store.admin().forget_queue(queue).await? {

@@ -145,7 +145,7 @@ async fn inspect(store: &dyn AdoptionStore, adoption: &Adoption) -> (TableState,
     }
 }
 
-/// Reports a trigger that still works, but has faults that this release has corrected.
+/// Reports a trigger without the current version marker, which `outbox adopt` of 0.1.1 may have left in the database.
 fn outdated(adoption: &Adoption) -> Option<(TableState, Option<CommandLine>)> {
     let notice = "An earlier release created this table's trigger, which can miss a row that reuses an id or is changed \
                   before its commit. Adopt the table again to replace the trigger.";

@@ -14,7 +14,7 @@ use super::shell;
 pub(super) static GLOBAL_OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
 
 /// The start of every suggested command. A framework's command, such as `manage.py outbox`, passes its own, quoted for a shell.
-/// The variable starts with an underscore, because earlier releases warn about an unknown `OUTBOX_*` variable.
+/// The variable starts with an underscore, because `OUTBOX_*` variables are for users' settings.
 pub static PROGRAM: LazyLock<String> = LazyLock::new(|| {
     let program = std::env::var("_OUTBOX_PROGRAM").ok().filter(|program| is_copyable(program));
     program.unwrap_or_else(|| "outbox".to_owned())
@@ -93,7 +93,7 @@ impl CommandLine {
         let mut words = words.into_iter().skip_while(|word| word == ENCODED_FLAG);
         while let Some(word) = words.next() {
             match word.to_str() {
-                // Older versions recorded `--type -x`, where `-x` would be parsed as a flag. `Self::options`
+                // The audit log of 0.1.0 has `--type -x`, where `-x` would be parsed as a flag. `Self::options`
                 // rewrites the pair as `--type=-x`.
                 Some(flag @ ("--queue" | "--type" | "--key" | "--error" | "--to")) => {
                     self = self.options(&flag[2..], words.next());

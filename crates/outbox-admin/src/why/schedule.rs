@@ -95,7 +95,7 @@ fn ahead(schedule: &ScheduleView) -> Option<Reason> {
     let stored = schedule.stored.as_ref().filter(|_| schedule.state != ScheduleState::Paused)?;
     let (severity, text) = if since(stored.cursor(), schedule.now) >= LATE_THRESHOLD {
         let text = format!(
-            "The schedule has run up to {}, and waits for that time. Start a relay or worker of this release that has the schedule, and it continues from now.",
+            "The schedule has run up to {}, and waits for that time. Start a relay or worker that has the schedule, and it continues from now.",
             timestamp(stored.cursor())
         );
         (Severity::NeedsAttention, text)

@@ -161,7 +161,7 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         Symptom::IdleLine => {
             let title =
                 in_queue(format!("the deliveries for endpoint {} have not moved for {time}", row.key.0));
-            let text = "They wait for their turn, although the endpoint could take them. Check the relays' logs and versions, because release 5e9f2d13 does not send such deliveries. The command below makes them due.";
+            let text = "They wait for their turn, although the endpoint could take them. Check the relays' logs. The command below makes them due.";
             let command = CommandLine::for_change(ChangeKind::RetryNow).option("queue", queue);
             reason(ReasonCode::EndpointDelayed, title, text.to_owned(), command)
         }

@@ -16,7 +16,7 @@ use crate::config::ResolvedConfig;
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let mut relays = unless_blocked(&*store, RelayView::all(store.admin())).await?;
-    // Earlier releases list an engine as a relay, which stays in the JSON after it has stopped.
+    // The JSON lists a stopped engine like a stopped relay, so that scripts can read its last report.
     relays.retain(|relay| !relay.is_finished_worker() || format == Format::Json && relay.is_engine());
     store.close().await;
     match format {

@@ -181,7 +181,7 @@ fn print_list(
     shown.retain(|view| match args.format {
         _ if args.all => true,
         Format::Table => view.state != ScheduleState::Removed,
-        // Programs written for earlier releases expect only the configured schedules.
+        // Without `--all`, a script's result does not depend on the schedules of other applications.
         Format::Json => configured.contains_key(&view.name),
     });
     for view in &mut shown {

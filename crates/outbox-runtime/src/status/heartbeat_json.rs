@@ -57,7 +57,7 @@ pub struct RelayReport {
 #[serde(default)]
 #[non_exhaustive]
 pub struct ClientWorker {
-    /// Such as `Python`. The clients of earlier releases do not send it.
+    /// Such as `Python`. Heartbeats from before 0.1.2 lack it.
     pub language: Option<String>,
     /// The id of the worker's process.
     pub pid: u32,
@@ -92,25 +92,26 @@ pub struct QueueReport {
     /// The time of the last entry in `minutes`, in minutes since the Unix epoch.
     pub until: i64,
     /// A job queue's failed attempts in the last hour, by minute since the Unix epoch. They are not part of
-    /// [`Minute`], because earlier releases cannot read a longer one.
+    /// [`Minute`], because processes of 0.1.4 cannot read a longer one during a rolling upgrade.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failed_attempts: BTreeMap<i64, u64>,
     /// The workers and job statistics. Only a job queue has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobsReport>,
-    /// The `published` setting of a queue that has a sink. Older relays omit it.
+    /// The `published` setting of a queue that has a sink. Heartbeats from before 0.1.2 can lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub published: Option<Published>,
     /// The `alert_after_waiting` setting of a queue that has a sink.
     #[serde(with = "outbox_store::duration::optional", skip_serializing_if = "Option::is_none")]
     pub alert_after_waiting: Option<Duration>,
-    /// The seconds since the first report of the latest delivery. Older processes omit it.
+    /// The seconds since the first report of the latest delivery. Heartbeats from before 0.1.2 can lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     idle_seconds: Option<u64>,
     /// The seconds since the first and the latest report of a dead letter, counting only those after the latest delivery.
+    /// Only the JSON of `outbox relays` uses this.
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter_seconds: Option<(u64, u64)>,
-    /// The same for each of the first and the three latest of those dead letters. Older processes omit them.
+    /// The same for each of the first and the three latest of those dead letters.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     dead_letter_series: Vec<u64>,
     #[serde(skip)]
@@ -134,12 +135,11 @@ pub struct SinkReport {
     pub kind: String,
     /// The latest error, if the sink is unavailable.
     pub error: Option<String>,
-    /// The kind of `error`, such as `authentication`. Older relays omit it. It is a string so that a kind from
-    /// a later version does not make the report unreadable.
+    /// The kind of `error`, such as `authentication`. Heartbeats of 0.1.0 lack it. It is a string so that a kind
+    /// from a later version does not make the report unreadable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_kind: Option<String>,
-    /// The seconds until the earliest end of a pause that the sink or a destination has requested. Older
-    /// relays omit it.
+    /// The seconds until the earliest end of a pause that the sink or a destination has requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_seconds: Option<u64>,
     /// When the sink's availability last changed.
@@ -237,16 +237,12 @@ impl QueueReport {
 
     /// Returns the ages of the first and the latest dead letters since this process's latest delivery.
     pub(crate) fn dead_letter_ages(&self) -> Vec<Duration> {
-        let seconds = match (self.dead_letter_seconds, self.dead_letter_series.is_empty()) {
-            // An older process does not count them, so it may have had several.
-            (Some((first, last)), true) if first > last => &vec![first, last, last, last],
-            _ => &self.dead_letter_series,
-        };
-        seconds.iter().copied().map(Duration::from_secs).collect()
+        self.dead_letter_series.iter().copied().map(Duration::from_secs).collect()
     }
 
     /// Returns the least time that can have passed between the latest delivery and this report.
     pub(crate) fn idle_for(&self) -> Option<Duration> {
+        // This serves the heartbeats from before 0.1.2 that have no `idle_seconds`.
         let by_minute = || {
             let idle_minutes = self.minutes.iter().rev().take_while(|minute| minute.0 == 0).count();
             (self.delivered > 0).then(|| 60 * idle_minutes.saturating_sub(1) as u64)

@@ -21,10 +21,10 @@ pub struct JobsReport {
     pub types: BTreeMap<String, TypeReport>,
     /// The time from when a job was due until it was claimed.
     pub waits: DurationHistogram,
-    /// The latest runs of each worker. Older processes omit them.
+    /// The latest runs of each worker.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub recent_runs: BTreeMap<String, WorkerRuns>,
-    /// The seconds since this process's three latest acks of each type, rounded up. Older processes omit them.
+    /// The seconds since this process's three latest acks of each type, rounded up.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) ack_ages: BTreeMap<String, Vec<u64>>,
 }

@@ -17,7 +17,7 @@ use super::unsettled_count::UnsettledCount;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Observations {
-    /// The first ready row of each served queue that has one. Only release 5e9f2d13 and users of `outbox relays` read this.
+    /// The first ready row of each served queue that has one. It is published for the JSON of `outbox relays`.
     pub(crate) first_rows: BTreeMap<String, FirstRow>,
     /// The counts of each queue that has an old backlog.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -32,8 +32,7 @@ pub struct Observations {
     /// The endpoints of each queue, for commands whose role cannot read them. Processes do not copy these.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) endpoints: BTreeMap<String, EndpointSummary>,
-    /// For each queue that delivers to endpoints, the first row of the oldest line whose tenant has nothing in flight. Earlier
-    /// releases, which wake no lines, have no entry.
+    /// For each queue that delivers to endpoints, the first row of the oldest line whose tenant has nothing in flight.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) idle_lines: BTreeMap<String, Option<FirstRow>>,
 }
@@ -82,7 +81,8 @@ impl FirstRow {
 pub(crate) struct PendingRows {
     /// This is 1 for a table that has no pending rows, but fails the rest of the inspection.
     pub(crate) count: u64,
-    /// Whether the process could inspect the whole mapping. Rust workers and earlier releases only count pending rows.
+    /// Whether the process could inspect the whole mapping. Rust workers only count pending rows, and heartbeats from
+    /// before 0.1.2 lack this field.
     #[serde(default)]
     pub(crate) is_complete: bool,
     /// When the rows are due to be counted again.

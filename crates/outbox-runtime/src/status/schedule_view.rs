@@ -121,11 +121,8 @@ impl ScheduleView {
         let fires = !matches!(self.state, ScheduleState::Paused | ScheduleState::Removed);
         let Some(calendar) = calendar(&self.definition).filter(|_| fires) else { return Vec::new() };
         let Some(stored) = &self.stored else { return calendar.ticks_after(self.now).take(count).collect() };
-        // Release 722e7b8 waits for a cursor that is ahead of the clock. Later releases move it back.
-        let moves_back = self.processes.is_empty()
-            || self.processes.iter().any(|process| process.definition.version.is_some());
-        let start =
-            if stored.is_ahead_of(self.now) && moves_back { self.now } else { stored.cursor().max(self.now) };
+        // A process moves back a cursor that is ahead of the clock.
+        let start = if stored.is_ahead_of(self.now) { self.now } else { stored.cursor().max(self.now) };
         stored.ticks_after(&calendar, start).take(count).collect()
     }
 

@@ -53,11 +53,6 @@ containers:
       - name: OUTBOX_STORE__NAME
         value: {{ quote . }}
       {{- end }}
-      {{- if has "migrate" .args }}
-      {{- /* An older image would reject the flag --check-config, but only warns about this variable. */}}
-      - name: OUTBOX_CHECK_CONFIG
-        value: "true"
-      {{- end }}
       - name: OUTBOX_HTTP__LISTEN
         value: "[::]:{{ int $values.http.port }}"
       - name: OUTBOX_RELAY__SHUTDOWN_GRACE

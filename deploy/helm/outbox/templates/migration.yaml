@@ -57,6 +57,6 @@ spec:
     spec:
       restartPolicy: Never
       serviceAccountName: {{ quote $account }}
-      {{- include "outbox.pod" (dict "root" $ "shard" $shard "configMap" $name "args" (list "migrate" "up") "migrationUrlFrom" $shard.migrationUrlFrom) | nindent 6 }}
+      {{- include "outbox.pod" (dict "root" $ "shard" $shard "configMap" $name "args" (list "migrate" "up" "--check-config") "migrationUrlFrom" $shard.migrationUrlFrom) | nindent 6 }}
 {{- end }}
 {{- end }}
