@@ -2,7 +2,7 @@
 //!
 //! Claiming a batch takes one autocommit statement, and settling it takes another. The rows of a large claim are
 //! read in between. Each statement calls a database function. The migrations install these functions. The function
-//! names include a version, so that old and new relays can run side by side.
+//! names include a version, so that two releases can run side by side during an upgrade.
 //! `docs/internals/claim-protocol.md` describes the protocol.
 //!
 //! Applications can rely on [`Config`], [`PostgresOptions::from_url`] with the fields of its result, and

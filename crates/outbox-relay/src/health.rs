@@ -58,7 +58,7 @@ pub(crate) struct SinkError {
 
 /// The relay's health at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct Snapshot {
     /// The liveness of each background loop, by name.
     pub loops: BTreeMap<String, LoopHealth>,
@@ -70,7 +70,7 @@ pub struct Snapshot {
 
 /// The liveness of one background loop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct LoopHealth {
     /// Whether the loop has made progress within the last `allowance_seconds`.
     pub alive: bool,
@@ -82,7 +82,7 @@ pub struct LoopHealth {
 
 /// The availability of the database or a sink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct ComponentHealth {
     /// Whether the last operation or health check succeeded.
     pub up: bool,

@@ -23,7 +23,7 @@ const MAX_CLAIM_INTERVAL: Duration = Duration::from_secs(10);
 /// jitter.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct Backoff {
     /// The delay before the first retry, and before the first probe of an unavailable destination.
     #[serde(with = "outbox_store::duration")]
@@ -56,7 +56,7 @@ impl Backoff {
 /// The format in which an event's payload and metadata are placed in a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Envelope {
     /// The payload is the message body, and the metadata is in headers.
     #[default]
@@ -69,7 +69,7 @@ pub enum Envelope {
 
 /// The settings of one queue.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct QueueSettings {
     /// The queue's name and the settings that the store applies, such as batch size and retention.
     pub policy: Arc<QueuePolicy>,

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 /// The outcome of enqueueing an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Enqueued {
     /// The event was inserted with this id. The relay can deliver it once the transaction commits.
     ///

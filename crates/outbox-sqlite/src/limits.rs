@@ -111,11 +111,8 @@ pub(crate) fn admit(conn: &Connection, queue: &str, wanted: u64) -> Result<Admis
     }
     if let Some(limit) = limits.rate_limit {
         let bucket = TokenBucket::new(limit, limits.rate_burst);
-        // Older processes ignore the burst, and can spend the tokens of a default bucket. Forgiving that debt would let
-        // them exceed the rate.
-        let max_spent = bucket.capacity.max(TokenBucket::new(limit, None).capacity);
         // Even an empty bucket fills within this time. A longer time comes from a clock that was ahead.
-        let max_full_in = Duration::from_secs_f64(max_spent / bucket.rate);
+        let max_full_in = Duration::from_secs_f64(bucket.capacity / bucket.rate);
         if bucket_full_in > max_full_in {
             let full_at = rows::now(conn)? as f64 + max_full_in.as_secs_f64() * 1000.0;
             conn.execute(include_str!("sql/limits/limits_cap_bucket.sql"), params![queue, full_at])?;

@@ -343,7 +343,7 @@ pub struct Adoption {
     pub has_table: bool,
     /// Whether the trigger exists and is enabled.
     pub has_trigger: bool,
-    /// Whether the trigger lacks [`TRIGGER_VERSION`], because an earlier release created it.
+    /// Whether the trigger lacks [`TRIGGER_VERSION`], because a release up to 0.1.1 has created it.
     pub is_outdated: bool,
 }
 

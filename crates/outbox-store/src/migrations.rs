@@ -12,7 +12,7 @@ pub enum SchemaState {
         /// The newest migration that this binary includes.
         needed: i64,
     },
-    /// All required migrations are applied, and any newer ones are backward compatible.
+    /// All required migrations are applied, and none of any newer ones is breaking.
     Current {
         /// The newest migration applied to the database.
         applied: i64,

@@ -60,7 +60,7 @@ pub struct ScheduleRow {
     pub created_at: OffsetDateTime,
     /// The latest tick that was enqueued or skipped. It equals `created_at` until the first tick.
     pub last_tick: OffsetDateTime,
-    /// No tick up to this time remains to be fired. It is `None` if an earlier release has set `last_tick` since.
+    /// No tick up to this time remains to be fired. It is `None` if only `last_tick` was set since, with SQL or by 0.1.1.
     pub checked_until: Option<OffsetDateTime>,
     /// When an operator paused the schedule.
     pub paused_at: Option<OffsetDateTime>,

@@ -8,7 +8,7 @@ use crate::{Connection, ProcessedError, Transaction, connection::sealed::Handle,
 /// Whether an event arrived in order relative to other events of its aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "check whether the event is in order before applying it"]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Arrival {
     /// The event has the highest `seq` seen for its aggregate, and that `seq` has been recorded.
     InOrder,

@@ -21,7 +21,7 @@ pub const MAX_HORIZON: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// Whether this transaction is the first to process an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "check this outcome and skip the event if it is a duplicate"]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Outcome {
     /// The event has not been processed before. Apply it in this transaction.
     First,

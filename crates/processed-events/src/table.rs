@@ -13,7 +13,7 @@ const INDEX_SUFFIX: &str = "_processed_at";
 
 /// The database engine to generate SQL for. For MySQL, the tables have the method `mysql_sql` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Engine {
     /// PostgreSQL.
     Postgres,

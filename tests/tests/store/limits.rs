@@ -104,35 +104,6 @@ async fn rate_burst_sets_the_size_of_the_bucket() {
 }
 
 #[tokio::test]
-async fn an_older_process_that_declares_a_policy_removes_the_burst() {
-    on_each_engine(async |h| {
-        insert_keys(h, 5).await;
-        let rate_limit = Some(RateLimit::per_hour(1));
-        worker(h, |policy| (policy.rate_limit, policy.rate_burst) = (rate_limit, Some(3))).await;
-        let mut older = JobPolicy::default();
-        older.rate_limit = rate_limit;
-        h.sql(&format!("UPDATE outbox_queues SET job_policy = '{}'", older.to_json())).await;
-        if h.concurrent_writers() {
-            h.sql("SELECT outbox_set_limits_v1('default', NULL, 1, 3600)").await;
-        }
-        assert_eq!(Worker::declare(h.store().await, "default", &older).await.claim(5).await.len(), 1);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_small_burst_does_not_forgive_the_tokens_that_an_older_process_has_spent() {
-    let h = &SqliteHarness::new().await;
-    insert_keys(h, 1).await;
-    let rate_limit = Some(RateLimit::per_second(100));
-    let mut worker = worker(h, |policy| (policy.rate_limit, policy.rate_burst) = (rate_limit, Some(1))).await;
-    // This is lowered to the second that an older process can spend, however slow the test is.
-    h.sql("UPDATE outbox_limits SET bucket_full_at = unixepoch('subsec') * 1000 + 3600000").await;
-    let JobsClaimed::Limited(wait) = worker.try_claim(1, false).await else { panic!("expected no token") };
-    assert!((950..=951).contains(&wait.as_millis()), "{wait:?}");
-}
-
-#[tokio::test]
 async fn a_claim_reports_when_the_next_token_is_due() {
     for ordering in [Ordering::Key, Ordering::None] {
         on_each_engine(async |h| {

@@ -323,7 +323,7 @@ fn push_queue(
         alert_after_waiting: queue.alert_after_waiting.map(|time| time.0),
     };
     check_lease(name, &settings, problems);
-    // The default must not invalidate a configuration that was written for an earlier release.
+    // Users who have not set the interval must get no error about it.
     if loaded.is_set(&["queues", name, "claim_interval"].map(str::to_owned)) {
         problems.extend(check_claim_interval(name, settings.claim_interval).err());
         check_alert_time(name, &settings, problems);

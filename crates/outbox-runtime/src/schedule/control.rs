@@ -73,7 +73,7 @@ pub async fn run_now(store: &dyn ScheduleStore, name: &str) -> Result<NewRun, Co
     loop {
         let (mut stored, now) = read(store, name).await?;
         let schedule = stored.definition(store).await?;
-        // Without `checked_until`, release 722e7b8 has taken over, possibly with another definition.
+        // Without `checked_until`, the last tick did not come from the stored definition.
         let schedule =
             schedule.filter(|_| stored.row.checked_until.is_some()).ok_or(ControlError::Undefined)?;
         if schedule.options.overlap == Overlap::Skip && stored.has_unfinished_run() {

@@ -102,7 +102,7 @@ pub struct ScheduleSummary {
     pub timezone: String,
     /// The queue that receives the events.
     pub queue: String,
-    /// A hash of all settings. Release 722e7b8 reports none.
+    /// A hash of all settings. The stored heartbeats of 0.1.1 may have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }

@@ -153,7 +153,7 @@ impl Entry {
             Some((cursor, since)) => cursor == stored.cursor() && since.elapsed() >= ABANDONED_AFTER,
             None => !self.has_started && !stored.is_attended(round.now),
         };
-        // Without `checked_until`, an earlier release has already taken over.
+        // Without `checked_until`, the last tick did not come from that definition.
         if has_timed_out || stored.row.checked_until.is_none() {
             return Ok(true);
         }
@@ -164,10 +164,10 @@ impl Entry {
         Ok(Peers::read(round.store).await?.have_left(&self.schedule.name, other))
     }
 
-    /// Stores the first definition. An earlier release stored none, but its heartbeats show whether it had other times.
+    /// Stores the first definition. A database of 0.1.1 may have none, but its heartbeats show whether the times differed.
     async fn adopt(&self, round: &Round<'_>, stored: &mut StoredSchedule) -> Result<(), Unsaved> {
         let ValidSchedule { name, options, .. } = &self.schedule;
-        match round.peers_at_start.released_definition(name).cloned() {
+        match round.peers_at_start.unversioned_definition(name).cloned() {
             Some(ScheduleSummary { cron, timezone, .. })
                 if (&cron, &timezone) != (&options.cron, &options.timezone) =>
             {

@@ -19,12 +19,11 @@ pub(super) struct Peers(Vec<(RelayHeartbeat, Report)>);
 
 impl Peers {
     pub(super) async fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        let admin = store.admin();
         let parse = |process: RelayHeartbeat| {
             let report = serde_json::from_str(&process.report).unwrap_or_default();
             (process, report)
         };
-        Ok(Self(admin.relays().await?.into_iter().map(parse).collect()))
+        Ok(Self(store.admin().relays().await?.into_iter().map(parse).collect()))
     }
 
     fn with(&self, schedule: &str) -> impl Iterator<Item = (&RelayHeartbeat, &ScheduleSummary)> {
@@ -47,9 +46,9 @@ impl Peers {
         self.with(schedule).any(|(_, other)| other == definition) && self.have_left(schedule, definition)
     }
 
-    /// Returns the definition of the latest process of release 722e7b8.
-    pub(super) fn released_definition(&self, schedule: &str) -> Option<&ScheduleSummary> {
-        let released = self.with(schedule).filter(|(_, definition)| definition.version.is_none());
-        released.max_by_key(|(process, _)| process.started_at).map(|(_, definition)| definition)
+    /// Returns the latest definition without a version, as in the stored heartbeats of 0.1.1.
+    pub(super) fn unversioned_definition(&self, schedule: &str) -> Option<&ScheduleSummary> {
+        let unversioned = self.with(schedule).filter(|(_, definition)| definition.version.is_none());
+        unversioned.max_by_key(|(process, _)| process.started_at).map(|(_, definition)| definition)
     }
 }

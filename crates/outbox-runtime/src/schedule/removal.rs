@@ -48,7 +48,7 @@ impl Source {
         *id == self.id || (state.source_base.is_some() && state.source_base == self.base_for(id))
     }
 
-    /// Ties the base to an id, because an earlier release replaces a schedule's source and keeps its base.
+    /// Ties the base to an id, so that a stored base never counts for another source.
     fn base_for(&self, id: &str) -> Option<String> {
         self.base_id.as_ref().map(|base| format!("{base}/{id}"))
     }

@@ -61,7 +61,7 @@ impl Snapshot {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct State {
-    /// The definition that is in force. It is `None` if only earlier releases have run the schedule.
+    /// The definition that is in force. A new schedule has none, and neither may one that 0.1.1 has stored.
     pub definition: Option<ScheduleSummary>,
     /// When that definition came into force.
     #[serde(with = "rfc3339::option")]
@@ -194,7 +194,7 @@ impl StoredSchedule {
 
     /// Gives up the ticks up to `time` that have not been fired.
     pub(super) fn advance_to(&mut self, time: OffsetDateTime) {
-        // Setting `checked_until` would make processes of release 722e7b8 wait.
+        // Setting `checked_until` would vouch for the stored definition.
         let cursor = self.row.checked_until.as_mut().unwrap_or(&mut self.row.last_tick);
         *cursor = time.max(*cursor);
     }
@@ -217,7 +217,7 @@ impl StoredSchedule {
     ) -> Result<(), Unsaved> {
         let runs = store.schedule_runs(&self.row.name, u32::MAX).await?;
         let ticks = runs.iter().filter(|run| !run.is_manual).map(|run| run.scheduled_at);
-        // Release 722e7b8 records no runs, so only its last tick is known.
+        // A database of 0.1.1 may have no runs, so that only the last tick is known.
         let ticks = Vec::from_iter(ticks.chain(self.last_tick()).collect::<BTreeSet<_>>());
         let (past, future) = ticks.split_at(ticks.partition_point(|tick| *tick <= now));
         self.state.rewound_from.push(self.cursor().unix_timestamp());

@@ -263,7 +263,7 @@ fn reports<'p>(
 /// Returns the least time that can have passed since the latest success, according to the heartbeats.
 fn since_reported_success(processes: &[RelayView], queue: &str) -> Option<Duration> {
     let since = |process: &RelayView| {
-        // A relay that predates heartbeats is known only from its claims, and may be delivering any queue.
+        // A relay that cannot write its heartbeat is known only from its claims, and may be delivering any queue.
         if process.heartbeat.version.is_none() {
             return process.is_alive().then_some(Duration::ZERO);
         }

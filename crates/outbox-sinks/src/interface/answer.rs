@@ -12,7 +12,7 @@ use crate::interface::{ErrorKind, Message, Report, SendError, SendResult};
 
 /// The cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Cause {
     /// The message can never be delivered. The event becomes a dead letter immediately.
     Message,
@@ -41,7 +41,7 @@ impl Cause {
 
 /// The details of a failed send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct Refusal {
     /// The cause of the failure.
     pub cause: Cause,
@@ -55,7 +55,7 @@ pub struct Refusal {
 
 /// The result of [`Sink::publish`](crate::Sink::publish) for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
+#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
 pub enum Answer {
     /// The sink durably accepted the message.
     Acked {

@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 
 /// An event that has been routed and encoded for a sink.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct Message<'a> {
     /// The outbox row that this message was built from.
     pub event: &'a Event,

@@ -29,7 +29,6 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The configuration of the file sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// The file to append to. The sink creates the file if necessary, but the directory must exist.
     pub path: PathBuf,

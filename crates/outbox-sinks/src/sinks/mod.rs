@@ -1,4 +1,5 @@
 //! The built-in sinks. `registry.rs` lists their types. The public modules are for tests.
+#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "these modules are internal")]
 
 #[cfg(feature = "_aws")]
 pub(crate) mod aws;

@@ -24,7 +24,6 @@ const CHUNK_BYTES: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
 /// The configuration of the stdout sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {}
 
 impl Config {

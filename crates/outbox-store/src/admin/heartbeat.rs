@@ -9,8 +9,7 @@ use time::OffsetDateTime;
 pub struct RelayHeartbeat {
     /// The relay's name.
     pub relay: String,
-    /// The relay's version. `None` if the relay has claimed events but has written no heartbeat. Older
-    /// releases do not write heartbeats.
+    /// The relay's version. `None` if the relay has claimed events but has written no heartbeat.
     pub version: Option<String>,
     /// The host that the relay runs on.
     pub host: String,

@@ -102,8 +102,7 @@ pub mod or_forever {
         Ok(deserializer.deserialize_str(visitor)?.unwrap_or(FOREVER))
     }
 
-    /// Serializes a duration, or `"forever"`. Older versions cannot read that word, so do not use this for
-    /// values that are stored in the database.
+    /// Serializes a duration, or `"forever"`. Stored policies do not use that word.
     ///
     /// # Errors
     ///

@@ -16,7 +16,7 @@ use crate::pipeline::state::{Queue, Shared};
 
 /// The result of [`Relay::run_once`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
+#[expect(clippy::exhaustive_structs, reason = "applications write or match it in full")]
 pub struct Drained {
     /// The queues that could not be drained because their sink is unavailable or their configuration is invalid, as
     /// `(queue, sink)` name pairs.

@@ -131,7 +131,7 @@ impl Field {
     }
 
     /// Rewrites `5/15` as `5-59/15`. Returns `None` for a step that is longer than a time field, such as `*/90`.
-    /// The other fields must accept such steps, because earlier releases do.
+    /// The other fields accept such steps, which select only their first value.
     fn standard_item(self, item: &str) -> Option<String> {
         match self.step(item) {
             Some(step) if self.is_time() && step.size > self.period() => None,

@@ -20,7 +20,6 @@ pub type Script = Box<dyn FnMut(&Delivery) -> Reply + Send>;
 
 /// A received message and the script's reply to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Recorded {
     /// The message.
     pub delivery: Delivery,

@@ -33,7 +33,6 @@ use wire::WireReply;
 /// The configuration of the scripted sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// `host:port` of the controller.
     pub address: String,

@@ -11,7 +11,6 @@ use crate::interface::{ErrorKind, Message, SendResult};
 
 /// One message as a relay sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Delivery {
     /// The request number. The controller's reply carries the same number.
     pub number: u64,
@@ -60,7 +59,6 @@ impl Delivery {
 
 /// The result that a script chooses for a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Reply {
     /// Delivered and acknowledged.
     Ack,

@@ -103,7 +103,7 @@ struct ListedKey {
     index: usize,
     /// The seq from which the key has parked jobs.
     follow_from: i64,
-    /// `None` if an ordered queue or an earlier release has listed the key.
+    /// `None` if an ordered queue has listed the key, or the row is from before 0.1.2.
     round: Option<Round>,
 }
 

@@ -364,8 +364,8 @@ fn move_turn_to_front(candidates: &[Candidate], claimable: &mut [usize], limits:
 
 /// Returns the ready rows of the keys that have more rows than one claim takes.
 ///
-/// This includes rows that are in flight or about to be claimed. A relay of an earlier release would let parked
-/// rows overtake those if they stayed ready and were requeued.
+/// This includes rows that are in flight or about to be claimed. If they are requeued, they are then parked ahead
+/// of their key's other rows.
 fn backlog(candidates: &[Candidate], keys: &[KeyState], limits: BatchLimits) -> Vec<usize> {
     let mut key_rows = vec![0; keys.len()];
     candidates.iter().for_each(|row| key_rows[row.key] += 1);

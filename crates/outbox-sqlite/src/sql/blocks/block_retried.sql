@@ -1,5 +1,5 @@
 -- Adds the missing outbox_blocked_keys entries for the retried rows in the JSON array ?1. An entry is missing if the row was retried
--- while the queue was unordered, or if an older relay version requeued the row.
+-- while the queue was unordered, and in data that 0.1.0 has stored.
 INSERT INTO _outbox_changed_keys
 SELECT queue, aggregate_type, aggregate_id, min(seq)
 FROM json_each(?1) CROSS JOIN outbox_tasks AS t ON seq = value

@@ -1,5 +1,5 @@
--- Lists the relays seen in the last day. Older relay versions send no heartbeat, so they are found through
--- their claims instead. That includes relays that were downgraded. ?1 is the current time.
+-- Lists the relays seen in the last day. A relay that cannot write its heartbeat is found through its claims
+-- instead. ?1 is the current time.
 -- Omits workers that stopped more than an hour ago, because a cron job can leave one such row per minute. The latest
 -- engines among them remain, so that the advice for their queues is still to restart a Python or Node worker.
 SELECT relay, version, host, started_at, ?1 - seen_at, stopped_at IS NOT NULL, report
