@@ -20,18 +20,18 @@
 //! An embedded relay logs through `tracing` and records metrics through the `metrics` crate. To serve the
 //! health and metrics endpoints, pass [`Relay::health`] to [`http::serve`].
 
-pub mod cli;
+mod cli;
 mod config;
 mod debezium;
 mod encode;
 mod endpoint_feed;
 pub mod health;
 pub mod http;
-pub mod logging;
-pub mod metrics;
+mod logging;
+mod metrics;
 mod pipeline;
 mod program;
-pub mod route;
+mod route;
 pub mod settings;
 mod stores;
 mod text;

@@ -16,21 +16,15 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[expect(clippy::exhaustive_enums, reason = "applications write or match it in full")]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Human-readable text, with colours on a terminal.
     Human,
     /// One JSON object per line.
     Json,
 }
 
-/// Installs the global log subscriber. `RUST_LOG` overrides `level`.
-pub fn init(format: LogFormat, level: LevelFilter) {
-    init_without(format, level, None);
-}
-
-/// Like [`init`], but can also disable one log target.
-pub(crate) fn init_without(format: LogFormat, level: LevelFilter, target: Option<&str>) {
+/// Installs the global log subscriber, without the log target `target`. `RUST_LOG` overrides `level`.
+pub(crate) fn init(format: LogFormat, level: LevelFilter, target: Option<&str>) {
     let filter = EnvFilter::builder().with_default_directive(level.into()).from_env_lossy();
     let registry = tracing_subscriber::registry().with(disable(silence_clients(filter), target.iter()));
     // This fails only if a subscriber is already installed, as when a test runs several commands in one

@@ -193,7 +193,7 @@ const METRICS: &[(Kind, &str, &str)] = &[
 
 /// Registers the help text of every metric with the recorder. A relay calls this when it starts, and calling
 /// it again is harmless.
-pub fn describe() {
+pub(crate) fn describe() {
     for &(kind, name, help) in METRICS {
         match kind {
             Kind::Counter => describe_counter!(name, help),

@@ -9,9 +9,6 @@ use outbox_store::Event;
 
 pub(crate) use self::mistakes::Mistake;
 
-/// The event fields that a template can use.
-pub const FIELDS: &[&str] = fields::NAMES;
-
 const TEMPLATE: &str = "destination";
 
 /// The variable that holds `store.name`.
@@ -19,7 +16,7 @@ const STORE: &str = "store";
 
 /// A compiled destination template.
 #[derive(Debug)]
-pub struct DestinationTemplate {
+pub(crate) struct DestinationTemplate {
     /// The constant destination, if the template contains no expressions.
     fixed: Option<String>,
     environment: Environment<'static>,
@@ -30,7 +27,7 @@ impl DestinationTemplate {
     ///
     /// # Errors
     /// Returns a one-line message if the template has a syntax error or uses an unknown field or filter.
-    pub fn parse(source: &str) -> Result<Self, String> {
+    pub(crate) fn parse(source: &str) -> Result<Self, String> {
         Self::for_store(source, None)
     }
 
@@ -50,7 +47,7 @@ impl DestinationTemplate {
                 .undeclared_variables(false)
                 .into_iter()
                 .filter(|name| {
-                    !FIELDS.contains(&name.as_str())
+                    !fields::NAMES.contains(&name.as_str())
                         && environment.globals().all(|(global, _)| global != name)
                 })
                 .collect();
@@ -61,7 +58,7 @@ impl DestinationTemplate {
                 ));
             }
             if let Some(name) = unknown.first() {
-                return Err(format!("template {}", unknown_field(source, name, FIELDS)));
+                return Err(format!("template {}", unknown_field(source, name, fields::NAMES)));
             }
             let is_fixed = !["{{", "{%", "{#"].iter().any(|mark| source.contains(mark));
             is_fixed.then(|| source.to_owned())
@@ -83,7 +80,7 @@ impl DestinationTemplate {
     ///
     /// # Errors
     /// Returns a one-line message if rendering fails or produces an empty string.
-    pub fn render(&self, queue: &str, event: &Event) -> Result<String, String> {
+    pub(crate) fn render(&self, queue: &str, event: &Event) -> Result<String, String> {
         if let Some(fixed) = &self.fixed {
             return Ok(fixed.clone());
         }

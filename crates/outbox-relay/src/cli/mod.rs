@@ -70,7 +70,7 @@ use out::Format;
 const BLOCKING_TASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses the command line, runs the command and returns its exit code.
-pub fn main() -> ExitCode {
+pub(crate) fn main() -> ExitCode {
     outbox_sinks::install_crypto_provider();
     let mut cli = Cli::from_environment();
     let is_engine = matches!(cli.command, Command::Engine);
@@ -78,7 +78,7 @@ pub fn main() -> ExitCode {
         cli.log = LogFormat::Json;
     }
     // The engine's client logs its failed jobs itself, with their stack traces.
-    logging::init_without(cli.log, level(&cli.command), is_engine.then_some(RETRY_LOG_TARGET));
+    logging::init(cli.log, level(&cli.command), is_engine.then_some(RETRY_LOG_TARGET));
     // This is dropped last, so that it also flushes the final error.
     let _background_log = match is_long_running(&cli.command).then(BackgroundLog::start).transpose() {
         Ok(log) => log,

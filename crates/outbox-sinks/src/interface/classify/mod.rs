@@ -164,7 +164,6 @@ pub struct Classifier {
 }
 
 /// What the relay knows about a batch, in addition to its reports.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct BatchFacts {
@@ -246,21 +245,18 @@ impl Classifier {
     }
 
     /// Records messages that were accepted while the rest of their batch is still in flight.
-    #[doc(hidden)]
     pub fn record_accepted(&mut self, batch: &[Message<'_>], accepted: &[(usize, Report)]) {
         self.shared_checks.record(accepted.iter().map(|(_, report)| report));
         self.remember_accepted(accepted.iter().map(|(index, report)| (&batch[*index], report)));
     }
 
     /// Returns whether every destination that was tried has failed, but they were too few to prove an outage.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_be_outage(&self) -> bool {
         self.may_be_outage
     }
 
     /// Classifies a batch like [`Classifier::judge`], with additional evidence.
-    #[doc(hidden)]
     pub fn classify(
         &mut self,
         batch: &[Message<'_>],
