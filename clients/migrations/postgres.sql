@@ -9,14 +9,14 @@ declare
   v_migrations cursor (applied bigint[]) for select * from (values
     (null::bigint, null::text, null::boolean, null::text, null::text)
     , (1, '0001_outbox', true, v_tables, $outbox_sql${include migrations/postgres/0001_outbox.sql}$outbox_sql$)
-    , (2, '0002_claim', false, v_tables, $outbox_sql${include migrations/postgres/0002_claim.sql}$outbox_sql$)
-    , (3, '0003_claim_unordered', false, v_tables, $outbox_sql${include migrations/postgres/0003_claim_unordered.sql}$outbox_sql$)
-    , (4, '0004_settle', false, v_tables, $outbox_sql${include migrations/postgres/0004_settle.sql}$outbox_sql$)
-    , (5, '0005_sweep', false, v_tables, $outbox_sql${include migrations/postgres/0005_sweep.sql}$outbox_sql$)
-    , (6, '0006_operate', false, v_tables, $outbox_sql${include migrations/postgres/0006_operate.sql}$outbox_sql$)
-    , (7, '0007_enqueue', false, v_tables, $outbox_sql${include migrations/postgres/0007_enqueue.sql}$outbox_sql$)
-    , (8, '0008_wake_up', false, v_tables, $outbox_sql${include migrations/postgres/0008_wake_up.sql}$outbox_sql$)
-    , (9, '0009_guard', false, v_tables, $outbox_sql${include migrations/postgres/0009_guard.sql}$outbox_sql$)
+    , (2, '0002_functions', false, '', null)
+    , (3, '0003_functions', false, '', null)
+    , (4, '0004_functions', false, '', null)
+    , (5, '0005_functions', false, '', null)
+    , (6, '0006_functions', false, '', null)
+    , (7, '0007_functions', false, '', null)
+    , (8, '0008_functions', false, '', null)
+    , (9, '0009_functions', false, '', null)
     , (10, '0010_functions', false, '', null)
     , (11, '0011_functions', false, '', null)
     , (12, '0012_functions', false, '', null)
@@ -82,6 +82,8 @@ declare
     , (72, '0072_forms', false, '', $outbox_sql${include migrations/postgres/0072_forms.sql}$outbox_sql$)
     , (73, '0073_failed_at', false, 'outbox_tasks', $outbox_sql${include clients/migrations/0073_failed_at.sql}$outbox_sql$)
     , (74, '0074_functions', false, '', null)
+    , (75, '0075_unused_functions', false, '', $outbox_sql${include migrations/postgres/0075_unused_functions.sql}$outbox_sql$)
+    , (76, '0076_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

@@ -98,7 +98,7 @@ async fn check_prints_grants_for_missing_privileges() -> Result<()> {
     // An upgrade leaves the earlier signatures of helpers behind.
     sql(&mut db, "CREATE FUNCTION outbox_claim_scan_v1(text) RETURNS void LANGUAGE sql AS ''").await?;
     sql(&mut db, "REVOKE ALL ON FUNCTION outbox_claim_scan_v1(text) FROM public").await?;
-    let output = cli.fails(&["check", "--format", "json"], &["GRANT EXECUTE", "outbox_claim_v1"])?;
+    let output = cli.fails(&["check", "--format", "json"], &["GRANT EXECUTE", "outbox_claim_v4"])?;
     let findings: Vec<serde_json::Value> = serde_json::from_str(&output).with_context(|| output.clone())?;
     let mut granted = 0;
     for finding in &findings {

@@ -32,7 +32,6 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
             [
                 "outbox_ack",
                 "outbox_action_events_v1",
-                "outbox_actions_v1",
                 "outbox_actions_v2",
                 "outbox_ages_v1",
                 "outbox_attempts_v1",
@@ -45,7 +44,6 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_relays_v1",
                 "outbox_replayed_events_v1",
                 "outbox_schedule_runs_v1",
-                "outbox_schedules_v1",
                 "outbox_schedules_v2",
                 "outbox_selected_events_v1",
                 "outbox_snoozes_v1",

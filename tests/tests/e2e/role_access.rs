@@ -4,7 +4,6 @@
 use anyhow::{Context, Result, ensure};
 use outbox_tests::cli::{Cli, connect, sql};
 use outbox_tests::grants::{documented_grants, unprivileged_role};
-use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 /// Gives every view and function something to reveal or to do.
@@ -254,24 +253,5 @@ async fn check_reports_that_it_cannot_look_for_exposed_tables() -> Result<()> {
     sql(&mut db, "revoke select on pg_roles from public").await?;
     let note = findings(&cli, "database setup")?.concat();
     ensure!(note.contains("cannot check") && note.contains("pg_roles"), "{note:?}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_does_not_lock_out_a_running_relay() -> Result<()> {
-    let (mut db, role, _) = unprivileged_role().await?;
-    let url = shared().url(role.trim_start_matches("relay_"));
-    // Without this function, the next migration introduces the checks of row-level security.
-    let setup = format!(
-        "{}; {SECURE_ALL_TABLES}; create policy p on outbox_tasks using (current_user = '{role}');
-         drop function outbox_has_all_rows",
-        documented_grants(&role)?
-    );
-    sql(&mut db, &setup).await?;
-    let _relay = connect(&format!("{url}?user={role}&application_name=outbox")).await?;
-    let owner = Cli::new(&format!("url = \"{url}\""))?;
-    owner.fails(&["migrate", "up"], &[&role, "(policies:", "BYPASSRLS"])?;
-    sql(&mut db, &format!("alter policy p on outbox_tasks to {role} using (true)")).await?;
-    ensure!(owner.succeeds(&["migrate", "up"])?.contains("applied"));
     Ok(())
 }

@@ -130,7 +130,9 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
     let bad = r"convert_from('\x5c81', 'WIN1252')";
     insert(&mut fixture, "skip", "lost", "event_type", bad).await?;
     fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('skip')").await?;
-    fixture.execute("SELECT count(*) FROM outbox_claim_v1('skip', 1, 'r', 0, 1, 100, false, 0, '-infinity', '{}', '{}', '{}', 0, false, 1)").await?;
+    let claim = "SELECT outcome FROM outbox_claim_v4('skip', true, false, false, 1, 'r', 0, 'ready', 1, 1, 1, 100, false,
+        NULL, 0, '-infinity', 0, '{}', '{}', '{}', '{}', 0)";
+    fixture.execute(claim).await?;
     // Insert more delayed events than the sweep reads at once, so that the sweep has to resume from a key
     // that cannot be converted to UTF-8.
     fixture

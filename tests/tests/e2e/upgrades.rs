@@ -14,7 +14,7 @@ const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) va
 const IS_MIGRATING: &str = "exists (select from pg_stat_activity where datname = current_database() \
                             and wait_event in ('PgSleep', 'relation'))";
 
-/// A database with the first release's schema, owned by an ordinary role. Another role has a transaction open
+/// A database with the schema of the first migration, owned by an ordinary role. Another role has a transaction open
 /// in it.
 struct BusyDatabase {
     owner_url: String,
@@ -32,9 +32,9 @@ impl BusyDatabase {
         let script = migrations_sql("public")?;
         // Limit the script's list of migrations.
         let (start, end) = script.split_once("version is not null and").context("the script has changed")?;
-        let first_release = format!("{start}version <= 8 and{end}");
+        let first_migration = format!("{start}version = 1 and{end}");
         sql(&mut admin, &format!("create role {owner} login; grant all on schema public to {owner}")).await?;
-        sql(&mut admin, &format!("set role {owner}; {first_release} reset role")).await?;
+        sql(&mut admin, &format!("set role {owner}; {first_migration} reset role")).await?;
         sql(&mut admin, "set lock_timeout = '20s'").await?;
         let application_pid =
             sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut application).await?;
@@ -78,7 +78,7 @@ async fn migrate_up_waits_without_blocking_or_aborting_the_application() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_migration_script_waits_without_blocking_the_application() -> Result<()> {
     let mut database = BusyDatabase::new(shared(), "select from outbox_tasks").await?;
-    let (url, script) = (database.owner_url.clone(), migrations_sql_after("public", 8)?);
+    let (url, script) = (database.owner_url.clone(), migrations_sql_after("public", 1)?);
     let migration = tokio::task::spawn_blocking(move || psql(&url, &script));
     until_true(&mut database.admin, IS_MIGRATING).await?;
     database.keep_writing().await?;
@@ -109,7 +109,7 @@ async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
         sql(&mut database.admin, INSERT).await?;
     }
     database.keep_writing().await?;
-    ensure!(database.cli.succeeds(&["migrate", "up"])?.contains("\napplied 9"));
+    ensure!(database.cli.succeeds(&["migrate", "up"])?.contains("\napplied 13"));
     Ok(())
 }
 

@@ -99,14 +99,13 @@ async fn a_sweep_recovers_a_retry_whose_due_time_now_lies_in_the_future() {
 async fn a_scan_cursor_from_the_future_skips_no_due_row() {
     on_each_postgres(async |h| {
         h.store().await.register_queues(&["ordered", "unordered"]).await.unwrap();
-        for (token, queue, function, more_arguments) in
-            [(1, "ordered", "outbox_claim_v1", ", 0, false, 100"), (2, "unordered", "outbox_claim_unordered_v1", "")]
-        {
+        for (token, queue, is_ordered) in [(1, "ordered", true), (2, "unordered", false)] {
             let seqs = insert(h, &[row("A", "A1").queue(queue).when(When::In(Duration::from_hours(1)))]).await;
             h.make_due(&seqs).await;
             let claim = format!(
-                "SELECT event_event_type FROM {function}('{queue}', {token}, 'relay', 60000, 100, 1000000, false, 1,
-                     now() + '1 day', '{{}}', '{{}}', '{{}}'{more_arguments}) WHERE event_id IS NOT NULL"
+                "SELECT event_event_type FROM outbox_claim_v4('{queue}', {is_ordered}, false, false, {token}, 'relay', 60000,
+                     'ready', 100, 100, 100, 1000000, false, outbox_cursor_epoch_v1(), 1, now() + '1 day', 0, '{{}}', '{{}}',
+                     '{{}}', '{{}}', 0), outbox_read_claim_v1({token}, locations, NULL)"
             );
             assert_eq!(h.texts(&claim).await, ["A1"], "{queue}");
         }

@@ -108,10 +108,10 @@ async fn a_copy_of_the_schema_is_migrated_and_delivers() {
 async fn a_copy_without_functions_is_rejected() {
     let h = PostgresHarness::new(shared()).await;
     let url = schema_only(h.url()).await;
-    run(&url, "drop function outbox_wake_up").await;
+    run(&url, "drop function outbox_xid_first cascade").await;
     let error =
         store(&url).await.migrate().await.expect_err("migrating without a required function should fail");
-    assert!(matches!(&error, StoreError::Unfit(text) if text.contains("outbox_wake_up")), "{error}");
+    assert!(matches!(&error, StoreError::Unfit(text) if text.contains("outbox_xid_first")), "{error}");
     assert!(!error.to_string().contains("drop"), "{error}");
 }
 

@@ -11,7 +11,7 @@ use outbox_store::{ClaimLimits, Claimed, JobPolicy, Ordering, QueuePolicy, RateL
 use outbox_tests::contract::{Harness, Relay, StoreExt, insert, labels, published, retry, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
-use crate::engines::{on_each_engine, on_each_postgres};
+use crate::engines::on_each_engine;
 use crate::jobs::worker::{ACK, Worker};
 
 async fn insert_keys(h: &dyn SqlHarness, count: usize) {
@@ -101,6 +101,18 @@ async fn rate_burst_sets_the_size_of_the_bucket() {
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn on_sqlite_a_policy_that_is_stored_without_a_burst_removes_the_burst() {
+    let h = &SqliteHarness::new().await;
+    insert_keys(h, 5).await;
+    let rate_limit = Some(RateLimit::per_hour(1));
+    worker(h, |policy| (policy.rate_limit, policy.rate_burst) = (rate_limit, Some(3))).await;
+    let mut stored = JobPolicy::default();
+    stored.rate_limit = rate_limit;
+    h.sql(&format!("UPDATE outbox_queues SET job_policy = '{}'", stored.to_json())).await;
+    assert_eq!(Worker::declare(h.store().await, "default", &stored).await.claim(5).await.len(), 1);
 }
 
 #[tokio::test]
@@ -214,26 +226,6 @@ async fn a_queue_at_its_limit_is_limited_only_while_jobs_are_due() {
         assert!(matches!(worker.try_claim(1, false).await, JobsClaimed::Limited(Duration::ZERO)));
         worker.report(token, ACK).await;
         worker.expect(["B1"]).await;
-    })
-    .await;
-}
-
-/// Released relays know nothing about limits, but they claim through this function.
-#[tokio::test]
-async fn the_released_claim_function_obeys_limits() {
-    on_each_postgres(async |h| {
-        let store = h.store().await;
-        store.register_queues(&["default"]).await.unwrap();
-        store.set_limits("default", QueueLimits::new(Some(2), None)).await.unwrap();
-        insert_keys(h, 5).await;
-        for (token, expected) in [(1, &["Rows", "event", "event"][..]), (2, &["Held"])] {
-            let claim = format!(
-                "SELECT CASE WHEN event_id IS NULL THEN outcome ELSE 'event' END
-                 FROM outbox_claim_v1('default', {token}, 'old', 60000, 100, 1000000, false, 0, '-infinity',
-                     '{{}}', '{{}}', '{{}}', 0, false, 100)"
-            );
-            assert_eq!(h.texts(&claim).await, expected);
-        }
     })
     .await;
 }

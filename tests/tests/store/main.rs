@@ -44,7 +44,6 @@ mod postgres;
 mod processed;
 mod protocol;
 mod released;
-mod released_claims;
 mod repairs;
 mod retention;
 mod reused_ids;

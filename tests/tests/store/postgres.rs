@@ -11,25 +11,15 @@ use outbox_store::{
     Claim, Claimed, Published, QueuePolicy, SchemaState, Settled, Store, StoreError, Verdict,
 };
 use outbox_tests::contract::{Harness, NewRow, StoreExt, insert, row};
+use outbox_tests::fixture::Engine;
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{shared, until_true};
 use outbox_tests::proxy::{Condition, Proxy};
+use outbox_tests::released::{RELEASES, restore};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use uuid::Uuid;
 
 use super::pages::vacuum;
-
-/// The migrations of the first release.
-const FIRST_RELEASE_MIGRATIONS: [&str; 8] = [
-    include_str!("../../../migrations/postgres/0001_outbox.sql"),
-    include_str!("../../../migrations/postgres/0002_claim.sql"),
-    include_str!("../../../migrations/postgres/0003_claim_unordered.sql"),
-    include_str!("../../../migrations/postgres/0004_settle.sql"),
-    include_str!("../../../migrations/postgres/0005_sweep.sql"),
-    include_str!("../../../migrations/postgres/0006_operate.sql"),
-    include_str!("../../../migrations/postgres/0007_enqueue.sql"),
-    include_str!("../../../migrations/postgres/0008_wake_up.sql"),
-];
 
 fn published(claim: &Claim) -> Vec<Verdict> {
     vec![Verdict::Published { receipt: None }; claim.events.len()]
@@ -193,15 +183,8 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
 /// and `EXECUTE` grants of the existing functions, regardless of the default privileges.
 #[tokio::test]
 async fn an_upgrade_by_an_external_tool_preserves_owners_and_grants() {
-    let url = shared().create_database().await.expect("database");
+    let url = restore(RELEASES[0], Engine::Postgres, &std::env::temp_dir()).await.expect("restore");
     let mut db = PgConnection::connect(&url).await.expect("connect");
-    for file in FIRST_RELEASE_MIGRATIONS {
-        run(&mut db, file.replace("{schema}", "public")).await;
-    }
-    let list = "create table outbox_migrations (version bigint primary key, name text not null, \
-                breaking boolean not null, applied_at timestamptz not null default now()); \
-                insert into outbox_migrations select n, n::text, n = 1 from generate_series(1, 8) n";
-    run(&mut db, list).await;
     let number = rand::random::<u32>();
     let (owner, relay) = (format!("owner_{number}"), format!("relay_{number}"));
     let privileges = format!(
@@ -386,8 +369,8 @@ async fn claims_are_hot_updates() {
     let mut transaction = db.begin().await.expect("begin");
     run(
         &mut transaction,
-        "select count(*) from outbox_claim_v1('default', 1, 'r', 60000, 100, 1 << 24, false, 0, '-infinity', '{}', \
-         '{}', '{}', 0, false, 100)",
+        "select outcome from outbox_claim_v4('default', true, false, false, 1, 'r', 60000, 'ready', 100, 100, 100, 1 << 24, \
+         false, null, 0, '-infinity', 0, '{}', '{}', '{}', '{}', 0)",
     )
     .await;
     let updates: (i64, i64) = sqlx::query_as(
@@ -407,11 +390,11 @@ async fn a_safety_scan_counts_only_missed_rows() {
     let h = PostgresHarness::new(shared()).await;
     insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
     let mut db = PgConnection::connect(h.url()).await.expect("connect");
-    for (ordering, tail) in [("", ", 0, false, 100"), ("_unordered", "")] {
+    for is_ordered in [true, false] {
         let missed = |full: bool| {
             AssertSqlSafe(format!(
-                "select outcome, missed from outbox_claim{ordering}_v1('default', {}, 'r', 60000, 100, 1 << 24, {full}, 3, \
-                 '-infinity', '{{}}', '{{}}', '{{}}'{tail}) where outcome is not null",
+                "select outcome, missed from outbox_claim_v4('default', {is_ordered}, false, false, {}, 'r', 60000, 'ready', 100, \
+                 100, 100, 1 << 24, {full}, outbox_cursor_epoch_v1(), 3, '-infinity', 0, '{{}}', '{{}}', '{{}}', '{{}}', 0)",
                 rand::random::<i32>(),
             ))
         };
@@ -423,7 +406,7 @@ async fn a_safety_scan_counts_only_missed_rows() {
         let full: (String, i64) =
             sqlx::query_as(missed(true)).fetch_one(&mut *transaction).await.expect("claim");
         transaction.rollback().await.expect("rollback");
-        assert_eq!((regular, full), (("Rows".into(), 0), ("Rows".into(), 2)), "{ordering}");
+        assert_eq!((regular, full), (("Rows".into(), 0), ("Rows".into(), 2)), "{is_ordered}");
     }
 }
 
@@ -463,27 +446,6 @@ async fn statistics_include_unregistered_queues() {
     let found: Vec<_> =
         stats.iter().map(|queue| (queue.queue.as_str(), queue.pending + queue.failed)).collect();
     assert_eq!(found, [("a", 1), ("b", 1), ("default", 0), ("f", 1), ("m", 1), ("n", 1), ("z", 1)]);
-}
-
-/// The first release's function `outbox_discard_failed_v1` stores the receipt text that its caller passes.
-#[tokio::test]
-async fn discarded_rows_store_the_given_receipt() {
-    let h = PostgresHarness::new(shared()).await;
-    h.edit(
-        "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, settled_at, failed_at)
-         VALUES ('Order', '1', 'FAILED', now(), now()), ('Order', '2', 'FAILED', now(), now())",
-    )
-    .await;
-    let mut db = PgConnection::connect(h.url()).await.expect("connect");
-    run(
-        &mut db,
-        "select outbox_discard_failed_v1(array[id], null, 'sent by post') from outbox_tasks where aggregate_id = '1';
-         select outbox_discard_failed_v1(null, 'default', 'discarded')",
-    )
-    .await;
-    let rows = h.rows().await;
-    let receipts: Vec<_> = rows.iter().map(|row| (row.receipt.as_deref(), row.failed)).collect();
-    assert_eq!(receipts, [(Some("sent by post"), false), (Some("discarded"), false)]);
 }
 
 /// Applying retention to one queue must not scan the rows that other queues keep.

@@ -1,8 +1,7 @@
 //! Checks that released migrations never change.
 //!
-//! `migrations/released.txt` lists the checksum of each migration file in `sha256sum` format. For each
-//! migration that installs the PostgreSQL functions, the file also lists one checksum over all function
-//! files.
+//! `migrations/released.txt` lists the checksum of each migration file in `sha256sum` format. It also has
+//! one checksum over all files of the PostgreSQL functions, with the newest migration that installs them.
 
 use std::path::{Path, PathBuf};
 
@@ -72,16 +71,15 @@ fn functions_that_have_changed_come_with_a_migration() {
     let released = released();
     let (checksum, version) = released
         .iter()
-        .filter_map(|(checksum, name)| {
+        .find_map(|(checksum, name)| {
             Some((checksum, name.strip_prefix(DIRECTORY)?.strip_prefix(" at ")?.parse::<i64>().ok()?))
         })
-        .max_by_key(|(_, version)| *version)
         .expect("migrations/released.txt has no checksum for the functions");
     assert_eq!(
         *checksum,
         sha256(&files.concat()),
-        "the functions changed after migration {version}: append a `Change::Functions` migration and list it in \
-         migrations/released.txt. Update an existing checksum only if its migration is unreleased"
+        "the functions changed after migration {version}: raise `NEWEST`, and replace their line in \
+         migrations/released.txt"
     );
     let installed = migrations_sql_after("public", version - 1).expect("script");
     for file in files {
@@ -90,7 +88,7 @@ fn functions_that_have_changed_come_with_a_migration() {
     }
     let later = migrations_sql_after("public", version).expect("script");
     assert!(
-        !later.contains("outbox_claim_v1"),
+        !later.contains("function \"public\".outbox_enqueue("),
         "a later migration installs functions but is not listed in migrations/released.txt"
     );
 }

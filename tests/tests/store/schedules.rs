@@ -65,21 +65,23 @@ async fn a_tick_gets_the_databases_offset_and_a_manual_run_keeps_its_id() {
     .await;
 }
 
-/// Advances the schedule to `tick` as release 722e7b8 does, and returns whether that succeeded.
-async fn fire_as_released(h: &dyn SqlHarness, schedules: &dyn ScheduleStore, tick: OffsetDateTime) -> bool {
+/// Advances the schedule to `tick` with plain SQL, and returns whether that succeeded.
+async fn advance_with_sql(h: &dyn SqlHarness, schedules: &dyn ScheduleStore, tick: OffsetDateTime) -> bool {
     let is_sqlite =
         h.texts("SELECT CAST(created_at AS TEXT) FROM outbox_schedules").await[0].parse::<i64>().is_ok();
     let seconds = tick.unix_timestamp();
     h.sql(&match is_sqlite {
-        true => format!("UPDATE outbox_schedules SET last_tick = {seconds}000 WHERE last_tick < {seconds}000"),
-        false => format!("SELECT outbox_fire_schedule_v1('report', to_timestamp({seconds}), null, null, null, null, null, null)"),
+        true => {
+            format!("UPDATE outbox_schedules SET last_tick = {seconds}000 WHERE last_tick < {seconds}000")
+        }
+        false => format!("UPDATE outbox_schedules SET last_tick = to_timestamp({seconds})"),
     })
     .await;
     read(schedules).await.1.last_tick.unix_timestamp() == seconds
 }
 
 #[tokio::test]
-async fn an_earlier_release_fires_only_what_no_current_process_covers() {
+async fn plain_sql_advances_only_a_schedule_that_no_process_covers() {
     on_each_engine(async |h| {
         let store = h.store().await;
         let schedules = store.schedules();
@@ -96,7 +98,7 @@ async fn an_earlier_release_fires_only_what_no_current_process_covers() {
                 checked_minutes_ago.map(|minutes| now - Duration::minutes(minutes) - Duration::SECOND * 2);
             row.paused_at = is_paused.then_some(now);
             assert!(schedules.save_schedule(&row, None, None).await.unwrap());
-            let fired = fire_as_released(h, schedules, now - Duration::minutes(tick_minutes_ago)).await;
+            let fired = advance_with_sql(h, schedules, now - Duration::minutes(tick_minutes_ago)).await;
             assert_eq!(fired, fires, "{row:?}");
             let after = read(schedules).await.1;
             assert_eq!(after.revision, row.revision + 1 + i64::from(fires));

@@ -8,10 +8,6 @@ use super::list::{Change, MIGRATIONS};
 use super::state;
 use crate::sql::Schema;
 
-/// The last migration of the first release. A complete copy of a schema contains at least the markers
-/// up to this version.
-const FIRST_RELEASE_VERSION: i64 = 8;
-
 /// Returns the versions of the migrations that appear to be applied. A migration counts as applied if the
 /// schema has reached its version and contains its marker.
 ///
@@ -36,9 +32,8 @@ pub(crate) async fn versions(
         .fetch_all(connection)
         .await?;
     let exists = |marker: &str| found.iter().any(|name| name == marker);
-    if let Some((_, missing)) =
-        markers.iter().find(|(version, marker)| *version <= FIRST_RELEASE_VERSION && !exists(marker))
-    {
+    // The marker of the first migration is a function that every schema has.
+    if let Some((_, missing)) = markers.first().filter(|(_, marker)| !exists(marker)) {
         let text = format!(
             "the outbox tables exist, but the function {missing} is missing (as in a copy made from \
              Rails' schema.rb): copy the schema with its functions and triggers (pg_dump --schema-only; Rails: \

@@ -43,7 +43,7 @@ impl Migrator {
     /// Applies the pending migrations and returns their versions. Dropping the future cancels the running
     /// statement.
     pub(crate) async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
-        self.apply(MIGRATIONS).await
+        self.apply(&MIGRATIONS).await
     }
 
     /// Waits until the server has been asked to cancel the statements of any interrupted migrations.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use outbox_store::StoreError;
 
-use super::list::{Change, FUNCTIONS, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS, newest};
+use super::list::{Change, FUNCTIONS, MIGRATIONS, Migration, NEWEST, TABLES, WEBHOOK_RELATIONS};
 use super::script::split;
 use crate::sql::Schema;
 
@@ -61,7 +61,7 @@ fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Res
     let schema = Schema::new(schema)?;
     let pending: Vec<_> = MIGRATIONS.iter().filter(|migration| migration.version > after).collect();
     if pending.is_empty() {
-        return Ok(format!("-- Nothing to do: the newest migration is {}.\n", newest()));
+        return Ok(format!("-- Nothing to do: the newest migration is {}.\n", NEWEST));
     }
     Ok(schema.render(&assemble(&pending)))
 }

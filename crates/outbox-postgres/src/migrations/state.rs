@@ -3,7 +3,7 @@
 use outbox_store::SchemaState;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::list::{Change, MIGRATIONS, Migration, TABLES, function_names, newest};
+use super::list::{Change, MIGRATIONS, Migration, NEWEST, TABLES, function_names};
 use super::script::SCHEMA_VERSION;
 use crate::sql::Schema;
 
@@ -16,9 +16,9 @@ pub(crate) async fn state(
     if !exists.migrations_table {
         return Ok(SchemaState::Missing);
     }
-    let applied = applied(connection, schema, MIGRATIONS).await?;
+    let applied = applied(connection, schema, &MIGRATIONS).await?;
     if applied.is_empty() && exists.tasks_table {
-        return Ok(SchemaState::Behind { applied: 0, needed: newest() });
+        return Ok(SchemaState::Behind { applied: 0, needed: NEWEST });
     }
     let known: Vec<i64> = MIGRATIONS.iter().map(|migration| migration.version).collect();
     Ok(SchemaState::of(&applied, &known))
@@ -59,7 +59,7 @@ pub(super) async fn applied(
     let schema_version = schema_version(connection, schema).await?;
     applied.retain(|(version, _)| *version <= schema_version || known.iter().all(|m| m.version != *version));
     // A newer release may have dropped objects that this one knows.
-    if schema_version > newest() {
+    if schema_version > NEWEST {
         return Ok(applied);
     }
     for migration in known {
@@ -69,7 +69,7 @@ pub(super) async fn applied(
             applied.retain(|(version, _)| is_valid || *version != migration.version);
         }
     }
-    if applied.iter().map(|(version, _)| *version).eq(1..=newest())
+    if applied.iter().map(|(version, _)| *version).eq(1..=NEWEST)
         && lacks_functions(connection, schema).await?
         && let Some(step) = MIGRATIONS.iter().rfind(|m| matches!(m.change, Change::Functions))
     {

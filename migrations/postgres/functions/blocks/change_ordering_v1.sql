@@ -32,7 +32,7 @@ begin
     where not v_queue.ordered and queue = p_queue and key_id is not null and not exists (
       select from {schema}.outbox_blocked_keys where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id);
     -- Find the keys that have a retried row but no block for it, in the next page of rows. Such a row was retried while the queue
-    -- was unordered, or requeued by an older release. The position of the page's last row is NULL unless the page is full.
+    -- was unordered. The position of the page's last row is NULL unless the page is full.
     with page as materialized (
       select available_at, seq, aggregate_type, aggregate_id, last_error is not null as is_retried from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at < 'infinity'

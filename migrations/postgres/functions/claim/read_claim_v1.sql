@@ -1,5 +1,5 @@
 -- Returns the events of a claim, in any order, and locks no row. A relay calls this after outbox_claim_v4 has committed, so
--- that no lock is held while the payloads are sent. Older relays read a small batch in the claim's own statement.
+-- that no lock is held while the payloads are sent.
 --
 -- p_rows are the locations (ctids) that the claim returned. Rows that have moved since then are missing from the result. If
 -- p_rows is NULL, the function searches for the rows instead. p_block_from is the claim's next_block_from, or NULL if none of its

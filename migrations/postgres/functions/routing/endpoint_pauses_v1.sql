@@ -1,5 +1,4 @@
--- Lists the endpoints that are paused now. It runs as the owner, so that grants which name only the columns of earlier releases
--- remain sufficient.
+-- Lists the endpoints that are paused now. It runs as the owner, so that its caller needs no privilege on paused_until.
 create or replace function {schema}.outbox_endpoint_pauses_v1() returns table (id text, paused_until timestamptz)
   language plpgsql stable security definer
   set search_path = pg_catalog, pg_temp

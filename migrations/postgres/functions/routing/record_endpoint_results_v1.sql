@@ -2,7 +2,7 @@
 -- p_errors is NULL for a success. Returns the endpoints that it has disabled, and those that it has skipped because the
 -- application has locked them. Waiting for those would let the application's transactions hold up deliveries.
 --
--- It runs as the owner, so that grants which name only the columns of earlier releases remain sufficient.
+-- It runs as the owner, because the relay's role has no privilege to update paused_until.
 create or replace function {schema}.outbox_record_endpoint_results_v1(
     p_ids text[], p_errors text[], p_pauses_ms bigint[], p_probe_after_ms bigint, p_disable_after_ms bigint, p_max_gap_ms bigint,
     out disabled text[], out locked text[])

@@ -2,7 +2,7 @@
 -- is repaired if it has a paused_until but no failing_since. p_prefix is the start of a failed probe's error. If the endpoint was
 -- changed, its other retries are resumed too. A success would have cleared its last_error.
 --
--- It runs as the owner, so that grants which name only the columns of earlier releases remain sufficient.
+-- It runs as the owner, because the relay's role has no privilege to update paused_until.
 create or replace function {schema}.outbox_resume_endpoints_v1(p_prefix text, p_limit int) returns int
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp

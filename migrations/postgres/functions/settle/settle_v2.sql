@@ -118,13 +118,13 @@ begin
       -- restarts a scan for every row.
       update {schema}.outbox_tasks set
         status = 'PUBLISHED', settled_at = now(), updated_at = now(), receipt = p_receipts[1],
-        -- Remove the placeholder error that outbox_split_v1 sets.
+        -- A row that was once started as a job may still have its placeholder error.
         last_error = nullif(last_error, 'no answer yet')
       where ctid = any(p_ok) and claim_token = p_token and status = 'PROCESSING';
     elsif p_keep then
       update {schema}.outbox_tasks t set
         status = 'PUBLISHED', settled_at = now(), updated_at = now(), receipt = delivered.receipt,
-        -- Remove the placeholder error that outbox_split_v1 sets.
+        -- A row that was once started as a job may still have its placeholder error.
         last_error = nullif(last_error, 'no answer yet')
       from unnest(p_ok, p_ok_ids, p_receipts) delivered(row_location, id, receipt)
       where t.ctid = delivered.row_location and (t.id = delivered.id) is true and claim_token = p_token;

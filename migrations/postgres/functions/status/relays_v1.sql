@@ -1,8 +1,8 @@
 -- Returns the relays and workers that have written a heartbeat in the last day, for operator commands and the web console.
 -- `silent` is the number of seconds since the last heartbeat, and `report` is the heartbeat's JSON.
 --
--- A relay that writes no heartbeats is listed from its open claims instead, without a version. So is a relay that has been
--- replaced by an older release since its last heartbeat, which shows as a claim more than 30 seconds after that heartbeat.
+-- A relay that writes no heartbeats is listed from its open claims instead, without a version. So is a relay whose
+-- heartbeats have stopped while it still claims, which shows as a claim more than 30 seconds after its last heartbeat.
 create or replace function {schema}.outbox_relays_v1()
   returns table (relay text, version text, host text, started_at timestamptz, silent float8, stopped boolean, report text)
   language sql stable security definer

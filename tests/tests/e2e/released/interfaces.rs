@@ -136,7 +136,7 @@ fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
 
 /// "Internal" tells maintainers that they may change a function, so it must mark all helpers and nothing else.
 #[test]
-fn functions_are_marked_and_filed_by_their_callers() -> Result<()> {
+fn functions_are_marked_by_their_callers() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let without_comments = |files: &[PathBuf]| -> Result<String> {
         let text = files.iter().map(std::fs::read_to_string).collect::<Result<String, _>>()?;
@@ -146,7 +146,7 @@ fn functions_are_marked_and_filed_by_their_callers() -> Result<()> {
     let functions = without_comments(&files)?;
     let mut statements = sql_files(&root.join("crates/outbox-postgres/src/sql"));
     // `functions_after.sql` runs only with the functions that it has just installed, so it may call helpers.
-    statements.retain(|file| !is_in(file, "compat") && !file.ends_with("functions_after.sql"));
+    statements.retain(|file| !file.ends_with("functions_after.sql"));
     let statements = without_comments(&statements)?;
     let released = lines("postgres.txt")?;
     for file in files.iter().filter(|file| !is_in(file, "api") && !is_in(file, "triggers")) {
@@ -156,14 +156,18 @@ fn functions_are_marked_and_filed_by_their_callers() -> Result<()> {
         let is_current = statements.contains(&call) || name.contains("escape_text");
         let is_helper = !is_current && !released.iter().any(|line| function_name(line) == Some(&name));
         let has_caller = functions.matches(&call).count() > 1;
-        let is_marked = std::fs::read_to_string(file)?.starts_with("-- Internal.");
+        let text = std::fs::read_to_string(file)?;
+        let is_marked = text.starts_with("-- Internal.");
         ensure!(
             is_marked == is_helper,
             "start the header of {name} with \"Internal.\" only if it is a helper"
         );
         ensure!(!is_helper || has_caller, "nothing calls {name}: delete it");
-        ensure!(is_current || has_caller || is_in(file, "compat"), "move {name} to compat/");
-        ensure!(!is_current || !is_in(file, "compat"), "{name} is in compat/, but a statement calls it");
+        ensure!(
+            is_current || has_caller || text.contains("during a rolling upgrade"),
+            "delete {name}, or state in its header which version calls it during a rolling upgrade"
+        );
+        ensure!(!is_current || !text.starts_with("-- Only version"), "a current statement also calls {name}");
     }
     Ok(())
 }

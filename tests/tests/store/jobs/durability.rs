@@ -13,11 +13,6 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
 use super::worker::{HOUR, Worker};
 
-/// The statement with which workers of release 722e7b8 claim a job, without its cursor.
-const RELEASED_CLAIM: &str = "SELECT FROM outbox_lease_jobs_v1('default', 3, 'old', array(
-    SELECT event_ctid FROM outbox_claim_v2('default', 3, 'old', NULL, 1, 1000, true, 0, '-infinity', '{}', '{}', '{}', 0,
-      false, 1, 1, 1) WHERE outcome IS NULL), '{old}', '{3600000}', true, true)";
-
 /// A private server on which commits are asynchronous by default.
 struct Database {
     server: Postgres,
@@ -83,10 +78,6 @@ async fn claims_and_heartbeats_survive_a_crash() {
     db.stop_background_flushes().await;
     worker.report(token, JobReport::Heartbeat).await;
     assert_eq!(db.leases_after_crash().await, 1, "the heartbeat was undone");
-
-    db.stop_background_flushes().await;
-    db.run(RELEASED_CLAIM).await;
-    assert_eq!(db.leases_after_crash().await, 2, "the claim of an older worker was undone");
 }
 
 /// These are the three ways in which `outbox_take_jobs_v1` becomes durable. After that function has leased a single small

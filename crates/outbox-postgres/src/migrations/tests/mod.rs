@@ -12,7 +12,7 @@ use outbox_tests::postgres::{Options, Postgres, psql, shared, until_true};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
 use super::infer_applied;
-use super::list::{Change, FUNCTIONS, MIGRATIONS, Migration, TABLES, WEBHOOK_RELATIONS};
+use super::list::{Change, FUNCTIONS, LISTED, MIGRATIONS, Migration, NEWEST, TABLES, WEBHOOK_RELATIONS};
 use super::migrator::Migrator;
 use super::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 use crate::PostgresOptions;
@@ -20,15 +20,16 @@ use crate::connection::server::Server;
 use crate::sql::Schema;
 
 #[test]
-fn versions_are_consecutive() {
-    assert!(MIGRATIONS.iter().zip(1..).all(|(m, version)| m.version == version));
+fn listed_migrations_are_in_order_and_named_by_their_version() {
+    assert!(LISTED.is_sorted_by(|earlier, later| earlier.version < later.version));
+    assert!(LISTED.iter().all(|m| m.version <= NEWEST), "raise NEWEST");
     assert!(MIGRATIONS.iter().all(|m| m.name.starts_with(&format!("{:04}_", m.version))));
 }
 
 #[tokio::test]
 async fn every_sql_migration_has_a_marker() {
     let versions = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
-    let mut database = Database::with(shared(), MIGRATIONS).await;
+    let mut database = Database::with(shared(), &MIGRATIONS).await;
     let found = infer_applied::versions(&mut database.connection, &Schema::new("public").unwrap()).await;
     assert_eq!(found.unwrap(), Vec::from_iter(versions));
 }
@@ -85,7 +86,7 @@ impl Database {
 
     /// Returns a database that lacks only the first index, as after a build that was interrupted early.
     async fn without_index() -> Self {
-        let mut database = Self::with(shared(), MIGRATIONS).await;
+        let mut database = Self::with(shared(), &MIGRATIONS).await;
         let forget = super::script::forget(index_step().0);
         database.run(&format!("drop index outbox_failed_at; {forget}")).await.unwrap();
         database
@@ -162,10 +163,10 @@ async fn migrations_declare_their_locks_and_avoid_blocking_index_builds() {
 
 #[tokio::test]
 async fn only_the_tables_that_a_migration_needs_are_locked() {
-    const NARROW: &[Migration] = &[
+    let narrow = [
         Migration {
             version: 901,
-            name: "narrow",
+            name: "narrow".into(),
             breaking: false,
             change: Change::Sql {
                 sql: "alter table outbox_tries add note text;",
@@ -173,23 +174,23 @@ async fn only_the_tables_that_a_migration_needs_are_locked() {
                 locks: &["outbox_tries"],
             },
         },
-        Migration { version: 902, name: "functions", breaking: false, change: Change::Functions },
+        Migration::functions(902),
     ];
-    let database = Database::with(shared(), MIGRATIONS).await;
+    let database = Database::with(shared(), &MIGRATIONS).await;
     let _producer = database.open_producer_transaction().await;
     assert_eq!(database.migrator(60).migrate().await.unwrap(), [0; 0]);
-    assert_eq!(database.migrator(60).apply(NARROW).await.unwrap(), [901, 902]);
+    assert_eq!(database.migrator(60).apply(&narrow).await.unwrap(), [901, 902]);
 }
 
 #[tokio::test]
 async fn a_migration_lock_timeout_names_the_blocking_connection() {
-    let mut database = Database::with(shared(), &MIGRATIONS[..8]).await;
+    let mut database = Database::with(shared(), &MIGRATIONS[..1]).await;
     let mut producer = database.open_producer_transaction().await;
     let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut producer).await.unwrap();
     let error = database.migrator(10).migrate().await.unwrap_err();
     assert!(matches!(error, StoreError::Conflict(_)), "{error}");
     assert!(error.to_string().contains(&format!("pid {pid} ")), "{error}");
-    database.until("select max(version) = 8 from outbox_migrations").await;
+    database.until("select max(version) = 1 from outbox_migrations").await;
 }
 
 #[tokio::test]
@@ -197,7 +198,7 @@ async fn autovacuum_yields_to_a_migration() {
     let settings = vec!["autovacuum_naptime=1".to_owned()];
     let server =
         Postgres::start(Options { fsync: false, settings, ..Options::installed().unwrap() }).unwrap();
-    let mut database = Database::with(&server, &MIGRATIONS[..8]).await;
+    let mut database = Database::with(&server, &MIGRATIONS[..1]).await;
     let slow =
         "alter table outbox_tasks set (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1)";
     database.run(&format!("{slow}; {INSERT} from generate_series(1, 30000)")).await.unwrap();

@@ -21,7 +21,7 @@ These are the tables and indexes after all migrations. To create them, run `outb
 
 #[tokio::test]
 async fn the_page_of_tables_is_up_to_date() {
-    let mut database = Database::with(shared(), MIGRATIONS).await;
+    let mut database = Database::with(shared(), &MIGRATIONS).await;
     let tables: Vec<(String, String)> =
         sqlx::query_as(include_str!("tables.sql")).fetch_all(&mut database.connection).await.unwrap();
     let mut page = TABLES_HEADER.to_owned();
@@ -31,12 +31,12 @@ async fn the_page_of_tables_is_up_to_date() {
 
 #[test]
 fn the_clients_script_is_up_to_date() {
-    let script = portable_script::statement(&Vec::from_iter(MIGRATIONS), false, |path, _| {
+    let script = portable_script::statement(&Vec::from_iter(MIGRATIONS.iter()), false, |path, _| {
         format!("{{include {path}}}")
     });
     expect_file![format!("{ROOT}/clients/migrations/postgres.sql")].assert_eq(&script);
 
-    for Migration { name, change, .. } in MIGRATIONS {
+    for Migration { name, change, .. } in MIGRATIONS.iter() {
         if let Change::ConcurrentIndex(index) = change {
             let path = format!("{ROOT}/clients/migrations/{name}.sql");
             expect_file![path].assert_eq(&index.in_transaction_sql());

@@ -29,7 +29,7 @@ begin
   for v_function in
     select p.oid::regprocedure as signature, other.proowner::regrole as owner
     from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
-      join pg_catalog.pg_proc other on other.pronamespace = n.oid and other.proname = 'outbox_settle_v1'
+      join pg_catalog.pg_proc other on other.pronamespace = n.oid and other.proname = 'outbox_settle_v2'
     where n.nspname = {schema_literal} and p.proname in ('outbox_schema_version', 'outbox_skip_recorded')
   loop
     execute format('alter function %s owner to %s', v_function.signature, v_function.owner);

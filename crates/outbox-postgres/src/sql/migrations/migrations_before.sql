@@ -50,7 +50,7 @@ begin
       'for each row execute function %I.outbox_skip_write()', v_table, {schema_literal});
   end loop;
   -- Migration 30 would fill this column from the sequence, which is not replicated. Actions could then not be
-  -- undone or resumed after a switchover. NULL is what the earlier releases write.
+  -- undone or resumed after a switchover. With NULL, only created_at identifies a reused id.
   if v_version < 30 then
     alter table if exists {schema}.outbox_action_events add if not exists max_seq bigint;
     alter table if exists {schema}.outbox_action_selection add if not exists max_seq bigint;

@@ -3,8 +3,8 @@
 -- from the function's source, which needs no privilege.
 select coalesce(
   max(substring(prosrc from '[0-9]+')::bigint) filter (where proname = 'outbox_schema_version'),
-  -- Each release from before outbox_schema_version is recognised by a function that it added.
+  -- A schema before migration 51 lacks outbox_schema_version, and is recognised by a function that its release added.
   max(case proname when 'outbox_settle_v1' then 8 when 'outbox_settle_v2' then 16
-    when 'outbox_claim_v2' then 28 when 'outbox_purge_v2' then 40 when 'outbox_claim_v3' then 50 end), 0)
+    when 'outbox_claim_v2' then 28 when 'outbox_purge_v2' then 40 when 'outbox_wake_lines_v1' then 50 end), 0)
 from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
 where n.nspname = {schema_literal} and starts_with(proname, 'outbox_')

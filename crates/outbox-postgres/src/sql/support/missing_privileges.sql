@@ -19,9 +19,8 @@ functions as (
     when exists (select from pg_catalog.pg_proc where pronamespace = n.oid and proname = p.proname and oid <> p.oid)
     then format('(%s)', pg_catalog.oidvectortypes(proargtypes)) else '' end as name
   from outbox n join pg_catalog.pg_proc p on p.pronamespace = n.oid
-  -- Skip functions that only operator commands use, and those that this relay no longer calls.
-  where proname ~ '^outbox_.*_v[0-9]+$' and proname !~ '_(failed|events)_v[0-9]+$'
-    and proname not in ('outbox_settle_v1', 'outbox_recover_orphans_v1', 'outbox_release_failed_heads_v1')
+  -- Skip functions that only operator commands use.
+  where proname ~ '^outbox_.*_v[0-9]+$' and proname !~ '_events_v[0-9]+$'
     and not has_function_privilege(p.oid, 'EXECUTE'))
 select format('the role %I is missing privileges: GRANT %s TO %1$I', current_user, statement) from (
   select format('USAGE ON SCHEMA %I', nspname) as statement from outbox where not has_schema_privilege(oid, 'USAGE')

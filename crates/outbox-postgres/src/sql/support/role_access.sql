@@ -39,7 +39,7 @@ grants as (
 roles as (
   select oid, rolname, quote_ident(rolname) as quoted, rolbypassrls,
     rolcanlogin and exists (select from outbox join pg_catalog.pg_proc p on pronamespace = outbox.oid
-      where proname = 'outbox_claim_v1' and has_function_privilege(r.oid, p.oid, 'EXECUTE')) as can_claim,
+      where proname ~ '^outbox_claim_v[0-9]+$' and has_function_privilege(r.oid, p.oid, 'EXECUTE')) as can_claim,
     -- These are the columns that outbox_is_visible reads.
     (select bool_and(has_column_privilege(r.oid, c.oid, case relname when 'outbox_tasks' then 'id' else 'token' end, 'SELECT')
         and has_schema_privilege(r.oid, outbox.oid, 'USAGE'))

@@ -1,7 +1,6 @@
--- Compatibility only: current relays do not call this function.
+-- Only version 0.1.4 calls this function, during a rolling upgrade.
 --
--- Searches for events for release 477eae71. It calls outbox_find_events_v3, which describes the parameters and the result, without
--- a tenant.
+-- Searches for events like outbox_find_events_v3, which describes the parameters and the result, but without a tenant.
 create or replace function {schema}.outbox_find_events_v2(
     p_queue text, p_kind text, p_statuses text[], p_type text, p_key_type text, p_key_id text, p_error text,
     p_since timestamptz, p_until timestamptz, p_window bigint, p_limit bigint,

@@ -1,8 +1,8 @@
 -- Deletes at most p_limit rows of the queue whose retention period has passed, and returns their number. p_failed_keep_ms is the
 -- period for dead letters, or NULL to keep them. p_keep_ms is the period for all other settled rows.
 --
--- `outbox forget` calls this function, and so does the retention of earlier releases. The retention of current relays uses
--- outbox_purge_v2.
+-- `outbox forget` finishes with this function if a full batch of outbox_purge_v2 deletes nothing. After a full batch of locked
+-- rows, that function skips the other rows with the same settled_at. Version 0.1.4 also calls this one during a rolling upgrade.
 create or replace function {schema}.outbox_purge_v1(p_queue text, p_keep_ms bigint, p_failed_keep_ms bigint, p_limit int)
   returns bigint language plpgsql
   set search_path = pg_catalog, pg_temp

@@ -1,6 +1,7 @@
+-- Only version 0.1.4 calls this function, during a rolling upgrade.
+--
 -- Returns those of p_ids that are waiting, in flight or dead letters, or NULL unless the source p_name has the token p_token.
 -- The relay deletes the source's rows of all other ids, so row-level security must not hide an event from the function's owner.
--- Only relays of version 0.1.4 call this.
 create or replace function {schema}.outbox_source_unfinished_v1(p_name text, p_token bigint, p_ids uuid[])
   returns uuid[] language plpgsql stable security definer
   set search_path = pg_catalog, pg_temp

@@ -1,6 +1,7 @@
--- Returns the failed delivery attempts of the event p_seq, oldest first, for earlier releases and the Django backend.
--- Attempts before p_since are left out, because they may belong to an event that had the same seq before the table was
--- truncated.
+-- Returns the failed delivery attempts of the event p_seq, oldest first. Attempts before p_since are left out, because they may
+-- belong to an event that had the same seq before the table was truncated.
+--
+-- The Django backend calls this function, and so does that of version 0.1.4 during a rolling upgrade.
 create or replace function {schema}.outbox_tries_v1(p_seq bigint, p_since timestamptz) returns table (at timestamptz, error text)
   language sql stable security definer
   set search_path = pg_catalog, pg_temp

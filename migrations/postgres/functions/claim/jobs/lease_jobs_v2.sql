@@ -1,10 +1,10 @@
--- Compatibility only: current relays do not call this function.
+-- Only version 0.1.4 calls this function, during a rolling upgrade.
 --
--- Leases jobs for relays and workers of release 722e7b8. It calls outbox_lease_jobs_v2, which describes the parameters and the
--- result, with a p_block_from of 0.
-create or replace function {schema}.outbox_lease_jobs_v1(
+-- Leases jobs like outbox_lease_jobs_v3. The caller's byte limit is unknown here, so merging does not make a claim of several jobs
+-- larger.
+create or replace function {schema}.outbox_lease_jobs_v2(
     p_queue text, p_token bigint, p_relay text, p_rows tid[], p_workers text[], p_leases_ms bigint[], p_ordered boolean,
-    p_keep boolean)
+    p_keep boolean, p_block_from bigint)
   returns table (
     event_seq bigint, event_ctid tid, event_id uuid, event_aggregate_type text, event_aggregate_id text,
     event_event_type text, event_payload json, event_payload_bytes bytea, event_content_type text, event_headers json,
@@ -14,5 +14,6 @@ create or replace function {schema}.outbox_lease_jobs_v1(
   -- A result that exceeds work_mem would spill to disk.
   set work_mem = '32MB'
 as $outbox$
-  select * from {schema}.outbox_lease_jobs_v2(p_queue, p_token, p_relay, p_rows, p_workers, p_leases_ms, p_ordered, p_keep, 0);
+  select * from {schema}.outbox_lease_jobs_v3(
+    p_queue, p_token, p_relay, p_rows, p_workers, p_leases_ms, p_ordered, p_keep, p_block_from, 0);
 $outbox$;
