@@ -16,6 +16,7 @@ mod replication;
 mod retention;
 mod routes;
 mod schedules;
+mod schemas;
 mod sources;
 
 use anyhow::{Context, Result, ensure};
