@@ -2,13 +2,10 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use outbox_admin::command_line::decode_arguments;
-use outbox_admin::input::status::Status;
-use uuid::Uuid;
 
 use super::adopt::AdoptArgs;
 use super::advance_seq::AdvanceSeqArgs;
@@ -16,13 +13,21 @@ use super::change_args::{
     ActionsArgs, CancelArgs, ChangeArgs, ForgetArgs, MoveArgs, QueueArgs, ReplayArgs, UnfinishedArgs,
     retry_status,
 };
+use super::config_show::ConfigCommand;
+use super::console::ConsoleArgs;
+use super::dev::DevArgs;
 use super::endpoint_list::EndpointsArgs;
+use super::enqueue::EnqueueArgs;
+use super::events::{ListArgs, ShowArgs};
+use super::failed::FailedCommand;
 use super::help;
 use super::init::InitArgs;
 use super::limit::LimitArgs;
+use super::migrate::MigrateCommand;
 use super::out::Format;
+use super::run::RunArgs;
 use super::schedules::SchedulesArgs;
-use super::selection::{self, FILTER_HEADING, QueueName, SearchArgs};
+use super::selection::{self, QueueName};
 use super::work::WorkArgs;
 use crate::logging::LogFormat;
 
@@ -367,231 +372,6 @@ impl Command {
             _ => Format::Table,
         }
     }
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ConsoleArgs {
-    /// Address to listen on [default: console.listen, or 127.0.0.1:9465]
-    #[arg(long, value_name = "ADDRESS")]
-    pub(super) listen: Option<String>,
-
-    /// Enable the buttons that change events (same as console.actions = true)
-    #[arg(long)]
-    pub(super) actions: bool,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ListArgs {
-    #[command(flatten)]
-    pub(super) search: SearchArgs,
-
-    /// Match this state (repeatable): waiting, ready, delayed, retrying, snoozed, running, in-flight, delivered (or
-    /// completed), failed, discarded or cancelled. Cancelled events also count as discarded
-    #[arg(long = "status", value_name = "STATE", value_parser = Status::parse, help_heading = FILTER_HEADING)]
-    pub(super) states: Vec<Status>,
-
-    /// Match in-flight jobs whose lease has expired
-    #[arg(long, conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
-    pub(super) expired: bool,
-
-    /// Match unfinished jobs that have failed or lost a lease, and have at most N attempts left, including a
-    /// running one
-    #[arg(long, value_name = "N", conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
-    pub(super) attempts_left: Option<u32>,
-
-    /// Maximum number of rows to show
-    #[arg(long, value_name = "N", default_value_t = 100)]
-    pub(super) limit: u32,
-
-    /// Output format
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    pub(super) format: Format,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ShowArgs {
-    /// The id of the event or job
-    #[arg(value_parser = selection::id)]
-    pub(super) id: Uuid,
-
-    /// Include the payload, and the header x-outbox-unset with its defaults
-    #[arg(long)]
-    pub(super) payload: bool,
-
-    /// Output format
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    pub(super) format: Format,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct RunArgs {
-    /// Deliver the events that are due or in flight, sweep every queue, then exit. The exit code is 1 if a sink outage or an
-    /// invalid `destination` setting leaves events undelivered. Events that are snoozed because their destination
-    /// does not exist also stay undelivered, but the exit code is still 0
-    #[arg(long)]
-    pub(super) once: bool,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct DevArgs {
-    /// SQLite file to use and keep afterwards [default: a temporary file]
-    #[arg(long, value_name = "PATH")]
-    pub(super) file: Option<PathBuf>,
-
-    /// Stop after this many deliveries
-    #[arg(long, value_name = "N")]
-    pub(super) count: Option<u64>,
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum MigrateCommand {
-    /// Apply pending migrations
-    Up {
-        /// First validate the sinks, certificates and tokens that `outbox run` needs. If one is invalid, change nothing
-        /// and exit with code 78
-        #[arg(long, env = "OUTBOX_CHECK_CONFIG", value_parser = clap::builder::FalseyValueParser::new())]
-        check_config: bool,
-    },
-    /// Show whether the database schema is up to date
-    Status {
-        /// Output format
-        #[arg(long, value_name = "FORMAT", default_value = "table")]
-        format: Format,
-    },
-    /// Print the migration SQL for your own migration tool, without connecting to the database
-    #[command(
-        after_help = "store.url selects the SQL dialect, and store.postgres.schema selects the PostgreSQL schema.\nPostgreSQL's script skips the migrations that the database has. SQLite's cannot, so an upgrade needs --after with the version that `outbox migrate status` shows.\n\nExamples:\n  outbox migrate sql --set store.url=postgres:///app > V7__outbox.sql\n  outbox migrate sql --set store.url=postgres:///app --after 8 > V12__outbox.sql"
-    )]
-    Sql {
-        /// Print only the migrations after this version
-        #[arg(long, value_name = "VERSION", default_value_t = 0, hide_default_value = true, value_parser = clap::value_parser!(i64).range(0..))]
-        after: i64,
-
-        /// Omit BEGIN and COMMIT, for tools that manage the transaction. On SQLite, you must then run `PRAGMA
-        /// journal_mode = WAL` separately
-        #[arg(long)]
-        no_transaction: bool,
-
-        /// Print the script for the source in source.url instead, with the grants for MySQL
-        #[arg(long, conflicts_with_all = ["after", "no_transaction"])]
-        source: bool,
-    },
-}
-
-#[derive(Debug, Args)]
-#[command(
-    group = ArgGroup::new("kind").args(["event_type", "aggregate_type"]).required(true).multiple(true),
-    override_usage = "outbox enqueue [OPTIONS] --type <TYPE>
-       outbox enqueue [OPTIONS] --aggregate-type <TYPE> --aggregate-id <ID>"
-)]
-pub(super) struct EnqueueArgs {
-    /// The queue to add the event or job to
-    #[arg(long, value_name = "NAME", default_value = "default")]
-    pub(super) queue: String,
-
-    /// Aggregate type, such as Order (first part of the ordering key)
-    #[arg(long, value_name = "TYPE", requires = "aggregate_id")]
-    pub(super) aggregate_type: Option<String>,
-
-    /// Aggregate id, such as 101 (second part of the ordering key)
-    #[arg(long, value_name = "ID", requires = "aggregate_type", allow_negative_numbers = true)]
-    pub(super) aggregate_id: Option<String>,
-
-    /// Event or job type, such as OrderCreated
-    #[arg(long, visible_alias = "type", value_name = "TYPE")]
-    pub(super) event_type: Option<String>,
-
-    /// JSON text, @FILE, or - for standard input (omit it to enqueue a tombstone)
-    #[arg(long, value_name = "JSON|@FILE|-")]
-    pub(super) payload: Option<String>,
-
-    /// Media type of the payload (non-JSON payloads are sent as raw bytes)
-    #[arg(long, value_name = "TYPE")]
-    pub(super) content_type: Option<String>,
-
-    /// Header to send with the event (repeatable)
-    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
-    pub(super) headers: Vec<(String, String)>,
-
-    /// Override the queue's destination, such as the topic
-    #[arg(long, value_name = "DESTINATION")]
-    pub(super) destination: Option<String>,
-
-    /// Delay delivery by this duration, such as 30s, 5m or 2h
-    #[arg(long, value_name = "TIME", value_parser = outbox_store::duration::parse)]
-    pub(super) delay: Option<Duration>,
-
-    /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the
-    /// same idempotency key, nothing is inserted. The exit code is 1 if that event was cancelled or discarded
-    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
-    pub(super) idempotency_key: Option<String>,
-
-    /// Unique key of a job. When the job starts, waiting jobs with the same type and unique key are merged into it
-    #[arg(long, value_name = "KEY", allow_negative_numbers = true, requires = "event_type",
-        conflicts_with_all = ["aggregate_type", "aggregate_id", "idempotency_key", "priority"])]
-    pub(super) unique: Option<String>,
-
-    /// Override the queue's max_retries for this event
-    #[arg(long, value_name = "N")]
-    pub(super) max_retries: Option<u32>,
-
-    /// A priority above 0 goes first, for jobs without an ordering key and in queues with ordering = "none"
-    #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
-    pub(super) priority: i16,
-}
-
-fn header(text: &str) -> Result<(String, String), &'static str> {
-    match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("expected NAME=VALUE"),
-    }
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum FailedCommand {
-    /// List dead letters, newest first
-    List {
-        #[command(flatten)]
-        search: SearchArgs,
-
-        /// Maximum number of rows to show
-        #[arg(long, value_name = "N", default_value_t = 100)]
-        limit: u32,
-
-        /// Output format
-        #[arg(long, value_name = "FORMAT", default_value = "table")]
-        format: Format,
-    },
-    /// Retry dead letters and reset their attempt counts. The same as `outbox retry --status failed`
-    Retry(ChangeArgs),
-    /// Discard dead letters, so that later events and jobs with the same key can continue
-    #[command(after_help = "\
-You can undo this with `outbox failed restore` until retention deletes the events.
-
-Example:
-  outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
-    Discard(ChangeArgs),
-    /// Return discarded dead letters to the failed list, and cancelled events and jobs to their queue
-    Restore(ChangeArgs),
-    /// Show dead letters grouped by queue, type and error
-    Groups {
-        #[command(flatten)]
-        search: SearchArgs,
-
-        /// Output format
-        #[arg(long, value_name = "FORMAT", default_value = "table")]
-        format: Format,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum ConfigCommand {
-    /// Show every effective setting and its source, with secrets hidden
-    Show {
-        /// Output format
-        #[arg(long, value_name = "FORMAT", default_value = "table")]
-        format: Format,
-    },
 }
 
 #[cfg(test)]

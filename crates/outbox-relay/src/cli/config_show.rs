@@ -1,8 +1,20 @@
 //! `outbox config show`: prints the effective settings and their sources.
 
+use clap::Subcommand;
+
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::load::LoadedConfig;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ConfigCommand {
+    /// Show every effective setting and its source, with secrets hidden
+    Show {
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+}
 
 /// Runs `outbox config show`.
 pub(super) fn show(loaded: &LoadedConfig, format: Format) -> Result<(), Failure> {

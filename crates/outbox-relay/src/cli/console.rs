@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::Args;
 use outbox_console::{Console, ConsoleSettings};
 use outbox_store::Store;
 use tokio::net::TcpListener;
 
-use super::args::ConsoleArgs;
 use super::failure::Failure;
 use super::{database, out, signals};
 use crate::config::console::DEFAULT_LISTEN;
@@ -17,6 +17,17 @@ use crate::http;
 
 /// The time between two checks of the configuration file for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(super) struct ConsoleArgs {
+    /// Address to listen on [default: console.listen, or 127.0.0.1:9465]
+    #[arg(long, value_name = "ADDRESS")]
+    pub(super) listen: Option<String>,
+
+    /// Enable the buttons that change events (same as console.actions = true)
+    #[arg(long)]
+    pub(super) actions: bool,
+}
 
 /// Runs `outbox console`. `load` reads the configuration again.
 pub(super) async fn console(

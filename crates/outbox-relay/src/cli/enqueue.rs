@@ -5,6 +5,7 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use clap::{ArgGroup, Args};
 use encoding_rs::{Encoding, UTF_8};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::input::filter::{state_label, state_name};
@@ -15,7 +16,6 @@ use outbox_store::{EventFilter, EventState, Ordering, StoredEvent, is_json};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::args::EnqueueArgs;
 use super::failure::Failure;
 use super::{announce, database, out};
 use crate::config::{ResolvedConfig, ResolvedStore};
@@ -27,6 +27,75 @@ const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
 /// The time limit for each read after the insert, which only adds to the report.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("kind").args(["event_type", "aggregate_type"]).required(true).multiple(true),
+    override_usage = "outbox enqueue [OPTIONS] --type <TYPE>
+       outbox enqueue [OPTIONS] --aggregate-type <TYPE> --aggregate-id <ID>"
+)]
+pub(super) struct EnqueueArgs {
+    /// The queue to add the event or job to
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    pub(super) queue: String,
+
+    /// Aggregate type, such as Order (first part of the ordering key)
+    #[arg(long, value_name = "TYPE", requires = "aggregate_id")]
+    pub(super) aggregate_type: Option<String>,
+
+    /// Aggregate id, such as 101 (second part of the ordering key)
+    #[arg(long, value_name = "ID", requires = "aggregate_type", allow_negative_numbers = true)]
+    pub(super) aggregate_id: Option<String>,
+
+    /// Event or job type, such as OrderCreated
+    #[arg(long, visible_alias = "type", value_name = "TYPE")]
+    pub(super) event_type: Option<String>,
+
+    /// JSON text, @FILE, or - for standard input (omit it to enqueue a tombstone)
+    #[arg(long, value_name = "JSON|@FILE|-")]
+    pub(super) payload: Option<String>,
+
+    /// Media type of the payload (non-JSON payloads are sent as raw bytes)
+    #[arg(long, value_name = "TYPE")]
+    pub(super) content_type: Option<String>,
+
+    /// Header to send with the event (repeatable)
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
+    pub(super) headers: Vec<(String, String)>,
+
+    /// Override the queue's destination, such as the topic
+    #[arg(long, value_name = "DESTINATION")]
+    pub(super) destination: Option<String>,
+
+    /// Delay delivery by this duration, such as 30s, 5m or 2h
+    #[arg(long, value_name = "TIME", value_parser = outbox_store::duration::parse)]
+    pub(super) delay: Option<Duration>,
+
+    /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the
+    /// same idempotency key, nothing is inserted. The exit code is 1 if that event was cancelled or discarded
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
+    pub(super) idempotency_key: Option<String>,
+
+    /// Unique key of a job. When the job starts, waiting jobs with the same type and unique key are merged into it
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true, requires = "event_type",
+        conflicts_with_all = ["aggregate_type", "aggregate_id", "idempotency_key", "priority"])]
+    pub(super) unique: Option<String>,
+
+    /// Override the queue's max_retries for this event
+    #[arg(long, value_name = "N")]
+    pub(super) max_retries: Option<u32>,
+
+    /// A priority above 0 goes first, for jobs without an ordering key and in queues with ordering = "none"
+    #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
+    pub(super) priority: i16,
+}
+
+fn header(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("expected NAME=VALUE"),
+    }
+}
 
 /// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! `outbox list` and `outbox show`: search for events and show their details.
 
 use anyhow::anyhow;
+use clap::Args;
 use outbox_admin::access::unless_locked;
 use outbox_admin::actions::endpoints;
 use outbox_admin::actions::queues::require_known_queue;
@@ -9,6 +10,7 @@ use outbox_admin::copies::{self, Copies};
 use outbox_admin::format::{counted, number, timestamp};
 use outbox_admin::input::filter::{own_key, state_label};
 use outbox_admin::input::names::require_known_tenant;
+use outbox_admin::input::status::Status;
 use outbox_admin::queue_kinds::QueueKinds;
 use outbox_admin::status::list;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
@@ -19,15 +21,58 @@ use outbox_admin::why::job_details::{hide_markers, hide_result};
 use outbox_store::{EventState, Payload, Phase, Store, StoredEvent};
 use serde::Serialize;
 use time::OffsetDateTime;
+use uuid::Uuid;
 
-use super::args::{ListArgs, ShowArgs};
 use super::change::note_truncated;
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::payload::PayloadFields;
-use super::selection::FilterArgs;
+use super::selection::{self, FILTER_HEADING, FilterArgs, SearchArgs};
 use super::{announce, database};
 use crate::config::ResolvedConfig;
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    pub(super) search: SearchArgs,
+
+    /// Match this state (repeatable): waiting, ready, delayed, retrying, snoozed, running, in-flight, delivered (or
+    /// completed), failed, discarded or cancelled. Cancelled events also count as discarded
+    #[arg(long = "status", value_name = "STATE", value_parser = Status::parse, help_heading = FILTER_HEADING)]
+    pub(super) states: Vec<Status>,
+
+    /// Match in-flight jobs whose lease has expired
+    #[arg(long, conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
+    pub(super) expired: bool,
+
+    /// Match unfinished jobs that have failed or lost a lease, and have at most N attempts left, including a
+    /// running one
+    #[arg(long, value_name = "N", conflicts_with = "endpoint", help_heading = FILTER_HEADING)]
+    pub(super) attempts_left: Option<u32>,
+
+    /// Maximum number of rows to show
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    pub(super) limit: u32,
+
+    /// Output format
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ShowArgs {
+    /// The id of the event or job
+    #[arg(value_parser = selection::id)]
+    pub(super) id: Uuid,
+
+    /// Include the payload, and the header x-outbox-unset with its defaults
+    #[arg(long)]
+    pub(super) payload: bool,
+
+    /// Output format
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
+}
 
 /// Runs `outbox list`.
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! `outbox failed`: lists, groups, retries, discards and restores dead letters.
 
+use clap::Subcommand;
 use outbox_admin::access::unless_locked;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::timestamp;
@@ -12,14 +13,51 @@ use outbox_admin::vocabulary::Vocabulary;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store, list_dead_letters};
 
-use super::args::FailedCommand;
 use super::change::{change, note_truncated};
+use super::change_args::ChangeArgs;
 use super::events::warn_about_unknown_names;
 use super::failure::Failure;
 use super::out::{self, Format};
-use super::selection::FilterArgs;
+use super::selection::{FilterArgs, SearchArgs};
 use super::{announce, database};
 use crate::config::ResolvedConfig;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum FailedCommand {
+    /// List dead letters, newest first
+    List {
+        #[command(flatten)]
+        search: SearchArgs,
+
+        /// Maximum number of rows to show
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: u32,
+
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Retry dead letters and reset their attempt counts. The same as `outbox retry --status failed`
+    Retry(ChangeArgs),
+    /// Discard dead letters, so that later events and jobs with the same key can continue
+    #[command(after_help = "\
+You can undo this with `outbox failed restore` until retention deletes the events.
+
+Example:
+  outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
+    Discard(ChangeArgs),
+    /// Return discarded dead letters to the failed list, and cancelled events and jobs to their queue
+    Restore(ChangeArgs),
+    /// Show dead letters grouped by queue, type and error
+    Groups {
+        #[command(flatten)]
+        search: SearchArgs,
+
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+}
 
 /// Runs `outbox failed`.
 pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {
@@ -68,7 +106,7 @@ async fn list(
 async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, Option<u64>)> {
     let (admin, filter) = (store.admin(), args.filter(vec![EventState::Failed]));
     require_known_tenant(admin, filter.tenant.as_deref()).await?;
-    let mut whole_queue =
+    let whole_queue =
         EventFilter { queue: filter.queue.clone(), states: filter.states.clone(), ..EventFilter::default() };
     let ids = match &args.group {
         Some(group) => groups::members(admin, &filter, group).await?,

@@ -2,9 +2,9 @@
 
 use std::io::{self, IsTerminal};
 
+use clap::Subcommand;
 use outbox_store::{SchemaState, Store, StoreError};
 
-use super::args::MigrateCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::relay_options::RelayOptions;
@@ -13,6 +13,41 @@ use super::{announce, database, signals, source_migrate};
 use crate::config::console::ConsoleConfig;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::stores::URLS;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum MigrateCommand {
+    /// Apply pending migrations
+    Up {
+        /// First validate the sinks, certificates and tokens that `outbox run` needs. If one is invalid, change nothing
+        /// and exit with code 78
+        #[arg(long, env = "OUTBOX_CHECK_CONFIG", value_parser = clap::builder::FalseyValueParser::new())]
+        check_config: bool,
+    },
+    /// Show whether the database schema is up to date
+    Status {
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Print the migration SQL for your own migration tool, without connecting to the database
+    #[command(
+        after_help = "store.url selects the SQL dialect, and store.postgres.schema selects the PostgreSQL schema.\nPostgreSQL's script skips the migrations that the database has. SQLite's cannot, so an upgrade needs --after with the version that `outbox migrate status` shows.\n\nExamples:\n  outbox migrate sql --set store.url=postgres:///app > V7__outbox.sql\n  outbox migrate sql --set store.url=postgres:///app --after 8 > V12__outbox.sql"
+    )]
+    Sql {
+        /// Print only the migrations after this version
+        #[arg(long, value_name = "VERSION", default_value_t = 0, hide_default_value = true, value_parser = clap::value_parser!(i64).range(0..))]
+        after: i64,
+
+        /// Omit BEGIN and COMMIT, for tools that manage the transaction. On SQLite, you must then run `PRAGMA
+        /// journal_mode = WAL` separately
+        #[arg(long)]
+        no_transaction: bool,
+
+        /// Print the script for the source in source.url instead, with the grants for MySQL
+        #[arg(long, conflicts_with_all = ["after", "no_transaction"])]
+        source: bool,
+    },
+}
 
 /// Runs `outbox migrate`.
 pub(super) async fn migrate(

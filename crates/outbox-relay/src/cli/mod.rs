@@ -156,7 +156,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set, |path| {
         sink_types::may_be_secret(&loaded.config.sinks, path)
     });
-    if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
+    if let Command::Config(config_show::ConfigCommand::Show { format }) = cli.command {
         return config_show::show(&loaded, format);
     }
     let settings = validate(&mut loaded, cli.log)?;

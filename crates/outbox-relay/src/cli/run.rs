@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
+use clap::Args;
 use outbox_console::ConsoleSettings;
 use outbox_runtime::schedule::Source;
 use outbox_runtime::status::ClientWorker;
@@ -22,6 +23,15 @@ use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::{DrainReport, Drains};
 use crate::settings::EnvelopeFormat;
 use crate::{Relay, http};
+
+#[derive(Debug, Args)]
+pub(super) struct RunArgs {
+    /// Deliver the events that are due or in flight, sweep every queue, then exit. The exit code is 1 if a sink outage or an
+    /// invalid `destination` setting leaves events undelivered. Events that are snoozed because their destination
+    /// does not exist also stay undelivered, but the exit code is still 0
+    #[arg(long)]
+    pub(super) once: bool,
+}
 
 /// The only worker of a relay that `outbox engine` runs. It takes the place of the token file and the signals.
 pub(super) struct Owner {

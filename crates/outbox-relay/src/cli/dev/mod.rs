@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use clap::Args;
 use outbox_admin::command_line::shell::quote;
 use outbox_sqlite::{SqliteOptions, SqliteStore, url_of_file};
 use outbox_store::{Change, QueuePolicy, SchemaState, Store};
@@ -15,7 +16,6 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::args::DevArgs;
 use super::failure::Failure;
 use super::{database, out, signals};
 use crate::config::format::QueueOptions;
@@ -27,6 +27,17 @@ use sink::{Committed, DevSink};
 /// The demo uses the default queue, so that `outbox enqueue` works without `--queue`.
 const QUEUE: &str = "default";
 const SINK: &str = "terminal";
+
+#[derive(Debug, Args)]
+pub(super) struct DevArgs {
+    /// SQLite file to use and keep afterwards [default: a temporary file]
+    #[arg(long, value_name = "PATH")]
+    pub(super) file: Option<PathBuf>,
+
+    /// Stop after this many deliveries
+    #[arg(long, value_name = "N")]
+    pub(super) count: Option<u64>,
+}
 
 /// Runs `outbox dev`.
 pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
