@@ -1,7 +1,7 @@
 -- Internal. Returns all blocks of the queue, or NULL if there are too many. p_block_from is the cursor for blocks.
 --
--- A queue of events usually has few blocks. Looking up each row's key instead would make `outbox-bench blocked` a quarter slower
--- while it parks rows, and add a sixth to the CPU time of the fast path beside a blocked key.
+-- A queue of events usually has few blocks. Looking up each row's key instead would make parking a blocked key's
+-- backlog a quarter slower, and add a sixth to the CPU time of the fast path beside a blocked key.
 create or replace function {schema}.outbox_claim_list_blocks_v1(p_queue text, p_block_from bigint)
   returns {schema}.outbox_blocked_keys[] language plpgsql
 as $outbox$
