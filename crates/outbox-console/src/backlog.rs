@@ -39,7 +39,7 @@ async fn show(console: &ConsoleRequest, view: &View, name: &str) -> Result<Respo
         };
         backlog.rows(shares).into_iter().map(row).collect()
     };
-    let mut whole_queue = EventFilter { queue: Some(name.to_owned()), ..EventFilter::default() };
+    let whole_queue = EventFilter { queue: Some(name.to_owned()), ..EventFilter::default() };
     let errors = backlog.error_rows().map(|group| {
         let links = links(whole_queue.clone(), Some(&group.group_id));
         context! { count => group.figure(), event_type => group.event_type, error => group.error, links }

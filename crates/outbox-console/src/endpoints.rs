@@ -52,7 +52,7 @@ async fn list(
     let search = parse_search(params)?;
     let list = with_timeout(search.run(&*console.store, MAX_ENDPOINTS)).await?;
     if list.endpoints.is_empty() {
-        let mut named = EventFilter {
+        let named = EventFilter {
             queue: search.queue.clone(),
             endpoint: search.id.clone(),
             ..EventFilter::default()

@@ -23,16 +23,11 @@ pub(crate) struct DestinationTemplate {
 }
 
 impl DestinationTemplate {
-    /// Compiles a template such as `{{ aggregate_type }}.events`.
+    /// Compiles a template such as `{{ aggregate_type }}.events`, which may also use the store's name.
     ///
     /// # Errors
     /// Returns a one-line message if the template has a syntax error or uses an unknown field or filter.
-    pub(crate) fn parse(source: &str) -> Result<Self, String> {
-        Self::for_store(source, None)
-    }
-
-    /// Compiles a template that may also use the store's name.
-    pub(crate) fn for_store(source: &str, store_name: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn parse(source: &str, store_name: Option<&str>) -> Result<Self, String> {
         let mut environment = Environment::new();
         if let Some(name) = store_name {
             environment.add_global(STORE, name);
@@ -128,33 +123,33 @@ mod tests {
             ("plain", "plain"),
         ];
         for (template, expected) in table {
-            let template = DestinationTemplate::parse(template).unwrap();
+            let template = DestinationTemplate::parse(template, None).unwrap();
             assert_eq!(template.render("q", &event()).unwrap(), expected);
         }
     }
 
     #[test]
     fn an_empty_rendered_destination_is_an_error() {
-        let template = DestinationTemplate::parse("{{ event_type }}").unwrap();
+        let template = DestinationTemplate::parse("{{ event_type }}", None).unwrap();
         assert!(template.render("q", &event()).unwrap_err().contains("empty"));
     }
 
     #[test]
     fn an_unknown_field_error_lists_the_available_fields() {
-        let error = DestinationTemplate::parse("{{ agregate_type }}.events").unwrap_err();
+        let error = DestinationTemplate::parse("{{ agregate_type }}.events", None).unwrap_err();
         assert!(
             error.contains("`agregate_type`") && error.contains("did you mean `aggregate_type`?"),
             "{error}"
         );
         assert!(error.contains("aggregate_id, aggregate_type, content_type"), "{error}");
-        let error = DestinationTemplate::parse("{{ zzz }}").unwrap_err();
+        let error = DestinationTemplate::parse("{{ zzz }}", None).unwrap_err();
         assert!(error.contains("`zzz`") && !error.contains("did you mean"), "{error}");
     }
 
     #[test]
     fn template_syntax_errors_fit_on_one_line() {
         for template in ["{{ aggregate_type", "{{ seq | nofilter }}", "{% for %}"] {
-            let error = DestinationTemplate::parse(template).unwrap_err();
+            let error = DestinationTemplate::parse(template, None).unwrap_err();
             assert!(!error.contains('\n') && error.contains(template), "{error}");
         }
     }

@@ -126,7 +126,7 @@ pub(crate) struct ResolvedQueue {
 impl ResolvedQueue {
     /// Compiles the destination template, if there is one.
     pub(crate) fn template(&self) -> Result<Option<DestinationTemplate>, String> {
-        let compile = |source| DestinationTemplate::for_store(source, self.store_name.as_deref());
+        let compile = |source| DestinationTemplate::parse(source, self.store_name.as_deref());
         self.destination.as_deref().map(compile).transpose()
     }
 }

@@ -10,7 +10,7 @@ pub(super) fn action_store(store: &dyn Store) -> &dyn ActionStore {
 /// Stores an action with this selection, and changes no event yet.
 pub(super) async fn select(store: &dyn Store, change: &Change, ids: &[Uuid]) -> ActionLease {
     const RUNNER: i64 = 7;
-    let mut action = NewAction {
+    let action = NewAction {
         what: change.name().to_owned(),
         command: change.name().to_owned(),
         total: ids.len() as u64,

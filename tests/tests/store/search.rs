@@ -35,7 +35,7 @@ async fn paging_lists_every_event_once_even_if_timestamps_are_equal() {
         assert_eq!(admin.change(&Change::Cancel, &ids[30..90], None).await.unwrap(), 60);
         // Rewrite some rows, so that their physical order differs from their seq order.
         harness.sql("UPDATE outbox_tasks SET last_error = 'x' WHERE seq % 3 = 0").await;
-        let mut even = EventFilter { text: Some("eve".to_owned()), ..EventFilter::default() };
+        let even = EventFilter { text: Some("eve".to_owned()), ..EventFilter::default() };
         let mut ready = even.clone();
         ready.phase = Some(Phase::Ready);
         for (filter, count) in [(EventFilter::default(), 120), (even, 60), (ready, 30)] {
@@ -78,7 +78,7 @@ async fn text_matches_an_aggregate_id_an_id_prefix_or_part_of_a_type() {
                 assert_eq!(admin.ids(&filter).await.unwrap(), expected, "{text}");
             }
         }
-        let mut filter = EventFilter { text: Some("paid".to_owned()), ..EventFilter::default() };
+        let filter = EventFilter { text: Some("paid".to_owned()), ..EventFilter::default() };
         let bounded = admin.find(&filter, 2, 1).await.unwrap();
         assert!(bounded.events.is_empty() && !bounded.is_complete, "{bounded:?}");
     }

@@ -61,7 +61,7 @@ pub async fn require_known(store: &dyn Store, filter: &EventFilter) -> anyhow::R
     let endpoint = find(store, id).await?;
     let is_searched =
         |endpoint: &EndpointHealth| filter.queue.as_ref().is_none_or(|queue| *queue == endpoint.queue);
-    let mut deliveries =
+    let deliveries =
         EventFilter { endpoint: Some(id.clone()), queue: filter.queue.clone(), ..EventFilter::default() };
     if endpoint.as_ref().is_some_and(is_searched)
         || !store.admin().find(&deliveries, SEARCH_WINDOW, 1).await?.events.is_empty()

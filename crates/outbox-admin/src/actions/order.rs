@@ -65,7 +65,7 @@ impl Transfer {
         })
         .await?;
         for queue in Vec::from_iter(transfer.keys.keys().cloned()) {
-            let mut filter =
+            let filter =
                 EventFilter { queue: Some(queue), states: UNFINISHED.to_vec(), ..EventFilter::default() };
             let mut others = admin.ids(&filter).await?;
             others.retain(|id| !selected.contains(id));
@@ -108,7 +108,7 @@ impl Transfer {
     async fn find_overtaken(&mut self, admin: &dyn AdminStore) -> Result<(), StoreError> {
         let Some(oldest) = self.oldest else { return Ok(()) };
         for (state, since) in [(EventState::InFlight, None), (EventState::Delivered, Some(oldest))] {
-            let mut sent = EventFilter {
+            let sent = EventFilter {
                 queue: Some(self.to.clone()),
                 states: vec![state],
                 since,

@@ -65,7 +65,7 @@ impl DeadLetters {
         size: u32,
         time_limit: Duration,
     ) -> Result<Self, StoreError> {
-        let mut whole_queue = EventFilter {
+        let whole_queue = EventFilter {
             queue: filter.queue.clone(),
             states: vec![EventState::Failed],
             ..EventFilter::default()

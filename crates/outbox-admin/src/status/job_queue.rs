@@ -114,7 +114,7 @@ impl JobQueueView {
 
     /// Describes a job queue that no worker has served yet.
     pub(crate) fn unstored(queue: &str, due_for: Option<Duration>) -> Self {
-        let mut stats = JobQueueStats { queue: queue.to_owned(), due_for, ..JobQueueStats::default() };
+        let stats = JobQueueStats { queue: queue.to_owned(), due_for, ..JobQueueStats::default() };
         Self {
             stats,
             is_stored: false,

@@ -200,7 +200,7 @@ impl View {
         for stats in queues {
             let mut is_exact = stats.failed < admin.stats_count_limit();
             if let Some(time) = deadline.checked_duration_since(Instant::now()) {
-                let mut filter = EventFilter { queue: Some(stats.queue.clone()), ..EventFilter::default() };
+                let filter = EventFilter { queue: Some(stats.queue.clone()), ..EventFilter::default() };
                 let read = DeadLetters::read(admin, &filter, None, GROUPED_DEAD_LETTERS, time);
                 if let Some(found) = timeout_while_running(QUERY_TIMEOUT, read).await.transpose()? {
                     if !is_exact {
@@ -418,7 +418,7 @@ impl View {
         if has_sink || self.queue(name).is_none_or(|queue| queue.pending == 0) {
             return Ok(false);
         }
-        let mut waiting = EventFilter {
+        let waiting = EventFilter {
             queue: Some(name.clone()),
             states: vec![EventState::Waiting],
             ..EventFilter::default()

@@ -65,7 +65,7 @@ impl EventDetails {
     /// Loads an event, or returns `None` if it does not exist.
     pub async fn of(admin: &dyn AdminStore, view: &View, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
         let Some(mut history) = with_timeout(admin.event_history(id)).await? else { return Ok(None) };
-        let mut filter = EventFilter {
+        let filter = EventFilter {
             queue: Some(history.event.queue.clone()),
             key: Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone())),
             ..EventFilter::default()

@@ -384,7 +384,7 @@ fn only_a_failing_job_is_reported_for_holding_its_key() {
 }
 
 fn stall(symptom: Symptom) -> Stall {
-    let mut row = OutstandingRow { id: Some(Uuid::now_v7()), count: 1, ..OutstandingRow::default() };
+    let row = OutstandingRow { id: Some(Uuid::now_v7()), count: 1, ..OutstandingRow::default() };
     Stall { queue: "orders".to_owned(), symptom, duration: Duration::from_mins(9), row, schedule: None }
 }
 

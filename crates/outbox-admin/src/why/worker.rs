@@ -153,7 +153,7 @@ mod tests {
             ((0, 0), (20, 20), false),
         ] {
             let processes = [worker("good", good.0, good.1), worker("bad", bad.0, bad.1)];
-            let mut stats = JobQueueStats { queue: "mail".to_owned(), ..JobQueueStats::default() };
+            let stats = JobQueueStats { queue: "mail".to_owned(), ..JobQueueStats::default() };
             let jobs = JobQueueView::new(stats, &processes, OffsetDateTime::UNIX_EPOCH);
             let text = failing_worker(&jobs, &processes);
             assert_eq!(text.is_some(), is_named, "{good:?} {bad:?}");

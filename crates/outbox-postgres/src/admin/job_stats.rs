@@ -44,7 +44,7 @@ pub(super) async fn runs(
 ) -> Result<Vec<(Uuid, String, JobRun)>, StoreError> {
     let query = shared.query(&shared.statements.job_runs).bind(queue).bind(job).bind(JobQueueStats::MAX_ROWS);
     read(&shared.rows(&shared.slow, query).await?, |row| {
-        let mut run = JobRun {
+        let run = JobRun {
             worker: row.try_get("worker")?,
             running_for: seconds(row, "running_for")?,
             silent_for: seconds(row, "silent_for")?,

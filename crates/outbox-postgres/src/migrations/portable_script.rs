@@ -61,7 +61,7 @@ fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Res
     let schema = Schema::new(schema)?;
     let pending: Vec<_> = MIGRATIONS.iter().filter(|migration| migration.version > after).collect();
     if pending.is_empty() {
-        return Ok(format!("-- Nothing to do: the newest migration is {}.\n", NEWEST));
+        return Ok(format!("-- Nothing to do: the newest migration is {NEWEST}.\n"));
     }
     Ok(schema.render(&assemble(&pending)))
 }

@@ -57,7 +57,7 @@ fn print_errors(backlog: &Backlog) -> Result<(), Failure> {
     });
     out::line("")?;
     out::table(["GROUP", "RETRYING", "TYPE", "ERROR"], &rows.collect::<Vec<_>>())?;
-    let mut filter = EventFilter {
+    let filter = EventFilter {
         queue: Some(backlog.queue.clone()),
         tenant: main_tenant(first.events.iter().map(|event| (event, 1.0))),
         ..EventFilter::default()

@@ -307,7 +307,7 @@ fn push_queue(
             .extend(is_set.then(|| format!("queues.{name}.{key} applies only to a job queue: remove it")));
     }
     if let Some(template) = &queue.destination
-        && let Err(problem) = DestinationTemplate::for_store(template, loaded.config.store.name.as_deref())
+        && let Err(problem) = DestinationTemplate::parse(template, loaded.config.store.name.as_deref())
     {
         problems.push(format!("queues.{name}.destination: {problem}"));
     }

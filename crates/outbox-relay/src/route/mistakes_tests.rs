@@ -24,11 +24,11 @@ fn sink(kind: &str) -> Arc<dyn InternalSink> {
 }
 
 fn review(kind: &str, source: &str) -> Option<Mistake> {
-    DestinationTemplate::parse(source).unwrap().review("my queue", &*sink(kind))
+    DestinationTemplate::parse(source, None).unwrap().review("my queue", &*sink(kind))
 }
 
 fn is_event_at_fault(kind: &str, source: &str, aggregate_id: &str) -> bool {
-    let (template, sink) = (DestinationTemplate::parse(source).unwrap(), sink(kind));
+    let (template, sink) = (DestinationTemplate::parse(source, None).unwrap(), sink(kind));
     let event = Event::bare(1, aggregate_id);
     assert!(validate(&*sink, template.render("my queue", &event)).is_err(), "{source} is valid");
     template.is_event_at_fault("my queue", &event, &*sink)

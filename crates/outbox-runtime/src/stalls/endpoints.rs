@@ -54,7 +54,7 @@ impl EndpointReader<'_> {
         let queue = &stats.queue;
         let mut dead_letters = Vec::new();
         if stats.failed > 0 {
-            let mut failed = EventFilter {
+            let failed = EventFilter {
                 queue: Some(queue.clone()),
                 states: vec![EventState::Failed],
                 ..EventFilter::default()
@@ -93,7 +93,7 @@ impl EndpointReader<'_> {
             let (queue, state) = (Some(queue.to_owned()), Some(EndpointState::Failing));
             let filter = EndpointFilter { queue, state, ..EndpointFilter::default() };
             let endpoints = self.store.routing().endpoint_health(&filter, MAX_READ_ENDPOINTS).await?;
-            let mut undelivered = EventFilter {
+            let undelivered = EventFilter {
                 queue: filter.queue,
                 states: vec![EventState::Waiting, EventState::InFlight, EventState::Failed],
                 ..EventFilter::default()

@@ -45,7 +45,7 @@ impl LineProgress {
             return Ok((Self::default(), None));
         }
         lines.sort_by_key(|line| line.first_seq);
-        let mut in_flight = EventFilter {
+        let in_flight = EventFilter {
             queue: Some(queue.to_owned()),
             states: vec![EventState::InFlight],
             ..EventFilter::default()

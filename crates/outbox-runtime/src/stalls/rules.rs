@@ -108,7 +108,7 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
     let has_stalled_key =
         stalls.iter().any(|stall| matches!(stall.symptom, KeyBehindRun | KeyBehindFailure | KeyBlocked));
     let unserved = progress.unserved_for.and_then(|age| {
-        let mut row = OutstandingRow { age, ..OutstandingRow::default() };
+        let row = OutstandingRow { age, ..OutstandingRow::default() };
         stall(Waiting, row, limits.waiting.unwrap_or(MAX_UNSERVED_TIME))
     });
     stalls.extend(unserved.or_else(|| {

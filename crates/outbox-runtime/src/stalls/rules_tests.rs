@@ -21,7 +21,7 @@ const fn seconds(count: u64) -> Duration {
 }
 
 fn row(age: u64) -> Option<OutstandingRow> {
-    let mut row = OutstandingRow { age: seconds(age), count: 1, seq: 7, ..OutstandingRow::default() };
+    let row = OutstandingRow { age: seconds(age), count: 1, seq: 7, ..OutstandingRow::default() };
     Some(row)
 }
 

@@ -49,7 +49,7 @@ pub(super) fn runs(
 ) -> Result<Vec<(Uuid, String, JobRun)>, Error> {
     let arguments = params![queue, job.map(|id| id.to_string()), JobQueueStats::MAX_ROWS, rows::now(conn)?];
     query_all(conn, include_str!("../sql/status/job_runs.sql"), arguments, |row| {
-        let mut run = JobRun {
+        let run = JobRun {
             worker: rows::text(row, 2)?,
             running_for: Duration::from_millis(row.get(3)?),
             silent_for: Duration::from_millis(row.get(4)?),

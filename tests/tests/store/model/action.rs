@@ -10,7 +10,7 @@ impl Case<'_> {
     /// Returns the number of changed events.
     pub(super) async fn run_action(&mut self, change: &Change, ids: &[Uuid]) -> u64 {
         let store = self.relays[0].store.admin().action_store();
-        let mut new = NewAction {
+        let new = NewAction {
             what: change.kind().recorded().name().to_owned(),
             total: ids.len() as u64,
             ..NewAction::default()
