@@ -7,28 +7,28 @@ use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use outbox_admin::command_line::decode_arguments;
 
-use super::adopt::AdoptArgs;
-use super::advance_seq::AdvanceSeqArgs;
-use super::change_args::{
+use super::help;
+use super::inspect::endpoint_list::EndpointsArgs;
+use super::inspect::events::{ListArgs, ShowArgs};
+use super::inspect::failed::FailedCommand;
+use super::inspect::schedules::SchedulesArgs;
+use super::repair::advance_seq::AdvanceSeqArgs;
+use super::repair::change_args::{
     ActionsArgs, CancelArgs, ChangeArgs, ForgetArgs, MoveArgs, QueueArgs, ReplayArgs, UnfinishedArgs,
     retry_status,
 };
-use super::config_show::ConfigCommand;
-use super::console::ConsoleArgs;
-use super::dev::DevArgs;
-use super::endpoint_list::EndpointsArgs;
-use super::enqueue::EnqueueArgs;
-use super::events::{ListArgs, ShowArgs};
-use super::failed::FailedCommand;
-use super::help;
-use super::init::InitArgs;
-use super::limit::LimitArgs;
-use super::migrate::MigrateCommand;
-use super::out::Format;
-use super::run::RunArgs;
-use super::schedules::SchedulesArgs;
-use super::selection::{self, QueueName};
-use super::work::WorkArgs;
+use super::repair::limit::LimitArgs;
+use super::run::console::ConsoleArgs;
+use super::run::enqueue::EnqueueArgs;
+use super::run::relay::RunArgs;
+use super::run::work::WorkArgs;
+use super::setup::adopt::AdoptArgs;
+use super::setup::config_show::ConfigCommand;
+use super::setup::dev::DevArgs;
+use super::setup::init::InitArgs;
+use super::setup::migrate::MigrateCommand;
+use super::shared::out::Format;
+use super::shared::selection::{self, QueueName};
 use crate::logging::LogFormat;
 
 const GLOBAL_HEADING: &str = "Global options";

@@ -5,8 +5,8 @@ use std::fmt::Write;
 use clap::Command;
 use clap::builder::styling::Style;
 
-use super::change_args::SELECTOR_GROUP;
-use super::out::fit_to_terminal;
+use super::repair::change_args::SELECTOR_GROUP;
+use super::shared::out::fit_to_terminal;
 
 /// The commands that `outbox --help` lists. The others are rare.
 const GROUPS: [(&str, &[&str]); 4] = [

@@ -1,55 +1,15 @@
 //! The `outbox` command line: parses the arguments, runs a command and reports errors.
 
-mod action_run;
-mod actions;
-mod adopt;
-mod advance_seq;
-mod announce;
 mod args;
-mod backlog;
-mod change;
-mod change_args;
-mod check;
-mod config_show;
-mod console;
-mod database;
-mod dev;
-mod endpoint_list;
-mod engine;
-mod enqueue;
-mod events;
-mod failed;
-mod failure;
-mod forget;
-mod health_server;
 mod help;
-mod init;
-mod jobs;
-mod limit;
-mod migrate;
-mod out;
-mod outage;
-mod payload;
-mod queues;
+mod inspect;
 #[cfg(test)]
 mod reference;
-mod relay_options;
-mod relays;
-mod replay;
+mod repair;
 mod run;
-mod schedules;
-mod schema_status;
-mod selection;
+mod setup;
+mod shared;
 mod shell;
-mod signals;
-mod sinks;
-mod source;
-mod source_check;
-mod source_migrate;
-mod status;
-mod sweep;
-mod why;
-mod work;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -63,8 +23,12 @@ use crate::config::load::LoadedConfig;
 use crate::config::{CLIENT_VARIABLE, ConfigError, ResolvedConfig, sink_types};
 use crate::logging::{self, BackgroundLog, LogFormat};
 use args::{Cli, Command};
-use failure::{EXIT_CONFIG, EXIT_RUNTIME, EXIT_USAGE, Failure, UsageError, one_line};
-use out::Format;
+use inspect::{backlog, endpoint_list, events, failed, jobs, relays, schedules, status, why};
+use repair::{actions, advance_seq, change, forget, limit, queues, replay, sweep};
+use run::{console, engine, enqueue, relay, work};
+use setup::{adopt, check, config_show, dev, init, migrate};
+use shared::failure::{EXIT_CONFIG, EXIT_RUNTIME, EXIT_USAGE, Failure, UsageError, one_line};
+use shared::out::{self, Format};
 
 /// How long an exit waits for abandoned blocking tasks. One that a sink has started may never end.
 const BLOCKING_TASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -164,7 +128,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Run(args) => {
             context::reject_masked(&cli.set).map_err(crate::config::ConfigError::from)?;
             let console = loaded.config.console.settings().map_err(ConfigError::from)?;
-            run::run(settings, console, args.once, None).await
+            relay::run(settings, console, args.once, None).await
         }
         Command::Work(args) => work::work(&settings, args).await,
         Command::Console(ref args) => console::console(&settings, &loaded, args, || load(&cli)).await,

@@ -97,7 +97,7 @@ fn row(arg: &Arg) -> String {
         let mut values: Vec<&str> = possible.iter().map(PossibleValue::get_name).collect();
         // The page must not depend on the features of the build that writes it.
         if arg.get_id() == "sink" && !values.is_empty() {
-            values = super::init::all_sink_types();
+            values = super::setup::init::all_sink_types();
         }
         if !values.is_empty() {
             sentences.push(format!("Values: `{}`", values.join("`, `")));

@@ -6,8 +6,9 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 
 use super::args::Cli;
-use super::failure::Failure;
-use super::{help, out};
+use super::help;
+use super::shared::failure::Failure;
+use super::shared::out;
 
 /// Runs `outbox commands`.
 pub(super) fn list_commands() -> Result<(), Failure> {
