@@ -3,44 +3,14 @@
 //! This crate is internal and has no stable API. Run `outbox console` instead.
 #![allow(missing_docs, clippy::exhaustive_structs, reason = "this crate is internal")]
 
-mod actions;
-mod audit;
 mod auth;
-mod background;
-mod backlog;
-mod change;
-mod charts;
-mod diagnosis;
-mod done;
-mod endpoint_repair;
-mod endpoints;
-mod event;
-mod failures;
-mod fields;
 mod forms;
-mod history;
-mod home;
-mod jobs;
-mod json;
-mod login;
-mod payload_search;
-mod phases;
-mod policy;
-mod prose;
-mod question;
-mod queue;
-mod relays;
-mod render;
+mod pages;
 mod request;
-mod rows;
-mod schedule;
-mod scope;
-mod search;
 mod settings;
 mod state;
-mod throttle;
 mod token;
-mod traffic;
+mod views;
 
 use std::sync::Arc;
 
@@ -49,11 +19,12 @@ use axum::http::header;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use outbox_admin::vocabulary;
 use outbox_runtime::http_server::{self, Limits};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use forms::{done, login};
+use pages::{audit, backlog, endpoints, event, failures, home, jobs, queue, relays, schedule, search};
 use request::ConsoleRequest;
 pub use settings::{ConsoleSettings, parse_base_path};
 pub use state::Console;
@@ -99,8 +70,8 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/done/{action}", get(done::page))
         .layer(middleware::from_fn_with_state(Arc::clone(&console), login::require_access))
         .route("/login", get(login::follow_link).post(login::submit))
-        .route("/style.css", file("text/css; charset=utf-8", include_str!("pages/style.css")))
-        .route("/app.js", file("text/javascript; charset=utf-8", include_str!("pages/app.js")))
+        .route("/style.css", file("text/css; charset=utf-8", include_str!("templates/style.css")))
+        .route("/app.js", file("text/javascript; charset=utf-8", include_str!("templates/app.js")))
         .fallback(async |console: ConsoleRequest| console.not_found())
         .layer(middleware::map_response(auth::headers))
         .with_state(console)

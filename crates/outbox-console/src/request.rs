@@ -17,9 +17,9 @@ use outbox_store::StoreError;
 use time::OffsetDateTime;
 
 use super::auth::header_text;
-use super::render::{Banner, PageError, context, html};
 use super::settings::parse_base_path;
 use super::state::Console;
+use super::views::render::{Banner, PageError, context, html};
 
 const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 

@@ -9,8 +9,8 @@ use outbox_store::{Store, StoreError};
 use tokio::sync::{Mutex, watch};
 
 use super::auth::Auth;
-use super::render::Pages;
 use super::settings::ConsoleSettings;
+use super::views::render::Pages;
 
 /// How long the snapshot of the outbox's status is cached. This limits the load on the database regardless of
 /// the number of viewers.
