@@ -12,8 +12,6 @@
 
 mod convert;
 mod database;
-#[cfg(test)]
-mod memory;
 #[cfg(feature = "mysql")]
 mod mysql;
 pub mod names;
@@ -25,6 +23,8 @@ mod scheduler;
 mod schema;
 pub mod source;
 mod sqlite;
+#[cfg(test)]
+mod test_support;
 mod used_tenant;
 
 pub use database::{

@@ -3,8 +3,8 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::memory::{MemorySource, MemoryStore, Table, World};
 use crate::protocol::MAX_ROWS;
+use crate::test_support::memory::{MemorySource, MemoryStore, Table, World};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 

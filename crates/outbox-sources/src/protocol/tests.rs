@@ -13,9 +13,11 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use super::{Backlog, Protocol, Turn};
-use crate::memory::{COPY_QUEUE, MemorySource, MemoryStore, Rule, StoreContents, Table, World, pause};
 use crate::source::Source;
-use crate::sqlite::mirror::Mirror;
+use crate::test_support::memory::{
+    COPY_QUEUE, MemorySource, MemoryStore, Rule, StoreContents, Table, World, pause,
+};
+use crate::test_support::mirror::Mirror;
 
 const SINGLE_SOURCE: &[&str] = &[""];
 const TENANTS: &[&str] = &["one", "two"];

@@ -3,10 +3,8 @@
 mod directory;
 mod file;
 mod fingerprint;
-#[cfg(test)]
-pub(crate) mod mirror;
 mod row;
-mod schema;
+pub(crate) mod schema;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -31,14 +29,14 @@ const MAX_WRITE_TIME: Duration = Duration::from_millis(50);
 
 const SELECTED_ROW: &str = "seq = ?1 AND inserted_us = ?2";
 
-struct SqliteSource {
+pub(crate) struct SqliteSource {
     path: PathBuf,
     /// The result of the last look, which holds while the file is unchanged.
-    last_look: Option<(Fingerprint, Contents)>,
+    pub(crate) last_look: Option<(Fingerprint, Contents)>,
 }
 
 impl SqliteSource {
-    fn new(path: PathBuf) -> Self {
+    pub(crate) fn new(path: PathBuf) -> Self {
         Self { path, last_look: None }
     }
 

@@ -45,7 +45,7 @@ pub(super) fn is_outdated(connection: &Connection) -> Result<bool, SourceError> 
     needs_migration(&state, !columns.is_empty())
 }
 
-pub(super) fn migrate(connection: &Connection) -> Result<Vec<i64>, SourceError> {
+pub(crate) fn migrate(connection: &Connection) -> Result<Vec<i64>, SourceError> {
     if !is_outdated(connection)? {
         return Ok(Vec::new());
     }

@@ -12,9 +12,9 @@ use rusqlite::Connection;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::{SqliteSource, schema};
-use crate::memory::MemorySource;
+use super::memory::MemorySource;
 use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
+use crate::sqlite::{SqliteSource, schema};
 
 pub(crate) struct Mirror {
     directory: TempDir,
