@@ -2,7 +2,6 @@
 //!
 //! A delivery that its endpoint cannot take now is snoozed without an end. These deliveries are the endpoint's *line*, and relays
 //! wake them when the endpoint has room.
-#![allow(clippy::exhaustive_structs, reason = "this module is internal")]
 
 use std::time::Duration;
 

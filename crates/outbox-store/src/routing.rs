@@ -1,5 +1,4 @@
 //! The store's interface for fan-out and customers' webhook endpoints. It is internal, and can change in any release.
-#![allow(clippy::exhaustive_structs, reason = "this module is internal")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +123,6 @@ pub struct EndpointHealth {
 
 /// What an operator needs to repair an endpoint, besides its health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
 pub struct EndpointHistory {
     /// When the endpoint was added, unless it has just been deleted.
     pub created_at: Option<OffsetDateTime>,
@@ -134,7 +132,6 @@ pub struct EndpointHistory {
 
 /// The state of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_enums, reason = "this module is internal")]
 pub enum EndpointState {
     /// The latest request failed.
     Failing,

@@ -50,7 +50,6 @@ pub trait ScheduleStore: Send + Sync {
 
 /// A row of `outbox_schedules`, with what its runs show.
 #[derive(Clone, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
 pub struct ScheduleRow {
     /// The schedule's name.
     pub name: String,
@@ -74,7 +73,6 @@ pub struct ScheduleRow {
 
 /// The event for one run. Its ordering key is `outbox-schedule` and the schedule's name.
 #[derive(Clone, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
 pub struct NewRun {
     /// The event's id. For a tick it is a hash, to which the store adds its offset as it does for an idempotency key.
     pub id: Uuid,
@@ -96,7 +94,6 @@ pub struct NewRun {
 
 /// A recorded run of a schedule.
 #[derive(Clone, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
 pub struct Run {
     /// The event's id.
     pub id: Uuid,
@@ -116,7 +113,6 @@ pub struct Run {
 
 /// A run that waits for the end of its backoff.
 #[derive(Clone, Debug)]
-#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
 pub struct WaitingRetry {
     /// The event's id.
     pub id: Uuid,

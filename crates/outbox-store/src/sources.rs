@@ -1,5 +1,4 @@
 //! The store's interface for a source, which is an outbox table in another database. It is internal, and can change in any release.
-#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this module is internal")]
 
 use std::time::Duration;
 
@@ -40,7 +39,6 @@ pub fn placeholder_error(event: &Event) -> Option<String> {
 
 /// Identifies a row of a source. A restored or truncated table can reuse a `seq`, but not at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the fields are the columns of the source's outbox_tasks")]
 pub struct RowKey {
     pub seq: i64,
     pub inserted_us: i64,
@@ -57,7 +55,6 @@ pub struct SourceState {
 
 /// The event for one row of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "most fields are the columns of outbox_tasks")]
 pub struct ImportedEvent {
     pub row: RowKey,
     pub id: Uuid,

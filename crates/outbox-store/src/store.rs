@@ -174,7 +174,7 @@ pub trait Claimer: Send {
 
     /// Returns whether [`Claimer::wait`] also wakes up soon after another relay settles a claim.
     ///
-    /// If `false`, the relay also polls after a claim returns [`Claimed::Held`], with a backoff of up to 250 ms.
+    /// If `false`, the relay also polls after a claim returns [`Claimed::Held`](crate::Claimed::Held), with a backoff of up to 250 ms.
     fn hears_settles(&self) -> bool;
 
     /// Lets new events accumulate until `interval` has passed since the start of the last claim that returned

@@ -5,8 +5,6 @@
 pub const MAX_RETRIES_EXCEEDED: &str = "Max retries exceeded without ACK";
 
 /// The prefix of `last_error` for an event that was postponed because its sink is unavailable.
-///
-/// [`Store::alarms`](crate::Store::alarms) ignores these events, because the sink outage is reported separately.
 pub const SINK_IS_DOWN: &str = "the sink is down";
 
 /// The start of the `last_error` of an event that waits because of a mistake in its queue's settings.
@@ -21,7 +19,7 @@ pub const ENDPOINT_IS_FAILING: &str = "the endpoint is failing";
 /// The start of the error in the heartbeat of a sink for endpoints whose proxy is unavailable.
 pub const PROXY_IS_DOWN: &str = "cannot use the proxy";
 
-/// The `last_error` of a running job, or of an event in a split claim, unless it already has an error.
+/// The `last_error` of a running job, unless it already has an error.
 pub const STARTED: &str = "no answer yet";
 
 /// The `last_error` of a job that its worker has snoozed.
@@ -35,11 +33,6 @@ pub const NO_HANDLER: &str = "no handler for job type";
 
 /// The meaning of a stored error. Match on this instead of the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(
-    missing_docs,
-    clippy::exhaustive_enums,
-    reason = "this type is internal, and the constants explain it"
-)]
 pub enum StoredError<'a> {
     SinkIsDown { cause: &'a str },
     InvalidConfiguration { mistake: &'a str },

@@ -83,7 +83,7 @@ async fn a_backlog_behind_an_event_in_flight_does_not_hide_other_keys() {
         assert_eq!(relay.store.stats().await.unwrap()[0].blocked_keys, 0, "a busy key is not a failure");
 
         relay.settle_all(&slow, Verdict::Requeue).await;
-        // A relay of an earlier release takes whole batches.
+        // Another relay takes whole batches.
         assert_eq!(drain_in_order(&mut Relay::new(h, BATCH).await).await, BACKLOG as usize + 1);
         assert_eq!(h.blocks().await, []);
     })

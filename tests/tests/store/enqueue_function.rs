@@ -289,7 +289,7 @@ async fn it_works_in_any_schema_regardless_of_session_settings() {
     assert_eq!(db.column("SELECT aggregate_id FROM \"my \"\"out box\".outbox_tasks").await, ["1"]);
 }
 
-/// A database that predates `outbox_enqueue` is reported as out of date, and `migrate` installs the function.
+/// A database that lacks `outbox_enqueue` is reported as out of date, and `migrate` installs the function.
 #[tokio::test]
 async fn migrate_installs_the_missing_function() {
     let h = PostgresHarness::new(shared()).await;

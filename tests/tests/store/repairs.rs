@@ -104,7 +104,7 @@ async fn events_enter_an_unordered_queue_before_and_after_its_first_claim() {
     }
 }
 
-/// Older releases requeued an event by making it due, without adding a row to `outbox_blocked_keys`.
+/// In the data of 0.1.0, a requeued event can be due without a row in `outbox_blocked_keys`.
 #[tokio::test]
 async fn events_requeued_by_an_older_release_are_delivered_in_order() {
     for h in each_engine().await {

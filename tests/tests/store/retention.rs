@@ -118,9 +118,9 @@ async fn retention_passes_rows_that_another_transaction_has_locked() {
     .await;
 }
 
-/// Earlier releases call `outbox_purge_v1`. Callers stop at the first count that is below their limit.
+/// Callers stop at the first count that is below their limit.
 #[tokio::test]
-async fn purge_counts_like_earlier_releases_whichever_rows_are_locked() {
+async fn purge_counts_like_a_single_statement_whichever_rows_are_locked() {
     on_each_postgres(async |h| {
         let store = h.store().await;
         let mut db = PgConnection::connect(h.url()).await.expect("connect");

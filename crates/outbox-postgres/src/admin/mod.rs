@@ -17,7 +17,7 @@ use outbox_store::{
     Action, ActionStore, AdminStore, BacklogSample, BlockedKey, Change, Delivery, EventFilter, EventHistory,
     EventState, EventTry, FoundEvents, HeldEvent, Hold, JobQueueStats, OpenClaims, OutstandingWork, Payload,
     PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SampledRows, SeqAdvance, Session, Store,
-    StoreError, StoredEvent, StoredPayload, find_job_ids, find_jobs, turn_of_claims,
+    StoreError, StoredEvent, StoredPayload, find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -156,10 +156,6 @@ impl AdminStore for PostgresStore {
         let shared = &self.shared;
         let query = shared.query(&shared.statements.change_events).bind(change.name()).bind(ids);
         shared.count(&shared.slow, query.bind(change.to()).bind(action)).await
-    }
-
-    async fn pause_between_changes(&self, took: Duration) {
-        tokio::time::sleep(turn_of_claims(took, rand::random())).await;
     }
 
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError> {

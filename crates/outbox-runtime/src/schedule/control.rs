@@ -24,9 +24,7 @@ pub enum ControlError {
     #[error("no process has started it; `outbox schedules --all` lists the known schedules")]
     Unknown,
     /// The database has no definition to run.
-    #[error(
-        "the database has no current definition of it; start a process of this release that has the schedule"
-    )]
+    #[error("the database has no current definition of it; start a process that has the schedule")]
     Undefined,
     /// The schedule does not allow another run yet.
     #[error(

@@ -99,7 +99,7 @@ impl QueueProgress {
         let unserved_for = match jobs {
             Some(jobs) => jobs.due_for.filter(|_| !has_worker(jobs, processes)),
             None => {
-                // A relay that predates heartbeats may be delivering any queue.
+                // A relay that cannot write its heartbeat may be delivering any queue.
                 let may_serve =
                     |process: &RelayView| process.serves(queue) || process.heartbeat.version.is_none();
                 let is_served = processes.iter().any(|process| process.is_alive() && may_serve(process));

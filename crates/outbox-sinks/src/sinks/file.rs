@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{Access, FlockOperation, access, flock};
 use rustix::io::Errno;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::interface::{ErrorKind, InternalSink, Message, Progress, Report, SendError, SendResult, Sink};
@@ -27,7 +27,7 @@ use crate::shared::json_lines::{Lines, write_blocking};
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The configuration of the file sink.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     /// The file to append to. The sink creates the file if necessary, but the directory must exist.

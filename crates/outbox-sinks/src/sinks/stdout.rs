@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, write};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::interface::{ErrorKind, InternalSink, Message, Progress, Report, SendError, SendResult, Sink};
@@ -22,7 +22,7 @@ const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CHUNK_BYTES: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
 
 /// The configuration of the stdout sink, which has no options.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {}
 

@@ -241,8 +241,6 @@ impl AdminStore for SqliteStore {
         self.write(move |conn| retention::purge_history(conn, &actions)).await
     }
 
-    async fn pause_between_changes(&self, _took: Duration) {}
-
     async fn missing_standby(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }

@@ -34,9 +34,8 @@ pub enum Change {
     Release,
 }
 
-/// A [`Change`] without its data. It is exhaustive, so that the other crates of this project cannot overlook a new kind.
+/// A [`Change`] without its data. Suggested commands and the audit log name a change by its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_enums, reason = "not part of the public API")]
 pub enum ChangeKind {
     Retry,
     Discard,

@@ -21,7 +21,6 @@ pub struct OutstandingRow {
 
 /// A PENDING row whose `available_at` is infinity, although no block covers it. No claim or sweep releases it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::exhaustive_structs, reason = "not part of the public API")]
 pub struct HeldEvent {
     /// The row's id.
     pub id: Uuid,

@@ -48,10 +48,6 @@ pub trait AdminStore: Send + Sync {
     /// ids at a time, in `seq` order.
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError>;
 
-    /// Waits between two calls of [`Self::change`], so that relays can claim events. `took` is the duration of the
-    /// previous call.
-    async fn pause_between_changes(&self, took: Duration);
-
     /// Adds an entry to the audit log and returns the entry's number. The arguments become the [`Action`]
     /// fields of the same names.
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError>;

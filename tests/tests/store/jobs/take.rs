@@ -185,7 +185,6 @@ async fn a_job_that_commits_during_the_claim_is_not_overtaken() {
     .await;
 }
 
-/// Workers of earlier releases always use the general claim.
 #[tokio::test]
 async fn a_general_claim_replaces_a_job_that_was_taken_after_its_scan() {
     on_each_postgres(async |h| {

@@ -80,6 +80,7 @@ async fn serve() -> Result<(), Failure> {
     let mut client = ClientWorker::default();
     (client.language, client.pid) = (Some(worker.language), parent);
     let console = loaded.config.console.settings().map_err(ConfigError::from)?;
+    // The clients of 0.1.4 require `drains`.
     let on_ready = |address: SocketAddr| reply(json!({ "url": format!("http://{address}"), "drains": true }));
     let drains = once.then_some(Drains { requests, on_drained });
     relay::run(settings, console, false, Some(Owner { token, client, shutdown, source, drains, on_ready }))

@@ -123,7 +123,7 @@ fn ordinary_expressions_are_not_ambiguous() {
     }
 }
 
-/// Parses an expression as the first release with schedules does.
+/// Parses an expression as 0.1.1 did, whose stored schedules must keep their ticks.
 fn parse_as_released(text: &str) -> Option<Cron> {
     let has_long_step = text.split_whitespace().rev().skip(3).zip([24, 60, 60]).any(|(field, size)| {
         field

@@ -27,16 +27,12 @@ pub(crate) struct Config {
     /// The key that signs requests. An HMAC key is `whsec_` followed by 24 to 64 bytes in base64. An Ed25519
     /// private key is `whsk_` followed by the key in base64. To rotate keys, list several separated by
     /// whitespace. Requests then carry one signature per key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) signing_secret: Option<Secret>,
     /// Sent as `Authorization: Bearer …`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bearer_token: Option<Secret>,
     /// The user name for basic authentication.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) username: Option<String>,
     /// The password for basic authentication. Requires `username`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) password: Option<Secret>,
     /// Additional headers for every request. Events cannot set headers with the same names.
     #[serde(default)]
@@ -57,16 +53,12 @@ pub(crate) struct Config {
     /// A proxy for all requests, as `http://host:port`. The relay cannot see which address the proxy resolves
     /// a host name to, so configure the proxy to block private addresses. Environment variables such as
     /// `HTTP_PROXY` are ignored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<SecretUrl>,
     /// A PEM file with the CA certificates to trust instead of the system's trust store.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_file: Option<PathBuf>,
     /// A PEM file with the client certificate. Requires `key_file`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key_file: Option<PathBuf>,
 }
 

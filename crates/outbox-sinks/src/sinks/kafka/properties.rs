@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
 
 use crate::shared::error::OptionError;
 use crate::shared::secrets::secret::redact;
 
-/// A map of librdkafka properties. Secrets are redacted in `Debug` and serialised output.
-#[derive(Clone, Default, PartialEq, Eq)]
+/// A map of librdkafka properties. Secrets are redacted in `Debug` output.
+#[derive(Clone, Default)]
 pub(crate) struct Properties(BTreeMap<String, String>);
 
 /// The value types allowed in the `properties` table.
@@ -32,12 +32,6 @@ impl<'de> Deserialize<'de> for Properties {
             Value::Number(number) => number.to_string(),
         };
         Ok(Self(values.into_iter().map(|(name, value)| (name, text(value))).collect()))
-    }
-}
-
-impl Serialize for Properties {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().map(|(name, value)| (name, redact(name, value))))
     }
 }
 

@@ -140,11 +140,6 @@ impl Controller {
     pub fn held(&self) -> usize {
         self.shared.log.lock().held.len()
     }
-
-    /// Closes every connection. Relays can reconnect.
-    pub fn cut_all(&self) {
-        self.shared.cuts.send_modify(|cuts| *cuts += 1);
-    }
 }
 
 impl Drop for Controller {
