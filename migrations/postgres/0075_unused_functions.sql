@@ -1,7 +1,9 @@
 -- Drops the functions that neither version 0.1.4 nor a later one calls. The signatures are exact, because a pattern could match an
 -- application's function.
 do $outbox$
-declare v_signature text; v_function regprocedure;
+declare
+  v_signature text; v_function regprocedure;
+  v_is_upgrade boolean := to_regproc(format('%I.outbox_claim_v1', {schema_literal})) is not null;
 begin
   foreach v_signature in array array[
     -- Functions that a database of version 0.1.4 has.
@@ -73,7 +75,8 @@ begin
     'outbox_try_lock_rows_v1(text, tid[])']
   loop
     v_function := to_regprocedure(format('%1$I.' || v_signature, {schema_literal}));
-    continue when v_function is null;
+    -- In a new installation, functions with these common names belong to the application.
+    continue when v_function is null or (not v_is_upgrade and v_signature in ('outbox_guard()', 'outbox_wake_up()'));
     begin
       execute format('drop function %s', v_function);
     exception when insufficient_privilege or dependent_objects_still_exist then

@@ -180,7 +180,7 @@ async fn a_success_resumes_an_endpoints_failed_probes_and_a_change_all_its_retri
 
 #[tokio::test]
 async fn time_without_requests_does_not_count_as_failing() {
-    // The data of releases before 0.1.3 has no `paused_until`.
+    // The data of releases before 0.1.2 has no `paused_until`.
     for (quiet_days, has_pause, is_disabled) in
         [(5, true, true), (7, true, false), (10, false, true), (12, false, false)]
     {

@@ -1,5 +1,5 @@
 -- Internal. Blocks the ordering key (p_type, p_id), so that its later events wait for the event p_seq. It creates or updates the
--- key's block (its row in outbox_blocked_keys), and records the error p_reason there. The settle, split and sweep functions call
+-- key's block (its row in outbox_blocked_keys), and records the error p_reason there. The settle and sweep functions call
 -- this while they hold the lock on the queue's row. p_block_from is the claim's next_block_from, which is the lowest `no` to
 -- search, or 0.
 --

@@ -143,3 +143,29 @@ async fn an_upgrade_keeps_an_unused_function_that_the_application_depends_on() -
     ensure!(output.contains("DROP FUNCTION") && output.contains("outbox_actions_v1(bigint)"), "{output}");
     sql(&mut db, "table history; select outbox_guard(1)").await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_installation_keeps_the_applications_functions() -> Result<()> {
+    let url = shared().create_database().await?;
+    psql(&url, "create function outbox_wake_up() returns int language sql as 'select 1'")?;
+    migrate(&url)?;
+    psql(&url, "select outbox_wake_up()")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_installation_grants_nothing_to_the_owner_of_leftover_functions() -> Result<()> {
+    let url = restore("477eae71", Engine::Postgres, &std::env::temp_dir()).await?;
+    let role = format!("former_{}", rand::random::<u32>());
+    let leave_functions = format!(
+        "create role {role};
+         select format('alter function %s owner to {role}', oid::regprocedure) from pg_proc where proname ^@ 'outbox_' \\gexec
+         select format('drop table if exists %I cascade', tablename) from pg_tables where schemaname = 'public' \\gexec"
+    );
+    psql(&url, &leave_functions)?;
+    migrate(&url)?;
+    let query = "select relname::text from pg_class, aclexplode(relacl) where grantee = $1::regrole";
+    let granted: Vec<String> =
+        sqlx::query_scalar(query).bind(role).fetch_all(&mut connect(&url).await?).await?;
+    ensure!(granted.is_empty(), "{granted:?}");
+    Ok(())
+}

@@ -12,8 +12,9 @@ begin
     order by proname limit 1;
   else
     -- A tool that drops only the tables, such as TypeORM's dropSchema, leaves objects that the migrations create.
+    -- They would also grant their tables to the owner of a remaining outbox_claim_v1.
     select 'drop function ' || string_agg(oid::regprocedure::text, ', ') into v_drop from pg_catalog.pg_proc
-    where pronamespace = v_schema and proname = any(v_names || 'outbox_past_is_ready'::name)
+    where pronamespace = v_schema and proname = any(v_names || '{outbox_past_is_ready,outbox_claim_v1}'::name[])
     -- Without this function, any others belong to the application.
     having bool_or(proname = 'outbox_xid_first');
     if v_drop is not null then

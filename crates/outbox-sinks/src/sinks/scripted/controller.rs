@@ -43,8 +43,6 @@ struct Shared {
     log: Mutex<Log>,
     /// How many messages have arrived.
     arrived: watch::Sender<usize>,
-    /// Incremented to close all connections.
-    cuts: watch::Sender<u64>,
 }
 
 #[derive(Default)]
@@ -70,7 +68,6 @@ impl Controller {
             script: Mutex::new(Box::new(script)),
             log: Mutex::new(Log::default()),
             arrived: watch::Sender::new(0),
-            cuts: watch::Sender::new(0),
         });
         let listener = tokio::spawn(accept(listener, Arc::clone(&shared)));
         Ok(Self { address, shared, listener })
@@ -163,13 +160,11 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
 
 async fn serve(stream: TcpStream, shared: Arc<Shared>) {
     let _ = stream.set_nodelay(true);
-    let mut cuts = shared.cuts.subscribe();
     let (read, write) = stream.into_split();
     let (outgoing, answers) = mpsc::unbounded_channel();
     tokio::select! {
         () = receive(read, &shared, outgoing) => {}
         () = send(write, answers) => {}
-        _ = cuts.changed() => {}
     }
 }
 
