@@ -32,7 +32,7 @@ const SELECTED_ROW: &str = "seq = ?1 AND inserted_us = ?2";
 pub(crate) struct SqliteSource {
     path: PathBuf,
     /// The result of the last look, which holds while the file is unchanged.
-    pub(crate) last_look: Option<(Fingerprint, Contents)>,
+    last_look: Option<(Fingerprint, Contents)>,
 }
 
 impl SqliteSource {

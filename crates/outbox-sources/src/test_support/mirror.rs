@@ -48,6 +48,7 @@ impl Mirror {
     pub(crate) fn source(self: &Arc<Self>, name: &str, memory: MemorySource) -> Box<dyn Source> {
         Box::new(MirroredSource {
             mirror: Arc::clone(self),
+            path: self.path(name),
             file: SqliteSource::new(self.path(name)),
             memory,
         })
@@ -56,6 +57,7 @@ impl Mirror {
 
 struct MirroredSource {
     mirror: Arc<Mirror>,
+    path: PathBuf,
     file: SqliteSource,
     memory: MemorySource,
 }
@@ -77,7 +79,7 @@ macro_rules! both {
 impl Source for MirroredSource {
     async fn look(&mut self) -> Result<Contents, SourceError> {
         // A fingerprint may delay a row, depending on the file system's clock.
-        self.file.last_look = None;
+        self.file = SqliteSource::new(self.path.clone());
         both!(self.look())
     }
 
