@@ -61,6 +61,8 @@ export class Session {
           if (message.type === "start") this.#start(message.response, message.flags);
           else if (message.type === "cancel") this.#executions.get(message.token)?.abort(message.cause);
           else if (message.type === "log") this.log(message.level, message.message, message.fields);
+          // Under `node --watch`, Node.js sends messages of its own through the same port.
+          else if (message.type !== "stopped") return;
           else if (message.error === undefined) resolve();
           else reject(new WorkerError(message.error));
         });

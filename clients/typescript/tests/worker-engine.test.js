@@ -233,6 +233,21 @@ describe("the engine", { concurrency: true, skip: !env.DATABASE_URL.startsWith("
     assert.equal(await outputOf(t, source, { env: { ...env, NODE_OPTIONS: `--require "${preload}"` } }), "preloaded\n");
   });
 
+  test("runs jobs under node --watch", async (t) => {
+    const site = await createSite(t);
+    const directory = mkdtempSync(join(dirname(fileURLToPath(import.meta.url)), "watched-"));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const script = join(directory, "worker.mjs");
+    writeFileSync(script, `
+      import { Worker } from "outbox-client";
+      const worker = new Worker({ ...${JSON.stringify(site.config)}, queue: "mail", onLog() {} });
+      await worker.handler("welcome", () => console.log("ran")).run({ once: true });`);
+    job.enqueue(site.db, {});
+    const { output } = watch(t, spawn(process.execPath, ["--watch", script], { stdio: ["ignore", "pipe", "inherit"] }));
+    await until(() => output().includes("Completed"));
+    assert.match(output(), /^ran/);
+  });
+
   test("refuses the schedule of another service, even if both run the same path", async (t) => {
     const site = await createSite(t);
     const directory = mkdtempSync(join(dirname(fileURLToPath(import.meta.url)), "service-"));
