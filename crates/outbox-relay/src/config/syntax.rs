@@ -15,7 +15,9 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<toml::Table, ConfigError>
         let line = before.matches('\n').count() + 1;
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
         let message = error.message().lines().collect::<Vec<_>>().join(", ");
-        let cause = match faulty.chars().find(|c| !c.is_ascii()) {
+        // A curly quote that ends a string is just before the error.
+        let previous = before.chars().next_back().filter(|c| !c.is_alphanumeric());
+        let cause = match faulty.chars().chain(previous).find(|c| !c.is_ascii()) {
             _ if text.contains('\0') => "it contains a NUL byte: save the file as UTF-8 text".to_owned(),
             // A curly quote or a non-breaking space looks like its ASCII counterpart.
             Some(c) => {
@@ -39,6 +41,8 @@ mod tests {
     fn a_non_ascii_character_is_reported_with_its_position_and_code_point() {
         for (text, position, code_point) in [
             ("[store]\nurl = “sqlite://x.db”\n", "line 2, column 7", "U+201C"),
+            ("url = \"sqlite://x.db”\n", "line 1, column 22", "U+201D"),
+            ("url = \"sqlite://x.db”\r\n", "line 1, column 22", "U+201D"),
             ("'é' = ‘x’", "line 1, column 7", "U+2018"),
             ("[http]\r\n\u{a0}\u{a0}listen = \"off\"", "line 2, column 1", "U+00A0"),
             ("[http]\u{a0}\nlisten = \"off\"", "line 1, column 7", "U+00A0"),
