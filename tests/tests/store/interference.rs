@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use outbox_store::{Claimed, QueuePolicy, Selection, Store, StoreError, Verdict};
+use outbox_admin::actions::bulk::{BulkOptions, plan_retry_all};
+use outbox_admin::actions::runner::Runner;
+use outbox_store::{Claimed, EventFilter, QueuePolicy, Selection, Store, StoreError, Verdict};
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use outbox_tests::HANG_TIMEOUT;
 use outbox_tests::contract::{BatchClaimer, Harness, Relay, StoreExt, insert, row};
@@ -206,8 +208,12 @@ async fn new_events_are_delivered_during_a_bulk_retry() {
     .await;
     let (operator, store) = (h.store().await, h.store().await);
     let statuses = async || h.texts("SELECT DISTINCT status::text FROM outbox_tasks ORDER BY 1").await;
+    let (admin, stop) = (operator.admin(), CancellationToken::new());
+    let ids = admin.ids(&EventFilter::default()).await.expect("ids");
+    let options = BulkOptions { who: "test", filter: "--all", command: "retry --all", rate: None };
+    let runner = Runner::start(admin, plan_retry_all(ids, Vec::new(), &options)).await.expect("start");
     // The retry sends its next batch only when it is polled, so the test holds it after the first.
-    let mut retry = operator.retry_failed(&Selection::All);
+    let mut retry = Box::pin(runner.run(admin, &stop, &|_, _| {}));
     while statuses().await == ["FAILED"] {
         assert!((&mut retry).now_or_never().is_none(), "the retry has ended");
     }
@@ -218,7 +224,7 @@ async fn new_events_are_delivered_during_a_bulk_retry() {
     let delivery = deliver_until_new(store.as_ref(), &policy, &mut claimer);
     tokio::time::timeout(HANG_TIMEOUT, delivery).await.expect("the retry holds up new events");
     assert!(statuses().await.contains(&"FAILED".to_owned()), "the retry was a single batch");
-    assert_eq!(retry.await.expect("retry"), DEAD_LETTERS);
+    assert_eq!(retry.await.expect("retry").events, DEAD_LETTERS);
 }
 
 /// Claims and settles batches until one contains an event labelled `new`.

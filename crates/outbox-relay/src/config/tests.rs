@@ -116,7 +116,7 @@ fn the_documented_values_are_the_defaults() {
         [relay]
         shutdown_grace = "10s"
     "#;
-    let minimal = format!("queues.default.sink = \"out\"\n{SINK}");
+    let minimal = format!("store.sqlite = {{}}\nqueues.default.sink = \"out\"\n{SINK}");
     let config = |text: &str| format!("{:?}", loaded(text, &[], &[]).unwrap().config);
     assert_eq!(config(&format!("{written}{SINK}")), config(&minimal));
     let default = settings(&minimal).unwrap();
@@ -322,7 +322,6 @@ fn only_known_variables_configure_a_source() {
         }
         Err(error) => assert_contains(&error.to_string(), &["feature `mysql`"]),
     }
-    assert_contains(&loaded("", &[URL], &[]).unwrap_err().to_string(), &["source is not supported"]);
 }
 
 #[test]

@@ -51,3 +51,17 @@ pub(crate) fn refusal(answer: &outbox_sinks::Answer) -> &outbox_sinks::Refusal {
 pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
+
+/// Delivers a batch as the relay does, and returns the unclassified results.
+#[cfg(any(feature = "scripted", feature = "stdout"))]
+pub(crate) async fn send(
+    sink: &(impl outbox_sinks::Sink + ?Sized),
+    batch: &[Message<'_>],
+    deadline: Instant,
+) -> Vec<outbox_sinks::SendResult> {
+    sink.deliver(batch, &outbox_sinks::Progress::new(deadline))
+        .await
+        .into_iter()
+        .map(|report| report.seen)
+        .collect()
+}

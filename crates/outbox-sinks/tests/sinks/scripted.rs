@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::common::{advance_clock_to, event, messages, soon};
+use crate::common::{advance_clock_to, event, messages, send, soon};
 use outbox_sinks::scripted::{Controller, Delivery, Reply};
-use outbox_sinks::{Answer, Cause, Refusal, Sink, SinkSpec};
+use outbox_sinks::{ErrorKind, SendResult, Sink, SinkSpec};
 use tokio::time::{Duration, Instant};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,9 +16,9 @@ fn sink(controller: &Controller, pipelined: bool) -> Arc<dyn Sink> {
     serde_json::from_value::<SinkSpec>(config).unwrap().build("orders").unwrap()
 }
 
-fn cause(answer: &Answer) -> Option<Cause> {
+fn cause(answer: &SendResult) -> Option<ErrorKind> {
     match answer {
-        Answer::Refused(Refusal { cause, .. }) => Some(*cause),
+        SendResult::Refused(error) => Some(error.about),
         _ => None,
     }
 }
@@ -40,10 +40,16 @@ async fn each_reply_maps_to_the_expected_result() {
     let controller = Controller::bind(by_key).await.unwrap();
     let keys = ["ok", "nack", "refuse", "reject", "miss", "late"];
     let events: Vec<_> = keys.iter().zip(1..).map(|(key, seq)| event(seq, key, "{\"a\":1}")).collect();
-    let answers = sink(&controller, false).publish(&messages(&events), soon()).await;
+    let answers = send(&*sink(&controller, false), &messages(&events), soon()).await;
     let causes: Vec<_> = answers.iter().map(cause).collect();
-    let expected =
-        [None, Some(Cause::Unclear), Some(Cause::Sink), Some(Cause::Message), Some(Cause::Destination), None];
+    let expected = [
+        None,
+        Some(ErrorKind::Unclear),
+        Some(ErrorKind::Sink),
+        Some(ErrorKind::Message),
+        Some(ErrorKind::Place),
+        None,
+    ];
     assert_eq!(causes, expected);
     let delivered: Vec<_> = controller.delivered().iter().map(|one| one.aggregate_id.clone()).collect();
     assert_eq!(delivered, ["ok", "late"]);
@@ -61,8 +67,8 @@ async fn a_lost_reply_times_out_at_the_deadline() {
         assert!(controller.wait_for(WAIT_TIMEOUT, |recorded| !recorded.is_empty()).await);
         advance_clock_to(deadline).await;
     };
-    let (answers, ()) = tokio::join!(sink.publish(&batch, deadline), reach_deadline);
-    assert_eq!(answers, [Answer::silence(Cause::Sink), Answer::Unsent]);
+    let (answers, ()) = tokio::join!(send(&*sink, &batch, deadline), reach_deadline);
+    assert!(matches!(answers[..], [SendResult::Silent { .. }, SendResult::Unsent]), "{answers:?}");
     assert_eq!(controller.delivered().len(), 1);
 }
 
@@ -72,12 +78,12 @@ async fn a_held_message_waits_until_the_test_replies() {
     let sink = sink(&controller, false);
     let published = tokio::spawn(async move {
         let events = [event(1, "a", "1")];
-        sink.publish(&messages(&events), soon()).await
+        send(&*sink, &messages(&events), soon()).await
     });
     assert!(controller.wait_for(WAIT_TIMEOUT, |recorded| recorded.len() == 1).await);
     assert_eq!(controller.answer_held(|_| None), 0);
     assert_eq!((controller.held(), controller.answer_held(|_| Some(Reply::Ack))), (1, 1));
-    assert!(published.await.unwrap()[0].is_acked());
+    assert!(published.await.unwrap()[0].is_accepted());
 }
 
 #[tokio::test]
@@ -85,10 +91,10 @@ async fn a_closed_connection_is_a_sink_failure_and_is_reopened() {
     let controller = Controller::bind(|_| Reply::Cut).await.unwrap();
     let sink = sink(&controller, false);
     let events = [event(1, "a", "1"), event(2, "b", "1")];
-    let answers = sink.publish(&messages(&events), soon()).await;
-    assert!(answers.iter().all(|answer| cause(answer) == Some(Cause::Sink)));
+    let answers = send(&*sink, &messages(&events), soon()).await;
+    assert!(answers.iter().all(|answer| cause(answer) == Some(ErrorKind::Sink)));
     controller.set_script(|_| Reply::Ack);
-    assert!(sink.publish(&messages(&events), soon()).await.iter().all(Answer::is_acked));
+    assert!(send(&*sink, &messages(&events), soon()).await.iter().all(SendResult::is_accepted));
 }
 
 #[tokio::test]
@@ -97,7 +103,7 @@ async fn a_missing_controller_is_a_sink_failure() {
     let sink = sink(&controller, false);
     drop(controller);
     let events = [event(1, "a", "1")];
-    assert_eq!(cause(&sink.publish(&messages(&events), soon()).await[0]), Some(Cause::Sink));
+    assert_eq!(cause(&send(&*sink, &messages(&events), soon()).await[0]), Some(ErrorKind::Sink));
 }
 
 #[tokio::test]
@@ -107,13 +113,13 @@ async fn nothing_is_sent_after_publish_is_cancelled() {
     let events = [event(1, "a", "1"), event(2, "a", "1")];
     let batch = messages(&events);
     tokio::select! {
-        _ = sink.publish(&batch, soon()) => panic!("publish finished without a reply"),
+        _ = send(&*sink, &batch, soon()) => panic!("publish finished without a reply"),
         arrived = controller.wait_for(WAIT_TIMEOUT, |recorded| recorded.len() == 1) => assert!(arrived),
     }
     controller.answer_held(|_| Some(Reply::Ack));
     controller.set_script(|_| Reply::Ack);
     let last = [event(3, "c", "1")];
-    assert!(sink.publish(&messages(&last), soon()).await[0].is_acked());
+    assert!(send(&*sink, &messages(&last), soon()).await[0].is_accepted());
     let seqs: Vec<_> = controller.recorded().iter().map(|one| one.delivery.seq).collect();
     assert_eq!(seqs, [1, 3]);
 }
@@ -122,7 +128,7 @@ async fn nothing_is_sent_after_publish_is_cancelled() {
 async fn pipelined_messages_arrive_in_order() {
     let controller = Controller::bind(|_| Reply::Ack).await.unwrap();
     let events: Vec<_> = (0..5000).map(|seq| event(seq, "a", "1")).collect();
-    let answers = sink(&controller, true).publish(&messages(&events), soon()).await;
-    assert!(answers.iter().all(Answer::is_acked));
+    let answers = send(&*sink(&controller, true), &messages(&events), soon()).await;
+    assert!(answers.iter().all(SendResult::is_accepted));
     assert!(controller.delivered().iter().map(|one| one.seq).eq(0..5000));
 }

@@ -2,9 +2,9 @@
 
 use std::io::{PipeReader, pipe, read_to_string};
 
-use crate::common::{event, messages, soon};
+use crate::common::{event, messages, send, soon};
 use outbox_sinks::stdout::Stdout;
-use outbox_sinks::{Answer, Cause, Sink};
+use outbox_sinks::{ErrorKind, SendResult};
 use outbox_store::Event;
 use tokio::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ async fn every_line_arrives_through_a_pipe_that_is_read_slowly() {
     let (sink, reader) = piped();
     let read = std::thread::spawn(move || read_to_string(reader).unwrap());
     let events = many();
-    assert!(sink.publish(&messages(&events), soon()).await.iter().all(Answer::is_acked));
+    assert!(send(&sink, &messages(&events), soon()).await.iter().all(SendResult::is_accepted));
     drop(sink);
     assert_eq!(whole_lines(&read.join().unwrap()), events.len());
 }
@@ -38,13 +38,13 @@ async fn every_line_arrives_through_a_pipe_that_is_read_slowly() {
 async fn a_stalled_reader_causes_a_timeout_without_corrupting_later_lines() {
     let (sink, reader) = piped();
     let events = many();
-    let answers = sink.publish(&messages(&events), Instant::now() + Duration::from_millis(200)).await;
-    let acked = answers.iter().take_while(|answer| answer.is_acked()).count();
+    let answers = send(&sink, &messages(&events), Instant::now() + Duration::from_millis(200)).await;
+    let acked = answers.iter().take_while(|answer| answer.is_accepted()).count();
     assert!(acked < events.len());
-    assert!(answers[acked] == Answer::silence(Cause::Sink) || answers[acked] == Answer::Unsent);
-    assert!(answers[acked + 1..].iter().all(|answer| *answer == Answer::Unsent));
+    assert!(matches!(answers[acked], SendResult::Silent { .. } | SendResult::Unsent));
+    assert!(answers[acked + 1..].iter().all(|answer| *answer == SendResult::Unsent));
     let read = std::thread::spawn(move || read_to_string(reader).unwrap());
-    assert!(sink.publish(&messages(&events[..3]), soon()).await.iter().all(Answer::is_acked));
+    assert!(send(&sink, &messages(&events[..3]), soon()).await.iter().all(SendResult::is_accepted));
     drop(sink);
     assert_eq!(whole_lines(&read.join().unwrap()), acked + 3);
 }
@@ -60,7 +60,7 @@ fn a_cancelled_batch_stops_waiting_for_a_full_pipe() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let batch = messages(&events);
-        let publish = sink.publish(&batch, Instant::now() + HOUR);
+        let publish = send(&sink, &batch, Instant::now() + HOUR);
         let given_up = tokio::time::timeout(Duration::from_millis(500), publish).await;
         assert!(given_up.is_err(), "publish finished although the pipe is full");
     });
@@ -74,7 +74,7 @@ async fn a_closed_pipe_is_a_sink_failure() {
     let (sink, reader) = piped();
     drop(reader);
     let events = many();
-    let answers = sink.publish(&messages(&events[..2]), soon()).await;
-    assert!(matches!(&answers[0], Answer::Refused(refusal) if refusal.cause == Cause::Sink));
-    assert_eq!(answers[1], Answer::Unsent);
+    let answers = send(&sink, &messages(&events[..2]), soon()).await;
+    assert!(matches!(&answers[0], SendResult::Refused(error) if error.about == ErrorKind::Sink));
+    assert_eq!(answers[1], SendResult::Unsent);
 }

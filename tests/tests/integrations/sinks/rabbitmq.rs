@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use outbox_schema::NewEvent;
-use outbox_sinks::{Answer, Cause, ErrorKind, Message, Progress, SendResult, Sink, SinkSpec};
+use outbox_sinks::{Answer, Cause, ErrorKind, Message, Progress, Report, SendResult, Sink, SinkSpec};
 use outbox_store::{Event, Payload, RowRef};
 use outbox_tests::brokers::rabbitmq::{MAX_MESSAGE_BYTES, RabbitMq, Vhost, shared};
 use outbox_tests::fixture::{Engine, Fixture};
@@ -589,10 +589,12 @@ async fn unsent_messages_are_discarded_during_a_memory_alarm() -> Result<()> {
     server.control(&["set_vm_memory_high_watermark", "0.0000001"])?;
     let events = events(SENT, MAX_MESSAGE_BYTES - 1000);
     let batch: Vec<Message<'_>> = events.iter().map(|event| message(event, "good")).collect();
-    let answers = sink.publish(&batch, Instant::now() + Duration::from_secs(3)).await;
-    let blocked =
-        |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Sink);
-    ensure!(answers.iter().all(|answer| blocked(answer) || *answer == Answer::Unsent), "{answers:?}");
+    let reports = sink.deliver(&batch, &Progress::new(Instant::now() + Duration::from_secs(3))).await;
+    let is_held_up = |report: &Report| match &report.seen {
+        SendResult::Refused(error) => error.about == ErrorKind::Sink,
+        other => !other.is_accepted(),
+    };
+    ensure!(reports.iter().all(is_held_up), "{reports:?}");
     // Unsent messages must also be discarded when the caller cancels the publish by dropping its future.
     let cancelled = sink.publish(&batch, Instant::now() + TIMEOUT);
     ensure!(

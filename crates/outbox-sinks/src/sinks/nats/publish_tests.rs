@@ -10,7 +10,8 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::*;
-use crate::interface::{Answer, Cause, Refusal, Sink};
+use crate::interface::{ErrorKind, SendError, SendResult, Sink};
+use crate::shared::sending::send;
 
 const BODIES: usize = 64;
 const BODY_BYTES: usize = 1 << 20;
@@ -97,9 +98,8 @@ async fn buffered_messages_are_discarded_at_the_deadline() {
         tokio::time::resume();
         server
     };
-    let (answers, server) = tokio::join!(sink.publish(&batch, deadline), server);
-    let silent =
-        |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
+    let (answers, server) = tokio::join!(send(&*sink, &batch, deadline), server);
+    let silent = |answer: &SendResult| matches!(answer, SendResult::Silent { .. });
     assert!(answers.iter().all(silent), "{answers:?}");
     let bytes = rest(server).await;
     assert!(bytes < BODIES * BODY_BYTES, "all {bytes} bytes arrived after the deadline");
@@ -110,7 +110,7 @@ async fn cancelling_a_publish_discards_buffered_messages() {
     let (sink, listener) = sink(json!({})).await;
     let (events, body) = (events(BODIES), Bytes::from(vec![b'x'; BODY_BYTES]));
     let batch = messages(&events, &body);
-    let mut publish = Box::pin(sink.publish(&batch, Instant::now() + Duration::from_secs(30)));
+    let mut publish = Box::pin(send(&*sink, &batch, Instant::now() + Duration::from_secs(30)));
     let server = tokio::select! {
         server = accept_sending_client(&listener) => server,
         _ = &mut publish => panic!("publish returned before it sent anything"),
@@ -128,8 +128,8 @@ async fn a_lost_connection_fails_immediately_with_a_sink_error() {
     let events = events(3);
     let batch = messages(&events, &Bytes::from_static(b"x"));
     let server = async { drop(accept_sending_client(&listener).await) };
-    let (answers, ()) = tokio::join!(sink.publish(&batch, Instant::now() + Duration::from_secs(30)), server);
-    let lost = |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: false, error, .. }) if error.contains("lost"));
+    let (answers, ()) = tokio::join!(send(&*sink, &batch, Instant::now() + Duration::from_secs(30)), server);
+    let lost = |answer: &SendResult| matches!(answer, SendResult::Refused(SendError { about: ErrorKind::Sink, error, .. }) if error.contains("lost"));
     assert!(answers.iter().all(lost), "{answers:?}");
 }
 
@@ -147,10 +147,10 @@ async fn reconnects_when_jetstream_is_unavailable() {
             answer(&mut server, "HPUB orders", error).await;
             server
         };
-        let publish = sink.publish(&batch, Instant::now() + Duration::from_secs(10));
+        let publish = send(&*sink, &batch, Instant::now() + Duration::from_secs(10));
         let (answers, _server) = tokio::join!(publish, server);
         assert!(
-            matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Sink, silent: false, .. })),
+            matches!(&answers[0], SendResult::Refused(SendError { about: ErrorKind::Sink, .. })),
             "{answers:?}"
         );
     }
@@ -170,9 +170,9 @@ async fn a_missing_stream_is_distinguished_from_a_server_timeout() {
         server
     };
     let (answers, _server) =
-        tokio::join!(sink.publish(&batch, Instant::now() + Duration::from_secs(30)), server);
+        tokio::join!(send(&*sink, &batch, Instant::now() + Duration::from_secs(30)), server);
     assert!(
-        matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Destination, error, .. }) if error.contains("no stream captures")),
+        matches!(&answers[0], SendResult::Refused(SendError { about: ErrorKind::Place, error, .. }) if error.contains("no stream captures")),
         "{answers:?}"
     );
 }

@@ -9,7 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
 use super::*;
-use crate::interface::{Answer, Cause, Refusal, Sink};
+use crate::interface::{ErrorKind, SendError, SendResult, Sink};
+use crate::shared::sending::send;
 
 fn event(key: &str) -> Event {
     Event { id: Uuid::nil(), ..Event::bare(1, key) }
@@ -104,15 +105,15 @@ async fn messages_with_the_same_key_share_a_transaction() {
         fake.answer(&["-EXECABORT Transaction discarded because of previous errors.", "$3", "7-0"]).await;
         names
     };
-    let (answers, names) = tokio::join!(sink.publish(&batch, soon()), server);
+    let (answers, names) = tokio::join!(send(&*sink, &batch, soon()), server);
     assert_eq!(names, ["MULTI", "XADD", "XADD", "XADD", "EXEC", "XADD"]);
     assert!(
-        matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) if error.starts_with("OOM")),
+        matches!(&answers[0], SendResult::Refused(SendError { about: ErrorKind::Sink, error, .. }) if error.starts_with("OOM")),
         "{answers:?}"
     );
-    assert_eq!(answers[1], Answer::Unsent);
-    assert_eq!(answers[2], Answer::Acked { receipt: Some("orders@7-0".into()) });
-    assert_eq!(answers[3], Answer::Unsent);
+    assert_eq!(answers[1], SendResult::Unsent);
+    assert_eq!(answers[2], SendResult::Accepted { receipt: Some("orders@7-0".into()) });
+    assert_eq!(answers[3], SendResult::Unsent);
 }
 
 #[tokio::test]
@@ -126,12 +127,12 @@ async fn a_message_waits_for_its_predecessor_on_another_stream() {
         fake.answer(&["$-1"]).await;
         fake
     };
-    let (answers, fake) = tokio::join!(sink.publish(&batch, soon()), server);
+    let (answers, fake) = tokio::join!(send(&*sink, &batch, soon()), server);
     assert!(
-        matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Destination, error, .. }) if error.contains("`missing`")),
+        matches!(&answers[0], SendResult::Refused(SendError { about: ErrorKind::Place, error, .. }) if error.contains("`missing`")),
         "{answers:?}"
     );
-    assert_eq!(answers[1], Answer::Unsent);
+    assert_eq!(answers[1], SendResult::Unsent);
     // No replies are outstanding, so the next batch reuses the connection.
     let server = async {
         let mut fake = fake;
@@ -139,8 +140,8 @@ async fn a_message_waits_for_its_predecessor_on_another_stream() {
         assert_eq!(words[..4], ["XADD", "orders", "NOMKSTREAM", "*"]);
         fake.answer(&["$3", "8-0"]).await;
     };
-    let (answers, ()) = tokio::join!(sink.publish(&batch[1..], soon()), server);
-    assert_eq!(answers, [Answer::Acked { receipt: Some("orders@8-0".into()) }]);
+    let (answers, ()) = tokio::join!(send(&*sink, &batch[1..], soon()), server);
+    assert_eq!(answers, [SendResult::Accepted { receipt: Some("orders@8-0".into()) }]);
 }
 
 #[tokio::test]
@@ -169,14 +170,14 @@ async fn keys_in_one_pipeline_fail_independently() {
         }
         (streams, fake)
     };
-    let (answers, (streams, _fake)) = tokio::join!(sink.publish(&batch, soon()), server);
+    let (answers, (streams, _fake)) = tokio::join!(send(&*sink, &batch, soon()), server);
     assert_eq!(streams, ["missing", "orders", "returns"]);
     let causes = answers.iter().map(|answer| match answer {
-        Answer::Refused(refusal) => refusal.cause.as_str(),
-        Answer::Acked { receipt } => receipt.as_deref().expect("the ack has a receipt"),
-        Answer::Unsent => "unsent",
+        SendResult::Refused(error) => format!("{:?}", error.about),
+        SendResult::Accepted { receipt } => receipt.clone().expect("the ack has a receipt"),
+        other => format!("{other:?}"),
     });
-    let expected = ["destination", "orders@7-0", "unsent", "returns@8-0", "message", "unsent"];
+    let expected = ["Place", "orders@7-0", "Unsent", "returns@8-0", "Message", "Unsent"];
     assert_eq!(causes.collect::<Vec<_>>(), expected);
 }
 
@@ -198,15 +199,15 @@ async fn wait_aof_acknowledges_a_batch_only_after_the_flush() {
     };
     let publish = async {
         for expected in ["did not flush its append-only file within 5s", "0 of 1 replicas confirmed"] {
-            let answers = sink.publish(&batch, soon()).await;
+            let answers = send(&*sink, &batch, soon()).await;
             assert!(
-                matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) if error.contains(expected)),
+                matches!(&answers[0], SendResult::Refused(SendError { about: ErrorKind::Sink, error, .. }) if error.contains(expected)),
                 "{answers:?}"
             );
         }
         assert_eq!(
-            sink.publish(&batch, soon()).await,
-            [Answer::Acked { receipt: Some("orders@7-0".into()) }]
+            send(&*sink, &batch, soon()).await,
+            [SendResult::Accepted { receipt: Some("orders@7-0".into()) }]
         );
     };
     tokio::join!(publish, server);
@@ -238,9 +239,9 @@ async fn by_default_a_batch_waits_for_all_replicas_and_a_lost_one_stops_it() {
     };
     let publish = async {
         for _ in 0..2 {
-            assert!(sink.publish(&batch, soon()).await[0].is_acked());
+            assert!(send(&*sink, &batch, soon()).await[0].is_accepted());
         }
-        assert_eq!(sink.publish(&batch, soon()).await, [Answer::Unsent]);
+        assert_eq!(send(&*sink, &batch, soon()).await, [SendResult::Unsent]);
     };
     tokio::join!(publish, server);
 }
@@ -288,10 +289,10 @@ async fn results_from_several_connections_are_merged_in_batch_order() {
             add_four_of_a_key(fake, number).await;
         }
     };
-    let (answers, ()) = tokio::join!(sink.publish(&batch, soon()), server);
+    let (answers, ()) = tokio::join!(send(&*sink, &batch, soon()), server);
     for (index, answer) in answers.iter().enumerate() {
         let receipt = format!("orders@{}-{}", index % 2 + 1, index / 4);
-        assert_eq!(*answer, Answer::Acked { receipt: Some(receipt) }, "{index}");
+        assert_eq!(*answer, SendResult::Accepted { receipt: Some(receipt) }, "{index}");
     }
 }
 
@@ -307,8 +308,8 @@ async fn a_batch_falls_back_to_one_connection() {
             add_four_of_a_key(&mut fake, 1).await;
         }
     };
-    let (answers, ()) = tokio::join!(sink.publish(&batch, soon()), server);
-    assert!(answers.iter().all(Answer::is_acked), "{answers:?}");
+    let (answers, ()) = tokio::join!(send(&*sink, &batch, soon()), server);
+    assert!(answers.iter().all(SendResult::is_accepted), "{answers:?}");
 }
 
 /// Reads until the connection closes, and returns the byte count.
@@ -347,12 +348,11 @@ async fn buffered_messages_are_discarded_at_the_deadline() {
         tokio::time::resume();
         fake
     };
-    let (answers, fake) = tokio::join!(sink.publish(&batch, deadline), server);
+    let (answers, fake) = tokio::join!(send(&*sink, &batch, deadline), server);
     let bytes = bytes_after_cancel(fake).await;
-    let silent =
-        |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
+    let silent = |answer: &SendResult| matches!(answer, SendResult::Silent { .. });
     // On a busy machine, the deadline may pass before the last messages are sent.
-    let given_up = |answer: &Answer| silent(answer) || *answer == Answer::Unsent;
+    let given_up = |answer: &SendResult| silent(answer) || *answer == SendResult::Unsent;
     assert!(silent(&answers[0]) && answers.iter().all(given_up), "{answers:?}");
     assert!(bytes < BODIES * BODY_BYTES, "all {bytes} bytes arrived after the deadline");
 }
@@ -363,7 +363,7 @@ async fn cancelling_a_publish_discards_buffered_messages() {
     let events: Vec<Event> = (0..BODIES).map(|n| event(&format!("k{n}"))).collect();
     let body = Bytes::from(vec![b'x'; BODY_BYTES]);
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
-    let mut publish = Box::pin(sink.publish(&batch, soon()));
+    let mut publish = Box::pin(send(&*sink, &batch, soon()));
     let fake = tokio::select! {
         fake = accept_sending_client(&listener) => fake,
         _ = &mut publish => panic!("publish returned before it sent anything"),
