@@ -10,8 +10,8 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<toml::Table, ConfigError>
         let span = error.span().unwrap_or_default();
         let start = text.floor_char_boundary(span.start);
         // An empty span refers to the character after it.
-        let (before, faulty) =
-            (&text[..start], &text[start..text.ceil_char_boundary(span.end.max(start + 1))]);
+        let faulty = &text[start..text.ceil_char_boundary(span.end.max(start + 1))];
+        let before = text[..start].trim_end_matches('\r');
         let line = before.matches('\n').count() + 1;
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
         let message = error.message().lines().collect::<Vec<_>>().join(", ");
