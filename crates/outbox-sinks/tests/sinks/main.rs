@@ -2,6 +2,8 @@
 
 mod common;
 mod custom;
+#[cfg(all(feature = "http", feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "redis"))]
+mod defaults;
 #[cfg(feature = "file")]
 mod file;
 #[cfg(feature = "http")]
