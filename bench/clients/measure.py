@@ -27,6 +27,7 @@ def throughput(
     processes: int,
     concurrency: int,
     warm_up_jobs: int,
+    job_ms: int,
 ) -> dict[str, float]:
     """Times a backlog from the end of the warm-up until the database shows that every job succeeded."""
     all_jobs = jobs + processes * warm_up_jobs
@@ -38,7 +39,9 @@ def throughput(
         product.enqueue(conn, range(all_jobs))
         conn.execute("VACUUM ANALYZE")
         workers = [
-            stack.enter_context(WorkerProcess(program, product, url, concurrency, warm_up_jobs, all_jobs - 1))
+            stack.enter_context(
+                WorkerProcess(program, product, url, concurrency, warm_up_jobs, all_jobs - 1, job_ms)
+            )
             for _ in range(processes)
         ]
         pids = [worker.pid for worker in workers]

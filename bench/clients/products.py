@@ -3,7 +3,7 @@
 import subprocess
 import sys
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -79,4 +79,12 @@ GRAPHILE_WORKER = Product(
     install_graphile_worker,
     "SELECT graphile_worker.add_job('record', to_json(n))",
     "SELECT FROM graphile_worker._private_jobs",
+)
+BATCHING_GRAPHILE_WORKER = replace(
+    GRAPHILE_WORKER,
+    name="Graphile Worker with batches",
+    worker_arguments=("graphile-worker", "500"),
+    # With one call of add_job for each job, enqueuing the backlog would take longer than running it.
+    insert_jobs="SELECT graphile_worker.add_jobs(array_agg("
+    "('record', to_json(n), NULL, NULL, NULL, NULL, NULL, NULL)::graphile_worker.job_spec ORDER BY n))",
 )

@@ -10,7 +10,15 @@ from pathlib import Path
 
 from figures import summary
 from measure import latency, throughput
-from products import GRAPHILE_WORKER, NODE_WORKER, PROCRASTINATE, PYTHON_WORKER, Product, outbox
+from products import (
+    BATCHING_GRAPHILE_WORKER,
+    GRAPHILE_WORKER,
+    NODE_WORKER,
+    PROCRASTINATE,
+    PYTHON_WORKER,
+    Product,
+    outbox,
+)
 from server import Server, postgres_server
 
 
@@ -22,6 +30,10 @@ class Throughput:
     """The jobs that each process runs before the measurement."""
     backlogs: dict[str, tuple[int, int]]
     """For each client that has this benchmark, the jobs that outbox and the peer run in 2 to 3 seconds."""
+    job_ms: int = 0
+    """How long each handler sleeps."""
+    peer: Product | None = None
+    """Replaces the client's usual peer."""
 
 
 @dataclass(frozen=True)
@@ -35,6 +47,10 @@ BENCHMARKS: dict[str, Throughput | Latency] = {
     "one-slot-warm": Throughput(1, 1, 4000, {"python": (1000, 600), "typescript": (1000, 1800)}),
     "ten-slots": Throughput(1, 10, 100, {"python": (5000, 800), "typescript": (5000, 4000)}),
     "processes": Throughput(20, 1, 10, {"typescript": (1000, 1800)}),
+    "100-slots": Throughput(1, 100, 5000, {"typescript": (20_000, 50_000)}, 0, BATCHING_GRAPHILE_WORKER),
+    "500-slots": Throughput(1, 500, 5000, {"typescript": (50_000, 50_000)}, 0, BATCHING_GRAPHILE_WORKER),
+    "100-slots-5ms": Throughput(1, 100, 5000, {"typescript": (15_000, 30_000)}, 5, BATCHING_GRAPHILE_WORKER),
+    "500-slots-5ms": Throughput(1, 500, 5000, {"typescript": (50_000, 50_000)}, 5, BATCHING_GRAPHILE_WORKER),
     "idle": Latency(beside_busy=False),
     "beside-busy": Latency(beside_busy=True),
 }
@@ -58,11 +74,14 @@ def compare(title: str, measurements: Mapping[Product, Callable[[], dict[str, fl
 
 def run_benchmark(server: Server, client: str, name: str, options: argparse.Namespace) -> None:
     program, peer = CLIENTS[client]
+    benchmark = BENCHMARKS[name]
+    if isinstance(benchmark, Throughput) and benchmark.peer:
+        peer = benchmark.peer
     ours = outbox(options.keys)
     theirs = outbox(options.keys, options.other_engine) if options.other_engine else peer
     title = f"{client}: {name}" + (f", {options.keys} keys" if options.keys else "")
-    match BENCHMARKS[name]:
-        case Throughput(processes, concurrency, warm_up, backlogs):
+    match benchmark:
+        case Throughput(processes, concurrency, warm_up, backlogs, job_ms):
             if client not in backlogs:
                 return
             our_jobs, peer_jobs = backlogs[client]
@@ -70,7 +89,15 @@ def run_benchmark(server: Server, client: str, name: str, options: argparse.Name
             title += f", {jobs[ours]} and {jobs[theirs]} jobs"
             measurements = {
                 product: partial(
-                    throughput, server, program, product, jobs[product], processes, concurrency, warm_up
+                    throughput,
+                    server,
+                    program,
+                    product,
+                    jobs[product],
+                    processes,
+                    concurrency,
+                    warm_up,
+                    job_ms,
                 )
                 for product in jobs
             }
@@ -113,8 +140,11 @@ def parse_options() -> argparse.Namespace:
         processes = benchmark.processes if isinstance(benchmark, Throughput) else 1 + benchmark.beside_busy
         if options.keys is not None and options.keys < processes:
             parser.error(f"--keys must be at least {processes} for {name}, so that each process gets a job")
-    if options.client == "python" and options.benchmark == ["processes"]:
-        parser.error("--benchmark processes requires the TypeScript client")
+    chosen = [BENCHMARKS[name] for name in options.benchmark]
+    if options.client == "python" and all(
+        isinstance(benchmark, Throughput) and "python" not in benchmark.backlogs for benchmark in chosen
+    ):
+        parser.error(f"--benchmark {','.join(options.benchmark)} requires the TypeScript client")
     return options
 
 

@@ -1,11 +1,12 @@
 // A Node.js worker that logs only warnings and errors. Its input and output are the same as those of worker.py.
 //
-// Usage: node worker.mjs DATABASE_URL CONCURRENCY WARM_UP_JOBS LAST_JOB (outbox [ENGINE] | graphile-worker)
+// Usage: node worker.mjs DATABASE_URL CONCURRENCY WARM_UP_JOBS LAST_JOB JOB_MS (outbox [ENGINE] | graphile-worker [LOCAL_QUEUE_SIZE])
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const url = process.argv[2];
-const [concurrency, warmUpJobs, lastJob] = process.argv.slice(3, 6).map(Number);
-const [product, engine] = process.argv.slice(6);
+const [concurrency, warmUpJobs, lastJob, jobMs] = process.argv.slice(3, 7).map(Number);
+const [product, ...productArguments] = process.argv.slice(7);
 const starts = {};
 let calls = 0;
 
@@ -19,23 +20,26 @@ async function record(n) {
   if (call >= warmUpJobs) await resumed;
   starts[n] = Number(process.hrtime.bigint()) / 1e9;
   if (n === lastJob) console.log("last");
+  if (jobMs > 0) await sleep(jobMs);
 }
 
 function log(level, message) {
   if (level !== "info" && level !== "debug") console.error(message);
 }
 
-async function runOutbox() {
+async function runOutbox(engine) {
   const { defineJob, Worker } = await import("outbox-client");
   const worker = new Worker({ database: url, engine, concurrency, onLog: log });
   worker.handle(defineJob({ queue: "bench", type: "record" }), (job) => record(job.payload));
   await worker.run();
 }
 
-async function runGraphileWorker() {
+async function runGraphileWorker(localQueueSize) {
   const { Logger, run } = await import("graphile-worker");
-  const runner = await run({ connectionString: url, concurrency, logger: new Logger(() => log), taskList: { record } });
+  const preset = localQueueSize && { worker: { localQueue: { size: Number(localQueueSize) }, completeJobBatchDelay: 0 } };
+  const logger = new Logger(() => log);
+  const runner = await run({ connectionString: url, concurrency, logger, preset, taskList: { record } });
   await runner.promise;
 }
 
-await { outbox: runOutbox, "graphile-worker": runGraphileWorker }[product]();
+await { outbox: runOutbox, "graphile-worker": runGraphileWorker }[product](...productArguments);

@@ -1,10 +1,11 @@
 """A Python worker that logs only warnings and errors.
 
-Usage: python worker.py DATABASE_URL CONCURRENCY WARM_UP_JOBS LAST_JOB (outbox [ENGINE] | procrastinate)
+Usage: worker.py DATABASE_URL CONCURRENCY WARM_UP_JOBS LAST_JOB JOB_MS (outbox [ENGINE] | procrastinate)
 
 After WARM_UP_JOBS, the worker prints "waiting", and its handlers wait for the first line of standard input.
 It prints "last" when the job with the number LAST_JOB starts. After a second line of input, it prints the
 start time of each job as a JSON object, in seconds of the system's monotonic clock.
+Each handler sleeps for JOB_MS milliseconds.
 """
 
 import asyncio
@@ -16,8 +17,8 @@ import threading
 import time
 
 url = sys.argv[1]
-concurrency, warm_up_jobs, last_job = map(int, sys.argv[2:5])
-product, *engine = sys.argv[5:]
+concurrency, warm_up_jobs, last_job, job_ms = map(int, sys.argv[2:6])
+product, *engine = sys.argv[6:]
 starts: dict[int, float] = {}
 calls = itertools.count()
 resumed = threading.Event()
@@ -32,6 +33,8 @@ async def record(n: int) -> None:
     starts[n] = time.monotonic()
     if n == last_job:
         print("last", flush=True)
+    if job_ms > 0:
+        await asyncio.sleep(job_ms / 1000)
 
 
 def read_input() -> None:

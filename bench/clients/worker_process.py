@@ -19,8 +19,10 @@ class WorkerProcess:
         concurrency: int,
         warm_up_jobs: int,
         last_job: int,
+        job_ms: int = 0,
     ) -> None:
-        command = [*program, url, *map(str, [concurrency, warm_up_jobs, last_job]), *product.worker_arguments]
+        numbers = map(str, [concurrency, warm_up_jobs, last_job, job_ms])
+        command = [*program, url, *numbers, *product.worker_arguments]
         # With a buffer, `select` would miss a line that was read together with the previous one.
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         assert self._process.stdin
