@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use outbox_store::EventFilter;
 use outbox_store::jobs::{JobReport, JobStatus, JobToken};
+use outbox_store::{EventFilter, JobPolicy, Published};
 use outbox_tests::contract::{insert, row};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
@@ -28,6 +28,33 @@ async fn only_an_ack_can_be_repeated_and_it_changes_nothing() {
         }
         assert_eq!(worker.try_report(JobToken::new(a.id, b.claim), ACK).await, JobStatus::Lost);
         assert_eq!(h.rows().await, rows);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_batch_of_acks_completes_each_job_once_with_its_own_result() {
+    on_each_engine(async |h| {
+        insert(h, &["A", "B", "C"].map(|key| row(key, key))).await;
+        let mut worker = Worker::new(h).await;
+        let [a, b, running] = worker.expect(["A", "B", "C"]).await;
+        let mut policy = JobPolicy::default();
+        policy.published = Published::Delete;
+        worker.replace_policy(&policy).await;
+        insert(h, &[row("D", "D")]).await;
+        let [deleted] = worker.expect(["D"]).await;
+
+        let mismatched = JobToken::new(running.id, a.claim);
+        let acks = [(deleted, "d"), (b, "b"), (mismatched, "c"), (a, "a"), (b, "repeated")];
+        let acks = acks.map(|(token, result)| (token, JobReport::Ack { result: Some(result.to_owned()) }));
+        let replies = worker.jobs().report(&acks).await.unwrap();
+        let finished: Vec<_> = replies.iter().map(|reply| reply.finished.is_some()).collect();
+        assert_eq!(finished, [true, true, false, true, false]);
+        assert_eq!((replies[2].status, replies[4].status), (JobStatus::Lost, JobStatus::Ok));
+        let rows = h.rows().await;
+        let results: Vec<_> = rows.iter().map(|row| (row.settled, row.receipt.as_deref())).collect();
+        assert_eq!(results, [(true, Some("a")), (true, Some("b")), (false, None)]);
+        worker.report(running, JobReport::Heartbeat).await;
     })
     .await;
 }
