@@ -17,10 +17,26 @@ MIN_LEASE = 9
 MIN_REMAINING_LEASE = MIN_LEASE * 2 // 3
 
 
-def test_the_options_are_sent_with_a_claim(mock, start_worker):
-    worker = start_worker(mock.url, concurrency=150, name="mailer", lease=7)
+def test_the_options_are_sent_with_a_claim(language, mock, start_worker):
+    worker = start_worker(mock.url, concurrency=300, name="mailer", lease=7)
     claim = wait_for_requests(worker, mock, "claim")[0]
-    assert claim == {"worker": "mailer", "lease_seconds": 7, "max": 100, "wait_seconds": 30}
+    max_jobs = 250 if language == "typescript" else 100
+    assert claim == {"worker": "mailer", "lease_seconds": 7, "max": max_jobs, "wait_seconds": 30}
+
+
+@pytest.mark.parametrize("language", ["typescript"])
+def test_claims_shrink_to_100_jobs_if_the_relay_rejects_a_larger_one(mock, start_worker):
+    mock.responses["claim"] = [400, "ok"]
+    mock.add_job("succeed")
+    worker = start_worker(mock.url, concurrency=300)
+    claims = wait_for_requests(worker, mock, "claim", 3)
+    assert [claim["max"] for claim in claims] == [250, 100, 100]
+    assert worker.stop() == 0
+    assert "400" not in worker.output
+    mock.responses["claim"] = [400]
+    worker = start_worker(mock.url, concurrency=300)
+    assert worker.wait() == 1
+    assert "HTTP 400" in worker.output
 
 
 @pytest.mark.parametrize(("path", "prefix"), [("/", ""), ("/outbox", "/outbox"), ("/a%20b/c/", "/a%20b/c")])

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::error::ApiError;
 use crate::fields::Fields;
 
-const MAX_JOBS_PER_CLAIM: u8 = 100;
+const MAX_JOBS_PER_CLAIM: u8 = 250;
 const MAX_WAIT: Duration = Duration::from_secs(60);
 const MAX_WORKER_NAME_BYTES: usize = 128;
 const MAX_REPORTS: usize = 1000;

@@ -10,7 +10,10 @@ import { Latch } from "./latch.js";
 import { Lease } from "./lease.js";
 import type { SlotOwner } from "./reporter.js";
 
-const MAX_JOBS_PER_CLAIM = 100;
+const MAX_JOBS_PER_CLAIM = 250;
+
+/** Relays before release 0.2.0 reject a larger claim, together with the acks of the same request. */
+const MAX_JOBS_PER_SMALL_CLAIM = 100;
 
 /** How long abandoned handlers may hold all slots of a queue before the worker fails. */
 const ABANDONED_SLOTS_TIMEOUT_MS = 10_000;
@@ -23,6 +26,7 @@ export class Queue implements SlotOwner {
   readonly leases = new Map<string, Lease>();
   #wakeUp = new Latch();
   #isPaused = false;
+  #maxJobsPerClaim = MAX_JOBS_PER_CLAIM;
   /** The number of claims whose jobs are waiting for a renewed lease or for the snooze of a surplus suspect. */
   #pendingStarts = 0;
 
@@ -65,10 +69,11 @@ export class Queue implements SlotOwner {
         await (this.#wakeUp = new Latch()).wait();
         continue;
       }
+      const max = Math.min(freeSlots, this.#maxJobsPerClaim);
       const requestedAt = performance.now();
       try {
         const wait = completion && { wait_seconds: wasHeldBack ? EMPTY_QUEUE_INTERVAL_MS / 1000 : 0 };
-        const request = { ...this.#claimFields(freeSlots), ...wait };
+        const request = { ...this.#claimFields(max), ...wait };
         const onEmpty = completion?.beginClaim(queue);
         const { isHeldBack, ...claimed } = await this.context.api().claim(queue, request, withdrawn);
         [isFailing, wasHeldBack] = [false, isHeldBack];
@@ -78,6 +83,11 @@ export class Queue implements SlotOwner {
           await (this.#wakeUp = new Latch()).wait(EMPTY_QUEUE_INTERVAL_MS);
         }
       } catch (error) {
+        if (error instanceof WorkerError && max > MAX_JOBS_PER_SMALL_CLAIM) {
+          // An error with another cause occurs again, and is thrown then.
+          this.#maxJobsPerClaim = MAX_JOBS_PER_SMALL_CLAIM;
+          continue;
+        }
         if (!(error instanceof Unavailable)) throw error;
         if (!isFailing && !stopping.isSet) {
           this.context.log("warn", "cannot claim jobs; retrying", { queue, cause: error.message });
@@ -91,7 +101,7 @@ export class Queue implements SlotOwner {
 
   claimForAck(freedSlots: number): object | undefined {
     if (this.context.stopping.isSet || this.#isPaused || this.#pendingStarts > 0) return undefined;
-    return { queue: this.settings.name, ...this.#claimFields(freedSlots) };
+    return { queue: this.settings.name, ...this.#claimFields(Math.min(freedSlots, MAX_JOBS_PER_SMALL_CLAIM)) };
   }
 
   async start({ jobs, response, requestedAt }: Claimed): Promise<void> {
@@ -125,8 +135,8 @@ export class Queue implements SlotOwner {
     if (this.leases.size < this.settings.concurrency) this.wake();
   }
 
-  #claimFields(slots: number): object {
+  #claimFields(max: number): object {
     const { name, lease } = this.context.settings;
-    return { worker: name, lease_seconds: lease, max: Math.min(slots, MAX_JOBS_PER_CLAIM) };
+    return { worker: name, lease_seconds: lease, max };
   }
 }

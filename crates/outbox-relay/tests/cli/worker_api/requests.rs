@@ -18,7 +18,7 @@ fn jobs_and_reports_follow_the_openapi_document() {
     let sandbox = sandbox();
     let api = Api::start(&sandbox, &[]);
     assert_eq!(api.send("GET /v1/openapi.json", &[], "").json, *openapi::DOCUMENT);
-    let limits = json!({"max": 100, "wait_seconds": null, "lease_seconds": 43200, "worker": "w".repeat(128)});
+    let limits = json!({"max": 250, "wait_seconds": null, "lease_seconds": 43200, "worker": "w".repeat(128)});
     assert_eq!(api.call(CLAIM, &limits).json, json!({"jobs": []}));
     assert_eq!(api.call(ACK, &json!({"jobs": []})).json, json!({"results": []}));
 
@@ -61,8 +61,8 @@ fn bad_requests_are_explained_and_change_nothing() {
     let item = json!({"token": token});
     for (request, body, words) in [
         (CLAIM, json!([]), "must be a JSON object"),
-        (CLAIM, json!({"max": 0}), "max must be a whole number from 1 to 100"),
-        (CLAIM, json!({"max": 101}), "max must"),
+        (CLAIM, json!({"max": 0}), "max must be a whole number from 1 to 250"),
+        (CLAIM, json!({"max": 251}), "max must"),
         (CLAIM, json!({"max": 1.5}), "max must"),
         (CLAIM, json!({"max": "1"}), "max must"),
         (CLAIM, json!({"wait_seconds": -1}), "wait_seconds must be a number from 0 to 60"),
