@@ -21,6 +21,15 @@ const UNKNOWN_TYPE_SNOOZE_SECONDS = 10;
 
 const ACK_NOT_COMMITTED = "the handler returned, but its ack was not committed; commit after acking the job";
 
+const EXECUTION = Symbol("execution");
+
+/**
+ * All jobs share these getters. With its own getters, each job would be a slow dictionary in V8, and would outlive the
+ * cheap garbage collections.
+ */
+const CANCELLED = getter((execution) => execution.readCancelled());
+const SIGNAL = getter((execution) => execution.readSignal());
+
 export class Execution {
   /** It is created on first use, because it costs more than the rest of a job, and its use matters in a shutdown. */
   #controller: AbortController | undefined;
@@ -75,6 +84,16 @@ export class Execution {
     }
   }
 
+  readCancelled(): boolean {
+    return (this.#hasReadCancelled = this.flags.cancellation !== undefined);
+  }
+
+  readSignal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#abortReason) this.#controller.abort(this.#abortReason);
+    return this.#controller.signal;
+  }
+
   /** Code that has the signal can react to it in ways that cannot be detected. */
   get #mayHaveStoppedEarly(): boolean {
     const { cancellation } = this.flags;
@@ -84,12 +103,6 @@ export class Execution {
   #createJob(toReceipt: (result: unknown) => string | null): Job {
     const { claimed, flags } = this;
     const { token, payload, payload_base64: binary } = claimed;
-    const readCancelled = () => (this.#hasReadCancelled = flags.cancellation !== undefined);
-    const readSignal = () => {
-      this.#controller ??= new AbortController();
-      if (this.#abortReason) this.#controller.abort(this.#abortReason);
-      return this.#controller.signal;
-    };
     const ack = (conn: Connection, options: AckOptions = {}) => {
       this.#ackAttempted = flags.isAcked = true;
       const build = (defaultSchema: string | undefined) => {
@@ -102,7 +115,7 @@ export class Execution {
       };
       return attempt(() => execute(conn, build), onError);
     };
-    return {
+    const job: Omit<Job, "cancelled" | "signal"> = {
       id: claimed.id,
       token,
       queue: claimed.queue,
@@ -116,15 +129,22 @@ export class Execution {
       maxAttempts: claimed.max_attempts,
       lostCount: claimed.lost_count,
       createdAt: new Date(claimed.created_at),
-      get cancelled() {
-        return readCancelled();
-      },
-      get signal() {
-        return readSignal();
-      },
       ack: ack as Job["ack"],
     };
+    Object.defineProperty(job, EXECUTION, { value: this });
+    Object.defineProperty(job, "cancelled", CANCELLED);
+    return Object.defineProperty(job, "signal", SIGNAL) as Job;
   }
+}
+
+function getter(read: (execution: Execution) => unknown): PropertyDescriptor {
+  return {
+    enumerable: true,
+    configurable: true,
+    get(this: { [EXECUTION]: Execution }) {
+      return read(this[EXECUTION]);
+    },
+  };
 }
 
 function ackStatement(token: string, receipt: string | null, schema: string | undefined): Statement<void> {

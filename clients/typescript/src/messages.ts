@@ -80,7 +80,7 @@ export type ToThread =
 
 export type FromThread =
   // The jobs are sent as the relay's response, because copying a deeply nested payload between threads can fail.
-  | { type: "start"; response: string; flags: SharedArrayBuffer }
+  | { type: "start"; response: string; flags: Int32Array }
   | { type: "cancel"; token: string; cause: string }
   | { type: "log"; level: Level; message: string; fields: Record<string, unknown> }
   | { type: "stopped"; error: string | undefined };

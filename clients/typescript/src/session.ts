@@ -77,7 +77,7 @@ export class Session {
     this.#send({ type: "stop" });
   }
 
-  #start(response: string, flags: SharedArrayBuffer): void {
+  #start(response: string, flags: Int32Array): void {
     Atomics.store(this.settings.isDecoding, 0, 1);
     const { jobs } = parse(response) as { jobs: ClaimedJob[] };
     Atomics.store(this.settings.isDecoding, 0, 0);

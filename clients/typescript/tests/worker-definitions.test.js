@@ -68,6 +68,23 @@ test("one worker runs the definitions of several queues through its middleware",
   assert.deepEqual(done, ["job done math", "job done text", "job done plain"]);
 });
 
+test("a copy or a proxy of a job has the signal of that job", async (t) => {
+  const definition = defineJob({ queue: "copies", type: "copy" });
+  const { worker, run } = createWorker(t, { database, schema, concurrency: 2 });
+  const signals = new Set();
+  worker.handle(definition, (job) => {
+    signals.add(job.signal);
+    const copies = [{ ...job }, new Proxy(job, {}), Object.create(job)];
+    return copies.every(({ signal, cancelled }) => signal === job.signal && cancelled === false);
+  });
+  const ids = await definition.enqueueMany(conn, [1, 2]);
+  const running = run();
+  for (const id of ids) assert.equal((await inState(id, "completed")).result, true);
+  assert.equal(signals.size, 2);
+  worker.stop();
+  await running;
+});
+
 test("a result is stored whole, or reading it throws", async (t) => {
   const cycle = { s3cret: [] };
   cycle.s3cret.push(cycle);
