@@ -48,7 +48,15 @@ class WorkerProcess:
         self._input.write(b"\n")
 
     def read_line(self) -> bytes:
-        if line := self._output.readline():
+        return self._require(self._output.readline())
+
+    def read_last_line(self) -> bytes:
+        """Reads through a buffer, because a long line takes seconds to read byte by byte."""
+        with open(self.fileno(), "rb", closefd=False) as output:
+            return self._require(output.readline())
+
+    def _require(self, line: bytes) -> bytes:
+        if line:
             return line
         raise RuntimeError(f"a worker of {self.name} failed, or did not finish its run in {RUN_TIMEOUT} s")
 
@@ -58,7 +66,7 @@ def start_times(workers: Sequence[WorkerProcess], jobs: range, min_jobs_each: in
     starts: dict[int, float] = {}
     for worker in workers:
         worker.write_line()
-        own_starts = json.loads(worker.read_line())
+        own_starts = json.loads(worker.read_last_line())
         if len(own_starts) < min_jobs_each:
             raise RuntimeError(f"a worker of {worker.name} claimed no job during the measurement")
         starts |= {int(n): start for n, start in own_starts.items()}
