@@ -1,13 +1,15 @@
 //! Decides which policy a job queue has, and prevents a queue from having both workers and a sink.
 
+use std::collections::HashMap;
 use std::fmt::Display;
 
 use outbox_store::jobs::{JobQueue, PolicyChange};
 use outbox_store::limits::{LimitOverride, QueueLimits};
-use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
+use outbox_store::{JobPolicy, Store, StoreError};
+use tokio::sync::OnceCell;
 use tracing::{info, warn};
 
-use crate::status::{self, Consumer};
+use crate::status::{Consumer, RelayView};
 
 /// The name that the audit log uses for a change of policy or limits.
 pub const POLICY_ACTION: &str = "policy";
@@ -26,52 +28,69 @@ pub enum Declaration {
     Policy(Box<JobPolicy>),
 }
 
-/// Reads and changes stored policies on behalf of one process.
+/// Reads and changes stored policies on behalf of one process. It reads the heartbeats only once, so do not keep it.
 ///
 /// Every method returns [`StoreError::Unfit`] for a conflict that the user must resolve.
 pub struct Policies<'a> {
     store: &'a dyn Store,
     process: &'a str,
+    processes: OnceCell<Vec<RelayView>>,
 }
 
 impl<'a> Policies<'a> {
     /// `process` is the name under which this process appears in `outbox_relays`.
     #[must_use]
     pub fn new(store: &'a dyn Store, process: &'a str) -> Self {
-        Self { store, process }
+        Self { store, process, processes: OnceCell::new() }
     }
 
-    /// Returns the policy with which this process starts to serve the queue.
+    /// Returns the stored policies by queue.
+    pub(super) async fn read(&self) -> Result<HashMap<String, JobQueue>, StoreError> {
+        let stored = self.store.jobs().job_queues().await?;
+        Ok(stored.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
+    }
+
+    /// Returns the policies with which this process starts to serve the queues.
     pub(super) async fn declare(
         &self,
-        queue: &str,
-        declaration: &Declaration,
-    ) -> Result<JobQueue, StoreError> {
-        let defaults = JobPolicy::default();
-        match declaration {
-            Declaration::Policy(policy) => self.store_policy(queue, policy).await,
-            Declaration::Bare if self.stored(queue).await?.is_none_or(|stored| stored.policy().is_err()) => {
-                self.store_policy(queue, &defaults).await
-            }
-            Declaration::Bare | Declaration::Listed => self.read_or_store(queue, &defaults).await,
+        queues: &[(String, Declaration)],
+    ) -> Result<Vec<JobQueue>, StoreError> {
+        let (mut all, defaults, mut declared) = (self.read().await?, JobPolicy::default(), Vec::new());
+        for (queue, declaration) in queues {
+            let stored = all.remove(queue);
+            declared.push(match declaration {
+                Declaration::Policy(policy) => self.store_policy(queue, stored, policy).await?,
+                Declaration::Bare if stored.as_ref().is_none_or(|stored| stored.policy().is_err()) => {
+                    self.store_policy(queue, stored, &defaults).await?
+                }
+                Declaration::Bare | Declaration::Listed => {
+                    self.keep_or_store(queue, stored, &defaults).await?
+                }
+            });
         }
+        Ok(declared)
     }
 
-    async fn store_policy(&self, queue: &str, policy: &JobPolicy) -> Result<JobQueue, StoreError> {
+    async fn store_policy(
+        &self,
+        queue: &str,
+        mut stored: Option<JobQueue>,
+        policy: &JobPolicy,
+    ) -> Result<JobQueue, StoreError> {
         if let Some(relay) =
             self.served_by(queue, Consumer::Sink).await?.iter().find(|relay| self.is_other(relay))
         {
             return Err(StoreError::Unfit(format!(
                 "queue {queue:?} cannot have workers while relay {:?} delivers it to a sink; stop that relay or \
                  remove the queue from its configuration",
-                relay.relay
+                relay.heartbeat.relay
             )));
         }
         loop {
-            match self.stored(queue).await? {
+            stored = match stored {
                 Some(stored) if stored.policy_json == policy.to_json() => return Ok(stored),
                 stored => self.replace(queue, stored.as_ref(), Some(policy)).await?,
-            }
+            };
         }
     }
 
@@ -81,22 +100,31 @@ impl<'a> Policies<'a> {
         queue: &str,
         fallback: &JobPolicy,
     ) -> Result<JobQueue, StoreError> {
+        self.keep_or_store(queue, self.read().await?.remove(queue), fallback).await
+    }
+
+    async fn keep_or_store(
+        &self,
+        queue: &str,
+        mut stored: Option<JobQueue>,
+        fallback: &JobPolicy,
+    ) -> Result<JobQueue, StoreError> {
         loop {
-            if let Some(stored) = self.stored(queue).await? {
-                if !stored.has_outdated_defaults() {
-                    return stored.policy().map(|_| stored);
+            if let Some(found) = stored {
+                if !found.has_outdated_defaults() {
+                    return found.policy().map(|_| found);
                 }
-                self.replace(queue, Some(&stored), Some(&JobPolicy::default())).await?;
+                stored = self.replace(queue, Some(&found), Some(&JobPolicy::default())).await?;
                 continue;
             }
             if let Some(relay) = self.served_by(queue, Consumer::Sink).await?.first() {
                 return Err(StoreError::Unfit(format!(
                     "queue {queue:?} is not a job queue: relay {:?} has been delivering it to a sink. Check the \
                      queue's name. To make it a job queue, set `workers = true` for it or call `Queue::policy`",
-                    relay.relay
+                    relay.heartbeat.relay
                 )));
             }
-            self.replace(queue, None, Some(fallback)).await?;
+            stored = self.replace(queue, None, Some(fallback)).await?;
         }
     }
 
@@ -120,7 +148,7 @@ impl<'a> Policies<'a> {
                     return Err(StoreError::Unfit(format!(
                         "queue {name:?} cannot have a sink while {:?} serves it to workers; stop that process, \
                          or replace the queue's `sink` with `workers = true`",
-                        other.relay
+                        other.heartbeat.relay
                     )));
                 }
             }
@@ -175,30 +203,25 @@ impl<'a> Policies<'a> {
             .map(drop)
     }
 
-    async fn stored(&self, queue: &str) -> Result<Option<JobQueue>, StoreError> {
-        Ok(self.store.jobs().job_queues().await?.into_iter().find(|stored| stored.name == queue))
-    }
-
     /// Returns the processes that have consumed the queue in the given way during the last day.
-    async fn served_by(&self, queue: &str, consumer: Consumer) -> Result<Vec<RelayHeartbeat>, StoreError> {
-        let mut processes = self.store.admin().relays().await?;
-        processes.retain(|process| status::consumer(process, queue) == Some(consumer));
-        Ok(processes)
+    async fn served_by(&self, queue: &str, consumer: Consumer) -> Result<Vec<&RelayView>, StoreError> {
+        let processes = self.processes.get_or_try_init(|| RelayView::all(self.store.admin())).await?;
+        Ok(processes.iter().filter(|process| process.report.consumer(queue) == Some(consumer)).collect())
     }
 
     /// Returns whether `process` is running, and is not this process before a restart.
-    fn is_other(&self, process: &RelayHeartbeat) -> bool {
-        process.is_alive() && process.relay != self.process
+    fn is_other(&self, process: &RelayView) -> bool {
+        process.is_alive() && process.heartbeat.relay != self.process
     }
 
-    /// Replaces `stored` and records the change in the audit log. Does nothing if another process has changed
-    /// the policy first, so callers must read it again.
+    /// Replaces `stored` and records the change in the audit log. Returns the policy that is now stored, which is
+    /// another process's if that has changed it first.
     async fn replace(
         &self,
         queue: &str,
         stored: Option<&JobQueue>,
         policy: Option<&JobPolicy>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Option<JobQueue>, StoreError> {
         let expected = stored.map(|stored| stored.policy_json.as_str());
         match self.store.jobs().replace_policy(queue, expected, policy).await? {
             PolicyChange::Applied => {
@@ -211,19 +234,21 @@ impl<'a> Policies<'a> {
                         new.max_in_flight_per_key,
                     );
                 }
-                let policy = policy.map_or_else(|| "removed".to_owned(), JobPolicy::to_json);
+                let new = policy.map(|policy| JobQueue::new(queue.to_owned(), policy.to_json()));
+                let policy = new.as_ref().map_or("removed", |new| &new.policy_json);
                 if stored.is_some() {
                     info!(queue, %policy, "changed the job queue's policy");
                 } else {
                     info!(queue, "created a new job queue");
                 }
-                self.record(queue, &policy).await
+                self.record(queue, policy).await?;
+                Ok(new)
             }
             PolicyChange::JobsRunning => Err(StoreError::Unfit(format!(
                 "cannot change `ordering` of queue {queue:?} while its jobs are running; pause the queue, wait \
                  for the jobs to finish, and try again. If their workers have crashed, run `outbox sweep` first"
             ))),
-            _ => Ok(()),
+            _ => Ok(self.read().await?.remove(queue)),
         }
     }
 }

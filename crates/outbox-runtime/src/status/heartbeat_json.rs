@@ -167,13 +167,12 @@ pub(crate) enum Consumer {
     Workers,
 }
 
-/// Returns how `process` consumes `queue`, or `None` if it does not serve the queue.
-pub(crate) fn consumer(process: &RelayHeartbeat, queue: &str) -> Option<Consumer> {
-    let has_jobs = RelayReport::of(process).queues.get(queue)?.jobs.is_some();
-    Some(if has_jobs { Consumer::Workers } else { Consumer::Sink })
-}
-
 impl RelayReport {
+    /// Returns how the process consumes `queue`, or `None` if it does not serve the queue.
+    pub(crate) fn consumer(&self, queue: &str) -> Option<Consumer> {
+        Some(if self.queues.get(queue)?.jobs.is_some() { Consumer::Workers } else { Consumer::Sink })
+    }
+
     /// Parses a heartbeat's report, treating an unreadable one as empty. Omits the workers of a process that
     /// is not running, and the job statistics of one that has sent no heartbeat for an hour.
     #[must_use]
@@ -316,7 +315,7 @@ mod tests {
     fn a_sink_named_workers_is_not_a_job_queue() {
         let mut process = RelayHeartbeat::new(String::new(), String::new(), OffsetDateTime::UNIX_EPOCH);
         process.report = r#"{"queues": {"a": {"sink": "workers"}, "b": {"jobs": {}}}}"#.to_owned();
-        let consumers = ["a", "b", "c"].map(|queue| consumer(&process, queue));
+        let consumers = ["a", "b", "c"].map(|queue| RelayReport::of(&process).consumer(queue));
         assert_eq!(consumers, [Some(Consumer::Sink), Some(Consumer::Workers), None]);
     }
 

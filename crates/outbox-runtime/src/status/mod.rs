@@ -19,7 +19,7 @@ pub use backlog_history::{BacklogHistory, MINUTES};
 pub(crate) use backlog_trend::COUNT_INTERVAL_FACTOR;
 pub use backlog_trend::{BacklogTrend, MIN_BACKLOG_AGE};
 pub use heartbeat_json::{ClientWorker, DatabaseErrorReport, Minute, QueueReport, RelayReport, SinkReport};
-pub(crate) use heartbeat_json::{Consumer, consumer};
+pub(crate) use heartbeat_json::Consumer;
 pub use histogram::DurationHistogram;
 pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK, WorkerRuns};
 pub use observations::{EndpointSummary, Observations};

@@ -5,4 +5,5 @@ mod fixture;
 mod interval;
 mod jobs;
 mod observed_store;
+mod policy_reads;
 mod wake_ups;

@@ -50,6 +50,10 @@ pub(super) struct Activity {
     pub(super) unprompted_claims: usize,
     /// The labels of each claim that returned events, separated by spaces.
     pub(super) batches: Vec<String>,
+    /// How often the policies of all job queues were read.
+    pub(super) policy_reads: usize,
+    /// For each search for jobs that were acked with SQL, the value of `policy_reads` at that time.
+    pub(super) sql_ack_searches: Vec<usize>,
 }
 
 #[derive(Default)]
@@ -159,6 +163,7 @@ pub(super) struct ObservedStore {
 #[async_trait]
 impl JobStore for ObservedStore {
     async fn job_queues(&self) -> Result<Vec<JobQueue>> {
+        self.observer.activity().policy_reads += 1;
         self.inner.jobs().job_queues().await
     }
 
@@ -181,6 +186,8 @@ impl JobStore for ObservedStore {
     }
 
     async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>> {
+        let policy_reads = self.observer.activity().policy_reads;
+        self.observer.activity().sql_ack_searches.push(policy_reads);
         self.inner.jobs().take_sql_acks(queue, limit).await
     }
 

@@ -15,6 +15,7 @@ use crate::process::database_errors::SWEEPING;
 pub const SWEEP_DELAY: Duration = Duration::from_secs(5);
 
 const SQL_ACKS_BATCH_SIZE: u32 = 2000;
+const READ_POLICY: &str = "read a job queue's policy";
 
 /// Returns a sweeper for the queues' current policies.
 pub(super) fn sweeper(state: &Arc<State>, settings: &SweeperSettings) -> Sweeper {
@@ -54,13 +55,22 @@ async fn sweep(state: &Arc<State>, settings: &SweeperSettings, delay: Duration) 
 async fn poll(state: &State, interval: Duration) {
     loop {
         sleep(interval).await;
-        for queue in state.queues.values() {
-            if let Err(error) = state.refresh_policy(queue).await {
-                state.failed("read a job queue's policy", &error);
+        let stored = match state.policies().read().await {
+            Ok(stored) => stored,
+            Err(error) => {
+                state.failed(READ_POLICY, &error);
                 continue;
             }
-            // Sweeps must resume even if this process has nothing to write.
-            state.store_is_up.send_if_modified(|is_up| !std::mem::replace(is_up, true));
+        };
+        // Sweeps must resume even if this process has nothing to write.
+        state.store_is_up.send_if_modified(|is_up| !std::mem::replace(is_up, true));
+        for (name, queue) in &state.queues {
+            // A policy that differs is read again, because a claim may have found a newer one in the meantime.
+            let is_known = stored.get(name) == Some(&queue.policy.lock().0);
+            if !is_known && let Err(error) = state.refresh_policy(queue).await {
+                state.failed(READ_POLICY, &error);
+                continue;
+            }
             if let Err(error) = count_sql_acks(state, queue).await {
                 state.failed("count acked jobs", &error);
             }

@@ -82,10 +82,8 @@ impl Dispatcher {
         process: &str,
         queues: &[(String, Declaration)],
     ) -> Result<(Arc<Self>, DispatchTasks), StoreError> {
-        let (policies, mut stored) = (Policies::new(store.as_ref(), process), Vec::new());
-        for (name, declaration) in queues {
-            stored.push(policies.declare(name, declaration).await?);
-        }
+        let policies = Policies::new(store.as_ref(), process);
+        let stored = policies.declare(queues).await?;
         policies
             .warn_about_overrides(&queues.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())
             .await;

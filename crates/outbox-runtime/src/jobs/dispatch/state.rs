@@ -86,11 +86,14 @@ impl State {
         })
     }
 
+    pub(super) fn policies(&self) -> Policies<'_> {
+        Policies::new(self.store.as_ref(), &self.process)
+    }
+
     /// Reads a queue's policy again. If it has been deleted, the last known policy is written back.
     pub(super) async fn refresh_policy(&self, queue: &Queue) -> Result<(), StoreError> {
         let (known, fallback) = queue.policy.lock().clone();
-        let stored =
-            Policies::new(self.store.as_ref(), &self.process).read_or_store(&queue.name, &fallback).await?;
+        let stored = self.policies().read_or_store(&queue.name, &fallback).await?;
         if stored != known {
             info!(queue = &*queue.name, policy = %stored.policy_json, "job queue has a new policy");
             let policy = stored.policy()?;
