@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
+use super::clients::Pooled;
 use super::event_types::EventType;
 use super::limiter::{Consequence, Delivery, Turn};
 use super::target::{Address, Target, blocked, read_endpoints};
@@ -196,8 +197,9 @@ impl Endpoints {
         let deadline = batch.progress.deadline() - DEADLINE_MARGIN;
         let end = (began + self.options.request_timeout).min(deadline);
         let (pooled, unpooled) = (batch.clients.pooled(origin), &batch.clients.unpooled);
+        let client = pooled.as_ref().map_or(unpooled, Pooled::client);
         let request = || address.request(message, batch.now());
-        let mut response = timeout_at(end, pooled.unwrap_or(unpooled).execute(request()?)).await;
+        let mut response = timeout_at(end, client.execute(request()?)).await;
         // The receiver may have closed an idle connection.
         if pooled.is_some() && matches!(&response, Ok(Err(error)) if errors::is_connection_lost(error)) {
             response = timeout_at(end, unpooled.execute(request()?)).await;
