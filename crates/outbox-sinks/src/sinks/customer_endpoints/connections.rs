@@ -28,6 +28,8 @@ const RESPONSE_TIME_SAMPLES: u32 = 8;
 pub(super) struct Connections {
     endpoints: HashMap<String, Traffic>,
     load: Load,
+    /// When a request last ended while the load was [contended](Load::is_contended), or else when the sink started.
+    pub(super) contended_at: Instant,
     pub(super) shares: Shares,
     /// The longest pause of each queue's endpoints.
     pub(super) max_pauses: HashMap<String, Duration>,
@@ -109,6 +111,11 @@ impl Pool {
 impl Load {
     pub(super) fn is_full(&self) -> bool {
         self.all.free == 0
+    }
+
+    /// Returns whether several tenants use all connections. One tenant can do so only if there is a single connection.
+    pub(super) fn is_contended(&self) -> bool {
+        self.is_full() && self.all.by_tenant.len() > 1
     }
 
     /// Takes up to `wanted` connections for an endpoint of the tenant, and returns their number.
@@ -197,6 +204,7 @@ impl Connections {
         Self {
             endpoints: HashMap::new(),
             load: Load { all: pool(concurrency), failing: pool(concurrency.div_ceil(2)) },
+            contended_at: Instant::now(),
             shares: Shares::default(),
             max_pauses: HashMap::new(),
             unrecorded: HashSet::new(),
@@ -306,6 +314,9 @@ impl Connections {
         let in_flight = &mut self.get(endpoint).in_flight;
         if let Some(index) = in_flight.iter().position(|started| *started == request.started) {
             in_flight.remove(index);
+        }
+        if self.load.is_contended() {
+            self.contended_at = Instant::now();
         }
         self.load.give_back(&endpoint.tenant, request.is_failing);
     }

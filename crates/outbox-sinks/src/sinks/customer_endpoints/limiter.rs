@@ -18,6 +18,9 @@ use super::lines::Lines;
 use crate::interface::SendResult;
 
 /// A delivery that gets no connection in this time joins the line, so that it does not keep the queue from claiming others.
+///
+/// For a healthy endpoint, the time restarts whenever several tenants use all connections, because those others would get none
+/// either. The tenants' shares leave connections free during the bursts of a few tenants, so those still join their lines.
 const MAX_WAIT: Duration = Duration::from_millis(250);
 
 /// The same limit for an endpoint that responds faster than [`MAX_WAIT`]. A queue claims up to a second of work, so a shorter limit
@@ -30,6 +33,8 @@ const KEY_BACKLOG_AGE: Duration = Duration::from_secs(2);
 pub(super) struct Limiter {
     state: Mutex<State>,
     freed: Notify,
+    /// While all connections are in use, the first waiting delivery holds this lock, and the others wait for it in turn.
+    first_waiter: tokio::sync::Mutex<()>,
     /// Signals that a line may be able to move, or that there are results to record.
     changed: watch::Sender<()>,
 }
@@ -59,7 +64,11 @@ pub(super) struct Delivery {
 
 enum Admission {
     Send(Request),
-    Wait { until: Instant },
+    Wait {
+        until: Instant,
+    },
+    /// Several tenants use all connections, and the endpoint is healthy.
+    WaitForSink,
     JoinLine,
 }
 
@@ -101,7 +110,12 @@ pub(super) enum Consequence {
 impl Limiter {
     pub(super) fn new(concurrency: usize) -> Self {
         let state = Mutex::new(State { connections: Connections::new(concurrency), lines: Lines::default() });
-        Self { state, freed: Notify::new(), changed: watch::Sender::new(()) }
+        Self {
+            state,
+            freed: Notify::new(),
+            first_waiter: tokio::sync::Mutex::default(),
+            changed: watch::Sender::new(()),
+        }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -122,6 +136,7 @@ impl Limiter {
         let request = match self.admit(endpoint, delivery, began, true) {
             Admission::Send(request) => Some(request),
             Admission::Wait { until } => self.wait(endpoint, delivery, began, until).await,
+            Admission::WaitForSink => self.wait(endpoint, delivery, began, began + MAX_WAIT).await,
             Admission::JoinLine => None,
         };
         if request.is_none() {
@@ -160,12 +175,15 @@ impl Limiter {
             return Admission::JoinLine;
         }
         let is_prompt = traffic.healthy_response_time().is_some_and(|time| time < MAX_WAIT);
-        let until = began + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
+        let is_healthy = !traffic.health.is_failing();
+        let since = if is_healthy { began.max(connections.contended_at) } else { began };
+        let until = since + if is_prompt { MAX_PROMPT_WAIT } else { MAX_WAIT };
         if is_arrival && !connections.shares.admit(&endpoint.queue, &endpoint.tenant, turn == Turn::Woken) {
             return Admission::JoinLine;
         }
         match connections.start(endpoint, event_type) {
             Some(request) => Admission::Send(request),
+            None if is_healthy && connections.load().is_contended() => Admission::WaitForSink,
             None if Instant::now() < until => Admission::Wait { until },
             None => Admission::JoinLine,
         }
@@ -188,12 +206,24 @@ impl Limiter {
             let freed = self.freed.notified();
             match self.admit(endpoint, delivery, began, false) {
                 Admission::Send(request) => return Some(request),
+                Admission::WaitForSink if first.is_some() => self.wait_for_sink().await,
+                Admission::WaitForSink => deadline = Instant::now() + MAX_WAIT,
+                Admission::Wait { until } if first.is_some() => drop(timeout_at(until, freed).await),
                 Admission::Wait { until } => deadline = until,
                 Admission::JoinLine => return None,
             }
-            if first.is_some() {
-                let _ = timeout_at(deadline, freed).await;
+        }
+    }
+
+    /// Waits until any connection is free. Hundreds of deliveries can do so, so they take turns instead of all being notified.
+    async fn wait_for_sink(&self) {
+        let _first = self.first_waiter.lock().await;
+        loop {
+            let freed = self.freed.notified();
+            if !self.state().connections.load().is_full() {
+                return;
             }
+            freed.await;
         }
     }
 

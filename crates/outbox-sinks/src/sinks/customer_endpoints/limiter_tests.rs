@@ -1,9 +1,13 @@
-use futures_util::FutureExt;
+use std::cell::Cell;
+use std::future::poll_fn;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use outbox_store::limits::RateLimit;
 use outbox_store::lines::{Wake, Woken};
 use outbox_store::routing::Endpoint;
 use time::OffsetDateTime;
-use tokio::time::advance;
+use tokio::time::{advance, sleep, timeout};
 
 use super::Consequence::{Counts, JoinsLine};
 use super::*;
@@ -147,6 +151,65 @@ async fn a_delivery_joins_the_line_after_a_short_wait_and_later_ones_join_at_onc
     let is_sent = |seq, turn| limiter.slot(&endpoint, delivery(seq, turn)).now_or_never().unwrap().is_some();
     assert!(!is_sent(11, Turn::New));
     assert!(is_sent(9, Turn::New) && is_sent(11, Turn::Woken) && is_sent(11, Turn::InRun));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_failing_endpoints_delivery_joins_the_line_while_all_connections_are_in_use() {
+    for (failing_for, is_sent) in [(None, true), (Some(SECOND), false)] {
+        let limiter = new_limiter(2);
+        let [a, b] = ["a", "b"].map(|id| read(&limiter, id, id, None));
+        let endpoint = read(&limiter, "c", "c", failing_for);
+        let in_flight = [&a, &b].map(|other| take(&limiter, other).unwrap());
+        let respond = async {
+            sleep(20 * MAX_WAIT).await;
+            drop(in_flight);
+        };
+        let (slot, ()) = tokio::join!(limiter.slot(&endpoint, delivery(1, Turn::New)), respond);
+        assert_eq!(slot.is_some(), is_sent);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delivery_for_a_busy_endpoint_joins_the_line_once_others_could_have_had_a_connection() {
+    let limiter = new_limiter(2);
+    let [busy, other] = ["a", "b"].map(|id| read(&limiter, id, id, None));
+    let (_in_flight, last, began) = (take(&limiter, &busy), take(&limiter, &other), Instant::now());
+    let respond = async {
+        sleep(SECOND + MAX_WAIT / 2).await;
+        drop(last);
+    };
+    let (slot, ()) = tokio::join!(limiter.slot(&busy, delivery(2, Turn::New)), respond);
+    assert!(slot.is_none());
+    assert_eq!(began.elapsed(), SECOND + MAX_WAIT / 2 + MAX_WAIT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_joins_its_line_even_if_it_uses_the_only_connection() {
+    let limiter = new_limiter(1);
+    let endpoint = read(&limiter, "a", "acme", None);
+    let _in_flight = take(&limiter, &endpoint);
+    assert!(timeout(DAY, limiter.slot(&endpoint, delivery(2, Turn::New))).await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_freed_connection_of_a_full_sink_goes_to_the_first_delivery_without_waking_all_others() {
+    let (limiter, polls) = (&new_limiter(2), &Cell::new(0));
+    let other = read(limiter, "other", "rival", None);
+    let _in_flight = take(limiter, &other);
+    let endpoints = Vec::from_iter((0..50).map(|id| read(limiter, &id.to_string(), "acme", None)));
+    let send = async |endpoint| {
+        let mut slot = pin!(limiter.slot(endpoint, delivery(1, Turn::New)));
+        let counted = poll_fn(|context| {
+            polls.set(polls.get() + 1);
+            slot.as_mut().poll(context)
+        });
+        let _slot = counted.await.unwrap();
+        sleep(SECOND).await;
+        endpoint.id.clone()
+    };
+    let sent: Vec<_> = endpoints.iter().map(send).collect::<FuturesUnordered<_>>().collect().await;
+    assert!(sent.iter().eq(endpoints.iter().map(|endpoint| &endpoint.id)), "{sent:?}");
+    assert!(polls.get() <= 3 * endpoints.len(), "{polls:?}");
 }
 
 #[tokio::test(start_paused = true)]
