@@ -198,6 +198,23 @@ fn the_next_job_starts_after_all_leftover_processes_except_a_new_session_have_en
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn all_processes_are_listed_only_after_a_command_has_left_one_behind() {
+    let daemon =
+        format!("setsid sh -c 'touch started; {WAIT_FOR_GO}' & until [ -e started ]; do sleep 0.1; done");
+    for (script, is_listed) in [("true", false), (&daemon, true)] {
+        let sandbox = sandbox();
+        let [_running, id] = [WAIT_FOR_GO, script].map(|script| sandbox.enqueue_job("mail", script, &[]));
+        let arguments = work(&["--once", "--concurrency", "2"], "eval \"$JOB_TYPE\"");
+        let worker = Sandbox::start_command(sandbox.command(&arguments).env("RUST_LOG", "debug"));
+        wait_until("the job is done", || sandbox.column(&id, STATE) == DONE);
+        sandbox.write("go", "");
+        let (code, log) = worker.wait_for_exit();
+        assert_eq!((code, log.concat().contains("listing all processes")), (0, is_listed), "{log:?}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_suspended_command_can_clean_up_before_its_job_is_released() {
     let sandbox = sandbox();
     let id = sandbox.enqueue_job("mail", "a", &[]);

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fs;
 
 use rustix::process::{Pid, getpid, test_kill_process_group};
+use tracing::debug;
 
 use super::system::{Spawned, session_id};
 
@@ -12,6 +13,20 @@ use super::system::{Spawned, session_id};
 pub(super) fn is_available() -> bool {
     let own_id = getpid().as_raw_pid().to_string();
     cfg!(target_os = "linux") && fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == &*own_id)
+}
+
+/// Makes the worker inherit the orphans of its commands. Returns whether [`has_no_orphans`] can then find them.
+pub(super) fn adopt_orphans() -> bool {
+    cfg_select! {
+        target_os = "linux" => is_available() && rustix::process::set_child_subreaper(Some(getpid())).is_ok(),
+        _ => false,
+    }
+}
+
+/// Returns whether the worker is known to have no inherited children. Linux gives those to the main thread, whereas a command
+/// belongs to the thread that has started it.
+pub(super) fn has_no_orphans() -> bool {
+    fs::read(format!("/proc/self/task/{}/children", getpid().as_raw_pid())).is_ok_and(|ids| ids.is_empty())
 }
 
 /// Returns the groups of a session that have a running or suspended process. Without `/proc`, this finds only the
@@ -39,10 +54,11 @@ struct Scan {
 
 impl Scan {
     fn of(session: Pid) -> Self {
+        debug!(session = session.as_raw_pid(), "listing all processes to find those of a job");
         let mut scan = Self::default();
         let entries = is_available().then(|| fs::read_dir("/proc").ok()).flatten().into_iter().flatten();
         for id in entries.filter_map(|entry| Pid::from_raw(entry.ok()?.file_name().to_str()?.parse().ok()?)) {
-            // This runs after every job, and the system call is much cheaper than reading each process's file.
+            // The system call is much cheaper than reading each process's file.
             let status = match session_id(id) {
                 Some(other) if other != session.as_raw_pid() => continue,
                 _ => fs::read(format!("/proc/{}/stat", id.as_raw_pid())).ok(),

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::kill_on_close::KillOnClose;
-use super::process_table::live_groups;
+use super::process_table::{adopt_orphans, has_no_orphans, live_groups};
 use super::program::Program;
 use super::system::{Spawned, exited_child, session_id, spawn_session};
 use crate::process::open_files::raise_open_file_limit;
@@ -50,6 +50,7 @@ pub(super) struct Sessions {
     ids: Mutex<HashSet<Spawned>>,
     /// The limit with which the worker was started. A higher one breaks commands that use `select`.
     command_file_limit: Rlimit,
+    adopts_orphans: bool,
 }
 
 impl Sessions {
@@ -57,7 +58,7 @@ impl Sessions {
     pub(super) fn new() -> Self {
         let command_file_limit = getrlimit(Resource::Nofile);
         raise_open_file_limit();
-        Self { ids: Mutex::default(), command_file_limit }
+        Self { ids: Mutex::default(), command_file_limit, adopts_orphans: adopt_orphans() }
     }
 
     /// Starts a command in a new session.
@@ -102,8 +103,7 @@ impl Sessions {
         std::mem::forget(ids);
     }
 
-    /// Reaps the children that nothing else waits for: killed commands, and the orphans that the worker inherits as
-    /// process 1 of a container.
+    /// Reaps the children that nothing else waits for: killed commands, and the orphans that the worker inherits.
     pub(super) async fn reap_orphans(&self, mut child_signals: unix::Signal) {
         let own_session = session_id(getpid());
         let (mut previous, mut checks) = (None, 0);
@@ -173,7 +173,8 @@ impl Session<'_> {
     /// Waits for the remaining processes. Wait for the command first, or its exit status is lost.
     pub(super) async fn wait_until_empty(mut self) {
         let mut interval = POLL_INTERVAL;
-        while !live_groups(self.id).is_empty() {
+        // Any process that an exited command has left is an orphan or descends from one, so most jobs need no list of all processes.
+        while !(self.sessions.adopts_orphans && has_no_orphans() || live_groups(self.id).is_empty()) {
             sleep(interval).await;
             interval = MAX_POLL_INTERVAL.min(interval * 2);
         }
