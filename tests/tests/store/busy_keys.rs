@@ -1,10 +1,10 @@
 //! Tests claims that are limited per key, and claims that are settled in parts.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use outbox_store::{Claim, Claimed, Event, Published, Settled, Verdict};
-use outbox_tests::contract::{Relay, insert, labels, partition, published, row};
+use outbox_tests::contract::{Relay, insert, labels, partition, published, retry, row};
 use outbox_tests::harness::SqlHarness;
 
 use crate::engines::{on_each_engine, on_each_postgres};
@@ -91,6 +91,80 @@ async fn a_backlog_behind_an_event_in_flight_does_not_hide_other_keys() {
 }
 
 #[tokio::test]
+async fn a_new_key_behind_a_searched_backlog_is_claimed_at_once() {
+    for rows_per_key in [5, BATCH as usize] {
+        on_each_engine(async |h| {
+            let mut relay = slow_relay(h, rows_per_key).await;
+            insert_bulk(h, 10 * BATCH, "'A'").await;
+            relay.rows().await;
+            relay.expect_held().await;
+            assert_eq!(h.blocks().await, [], "the backlog hides nothing");
+            insert(h, &[row("B", "B1")]).await;
+            relay.expect(&["B1"]).await;
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_key_just_beyond_the_window_is_claimed_without_parking() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 2).await;
+        insert_bulk(h, 10 * BATCH, &format!("CASE n WHEN {} THEN 'B' ELSE 'A' END", BATCH + 5)).await;
+        let claim = relay.rows().await;
+        assert_eq!(
+            claim.events.iter().map(|event| &*event.aggregate_id).collect::<Vec<_>>(),
+            ["A", "A", "B"]
+        );
+        assert_eq!(h.blocks().await, []);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_rows_of_a_blocked_key_cause_no_parking_of_other_keys() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 2).await;
+        insert(h, &[row("B", "B1")]).await;
+        let failed = relay.expect(&["B1"]).await;
+        relay.settle_all(&failed, retry()).await;
+        insert_bulk(h, 20 * BATCH, "CASE n % 100 WHEN 99 THEN 'B' ELSE 'A' END").await;
+        for _ in 0..5 * BATCH {
+            let claim = relay.rows().await;
+            relay.expect_held().await;
+            relay.publish(&claim).await;
+        }
+        assert_eq!(h.blocks().await.iter().map(|block| &*block.key).collect::<Vec<_>>(), ["B"]);
+    })
+    .await;
+}
+
+/// The search passes the key's second event while its first is in the window.
+#[tokio::test]
+async fn a_key_that_has_left_the_window_is_found_again_while_the_backlog_stands_still() {
+    for rows_per_key in [5, BATCH as usize] {
+        on_each_engine(async |h| {
+            let mut relay = slow_relay(h, rows_per_key).await;
+            insert_bulk(h, 20 * BATCH, "CASE n % 200 WHEN 0 THEN 'B' ELSE 'A' END").await;
+            let claim = relay.rows().await;
+            relay.expect_held().await;
+            let (rare, rest) = partition(&claim, claim.events.iter().map(|event| event.aggregate_id == "A"));
+            publish_part(&relay, &rare, &rest).await;
+            let deadline = Instant::now() + Duration::from_secs(30);
+            let second = loop {
+                match relay.claim().await {
+                    Claimed::Rows(claim) => break claim,
+                    _ => assert!(Instant::now() < deadline, "key B is still hidden"),
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            };
+            assert_eq!(second.events.iter().map(|event| &*event.aggregate_id).collect::<Vec<_>>(), ["B"]);
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn claims_get_past_a_backlog_whose_events_finish_at_once() {
     on_each_engine(async |h| {
         let mut relay = slow_relay(h, 2).await;
@@ -137,10 +211,11 @@ async fn a_parked_backlog_still_counts_toward_the_oldest_age() {
     on_each_engine(async |h| {
         let mut relay = slow_relay(h, 1).await;
         insert_bulk(h, 10 * BATCH, "'A'").await;
+        insert(h, &[row("B", "B1")]).await;
         let an_hour = if h.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
         h.sql(&format!("UPDATE outbox_tasks SET created_at = created_at - {an_hour}")).await;
-        relay.rows().await;
-        relay.expect_held().await;
+        while let Claimed::Rows(_) = relay.claim().await {}
+        assert_eq!(h.blocks().await.len(), 1);
         let age = relay.store.stats().await.unwrap()[0].oldest_pending_age;
         assert!(age > Some(Duration::from_secs(3500)), "{age:?}");
     })

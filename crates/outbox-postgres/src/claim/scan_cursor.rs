@@ -26,7 +26,7 @@ pub(crate) struct ScanCursor {
     /// The estimated number of unclaimable rows at the start of the next scan. These rows are in flight, or
     /// belong to a key that has just been blocked.
     pub(crate) unclaimable_rows: i64,
-    /// The positions at which the searches for retries and urgent due rows continue, as a JSON object.
+    /// The positions at which the searches for retries, urgent due rows and hidden keys continue, as a JSON object.
     pub(crate) search_from: String,
     /// The result of `outbox_cursor_epoch_v1`. A crash or `TRUNCATE` changes it, which invalidates the cursor.
     pub(crate) epoch: String,

@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use rusqlite::{Connection, params};
 
+use super::key_search::KeySearch;
 use super::keys::{Key, RawText};
 use super::plan::UnorderedCandidate;
 use crate::error::Error;
@@ -56,7 +57,10 @@ type Position = (i64, i64);
 
 /// The positions at which a claimer's searches continue.
 #[derive(Default)]
-pub(crate) struct SearchPositions(Mutex<HashMap<Wanted, Position>>);
+pub(crate) struct SearchPositions {
+    due: Mutex<HashMap<Wanted, Position>>,
+    pub(super) hidden_key: Mutex<KeySearch>,
+}
 
 /// The searches of one claim.
 #[derive(Clone, Copy)]
@@ -88,7 +92,7 @@ impl DueSearch<'_> {
 
     /// Searches from the saved position, or from `from` if that is later. Also returns the new position.
     fn find(self, wanted: Wanted, from: Position, limit: u64) -> Result<(Vec<DueRow>, Position), Error> {
-        let mut positions = self.positions.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut positions = self.positions.due.lock().unwrap_or_else(PoisonError::into_inner);
         let position = positions.entry(wanted).or_default();
         // A position in the future comes from a clock that was ahead.
         let from = if position.0 <= self.now { from.max(*position) } else { from };

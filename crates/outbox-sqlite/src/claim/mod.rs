@@ -4,12 +4,14 @@
 
 pub(crate) mod blocks;
 mod due_search;
+mod key_search;
 pub(crate) mod keys;
 pub(crate) mod merge;
 mod ordering;
 mod per_key;
 pub(crate) mod plan;
 pub(crate) mod runner;
+mod scan;
 pub(crate) mod select;
 mod standby;
 mod turns;

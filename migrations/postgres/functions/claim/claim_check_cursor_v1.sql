@@ -6,7 +6,7 @@ create or replace function {schema}.outbox_claim_check_cursor_v1(
     inout seq_from bigint,              -- The seq at which the scan of ready rows starts.
     inout due_from timestamptz,         -- The available_at at which the scan of due rows starts.
     inout block_from bigint,            -- The lowest `no` that a block of the queue can have.
-    inout search_from jsonb,            -- The positions at which outbox_find_due_rows_v1 continues.
+    inout search_from jsonb,            -- The positions at which the searches for due rows and hidden keys continue.
     inout watch xid8[],                 -- The transactions that were open during the previous claim.
     inout watch_from bigint[],          -- For each of them, the seq to rescan from when it has ended.
     inout watch_due_from timestamptz[], -- The same for due rows.
@@ -24,7 +24,7 @@ begin
     epoch := v_current_epoch; seq_from := 0; due_from := '-infinity'; block_from := 0;
     watch := '{}'; watch_from := '{}'; watch_due_from := '{}';
   elsif due_from > now() then -- The clock was set back.
-    due_from := '-infinity'; watch_due_from := array_fill(due_from, array[cardinality(watch)]);
+    due_from := '-infinity'; watch_due_from := array_fill(due_from, array[cardinality(watch)]); search_from := search_from - 'key';
   end if;
   if is_full_scan then block_from := 0; end if;
 end $outbox$;

@@ -23,8 +23,8 @@ create or replace function {schema}.outbox_claim_v4(
     -- Empty    There is nothing to claim until a row is inserted or due, or a blocked key is unblocked.
     -- Held     There is nothing to claim, but rows in flight may be requeued or let others follow at any time.
     -- Limited  The queue's rate limit or max_in_flight admits nothing.
-    -- Busy     Another attempt may succeed at once. This one met a lock or a concurrent change, or only parked rows or
-    --          converted blocks.
+    -- Busy     Another attempt may succeed at once. This one met a lock or a concurrent change, or only parked rows,
+    --          converted blocks or searched for a hidden key.
     -- Paused   The queue is paused.
     -- Unknown  The queue is not registered.
     out outcome text,

@@ -130,6 +130,31 @@ impl Database {
         (result, self.work_so_far().await - before)
     }
 
+    /// Runs `operation` on a store of its own. Returns the ready rows that PostgreSQL has read, or SQLite's steps, and how
+    /// much one row of a plain scan adds to that. Page accesses hardly grow if a claim reads the same rows again.
+    pub(super) async fn measure_reads(&self, operation: impl AsyncFnOnce(Arc<dyn Store>)) -> (u64, u64) {
+        const STEPS_PER_ROW: u64 = 20;
+        let Some(url) = self.url() else {
+            return (self.measure(operation(Arc::clone(&self.store))).await.1, STEPS_PER_ROW);
+        };
+        let mut options =
+            PostgresOptions::from_url(&format!("{url}?application_name=measured")).expect("url");
+        options.safety_scan = HOUR;
+        let store = Arc::new(PostgresStore::connect(options).await.expect("connect"));
+        let number = async |sql| self.h.texts(sql).await[0].parse::<u64>().expect("number");
+        let rows = "SELECT idx_tup_read::text FROM pg_stat_user_indexes WHERE indexrelname = 'outbox_ready'";
+        let before = number(rows).await;
+        operation(store.clone()).await;
+        // A session reports its last reads when it ends.
+        store.close().await;
+        while number("SELECT count(*)::text FROM pg_stat_activity WHERE application_name = 'measured'").await
+            > 0
+        {
+            tokio::task::yield_now().await;
+        }
+        (number(rows).await - before, 1)
+    }
+
     async fn work_so_far(&self) -> u64 {
         match self.counter {
             Counter::Postgres { .. } => {

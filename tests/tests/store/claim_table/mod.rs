@@ -4,6 +4,7 @@
 #![allow(clippy::print_stderr)]
 
 pub(crate) mod database;
+mod few_keys;
 mod kinds;
 mod queue;
 mod turns;

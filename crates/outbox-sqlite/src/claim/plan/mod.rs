@@ -192,8 +192,10 @@ pub(crate) struct SelectedRows {
     pub(crate) more: bool,
 }
 
-/// The upper bound on a scan's row limit, as a multiple of the batch size.
-const MAX_WINDOW_BATCHES: u64 = 64;
+/// Returns the upper bound on the row limit of a scan for events.
+pub(crate) fn max_window_rows(batch: u64) -> u64 {
+    (64 * batch).min(32_000).max(16 * batch)
+}
 
 /// The range of a scan's row limit in a job queue. The maximum keeps a claim that parks every row short.
 const MIN_JOB_SCAN_ROWS: u64 = 16;
@@ -206,7 +208,7 @@ impl ScanWindows {
     /// Returns the row limits of the first scan for a batch size of `limit`. The scan has to read past the
     /// rows in flight, so it reads up to `limit + in_flight` rows.
     pub(crate) fn first(limit: u64, in_flight: u64) -> Self {
-        let rows = limit.saturating_add(in_flight).min(MAX_WINDOW_BATCHES * limit);
+        let rows = limit.saturating_add(in_flight).min(max_window_rows(limit));
         let half = (limit / 2).max(1);
         Self {
             rows,
@@ -243,7 +245,7 @@ impl ScanWindows {
         let (followers, max_rows, min_claimable) = if limits.is_jobs {
             (1, limit.max(MAX_JOB_SCAN_ROWS), limits.rows.clamp(MIN_JOB_KEYS, MIN_JOB_SCAN_ROWS))
         } else {
-            (limits.rows_per_key, MAX_WINDOW_BATCHES * limit, 0)
+            (limits.rows_per_key, max_window_rows(limit), 0)
         };
         // Stop once a quarter of a batch can be claimed. One hot key can own half of the rows, and those rows
         // cannot be claimed while the key has an event in flight. Requiring half a batch would then cause

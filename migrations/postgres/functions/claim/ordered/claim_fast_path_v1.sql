@@ -1,9 +1,9 @@
 -- Internal. Scans an ordered queue for a batch of ready events, in about half the time of outbox_claim_general_path_v1. It serves
 -- the claims that outbox_claim_few_events_v1 does not, such as those of a busy or limited queue, and changes nothing.
 --
--- It returns NULL if the general path is needed, because a row is due, a key is unblocked, a scanned row has a blocked key, or the
--- batch would have a locked row or a suspected poison message. Otherwise its result is that of outbox_claim_scan_v1, but without
--- is_stale and the fields for jobs.
+-- It returns NULL if the general path is needed, because a row is due, a key is unblocked, a scanned row has a blocked key, the window
+-- hides a key, or the batch would have a locked row or a suspected poison message. Otherwise its result is that of
+-- outbox_claim_scan_v1, but without is_stale and the fields for jobs.
 create or replace function {schema}.outbox_claim_fast_path_v1(p_queue text, p_plan record, p_cursor record, p_has_blocks boolean)
   returns record language plpgsql
 as $outbox$
@@ -12,6 +12,7 @@ declare
   v_scan_due_from timestamptz := p_cursor.due_from;
   v_blocks {schema}.outbox_blocked_keys[];
   v_scan record;
+  v_search record;
 begin
   -- Start at the earliest position of all watched transactions, so that it does not matter which of them have ended. If one has
   -- been open for long, that would rescan too many rows. The general path rescans only for those that have ended.
@@ -69,16 +70,22 @@ begin
     ready_count >= p_plan.fast_window_rows as has_more,
     false as should_retry,
     pending_count > batch_count as leaves_rows,
-    ready_count > pending_count as has_waiting_keys
+    ready_count > pending_count as has_waiting_keys,
+    p_cursor.search_from, false as is_searching,
+    batch_count < case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end as is_short
   into v_scan
   from due, scanned, selected
   where has_only_ready_rows and batch_fits
     -- IS TRUE makes this a hash lookup instead of a join.
     and (not p_has_blocks or not exists (
-      select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from unnest(v_blocks))) is true))
-    -- If a full window has few claimable rows, leave the claim to the general path. It reads further, and parks the rows of busy keys.
-    and (ready_count < p_plan.fast_window_rows
-      or batch_count >= case when p_plan.spreads then p_plan.max_rows - p_plan.max_rows / 4 else p_plan.min_claimable end);
+      select from ready where ((key_type, key_id) in (select aggregate_type, aggregate_id from unnest(v_blocks))) is true));
+  -- If a full window has few claimable rows and hides a key, the general path reads further, and parks the rows of busy keys.
+  if v_scan.has_more and v_scan.is_short then
+    v_search := {schema}.outbox_claim_find_hidden_key_v1(
+      p_queue, v_scan.next_from, p_plan.fast_window_rows, p_plan.max_window_rows, v_blocks, p_cursor.search_from);
+    if v_search.is_found then return null; end if;
+    v_scan.search_from := v_search.search_from; v_scan.is_searching := v_search.is_unfinished;
+  end if;
   -- Try to lock only the rows that another transaction may have locked. If this claim locked the whole batch, `outbox why` could name
   -- it as the holder of a lock, instead of that transaction.
   if v_scan.may_be_locked then

@@ -8,12 +8,20 @@ as $outbox$
 declare
   c_max_locked_rows constant int := 50000;
   c_max_distant_rows constant int := 2048;
+  c_max_reads_per_claimed_row constant int := 8;
+  c_pause_per_read constant interval := '30 us';
+  c_max_pause constant interval := '1 s';
+  v_first_window_rows int := p_plan.window_rows;
   v_locked_rows int := 0; -- The room that the limits have gained for rows that wait for a lock.
   v_added_rows int;
   v_has_grown boolean := false;
   v_walk record;
   v_scan record;
   v_may_hide_turn boolean;
+  v_blocks {schema}.outbox_blocked_keys[];
+  v_has_only_ready_events boolean := false;
+  v_search record;
+  v_parks_backlog boolean;
   v_parked_count int;
 begin
   loop
@@ -48,6 +56,18 @@ begin
     -- Stop if there is a batch of rows to park. Later claims skip those rows, so reading further would only repeat work.
     exit when p_plan.spreads and v_has_grown
       and coalesce(cardinality(v_scan.blocked_rows), 0) + coalesce(cardinality(v_scan.backlog), 0) >= p_plan.batch_size;
+    -- Stop if the window hides no key. The search finds only ready rows, so due rows and followers always need a larger window.
+    if not v_has_grown and not p_plan.is_jobs and v_scan.due_count = 0 then
+      v_blocks := case when p_has_blocks then {schema}.outbox_claim_list_blocks_v1(p_queue, p_cursor.block_from) else '{}' end;
+      v_has_only_ready_events := v_blocks is not null and not exists (select from unnest(v_blocks) where released);
+      if v_has_only_ready_events and v_scan.blocked_rows is null then
+        v_search := {schema}.outbox_claim_find_hidden_key_v1(
+          p_queue, v_scan.next_from, p_plan.window_rows, p_plan.max_window_rows, v_blocks, p_cursor.search_from);
+        p_cursor.search_from := v_search.search_from;
+        v_scan.search_from := v_search.search_from; v_scan.is_searching := v_search.is_unfinished;
+        exit when not v_search.is_found;
+      end if;
+    end if;
 
     v_has_grown := true;
     p_plan.window_rows := least(4 * p_plan.window_rows, p_plan.max_window_rows);
@@ -57,6 +77,19 @@ begin
     p_plan.max_parked := greatest(p_plan.max_parked, 4 * p_plan.batch_size);
   end loop;
 
+  v_parks_backlog := p_plan.spreads and v_has_grown and v_scan.backlog is not null;
+  if v_parks_backlog and v_has_only_ready_events then
+    -- With keys in random order, one of them is sometimes missing from the first window. It does not justify parking the backlog.
+    v_search := {schema}.outbox_claim_find_hidden_key_v1(
+      p_queue, v_scan.next_from, 2 * v_first_window_rows, p_plan.max_window_rows, v_blocks, p_cursor.search_from);
+    v_parks_backlog := v_search.is_found;
+  elsif not p_plan.spreads and v_has_grown
+      and v_scan.ready_count > c_max_reads_per_claimed_row * coalesce(cardinality(v_scan.batch), 0) then
+    -- A regular batch parks no backlog, so the next claim would read all these rows again. End the search for a while instead.
+    v_scan.search_from := v_scan.search_from || jsonb_build_object('key', jsonb_build_object('from', 9223372036854775807,
+      'has_ended', true, 'restart_at', now() + least(v_scan.ready_count * c_pause_per_read, c_max_pause)));
+  end if;
+
   -- Park the rows that wait for a blocking event or for followers, and the backlog of busy keys.
   if v_scan.blocked_rows is not null then
     v_parked_count := {schema}.outbox_claim_park_v1(p_queue, v_scan.blocked_rows, v_scan.early_blocked_rows, p_cursor.block_from);
@@ -64,7 +97,7 @@ begin
     v_scan.unclaimable_rows := v_scan.unclaimable_rows + v_parked_count;
     v_scan.should_retry := true;
   end if;
-  if p_plan.spreads and v_has_grown and v_scan.backlog is not null then
+  if v_parks_backlog then
     v_parked_count := {schema}.outbox_claim_park_busy_v1(p_queue, v_scan.backlog, p_plan.max_parked, p_cursor.block_from);
     v_scan.should_retry := v_scan.should_retry or v_parked_count > 0;
   end if;

@@ -50,7 +50,7 @@ begin
     return;
   end if;
 
-  max_window_rows := 64 * batch_size;
+  max_window_rows := greatest(least(64 * batch_size, 32000), 16 * batch_size);
   window_rows := least(batch_size + p_unclaimable_rows, max_window_rows);
   max_parked := batch_size;
   max_block_age := 16 * batch_size;

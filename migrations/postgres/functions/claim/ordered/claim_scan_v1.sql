@@ -16,6 +16,7 @@
 --   should_retry                     Whether another claim may find rows at once, even if the batch is empty.
 --   leaves_rows                      Whether an unblocked key remains, or a row that is neither claimed nor parked.
 --   has_waiting_keys                 Whether a key has rows in flight, locked rows or followers.
+--   search_from, is_searching        The cursor's searches, and whether the one for a hidden key has rows left to read.
 --   is_stale                         Whether a concurrent update has invalidated the scan.
 --   job_backlog                      Later jobs that have filled the first window, for outbox_claim_park_jobs_v1.
 --
@@ -191,6 +192,7 @@ begin
     p_walk.cleared or locked_count between 1 and c_max_polled_locks as should_retry,
     left_count + locked_count > 0 or cardinality(p_walk.key_types) > 0 as leaves_rows,
     has_rows_in_flight or locked_count > 0 or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
+    p_cursor.search_from, false as is_searching,
     -- If a follower was updated after the walk, the scan has missed it. The followers behind it must not overtake it.
     follower_count < cardinality(p_walk.followers) as is_stale,
     case when v_is_jobs and greatest(ready_count, due_count) >= p_plan.batch_size

@@ -28,6 +28,7 @@ declare
   v_urgent_due_jobs tid[];
   v_retries tid[];
   v_scan record; -- outbox_claim_scan_v1 describes the fields.
+  v_is_searching boolean := false;
   v_changed_since timestamptz;
   v_keys_changed boolean;
 begin
@@ -69,12 +70,14 @@ begin
     end if;
   end if;
   if v_scan is null then
+    p_cursor.search_from := next_search_from;
     v_scan := {schema}.outbox_claim_general_path_v1(p_queue, v_plan, p_cursor, v_retries, v_first_block_no is not null, p_failed_blocks);
     if v_scan.is_stale then outcome := 'Busy'; has_new_cursor := false; return; end if;
     if v_last_block_no - v_first_block_no > v_plan.max_block_age then
       perform {schema}.outbox_claim_renumber_blocks_v1(p_queue, p_is_jobs, v_first_block_no);
     end if;
   end if;
+  if not p_is_jobs then next_search_from := v_scan.search_from; v_is_searching := v_scan.is_searching; end if;
   batch := v_scan.batch; first_ready_seq := v_scan.first_ready_seq; last_ready_seq := v_scan.last_ready_seq;
   blocks_keys := v_scan.blocks_keys; missed := v_scan.missed_count; scan_snapshot := v_scan.scan_snapshot;
   next_from := v_scan.next_from; next_due_from := v_scan.next_due_from; unclaimable_rows := v_scan.unclaimable_rows;
@@ -87,10 +90,10 @@ begin
   -- 4. Decide the outcome.
   outcome := case
     when batch is not null then case when p_is_admitted then 'Rows' else 'Limited' end
-    when v_scan.should_retry or v_keys_changed then 'Busy'
+    when v_scan.should_retry or v_keys_changed or v_is_searching then 'Busy'
     when v_scan.has_waiting_keys then 'Held'
     else 'Empty' end;
-  has_new_cursor := outcome <> 'Busy';
+  has_new_cursor := batch is not null or not (v_scan.should_retry or v_keys_changed);
   if p_is_jobs and outcome = 'Rows' or not (v_scan.leaves_rows or v_scan.should_retry or v_scan.has_more) then more := false; end if;
   if outcome <> 'Rows' then return; end if;
   if v_scan.has_more or v_scan.claimable_count > cardinality(batch) or v_keys_changed then more := true; end if;

@@ -1,0 +1,78 @@
+//! Tests that a backlog with few keys is not read again by every claim while a batch is in flight.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use outbox_store::{Claimed, QueuePolicy};
+use outbox_tests::contract::Relay;
+
+use super::Table;
+use super::database::Engine::{Postgres, Sqlite};
+use super::database::{Database, Engine};
+
+const BATCH: u32 = 20;
+const ROUNDS: u64 = 40;
+
+/// More rows than the largest window, even after the last round.
+const BACKLOG_ROWS: u64 = 2200;
+
+/// The search for a hidden key reads the backlog once, and starts again at most this often.
+const MAX_SEARCHES_PER_SECOND: u64 = 2;
+
+/// Returns the reads of a relay that claims again while each batch is in flight, apart from those of its searches. `key` is
+/// a SQL expression of the event's number `n`.
+async fn reads(db: &Database, key: &str, rows_per_key: u32) -> u64 {
+    db.clear().await;
+    db.h.sql(&format!(
+        "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {BACKLOG_ROWS})
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', {key} FROM numbers"
+    ))
+    .await;
+    let began = Instant::now();
+    let (reads, reads_per_row) = db
+        .measure_reads(async |store| {
+            let mut policy = QueuePolicy::named("default");
+            policy.batch = BATCH;
+            store.register_queues(&[&policy.name]).await.expect("register");
+            let mut relay = Relay::on(store, Arc::new(policy));
+            relay.limit_claims(BATCH as usize, rows_per_key as usize);
+            for _ in 0..ROUNDS {
+                let in_flight = relay.rows().await;
+                if let Claimed::Rows(second) = relay.claim().await {
+                    relay.publish(&second).await;
+                }
+                relay.publish(&in_flight).await;
+            }
+        })
+        .await;
+    let searches = if key == "n" { 0 } else { MAX_SEARCHES_PER_SECOND * (began.elapsed().as_secs() + 1) };
+    reads.saturating_sub(searches * BACKLOG_ROWS * reads_per_row)
+}
+
+async fn few_keys_take_at_most_twice_the_reads_of_distinct_keys(engine: Engine) {
+    let (db, mut table) = (Database::new(engine).await, Table::new(engine));
+    for rows_per_key in [BATCH, BATCH / 2] {
+        let distinct = reads(&db, "n", rows_per_key).await;
+        for key in ["'one'", "n % 3", "n % 16"] {
+            let few = reads(&db, key, rows_per_key).await;
+            let parked = db.h.blocks().await.len();
+            table.check(
+                few <= 2 * distinct && parked == 0,
+                format!(
+                    "key {key}, {rows_per_key} per key: {few} reads against {distinct}, {parked} parked keys"
+                ),
+            );
+        }
+    }
+    table.finish();
+}
+
+#[tokio::test]
+async fn few_keys_take_bounded_row_reads_with_a_batch_in_flight() {
+    few_keys_take_at_most_twice_the_reads_of_distinct_keys(Postgres).await;
+}
+
+#[tokio::test]
+async fn few_keys_take_bounded_sqlite_steps_with_a_batch_in_flight() {
+    few_keys_take_at_most_twice_the_reads_of_distinct_keys(Sqlite).await;
+}
