@@ -124,6 +124,18 @@ fn the_documented_values_are_the_defaults() {
 }
 
 #[test]
+fn only_a_queue_from_postgres_to_kafka_has_a_larger_default_batch() {
+    let batch = |url: &str, sink: &str, sets: &[&str]| {
+        let text = format!("store.url = \"{url}\"\nqueues.default.sink = \"s\"\nsinks.s.type = \"{sink}\"");
+        loaded(&text, &[], sets).unwrap().config.queues["default"].batch
+    };
+    assert_eq!(batch("postgres://db/app", "kafka", &[]), 2000);
+    assert_eq!(batch("postgres://db/app", "kafka", &["queues.default.batch=500"]), 500);
+    assert_eq!(batch("postgres://db/app", "redis", &[]), 500);
+    assert_eq!(batch("sqlite://outbox.db", "kafka", &[]), 500);
+}
+
+#[test]
 fn precedence_is_flags_then_environment_then_file() {
     let file = "[sweeper]\ninterval = \"1s\"\n[relay]\nname = \"file\"\nshutdown_grace = \"1s\"\n";
     let environment = [("OUTBOX_RELAY__NAME", "007"), ("OUTBOX_RELAY__SHUTDOWN_GRACE", "2s")];
