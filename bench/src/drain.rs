@@ -161,7 +161,7 @@ impl Variant {
                 Engine::Sqlite => all.extend([Self::SqlLoop("FULL"), Self::SqlLoop("NORMAL")]),
             }
         }
-        all.push(Self::Textbook(work.batch));
+        all.push(Self::Textbook(work.baseline_batch()));
         all.extend(peers.into_iter().map(Self::Peer));
         all
     }
@@ -300,11 +300,11 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
 
 fn title(databases: &str, work: &Workload, options: &Options) -> String {
     format!(
-        "{databases}: drain of {} rows of {} B over {} keys, batch {}, published = \"{}\", to {}{}, {} runs",
+        "{databases}: drain of {} rows of {} B over {} keys, {}, published = \"{}\", to {}{}, {} runs",
         work.rows,
         work.payload,
         work.keys,
-        work.batch,
+        work.batch.map_or_else(|| "default batch".to_owned(), |batch| format!("batch {batch}")),
         options.published.name(),
         match (options.sink, options.http_delay) {
             (Some(kind), _) => format!("{kind:?}"),
@@ -340,7 +340,9 @@ impl Fixture {
             Variant::Statements => roofline::store_loop(server, work, self.published.policy()).await?,
             Variant::Sketch => roofline::sketch(server, work).await?,
             Variant::SqlLoop(synchronous) => roofline::sql_loop(server, work, synchronous).await?,
-            Variant::Textbook(batch) => textbook_round(server, &Workload { batch: *batch, ..*work }).await?,
+            Variant::Textbook(batch) => {
+                textbook_round(server, &Workload { batch: Some(*batch), ..*work }).await?
+            }
             Variant::MysqlPoller => {
                 let mut source =
                     Source::create(self.mysql.as_ref().context("MySQL was not started")?).await?;
@@ -476,7 +478,7 @@ async fn textbook_round(server: &Server, work: &Workload) -> Result<Cost> {
         Writer::Sqlite(db) => textbook::load_sqlite(db, work).await?,
     }
     let meter = Meter::start(server).await?;
-    let drained = textbook::drain(&mut db, work.batch).await?;
+    let drained = textbook::drain(&mut db, work.baseline_batch()).await?;
     let cost = meter.stop(server, drained).await?;
     ensure!(drained == u64::from(work.rows), "the textbook loop drained {drained} of {} rows", work.rows);
     Ok(cost)
@@ -498,8 +500,8 @@ fn write_config(
     let path = directory.join("outbox.toml");
     let mut text = format!(
         "[store]\nurl = \"{url}\"\n[queues.default]\nsink = \"bench\"\ndestination = \"{destination}\"\n\
-         batch = {}\npublished = \"{}\"\n[http]\nlisten = \"off\"\n[sinks.bench]\n",
-        work.batch,
+         {}published = \"{}\"\n[http]\nlisten = \"off\"\n[sinks.bench]\n",
+        work.batch.map(|batch| format!("batch = {batch}\n")).unwrap_or_default(),
         published.name()
     );
     // Strings and booleans have the same syntax in JSON and TOML.

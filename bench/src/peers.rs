@@ -58,8 +58,12 @@ impl Peer {
     fn run(&self, url: &str, work: &Workload, subcommand: &str) -> Result<String> {
         let mut command = Command::new(&self.program);
         command.arg(subcommand).env("DATABASE_URL", url).stderr(Stdio::inherit());
-        let numbers =
-            [("ROWS", work.rows), ("PAYLOAD", work.payload), ("KEYS", work.keys), ("BATCH", work.batch)];
+        let numbers = [
+            ("ROWS", work.rows),
+            ("PAYLOAD", work.payload),
+            ("KEYS", work.keys),
+            ("BATCH", work.baseline_batch()),
+        ];
         command.envs(numbers.map(|(variable, number)| (variable, number.to_string())));
         let output = command.output().with_context(|| format!("starting {}", self.name))?;
         ensure!(output.status.success(), "{} {subcommand} exited with {}", self.name, output.status);

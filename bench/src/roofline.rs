@@ -19,7 +19,7 @@ pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Publ
     let store = in_process::open(server.engine(), &database).await?;
     fill(server.engine(), &database.url, work).await?;
     let mut policy = QueuePolicy::named("default");
-    policy.batch = work.batch;
+    policy.batch = work.baseline_batch();
     policy.published = published;
     let policy = Arc::new(policy);
     let mut claimer = store.claimer(Arc::clone(&policy));
@@ -51,7 +51,7 @@ pub(crate) async fn sketch(server: &Server, work: &Workload) -> Result<Cost> {
         .await?;
     sqlx::raw_sql("VACUUM ANALYZE tasks").execute(&mut db).await?;
     let meter = Meter::start(server).await?;
-    let drained = drain_sketch(&mut db, work.batch).await?;
+    let drained = drain_sketch(&mut db, work.baseline_batch()).await?;
     let cost = meter.stop(server, drained).await?;
     ensure!(drained == u64::from(work.rows), "the minimal protocol drained {drained} of {} rows", work.rows);
     Ok(cost)
@@ -90,7 +90,7 @@ pub(crate) async fn sql_loop(server: &Server, work: &Workload, synchronous: &str
     let mut db = rusqlite::Connection::open(path)?;
     db.pragma_update(None, "synchronous", synchronous)?;
     let meter = Meter::start(server).await?;
-    let drained = drain_sqlite(&mut db, work.batch)?;
+    let drained = drain_sqlite(&mut db, work.baseline_batch())?;
     let cost = meter.stop(server, drained).await?;
     ensure!(drained == u64::from(work.rows), "the SQL loop drained {drained} of {} rows", work.rows);
     Ok(cost)

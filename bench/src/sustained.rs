@@ -168,7 +168,7 @@ async fn phase(server: &Server, load: &Load, rate: Option<u32>, with_relay: bool
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
     let directory = tempfile::tempdir()?;
-    let work = Workload { rows: 0, keys: load.keys, payload: 0, batch: 500, runs: 1 };
+    let work = Workload { rows: 0, keys: load.keys, payload: 0, batch: None, runs: 1 };
     let config = null_config(directory.path(), &database.url, &work)?;
     let relay = with_relay.then(|| anyhow::Ok(command(&config, &["run"])?.spawn()?)).transpose()?;
     if with_relay {

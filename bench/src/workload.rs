@@ -14,15 +14,19 @@ pub(crate) struct Workload {
     /// Payload size in bytes.
     #[arg(long, default_value_t = 500)]
     pub(crate) payload: u32,
-    /// Maximum number of events per batch.
-    #[arg(long, default_value_t = 500)]
-    pub(crate) batch: u32,
+    /// Maximum number of events per batch [default: each relay's own, and 500 for the baselines].
+    #[arg(long)]
+    pub(crate) batch: Option<u32>,
     /// Number of runs of each variant.
     #[arg(long, default_value_t = 5)]
     pub(crate) runs: u32,
 }
 
 impl Workload {
+    pub(crate) fn baseline_batch(&self) -> u32 {
+        self.batch.unwrap_or(500)
+    }
+
     /// Returns the padding length that makes `{"n":…,"pad":"…"}` about `self.payload` bytes long.
     pub(crate) fn pad(&self) -> u32 {
         self.payload.saturating_sub(24).max(1)

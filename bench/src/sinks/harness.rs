@@ -44,7 +44,7 @@ pub(super) struct Batches {
 
 impl Batches {
     pub(super) fn new(events: &Arc<Vec<Event>>, work: &Workload) -> Self {
-        Self { events: Arc::clone(events), size: work.batch as usize, next: Arc::default() }
+        Self { events: Arc::clone(events), size: work.baseline_batch() as usize, next: Arc::default() }
     }
 
     pub(super) fn next(&self) -> Option<&[Event]> {

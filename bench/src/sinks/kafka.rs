@@ -30,7 +30,7 @@ pub(super) async fn time_client(
     let start = Instant::now();
     let mut waiting = VecDeque::new();
     for event in events {
-        if waiting.len() >= work.batch as usize * BATCHES_IN_FLIGHT {
+        if waiting.len() >= work.baseline_batch() as usize * BATCHES_IN_FLIGHT {
             delivered(waiting.pop_front()).await?;
         }
         let body = event.payload.bytes().context("the event has no payload")?;

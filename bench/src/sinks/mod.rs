@@ -104,7 +104,8 @@ impl Broker {
     /// Creates a destination, and returns the median time that a sink with the given `options` needs to publish
     /// one event to it and receive the acknowledgement.
     pub(crate) async fn round_trip(&self, options: serde_json::Value, destination: &str) -> Result<Duration> {
-        let (sink, work) = (sink(options)?, Workload { rows: 21, keys: 1, payload: 30, batch: 1, runs: 1 });
+        let (sink, work) =
+            (sink(options)?, Workload { rows: 21, keys: 1, payload: 30, batch: Some(1), runs: 1 });
         self.create_destination(&*sink, &work, destination).await?;
         let mut times = Vec::new();
         for event in events(&work).chunks(1) {

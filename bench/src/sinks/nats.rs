@@ -18,7 +18,7 @@ pub(super) async fn time_client(
     work: &Workload,
     subject: &str,
 ) -> Result<Duration> {
-    let window = work.batch as usize;
+    let window = work.baseline_batch() as usize;
     batches
         .send(async |batches: Batches| {
             let jetstream = async_nats::jetstream::new(async_nats::connect(url).await?);

@@ -27,7 +27,7 @@ pub(super) async fn time_client(
     let start = Instant::now();
     let mut waiting = VecDeque::new();
     for event in events {
-        if waiting.len() >= work.batch as usize * BATCHES_IN_FLIGHT {
+        if waiting.len() >= work.baseline_batch() as usize * BATCHES_IN_FLIGHT {
             confirmed(waiting.pop_front()).await?;
         }
         let body = event.payload.bytes().cloned().unwrap_or_default();

@@ -39,7 +39,7 @@ pub(super) async fn round(server: &Server, samples: u32, concurrency: u32) -> Re
         }
         Ok(())
     };
-    run_worker(&database.url, concurrency, on_job, produce).await?;
+    run_worker(&database.url, concurrency, None, on_job, produce).await?;
     latencies.sort_by(f64::total_cmp);
     Ok(latencies)
 }

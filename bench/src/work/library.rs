@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use outbox_worker::{Job, JobArgs, Queue, Worker};
+use outbox_worker::{Job, JobArgs, JobPolicy, Queue, Worker};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -59,6 +59,7 @@ impl Progress {
 pub(super) async fn run_worker(
     url: &str,
     concurrency: u32,
+    per_key: Option<u32>,
     on_job: impl Fn() + Send + Sync + 'static,
     until: impl Future<Output = Result<()>>,
 ) -> Result<()> {
@@ -66,15 +67,20 @@ pub(super) async fn run_worker(
         on_job();
         std::future::ready(Ok(()))
     };
-    let queue = Queue::new(Payload::QUEUE).concurrency(concurrency as usize).handle(handler);
+    let mut queue = Queue::new(Payload::QUEUE).concurrency(concurrency as usize).handle(handler);
+    if per_key.is_some() {
+        let mut policy = JobPolicy::default();
+        (policy.ordering, policy.max_in_flight_per_key) = (outbox_store::Ordering::None, per_key);
+        queue = queue.policy(policy);
+    }
     let mut result = Ok(());
     Worker::connect(url).await?.queue(queue).run(async { result = until.await }).await?;
     result
 }
 
 /// Runs at least `jobs` jobs, and returns when their acks have been committed.
-pub(super) async fn run_jobs(url: &str, jobs: u32, concurrency: u32) -> Result<()> {
+pub(super) async fn run_jobs(url: &str, jobs: u32, concurrency: u32, per_key: Option<u32>) -> Result<()> {
     let progress = Progress::new(jobs);
     let counter = Arc::clone(&progress);
-    run_worker(url, concurrency, move || counter.add(1), progress.wait()).await
+    run_worker(url, concurrency, per_key, move || counter.add(1), progress.wait()).await
 }

@@ -22,7 +22,7 @@ pub(crate) struct Child {
 impl Child {
     /// Runs the jobs, and prints the peak resident set size in KiB.
     pub(crate) async fn run(self) -> Result<()> {
-        run_jobs(&self.url, self.jobs, self.concurrency).await?;
+        run_jobs(&self.url, self.jobs, self.concurrency, None).await?;
         let status = std::fs::read_to_string("/proc/self/status")?;
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
         println!("{}", peak.context("cannot measure memory: /proc/self/status has no VmHWM")?);

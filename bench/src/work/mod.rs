@@ -18,9 +18,6 @@ use crate::report::Report;
 use crate::workload::{Workload, percentile};
 use crate::{backlog, drain};
 
-/// The batch size for peers. River ignores it, and goqite lowers it to its own optimum.
-const PEER_BATCH_SIZE: u32 = 500;
-
 /// Command-line options of the `work` benchmark.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -33,6 +30,9 @@ pub(crate) struct Options {
     /// Number of distinct ordering keys in the keyed variant.
     #[arg(long, default_value_t = 5_000, value_parser = value_parser!(u32).range(1..))]
     keys: u32,
+    /// Make the keyed variant's queue unordered, with this `max_in_flight_per_key`.
+    #[arg(long, value_name = "JOBS")]
+    per_key: Option<u32>,
     /// Payload size in bytes.
     #[arg(long, default_value_t = 500)]
     payload: u32,
@@ -70,15 +70,16 @@ enum Variant {
 }
 
 pub(crate) async fn run(engine: Engine, options: Options) -> Result<Report> {
-    let Options { variants, rows, keys, payload, concurrency, samples, waiting, runs, other_relay } = options;
-    let work = Workload { rows, keys, payload, batch: PEER_BATCH_SIZE, runs };
+    let Options { variants, rows, keys, per_key, payload, concurrency, samples, waiting, runs, other_relay } =
+        options;
+    let work = Workload { rows, keys, payload, batch: None, runs };
     let server = Server::start(engine)?;
     let mut report = Report::new(format!(
         "{engine:?}: {rows} jobs of {payload} B, an empty handler, concurrency {concurrency}, {runs} runs"
     ));
     let mut consumers = Vec::new();
     for &variant in &variants {
-        consumers.extend(Consumer::of(variant, engine, &work)?);
+        consumers.extend(Consumer::of(variant, engine, &work, per_key)?);
     }
     consumers.extend(other_relay.map(Consumer::OtherRelay));
     throughput(&mut report, &server, &work, consumers, concurrency).await?;
@@ -104,6 +105,7 @@ enum Consumer {
     /// A Rust worker. With zero `keys`, the jobs have no ordering key.
     Library {
         keys: u32,
+        per_key: Option<u32>,
     },
     Http,
     /// HTTP workers with another `outbox` binary.
@@ -113,10 +115,10 @@ enum Consumer {
 
 impl Consumer {
     /// Returns `None` for a variant that does not measure throughput.
-    fn of(variant: Variant, engine: Engine, work: &Workload) -> Result<Option<Self>> {
+    fn of(variant: Variant, engine: Engine, work: &Workload, per_key: Option<u32>) -> Result<Option<Self>> {
         Ok(Some(match (variant, engine) {
-            (Variant::Keyless, _) => Self::Library { keys: 0 },
-            (Variant::Keyed, _) => Self::Library { keys: work.keys },
+            (Variant::Keyless, _) => Self::Library { keys: 0, per_key: None },
+            (Variant::Keyed, _) => Self::Library { keys: work.keys, per_key },
             (Variant::Http, _) => Self::Http,
             (Variant::Peer, Engine::Postgres) => Self::Peer(Peer::build("river")?),
             (Variant::Peer, Engine::Sqlite) => Self::Peer(Peer::build("goqite")?),
@@ -126,8 +128,11 @@ impl Consumer {
 
     fn name(&self) -> String {
         match self {
-            Self::Library { keys: 0 } => "worker without keys".to_owned(),
-            Self::Library { keys } => format!("worker with {keys} keys"),
+            Self::Library { keys: 0, .. } => "worker without keys".to_owned(),
+            Self::Library { keys, per_key: None } => format!("worker with {keys} keys"),
+            Self::Library { keys, per_key: Some(jobs) } => {
+                format!("worker with {keys} keys, {jobs} at a time")
+            }
             Self::Http => "HTTP workers".to_owned(),
             Self::OtherRelay(_) => "HTTP workers of the other relay".to_owned(),
             Self::Peer(peer) => peer.name().to_owned(),
@@ -145,10 +150,10 @@ impl Consumer {
     async fn round(&self, server: &Server, work: &Workload, concurrency: u32) -> Result<Cost> {
         let (cost, database) = match self {
             Self::Peer(peer) => return peer.round(server, work).await,
-            &Self::Library { keys } => {
+            &Self::Library { keys, per_key } => {
                 let database = backlog::with_jobs(server, &Workload { keys, ..*work }).await?;
                 let meter = Meter::start(server).await?;
-                library::run_jobs(&database.url, work.rows, concurrency).await?;
+                library::run_jobs(&database.url, work.rows, concurrency, per_key).await?;
                 (meter.stop(server, work.rows.into()).await?, database)
             }
             Self::Http | Self::OtherRelay(_) => {
