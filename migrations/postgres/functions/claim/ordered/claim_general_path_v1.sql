@@ -87,7 +87,7 @@ begin
       and v_scan.ready_count > c_max_reads_per_claimed_row * coalesce(cardinality(v_scan.batch), 0) then
     -- A regular batch parks no backlog, so the next claim would read all these rows again. End the search for a while instead.
     v_scan.search_from := v_scan.search_from || jsonb_build_object('key', jsonb_build_object('from', 9223372036854775807,
-      'has_ended', true, 'restart_at', now() + least(v_scan.ready_count * c_pause_per_read, c_max_pause)));
+      'has_ended', true, 'restart_at', clock_timestamp() + least(v_scan.ready_count * c_pause_per_read, c_max_pause)));
   end if;
 
   -- Park the rows that wait for a blocking event or for followers, and the backlog of busy keys.
