@@ -29,6 +29,22 @@ async fn slow_relay(h: &dyn SqlHarness, rows_per_key: usize) -> Relay {
     relay
 }
 
+fn keys(claim: &Claim) -> Vec<&str> {
+    claim.events.iter().map(|event| &*event.aggregate_id).collect()
+}
+
+/// Claims until the search for hidden keys has found one.
+async fn rows_after_polling(relay: &mut Relay) -> Claim {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    loop {
+        if let Claimed::Rows(claim) = relay.claim().await {
+            return claim;
+        }
+        assert!(Instant::now() < deadline, "the key is still hidden");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Delivers all events, checks their order per key, and returns their number.
 async fn drain_in_order(relay: &mut Relay) -> usize {
     let (mut last, mut count) = (HashMap::new(), 0);
@@ -111,12 +127,20 @@ async fn a_key_just_beyond_the_window_is_claimed_without_parking() {
     on_each_engine(async |h| {
         let mut relay = slow_relay(h, 2).await;
         insert_bulk(h, 10 * BATCH, &format!("CASE n WHEN {} THEN 'B' ELSE 'A' END", BATCH + 5)).await;
-        let claim = relay.rows().await;
-        assert_eq!(
-            claim.events.iter().map(|event| &*event.aggregate_id).collect::<Vec<_>>(),
-            ["A", "A", "B"]
-        );
+        assert_eq!(keys(&relay.rows().await), ["A", "A", "B"]);
         assert_eq!(h.blocks().await, []);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_busy_key_just_beyond_the_window_does_not_hide_other_keys() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 2).await;
+        insert_bulk(h, BACKLOG, &format!("CAST(n / {} % 2 AS TEXT)", BATCH + 10)).await;
+        insert(h, &[row("B", "B1")]).await;
+        assert_eq!(keys(&relay.rows().await), ["0", "0", "1", "1"]);
+        assert_eq!(keys(&rows_after_polling(&mut relay).await), ["B"]);
     })
     .await;
 }
@@ -150,15 +174,7 @@ async fn a_key_that_has_left_the_window_is_found_again_while_the_backlog_stands_
             relay.expect_held().await;
             let (rare, rest) = partition(&claim, claim.events.iter().map(|event| event.aggregate_id == "A"));
             publish_part(&relay, &rare, &rest).await;
-            let deadline = Instant::now() + Duration::from_secs(30);
-            let second = loop {
-                match relay.claim().await {
-                    Claimed::Rows(claim) => break claim,
-                    _ => assert!(Instant::now() < deadline, "key B is still hidden"),
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            };
-            assert_eq!(second.events.iter().map(|event| &*event.aggregate_id).collect::<Vec<_>>(), ["B"]);
+            assert_eq!(keys(&rows_after_polling(&mut relay).await), ["B"]);
         })
         .await;
     }

@@ -14,8 +14,8 @@ use crate::rows;
 const MIN_RESTART_DELAY: Duration = Duration::from_millis(500);
 const RESTART_DELAY_PER_ROW: Duration = Duration::from_micros(10);
 
-/// A scan that reads more rows than this for each one that it claims makes the search pause.
-const MAX_READS_PER_CLAIMED_ROW: u64 = 8;
+/// A scan that skips more waiting rows than this for each one that it claims makes the search pause.
+const MAX_SKIPS_PER_CLAIMED_ROW: u64 = 8;
 const PAUSE_PER_READ: Duration = Duration::from_micros(30);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
@@ -80,10 +80,15 @@ impl KeySearch {
         Ok(Hidden::Unknown)
     }
 
-    /// Records a grown scan that parks no backlog. The next claim would read the same rows again, so an expensive scan
+    /// Returns whether hidden keys have kept the search from reaching the end of the queue by its restart.
+    pub(crate) fn is_overdue(&self) -> bool {
+        !self.has_ended && self.restart_at <= Instant::now()
+    }
+
+    /// Records a grown scan that parks no backlog. The next claim would skip the same rows again, so an expensive scan
     /// ends the search for a while.
-    pub(crate) fn record_scan(&mut self, read_rows: u64, claimed_rows: u64) {
-        if read_rows > MAX_READS_PER_CLAIMED_ROW * claimed_rows {
+    pub(crate) fn record_scan(&mut self, read_rows: u64, skipped_rows: u64, claimed_rows: u64) {
+        if skipped_rows > MAX_SKIPS_PER_CLAIMED_ROW * claimed_rows {
             *self = Self::ended_for(PAUSE_PER_READ.mul_f64(read_rows as f64).min(MAX_PAUSE));
         }
     }

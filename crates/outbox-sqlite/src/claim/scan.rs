@@ -11,8 +11,7 @@ use super::due_search::DueRow;
 use super::key_search::{Hidden, KeySearch};
 use super::keys::{Key, Keys};
 use super::plan::{
-    BatchLimits, Candidate, FollowerState, KeyState, ParkedRow, ScanWindows, WalkOutcome, max_window_rows,
-    walk,
+    BatchLimits, Candidate, FollowerState, KeyState, ParkedRow, ScanWindows, WalkOutcome, walk,
 };
 use super::turns::CandidateKind;
 use crate::error::Error;
@@ -127,7 +126,13 @@ impl<'c> Scan<'c> {
     }
 
     /// Returns whether the queue's first `window_rows` ready rows hide anything that a larger window could claim.
-    pub(super) fn find_hidden(&mut self, search: &mut KeySearch, window_rows: u64) -> Result<Hidden, Error> {
+    /// The search reads up to `max_rows` rows.
+    pub(super) fn find_hidden(
+        &mut self,
+        search: &mut KeySearch,
+        window_rows: u64,
+        max_rows: u64,
+    ) -> Result<Hidden, Error> {
         let (conn, queue) = (self.conn, &self.policy.name);
         // The search finds only ready events.
         if self.limits.is_jobs || self.due > 0 || self.cleared || blocks::any_released(conn, queue)? {
@@ -136,7 +141,7 @@ impl<'c> Scan<'c> {
         // Keys are numbered in the order of their first rows.
         let last_key = self.candidates.iter().take(window_rows as usize).map(|row| row.key).max();
         let (keys, mut blocked) = (&mut self.keys, Keys::default());
-        search.find(conn, queue, max_window_rows(self.limits.scan_rows), |aggregate_type, aggregate_id| {
+        search.find(conn, queue, max_rows, |aggregate_type, aggregate_id| {
             if keys.find(aggregate_type, aggregate_id).is_some_and(|key| Some(key) <= last_key)
                 || blocked.find(aggregate_type, aggregate_id).is_some()
             {

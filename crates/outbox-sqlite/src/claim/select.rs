@@ -11,7 +11,9 @@ use rusqlite::{Connection, OptionalExtension, params};
 use super::due_search::{DueRow, DueSearch, SearchPositions};
 use super::key_search::Hidden;
 use super::ordering::StoredOrdering;
-use super::plan::{BatchLimits, Candidate, MIN_JOB_KEYS, ScanSummary, ScanWindows, SelectedRows, plan_claim};
+use super::plan::{
+    BatchLimits, Candidate, MIN_JOB_KEYS, ScanSummary, ScanWindows, SelectedRows, max_window_rows, plan_claim,
+};
 use super::scan::Scan;
 use super::turns::CandidateKind;
 use super::{blocks, merge, ordering, per_key, unordered, urgent_jobs};
@@ -141,7 +143,7 @@ fn select_ordered(
         let first = ScanWindows::first(limits.scan_rows, in_claims);
         if limits.spreads() { first.spread(limits) } else { first }
     };
-    let first_rows = windows.rows;
+    let (first_rows, max_rows) = (windows.rows, max_window_rows(limits.scan_rows));
     let mut key_search = positions.hidden_key.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         let mut scan = Scan::new(conn, policy, limits, retries, now, windows)?;
@@ -165,8 +167,11 @@ fn select_ordered(
         let mut is_searching = false;
         if let Some(larger) = windows.grown(limits, seen) {
             let needs_search = !windows.is_grown && plan.park.is_empty();
-            let hidden =
-                if needs_search { scan.find_hidden(&mut key_search, first_rows)? } else { Hidden::Found };
+            let hidden = if needs_search {
+                scan.find_hidden(&mut key_search, first_rows, max_rows)?
+            } else {
+                Hidden::Found
+            };
             if hidden == Hidden::Found {
                 windows = larger;
                 continue;
@@ -174,13 +179,15 @@ fn select_ordered(
             is_searching = hidden == Hidden::Unknown;
         }
         if windows.is_grown && !limits.spreads() {
-            key_search.record_scan(scan.ready, plan.pick.len() as u64);
+            let waiting = scan.candidates.iter().filter(|row| !row.in_flight).count() as u64;
+            key_search.record_scan(scan.ready, waiting - plan.claimable, plan.pick.len() as u64);
         }
-        // With keys in random order, one of them is sometimes missing from the first window. It does not justify
-        // parking the backlog.
+        // With keys in random order, one of them is sometimes just beyond the first window. That justifies parking only
+        // if it lasts.
         let parks_backlog = windows.is_grown
             && !plan.backlog.is_empty()
-            && scan.find_hidden(&mut key_search.clone(), 2 * first_rows)? == Hidden::Found;
+            && (key_search.is_overdue()
+                || scan.find_hidden(&mut key_search.clone(), 2 * first_rows, windows.rows)? == Hidden::Found);
         if limits.is_jobs {
             let seqs: Vec<_> = plan.pick.iter().map(|&index| scan.candidates[index].seq).collect();
             plan.pick.truncate(merge::startable_count(conn, &seqs)?);

@@ -3,6 +3,7 @@
 --
 -- A key is hidden if it has a PENDING ready row, no block in p_blocks, and no row among the first p_window_rows ready rows from
 -- p_window_from. Each call searches up to p_max_rows rows for one. is_unfinished means that it found none, and has rows left to read.
+-- is_overdue means that hidden keys have kept it from reaching the end of the queue by restart_at.
 --
 -- search_from has the search's state under the name `key`. The state is only a hint, and does not affect the order.
 --   from        The seq at which the search continues. It stops at a hidden key, and so passes the other rows once.
@@ -10,7 +11,7 @@
 --   restart_at  When it starts again, because a row may have committed late or a key may have left the window.
 create or replace function {schema}.outbox_claim_find_hidden_key_v1(
     p_queue text, p_window_from bigint, p_window_rows int, p_max_rows int, p_blocks {schema}.outbox_blocked_keys[],
-    inout search_from jsonb, out is_found boolean, out is_unfinished boolean)
+    inout search_from jsonb, out is_found boolean, out is_unfinished boolean, out is_overdue boolean)
   language plpgsql
 as $outbox$
 declare
@@ -38,6 +39,7 @@ begin
     union all select false, coalesce(max(seq) + 1, v_from), count(*) from page
     limit 1) next_position;
   is_unfinished := v_passed_count = p_max_rows;
+  is_overdue := v_restart_at <= now();
   search_from := search_from || jsonb_build_object('key', jsonb_build_object('from', v_from,
     'has_ended', not (is_found or is_unfinished), 'restart_at', v_restart_at + v_passed_count * c_restart_delay_per_row));
 end $outbox$;

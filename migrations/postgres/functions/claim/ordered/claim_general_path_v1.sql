@@ -8,7 +8,7 @@ as $outbox$
 declare
   c_max_locked_rows constant int := 50000;
   c_max_distant_rows constant int := 2048;
-  c_max_reads_per_claimed_row constant int := 8;
+  c_max_skips_per_claimed_row constant int := 8;
   c_pause_per_read constant interval := '30 us';
   c_max_pause constant interval := '1 s';
   v_first_window_rows int := p_plan.window_rows;
@@ -21,6 +21,7 @@ declare
   v_blocks {schema}.outbox_blocked_keys[];
   v_has_only_ready_events boolean := false;
   v_search record;
+  v_is_search_overdue boolean := false;
   v_parks_backlog boolean;
   v_parked_count int;
 begin
@@ -66,6 +67,7 @@ begin
         p_cursor.search_from := v_search.search_from;
         v_scan.search_from := v_search.search_from; v_scan.is_searching := v_search.is_unfinished;
         exit when not v_search.is_found;
+        v_is_search_overdue := v_search.is_overdue;
       end if;
     end if;
 
@@ -79,13 +81,12 @@ begin
 
   v_parks_backlog := p_plan.spreads and v_has_grown and v_scan.backlog is not null;
   if v_parks_backlog and v_has_only_ready_events then
-    -- With keys in random order, one of them is sometimes missing from the first window. It does not justify parking the backlog.
-    v_search := {schema}.outbox_claim_find_hidden_key_v1(
-      p_queue, v_scan.next_from, 2 * v_first_window_rows, p_plan.max_window_rows, v_blocks, p_cursor.search_from);
-    v_parks_backlog := v_search.is_found;
-  elsif not p_plan.spreads and v_has_grown
-      and v_scan.ready_count > c_max_reads_per_claimed_row * coalesce(cardinality(v_scan.batch), 0) then
-    -- A regular batch parks no backlog, so the next claim would read all these rows again. End the search for a while instead.
+    -- With keys in random order, one of them is sometimes just beyond the first window. That justifies parking only if it lasts.
+    v_parks_backlog := v_is_search_overdue or ({schema}.outbox_claim_find_hidden_key_v1(
+      p_queue, v_scan.next_from, 2 * v_first_window_rows, p_plan.window_rows, v_blocks, p_cursor.search_from)).is_found;
+  elsif not p_plan.spreads and v_has_grown and v_scan.ready_count - v_scan.ready_in_flight_count - v_scan.claimable_count
+      > c_max_skips_per_claimed_row * coalesce(cardinality(v_scan.batch), 0) then
+    -- A regular batch parks no backlog, so the next claim would skip all these rows again. End the search for a while instead.
     v_scan.search_from := v_scan.search_from || jsonb_build_object('key', jsonb_build_object('from', 9223372036854775807,
       'has_ended', true, 'restart_at', clock_timestamp() + least(v_scan.ready_count * c_pause_per_read, c_max_pause)));
   end if;
