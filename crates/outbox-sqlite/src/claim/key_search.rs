@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::rows;
 
 /// The time from the start of one search to the next. Each row adds about 20 times as long as it takes to read it.
-const MIN_RESTART_DELAY: Duration = Duration::from_millis(500);
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
 const RESTART_DELAY_PER_ROW: Duration = Duration::from_micros(10);
 
 /// A scan that skips more waiting rows than this for each one that it claims makes the search pause.

@@ -17,7 +17,7 @@ const ROUNDS: u64 = 40;
 const BACKLOG_ROWS: u64 = 2200;
 
 /// The search for a hidden key reads the backlog once, and starts again at most this often.
-const MAX_SEARCHES_PER_SECOND: u64 = 2;
+const MAX_SEARCHES_PER_SECOND: u64 = 4;
 
 /// Returns the reads of a relay that claims again while each batch is in flight, apart from those of its searches. `key` is
 /// a SQL expression of the event's number `n`.

@@ -15,7 +15,7 @@ create or replace function {schema}.outbox_claim_find_hidden_key_v1(
   language plpgsql
 as $outbox$
 declare
-  c_min_restart_delay constant interval := '500 ms';
+  c_min_restart_delay constant interval := '250 ms';
   c_restart_delay_per_row constant interval := '10 us'; -- About 20 times as long as it takes to read the row.
   v_from bigint := search_from -> 'key' ->> 'from';
   v_has_ended boolean := search_from -> 'key' ->> 'has_ended';
