@@ -146,6 +146,23 @@ async fn a_busy_key_just_beyond_the_window_does_not_hide_other_keys() {
 }
 
 #[tokio::test]
+async fn a_slow_backlog_is_parked_before_other_keys_arrive() {
+    on_each_engine(async |h| {
+        let mut relay = Relay::new(h, 64).await;
+        relay.limit_claims(64, 2);
+        insert_bulk(h, 400, "'A'").await;
+        relay.rows().await;
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while h.blocks().await.is_empty() {
+            assert!(Instant::now() < deadline, "the backlog is still ready");
+            relay.expect_held().await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_rows_of_a_blocked_key_cause_no_parking_of_other_keys() {
     on_each_engine(async |h| {
         let mut relay = slow_relay(h, 2).await;

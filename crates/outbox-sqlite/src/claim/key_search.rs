@@ -37,6 +37,7 @@ pub(crate) struct KeySearch {
     has_ended: bool,
     /// When the search starts again, because a key may have left the window.
     restart_at: Instant,
+    started_at: Option<Instant>,
 }
 
 impl Default for KeySearch {
@@ -47,7 +48,7 @@ impl Default for KeySearch {
 
 impl KeySearch {
     fn ended_for(pause: Duration) -> Self {
-        Self { from: i64::MAX, has_ended: true, restart_at: Instant::now() + pause }
+        Self { from: i64::MAX, has_ended: true, restart_at: Instant::now() + pause, started_at: None }
     }
 
     /// Reads up to `max_rows` rows, and stops at a PENDING one for whose key `is_hidden` is true.
@@ -59,7 +60,8 @@ impl KeySearch {
         mut is_hidden: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
     ) -> Result<Hidden, Error> {
         if self.has_ended && self.restart_at <= Instant::now() {
-            (self.from, self.restart_at) = (i64::MIN, Instant::now() + MIN_RESTART_DELAY);
+            let now = Instant::now();
+            (self.from, self.started_at, self.restart_at) = (i64::MIN, Some(now), now + MIN_RESTART_DELAY);
         }
         self.has_ended = false;
         let mut statement = conn.prepare_cached(include_str!("../sql/claim/ordered/ready_keys.sql"))?;
@@ -78,6 +80,11 @@ impl KeySearch {
             self.restart_at += RESTART_DELAY_PER_ROW;
         }
         Ok(Hidden::Unknown)
+    }
+
+    /// Returns whether the search has read the whole queue, and could do so again if that took no time.
+    pub(crate) fn would_repeat(&self) -> bool {
+        self.has_ended && self.started_at.is_some_and(|at| at.elapsed() >= MIN_RESTART_DELAY)
     }
 
     /// Returns whether hidden keys have kept the search from reaching the end of the queue by its restart.

@@ -145,6 +145,8 @@ fn select_ordered(
     };
     let (first_rows, max_rows) = (windows.rows, max_window_rows(limits.scan_rows));
     let mut key_search = positions.hidden_key.lock().unwrap_or_else(PoisonError::into_inner);
+    // A slow backlog is parked before other keys arrive, instead of being searched again.
+    let parks_early = limits.is_slow() && key_search.would_repeat();
     loop {
         let mut scan = Scan::new(conn, policy, limits, retries, now, windows)?;
         let ready_end = scan.ready_end();
@@ -166,7 +168,7 @@ fn select_ordered(
         };
         let mut is_searching = false;
         if let Some(larger) = windows.grown(limits, seen) {
-            let needs_search = !windows.is_grown && plan.park.is_empty();
+            let needs_search = !windows.is_grown && plan.park.is_empty() && !parks_early;
             let hidden = if needs_search {
                 scan.find_hidden(&mut key_search, first_rows, max_rows)?
             } else {
@@ -186,7 +188,8 @@ fn select_ordered(
         // if it lasts.
         let parks_backlog = windows.is_grown
             && !plan.backlog.is_empty()
-            && (key_search.is_overdue()
+            && (parks_early
+                || key_search.is_overdue()
                 || scan.find_hidden(&mut key_search.clone(), 2 * first_rows, windows.rows)? == Hidden::Found);
         if limits.is_jobs {
             let seqs: Vec<_> = plan.pick.iter().map(|&index| scan.candidates[index].seq).collect();

@@ -154,6 +154,11 @@ impl BatchLimits {
         self.turn == CandidateKind::Follower || self.retries_go_first
     }
 
+    /// Returns whether a key moves so slowly that parking its backlog adds little to its cost.
+    pub(crate) fn is_slow(self) -> bool {
+        self.spreads() && self.rows_per_key <= self.scan_rows / 32
+    }
+
     /// Returns whether the batch spreads over keys, because its sink is slow to send the events of one key.
     pub(crate) fn spreads(self) -> bool {
         !self.is_jobs && self.rows_per_key < self.scan_rows
