@@ -82,9 +82,9 @@ begin
   -- If a full window has few claimable rows and hides a key, the general path reads further, and parks the rows of busy keys.
   if v_scan.has_more and v_scan.is_short then
     -- With enough claimable rows, the general path would read only its first window.
-    v_search := {schema}.outbox_claim_find_hidden_key_v1(p_queue, v_scan.next_from, p_plan.fast_window_rows,
+    v_search := {schema}.outbox_claim_find_hidden_key_v1(p_queue, p_plan, v_scan.next_from, p_plan.fast_window_rows,
       case when v_scan.claimable_count < p_plan.min_claimable then p_plan.max_window_rows else p_plan.window_rows end,
-      v_blocks, p_plan.is_slow, p_cursor.search_from);
+      v_blocks, p_cursor.search_from);
     if v_search.is_found then return null; end if;
     v_scan.search_from := v_search.search_from; v_scan.is_searching := v_search.is_unfinished;
   end if;

@@ -63,7 +63,7 @@ begin
       v_has_only_ready_events := v_blocks is not null and not exists (select from unnest(v_blocks) where released);
       if v_has_only_ready_events and v_scan.blocked_rows is null then
         v_search := {schema}.outbox_claim_find_hidden_key_v1(
-          p_queue, v_scan.next_from, p_plan.window_rows, p_plan.max_window_rows, v_blocks, p_plan.is_slow, p_cursor.search_from);
+          p_queue, p_plan, v_scan.next_from, p_plan.window_rows, p_plan.max_window_rows, v_blocks, p_cursor.search_from);
         p_cursor.search_from := v_search.search_from;
         v_scan.search_from := v_search.search_from; v_scan.is_searching := v_search.is_unfinished;
         exit when not v_search.is_found;
@@ -83,7 +83,7 @@ begin
   if v_parks_backlog and v_has_only_ready_events then
     -- With keys in random order, one of them is sometimes just beyond the first window. That justifies parking only if it lasts.
     v_parks_backlog := v_is_search_overdue or ({schema}.outbox_claim_find_hidden_key_v1(
-      p_queue, v_scan.next_from, 2 * v_first_window_rows, p_plan.window_rows, v_blocks, p_plan.is_slow, p_cursor.search_from)).is_found;
+      p_queue, p_plan, v_scan.next_from, 2 * v_first_window_rows, p_plan.window_rows, v_blocks, p_cursor.search_from)).is_found;
   elsif not p_plan.spreads and v_has_grown and v_scan.ready_count - v_scan.ready_in_flight_count - v_scan.claimable_count
       > c_max_skips_per_claimed_row * coalesce(cardinality(v_scan.batch), 0) then
     -- A regular batch parks no backlog, so the next claim would skip all these rows again. End the search for a while instead.

@@ -13,7 +13,6 @@ create or replace function {schema}.outbox_claim_plan_v1(
     inout max_bytes bigint,
     p_turn text, p_unclaimable_rows bigint,
     out spreads boolean,
-    out is_slow boolean,           -- Whether a key moves so slowly that parking its backlog adds little to its cost.
     out turn text,                 -- The kind of row that gets the first half of the batch: due, follower or ready.
     out retries_go_first boolean,  -- Whether the retries beyond the window of due rows go before that window.
     out window_rows int,
@@ -30,7 +29,6 @@ create or replace function {schema}.outbox_claim_plan_v1(
 as $outbox$
 begin
   spreads := not is_jobs and max_key_rows < batch_size;
-  is_slow := spreads and max_key_rows <= batch_size / 32;
   retries_go_first := p_turn = 'retry';
   turn := case when retries_go_first then 'due' else p_turn end;
   -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
