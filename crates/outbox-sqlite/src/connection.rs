@@ -81,6 +81,8 @@ pub(crate) fn close(conn: Connection, identity: &FileIdentity) {
 
 fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     conn.set_prepared_statement_cache_capacity(STATEMENT_CACHE_CAPACITY);
+    // Otherwise SQLite compiles a statement again whenever it gets a parameter that could match a partial index.
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
     conn.busy_timeout(options.busy_timeout.min(MAX_BUSY_TIMEOUT))?;
     conn.pragma_update(None, "foreign_keys", true)?;
     conn.pragma_update(None, "temp_store", "memory")?;
@@ -176,5 +178,24 @@ fn with_path(path: &Path, error: Error) -> Error {
     match error.0 {
         outbox_store::StoreError::Unfit(text) => Error::unfit(format!("{}: {text}", path.display())),
         other => Error(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rusqlite::StatementStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_claims_statement_is_compiled_only_once() {
+        let conn = Connection::open_in_memory().unwrap();
+        configure(&conn, &SqliteOptions::new(":memory:", "test")).unwrap();
+        crate::migrations::migrate(&conn).unwrap();
+        let mut statement = conn.prepare(include_str!("sql/claim/ordered/ready.sql")).unwrap();
+        for limit in 1..=3 {
+            assert!(!statement.exists(("default", limit)).unwrap());
+        }
+        assert_eq!(statement.get_status(StatementStatus::RePrepare), 0);
     }
 }

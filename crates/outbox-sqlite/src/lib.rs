@@ -10,8 +10,8 @@
 //! monitoring. All of the store's write transactions go through `writer`, and `watch` finds the queues that
 //! need one.
 //!
-//! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
-//! limit is bound. A statement that reads `outbox_due` must repeat that index's upper bound, and puts its own bound
+//! Plans do not depend on the values of parameters, so a statement must repeat the constants of a partial index that it
+//! needs. A statement that reads `outbox_due` must repeat that index's upper bound, and puts its own bound
 //! first, without `BETWEEN`. Otherwise SQLite may scan up to the index's bound.
 //!
 //! Applications can rely on [`Config`], [`SqliteOptions::new`] with the fields of its result, and

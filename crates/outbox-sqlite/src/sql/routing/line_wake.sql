@@ -4,5 +4,5 @@ WHERE seq IN (
     SELECT seq FROM outbox_tasks INDEXED BY outbox_due
     WHERE queue = ?1 AND settled_at IS NULL AND available_at = ?2 AND seq >= ?5 AND available_at < 9223372036854775807
         AND status = 'PENDING' AND last_error IS NOT NULL
-    ORDER BY seq LIMIT ?3 + 0)
+    ORDER BY seq LIMIT ?3)
 RETURNING seq

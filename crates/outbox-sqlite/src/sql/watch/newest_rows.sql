@@ -3,9 +3,9 @@
 SELECT * FROM (
     SELECT seq, status FROM outbox_tasks INDEXED BY outbox_ready
     WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NULL
-    ORDER BY seq DESC LIMIT ?3 + 0)
+    ORDER BY seq DESC LIMIT ?3)
 UNION ALL
 SELECT * FROM (
     SELECT seq, status FROM outbox_tasks INDEXED BY outbox_due
     WHERE queue = ?1 AND settled_at IS NULL AND available_at <= ?2 AND available_at < 9223372036854775807
-    ORDER BY available_at DESC, seq DESC LIMIT ?3 + 0)
+    ORDER BY available_at DESC, seq DESC LIMIT ?3)

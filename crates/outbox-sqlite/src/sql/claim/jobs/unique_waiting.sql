@@ -9,4 +9,4 @@ FROM outbox_tasks AS job CROSS JOIN outbox_tasks AS other INDEXED BY outbox_park
 WHERE job.seq = ?1 AND other.settled_at IS NULL AND other.available_at IS NOT NULL
   AND other.status = 'PENDING' AND other.event_type = job.event_type AND other.seq <> job.seq
 ORDER BY other.seq
-LIMIT ?2 + 0
+LIMIT ?2

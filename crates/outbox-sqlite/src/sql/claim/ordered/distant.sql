@@ -6,5 +6,5 @@ SELECT seq, bytes FROM (
     FROM outbox_tasks INDEXED BY outbox_due
     WHERE queue = ?1 AND settled_at IS NULL AND available_at <= ?3 AND available_at < 9223372036854775807
     ORDER BY available_at, seq
-    LIMIT ?2 + 0)
+    LIMIT ?2)
 WHERE is_delayed AND seq > ?4 AND NOT (?5 AND aggregate_type IN ('outbox-job', 'outbox-unique'))

@@ -5,4 +5,4 @@ FROM outbox_tasks INDEXED BY outbox_due
 WHERE queue = ?1 AND settled_at IS NULL AND available_at <= ?3 AND available_at < 9223372036854775807
   AND status IN ('PENDING', 'PROCESSING')
 ORDER BY available_at, seq
-LIMIT ?2 + 0
+LIMIT ?2

@@ -2,4 +2,4 @@ SELECT seq, aggregate_type, aggregate_id, status = 'PROCESSING', lost_count, coa
 FROM outbox_tasks INDEXED BY outbox_ready
 WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NULL AND status IN ('PENDING', 'PROCESSING')
 ORDER BY seq
-LIMIT ?2 + 0
+LIMIT ?2

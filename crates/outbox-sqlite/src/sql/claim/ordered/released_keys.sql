@@ -9,4 +9,4 @@ WHERE queue = ?1 AND released = 1 AND follow_from <= coalesce((
     ORDER BY seq LIMIT 1 OFFSET ?3 - 1), 9223372036854775807)
   AND NOT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1 AND key_type = b.aggregate_type AND key_id = b.aggregate_id)
 ORDER BY since
-LIMIT ?2 + 0
+LIMIT ?2

@@ -6,4 +6,4 @@ WHERE seq IN (
     FROM outbox_tasks INDEXED BY outbox_put_back
     WHERE queue = ?1 AND status = 'PENDING' AND settled_at IS NOT NULL
     ORDER BY seq
-    LIMIT ?2 + 0)
+    LIMIT ?2)
