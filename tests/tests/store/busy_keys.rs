@@ -152,6 +152,13 @@ async fn a_slow_backlog_is_parked_before_other_keys_arrive() {
         relay.limit_claims(64, 2);
         insert_bulk(h, 400, "'A'").await;
         relay.rows().await;
+        relay.expect_held().await;
+        // The search is then due to start again.
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        relay.expect_held().await;
+        assert_eq!(h.blocks().await, [], "a sink that takes whole batches is not slow");
+
+        relay.limit_claims(16, 2);
         let deadline = Instant::now() + Duration::from_secs(30);
         while h.blocks().await.is_empty() {
             assert!(Instant::now() < deadline, "the backlog is still ready");

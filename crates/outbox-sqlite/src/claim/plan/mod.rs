@@ -154,9 +154,10 @@ impl BatchLimits {
         self.turn == CandidateKind::Follower || self.retries_go_first
     }
 
-    /// Returns whether a key moves so slowly that parking its backlog adds little to its cost.
+    /// Returns whether the sink is so slow that parking a backlog adds little to its cost. A fast one with many keys
+    /// also gets few rows per key.
     pub(crate) fn is_slow(self) -> bool {
-        self.spreads() && self.rows_per_key <= self.scan_rows / 32
+        self.spreads() && self.rows_per_key <= self.scan_rows / 32 && self.rows < self.scan_rows / 2
     }
 
     /// Returns whether the batch spreads over keys, because its sink is slow to send the events of one key.

@@ -19,8 +19,8 @@ as $outbox$
 declare
   c_min_restart_delay constant interval := '250 ms';
   c_restart_delay_per_row constant interval := '10 us'; -- About 20 times as long as it takes to read the row.
-  -- Whether a key moves so slowly that parking its backlog adds little to its cost.
-  v_is_slow boolean := p_plan.spreads and p_plan.max_key_rows <= p_plan.batch_size / 32;
+  -- Whether the sink is so slow that parking a backlog adds little to its cost. A fast one with many keys also gets few rows per key.
+  v_is_slow boolean := p_plan.spreads and p_plan.max_key_rows <= p_plan.batch_size / 32 and p_plan.max_rows < p_plan.batch_size / 2;
   v_from bigint := search_from -> 'key' ->> 'from';
   v_has_ended boolean := search_from -> 'key' ->> 'has_ended';
   v_restart_at timestamptz := search_from -> 'key' ->> 'restart_at';

@@ -12,6 +12,7 @@ declare
   c_pause_per_read constant interval := '30 us';
   c_max_pause constant interval := '1 s';
   v_first_window_rows int := p_plan.window_rows;
+  v_first_in_flight_count bigint;
   v_locked_rows int := 0; -- The room that the limits have gained for rows that wait for a lock.
   v_added_rows int;
   v_has_grown boolean := false;
@@ -30,6 +31,7 @@ begin
     v_scan := {schema}.outbox_claim_scan_v1(p_queue, p_plan, p_cursor, p_has_blocks, v_walk, p_retries,
       p_followers_go_last => v_has_grown and not p_plan.spreads, p_tries_locks => v_locked_rows > 0);
     if v_scan.is_stale then return v_scan; end if;
+    v_first_in_flight_count := coalesce(v_first_in_flight_count, v_scan.ready_in_flight_count);
 
     -- Trying the locks of all candidates is expensive, so that starts only when the claim has met a locked row.
     -- The rows that wait for a lock then count toward no limit.
@@ -84,9 +86,11 @@ begin
     -- With keys in random order, one of them is sometimes just beyond the first window. That justifies parking only if it lasts.
     v_parks_backlog := v_is_search_overdue or ({schema}.outbox_claim_find_hidden_key_v1(
       p_queue, p_plan, v_scan.next_from, 2 * v_first_window_rows, p_plan.window_rows, v_blocks, p_cursor.search_from)).is_found;
-  elsif not p_plan.spreads and v_has_grown and v_scan.ready_count - v_scan.ready_in_flight_count - v_scan.claimable_count
-      > c_max_skips_per_claimed_row * coalesce(cardinality(v_scan.batch), 0) then
-    -- A regular batch parks no backlog, so the next claim would skip all these rows again. End the search for a while instead.
+  elsif not p_plan.spreads and v_has_grown and (v_scan.ready_in_flight_count < v_first_in_flight_count
+      or v_scan.ready_count - v_scan.ready_in_flight_count - v_scan.claimable_count
+        > c_max_skips_per_claimed_row * coalesce(cardinality(v_scan.batch), 0)) then
+    -- A regular batch parks no backlog, so the next claim would skip the same rows again. End the search for a while instead.
+    -- If a batch was settled during the scans, the last one has skipped nothing, but waiting would have been cheaper.
     v_scan.search_from := v_scan.search_from || jsonb_build_object('key', jsonb_build_object('from', 9223372036854775807,
       'has_ended', true, 'restart_at', clock_timestamp() + least(v_scan.ready_count * c_pause_per_read, c_max_pause)));
   end if;
