@@ -290,6 +290,10 @@ impl Config {
     fn client_config(&self, login: Login) -> Result<ClientConfig, OptionError> {
         self.check_ranges()?;
         self.properties.check(self.allow_unsafe)?;
+        // If librdkafka initialises OpenSSL, an exit handler frees its state. That crashes the threads of a producer that
+        // is still closing. This call installs no such handler.
+        #[cfg(feature = "kafka-tls")]
+        openssl_sys::init();
         let mut client = ClientConfig::new();
         self.set_delivery(&mut client);
         self.set_connection(&mut client);

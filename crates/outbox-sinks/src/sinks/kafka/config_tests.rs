@@ -182,3 +182,32 @@ fn a_kerberos_keytab_must_be_readable_and_requires_a_principal() {
     let bare = config(&login("")).client_config(Login::Config).unwrap();
     assert_eq!(bare.get("sasl.kerberos.min.time.before.relogin"), Some("0"), "`kinit` must be disabled");
 }
+
+/// The test runs itself in a new process, in which nothing else has initialised OpenSSL.
+#[cfg(feature = "kafka-tls")]
+#[test]
+#[allow(unsafe_code, reason = "only an exit handler can observe what the other exit handlers have done")]
+fn openssl_stays_usable_while_the_process_exits() {
+    const CHILD_VARIABLE: &str = "IS_EXITING_CHILD";
+    unsafe extern "C" {
+        safe fn atexit(handler: extern "C" fn()) -> std::ffi::c_int;
+    }
+    extern "C" fn report() {
+        // SAFETY: OpenSSL accepts null settings. After its cleanup, the call only returns 0.
+        if unsafe { openssl_sys::OPENSSL_init_ssl(0, std::ptr::null()) } == 1 {
+            std::io::Write::write_all(&mut std::io::stderr(), b"OpenSSL is usable").unwrap();
+        }
+    }
+    if std::env::var_os(CHILD_VARIABLE).is_some() {
+        // Exit handlers run in reverse order, so this one would follow OpenSSL's.
+        assert_eq!(atexit(report), 0);
+        let broker = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = config(&format!(r#"{{"brokers":"{}","tls":true}}"#, broker.local_addr().unwrap()));
+        let client = config.client("orders", Login::Config).unwrap();
+        drop(client.create::<rdkafka::producer::BaseProducer>().unwrap());
+        return;
+    }
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = child.arg("openssl_stays_usable").env(CHILD_VARIABLE, "1").output().unwrap();
+    assert!(output.status.success() && output.stderr.ends_with(b"OpenSSL is usable"), "{output:?}");
+}
