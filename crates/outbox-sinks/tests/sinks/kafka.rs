@@ -26,6 +26,13 @@ use crate::common::{event, messages, refusal, soon};
 
 const TOPIC: &str = "orders";
 
+fn mock_cluster(brokers: i32) -> MockCluster<'static, DefaultProducerContext> {
+    // A cluster starts before its sink, so it must initialise OpenSSL as the sink would. Otherwise the process can crash at exit.
+    #[cfg(feature = "kafka-tls")]
+    openssl_sys::init();
+    MockCluster::new(brokers).unwrap()
+}
+
 /// An in-memory cluster with one topic, and the sink under test.
 struct Mock {
     cluster: MockCluster<'static, DefaultProducerContext>,
@@ -34,7 +41,7 @@ struct Mock {
 
 impl Mock {
     fn new(partitions: i32) -> Self {
-        let cluster = MockCluster::new(1).unwrap();
+        let cluster = mock_cluster(1);
         cluster.create_topic(TOPIC, partitions, 1).unwrap();
         let sink = sink(&cluster.bootstrap_servers());
         Self { cluster, sink }
@@ -157,7 +164,10 @@ async fn not_enough_replicas_is_retried_within_one_publish() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exceeding_the_broker_size_limit_is_a_message_error() {
-    let mock = Mock::new(1);
+    let mut mock = Mock::new(1);
+    // Both messages must share a producer batch, which the default `linger` can end after the first.
+    let brokers = mock.cluster.bootstrap_servers();
+    mock.sink = sink_with(&format!(r#"{{"type":"kafka","brokers":"{brokers}","linger":"1s"}}"#));
     mock.warm_up().await;
     // Reject the whole batch, then reject the first message again when it is resent on its own. Resending the
     // second message succeeds.

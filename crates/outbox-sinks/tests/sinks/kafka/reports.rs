@@ -168,7 +168,7 @@ async fn the_predicted_partition_matches_librdkafka() {
 /// When a broker stops responding, the producer fails over to the partition's new leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_fails_over_from_an_unresponsive_broker() {
-    let cluster = MockCluster::new(2).unwrap();
+    let cluster = mock_cluster(2);
     cluster.create_topic(TOPIC, 1, 2).unwrap();
     cluster.partition_leader(TOPIC, 0, Some(1)).unwrap();
     let brokers = cluster.bootstrap_servers();
