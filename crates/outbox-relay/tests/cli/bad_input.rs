@@ -106,12 +106,11 @@ fn an_invalid_database_file_is_reported_with_its_path() {
 
 #[test]
 fn commands_fail_when_the_connection_is_refused() {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let url = format!("postgres://app:hunter2@127.0.0.1:{port}/db");
+    let url = "postgres://app:hunter2@127.0.0.1:1/db";
     let sandbox = Sandbox::new();
     let event = ["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1"];
     for command in [&["status"][..], &["migrate", "up"], &["failed", "list"], &event] {
-        let outcome = sandbox.run_with(command, &[("OUTBOX_STORE__URL", &url)]);
+        let outcome = sandbox.run_with(command, &[("OUTBOX_STORE__URL", url)]);
         outcome.assert_error(RUNTIME, &["refused", "127.0.0.1"]);
         assert!(!outcome.stderr.contains("hunter2"), "{outcome:?}");
     }

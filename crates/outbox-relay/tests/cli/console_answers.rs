@@ -101,14 +101,9 @@ fn a_mistake_in_a_filter_keeps_the_form_and_names_the_fix() {
 #[test]
 fn a_page_is_not_green_while_its_subject_is_in_trouble() {
     let sandbox = Sandbox::migrated();
-    let (port, config) = (
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port(),
-        sandbox.read("outbox.toml"),
-    );
-    let more = format!(
-        "[queues.broker]\nsink = \"down\"\n[sinks.down]\ntype = \"redis\"\nurl = \"redis://127.0.0.1:{port}\"\n\
-         [queues.mail]\nworkers = true\nmax_retries = 0\n[schedules.report]\nqueue = \"mail\"\ncron = \"0 0 1 1 *\""
-    );
+    let config = sandbox.read("outbox.toml");
+    let more = "[queues.broker]\nsink = \"down\"\n[sinks.down]\ntype = \"redis\"\nurl = \"redis://127.0.0.1:1\"\n\
+         [queues.mail]\nworkers = true\nmax_retries = 0\n[schedules.report]\nqueue = \"mail\"\ncron = \"0 0 1 1 *\"";
     sandbox.write("outbox.toml", &format!("{config}\n{more}"));
     let _relay = sandbox.start(&["run"]);
     let console = Console::start(sandbox, &[]);

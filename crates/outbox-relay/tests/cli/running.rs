@@ -1,7 +1,7 @@
 //! Tests the long-running commands `run` and `dev`, including startup and shutdown.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
@@ -95,9 +95,8 @@ fn run_once_fails_if_a_sink_outage_leaves_events_undelivered() {
 #[test]
 fn run_waits_for_an_unreachable_database_until_shutdown() {
     let sandbox = Sandbox::migrated();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let url = format!("store.url=postgres://app:hunter2@127.0.0.1:{port}/db");
-    let relay = sandbox.start(&["run", "--set", &url]);
+    let url = "store.url=postgres://app:hunter2@127.0.0.1:1/db";
+    let relay = sandbox.start(&["run", "--set", url]);
     let line = relay.wait_for_log("waiting for it");
     assert!(line.contains("refused") && !line.contains("hunter2"), "{line}");
     relay.signal(Signal::TERM);
@@ -112,9 +111,8 @@ fn run_waits_for_an_unreachable_database_until_shutdown() {
 #[test]
 fn run_once_fails_if_the_database_is_unreachable() {
     let sandbox = Sandbox::migrated();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let url = format!("store.url=postgres://app:hunter2@127.0.0.1:{port}/db");
-    let response = sandbox.run(&["run", "--once", "--set", &url]);
+    let url = "store.url=postgres://app:hunter2@127.0.0.1:1/db";
+    let response = sandbox.run(&["run", "--once", "--set", url]);
     response.assert_error(1, &["cannot use postgres://", "refused"]);
     assert!(!response.stderr.contains("hunter2"), "{response:?}");
 }

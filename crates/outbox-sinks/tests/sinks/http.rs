@@ -288,17 +288,16 @@ async fn redirects_are_not_followed() {
 
 #[tokio::test]
 async fn an_unreachable_receiver_is_a_sink_failure() {
-    let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
-    let sink = sink(&format!("http://127.0.0.1:{port}/hook?key=hunter2"), r#", "concurrency": 1"#);
+    let sink = sink("http://127.0.0.1:1/hook?key=hunter2", r#", "concurrency": 1"#);
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
     let refused = refusal(&answers[0]);
     assert_eq!((refused.cause, refused.silent), (Cause::Sink, false));
-    let origin = format!("cannot connect to http://127.0.0.1:{port}");
-    assert!(refused.error.contains(&origin) && refused.error.contains("refused"), "{}", refused.error);
+    let origin = "cannot connect to http://127.0.0.1:1";
+    assert!(refused.error.contains(origin) && refused.error.contains("refused"), "{}", refused.error);
     assert!(!refused.error.contains("hunter2"), "{}", refused.error);
     assert_eq!(answers[1], Answer::Unsent);
-    assert!(sink.check(soon()).await.unwrap_err().contains(&origin));
-    assert!(sink.reach(soon()).await.unwrap_err().contains(&origin));
+    assert!(sink.check(soon()).await.unwrap_err().contains(origin));
+    assert!(sink.reach(soon()).await.unwrap_err().contains(origin));
 }
 
 /// Delivery must not depend on the receiver supporting HEAD requests.
