@@ -63,12 +63,17 @@ impl PageCounter {
         tokio::time::timeout(Duration::from_secs(30), ended)
             .await
             .expect("the measured sessions did not exit");
-        if self.observer.server_version_num().expect("server version") < 150_000 {
-            tokio::time::sleep(STATISTICS_FILE_MAX_AGE).await;
-        }
+        wait_for_statistics(&self.observer).await;
         let query = sqlx::query_scalar(COUNT_PAGE_ACCESSES).bind(self.tables);
         let counted: i64 = query.fetch_one(&mut self.observer).await.expect("pages");
         counted - std::mem::replace(&mut self.counted, counted)
+    }
+}
+
+/// Waits until the statistics that `observer` reads include all sessions that have exited.
+pub(super) async fn wait_for_statistics(observer: &PgConnection) {
+    if observer.server_version_num().expect("server version") < 150_000 {
+        tokio::time::sleep(STATISTICS_FILE_MAX_AGE).await;
     }
 }
 

@@ -14,9 +14,10 @@ use outbox_tests::fixture;
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Options, Postgres};
 use rusqlite::ffi;
-use sqlx::{PgPool, PgTransaction};
+use sqlx::{Connection, PgConnection, PgPool, PgTransaction};
 
 use crate::jobs::worker::HOUR;
+use crate::pages::wait_for_statistics;
 
 /// PostgreSQL would compress a longer value in an index.
 const LONG_NAME: usize = 450;
@@ -141,18 +142,18 @@ impl Database {
             PostgresOptions::from_url(&format!("{url}?application_name=measured")).expect("url");
         options.safety_scan = HOUR;
         let store = Arc::new(PostgresStore::connect(options).await.expect("connect"));
-        let number = async |sql| self.h.texts(sql).await[0].parse::<u64>().expect("number");
-        let rows = "SELECT idx_tup_read::text FROM pg_stat_user_indexes WHERE indexrelname = 'outbox_ready'";
-        let before = number(rows).await;
+        let rows = "SELECT idx_tup_read FROM pg_stat_user_indexes WHERE indexrelname = 'outbox_ready'";
+        let sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'measured'";
+        let mut observer = PgConnection::connect(url).await.expect("connect");
+        let before = count(&mut observer, rows).await;
         operation(store.clone()).await;
         // A session reports its last reads when it ends.
         store.close().await;
-        while number("SELECT count(*)::text FROM pg_stat_activity WHERE application_name = 'measured'").await
-            > 0
-        {
+        while count(&mut observer, sessions).await > 0 {
             tokio::task::yield_now().await;
         }
-        (number(rows).await - before, 1)
+        wait_for_statistics(&observer).await;
+        (count(&mut observer, rows).await - before, 1)
     }
 
     async fn work_so_far(&self) -> u64 {
@@ -165,6 +166,10 @@ impl Database {
             Counter::Sqlite(steps) => steps.load(Ordering::Relaxed),
         }
     }
+}
+
+async fn count(observer: &mut PgConnection, sql: &'static str) -> u64 {
+    sqlx::query_scalar::<_, i64>(sql).fetch_one(observer).await.expect("count").cast_unsigned()
 }
 
 static STEP_COUNTERS: LazyLock<Mutex<HashMap<PathBuf, &'static AtomicU64>>> = LazyLock::new(Default::default);

@@ -19,16 +19,16 @@ const BACKLOG_ROWS: u64 = 2200;
 /// The search for a hidden key reads the backlog once, and starts again at most this often.
 const MAX_SEARCHES_PER_SECOND: u64 = 4;
 
-/// Returns the reads of a relay that claims again while each batch is in flight, apart from those of its searches. `key` is
-/// a SQL expression of the event's number `n`.
-async fn reads(db: &Database, key: &str, rows_per_key: u32) -> u64 {
+/// Returns the reads of a relay that claims again while each batch is in flight, and how many of them its searches may cause.
+/// `key` is a SQL expression of the event's number `n`.
+async fn reads(db: &Database, key: &str, rows_per_key: u32) -> (u64, u64) {
     db.clear().await;
     db.h.sql(&format!(
         "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {BACKLOG_ROWS})
          INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', {key} FROM numbers"
     ))
     .await;
-    let began = Instant::now();
+    let mut max_searches = 0;
     let (reads, reads_per_row) = db
         .measure_reads(async |store| {
             let mut policy = QueuePolicy::named("default");
@@ -36,6 +36,7 @@ async fn reads(db: &Database, key: &str, rows_per_key: u32) -> u64 {
             store.register_queues(&[&policy.name]).await.expect("register");
             let mut relay = Relay::on(store, Arc::new(policy));
             relay.limit_claims(BATCH as usize, rows_per_key as usize);
+            let began = Instant::now();
             for _ in 0..ROUNDS {
                 let in_flight = relay.rows().await;
                 if let Claimed::Rows(second) = relay.claim().await {
@@ -43,23 +44,24 @@ async fn reads(db: &Database, key: &str, rows_per_key: u32) -> u64 {
                 }
                 relay.publish(&in_flight).await;
             }
+            max_searches = MAX_SEARCHES_PER_SECOND * (began.elapsed().as_secs() + 1);
         })
         .await;
-    let searches = if key == "n" { 0 } else { MAX_SEARCHES_PER_SECOND * (began.elapsed().as_secs() + 1) };
-    reads.saturating_sub(searches * BACKLOG_ROWS * reads_per_row)
+    assert!(reads >= ROUNDS * u64::from(rows_per_key), "the counter has missed reads: {reads}");
+    (reads, max_searches * BACKLOG_ROWS * reads_per_row)
 }
 
 async fn few_keys_take_at_most_twice_the_reads_of_distinct_keys(engine: Engine) {
     let (db, mut table) = (Database::new(engine).await, Table::new(engine));
     for rows_per_key in [BATCH, BATCH / 2] {
-        let distinct = reads(&db, "n", rows_per_key).await;
+        let (distinct, _) = reads(&db, "n", rows_per_key).await;
         for key in ["'one'", "n % 3", "n % 16"] {
-            let few = reads(&db, key, rows_per_key).await;
+            let (few, searched) = reads(&db, key, rows_per_key).await;
             let parked = db.h.blocks().await.len();
             table.check(
-                few <= 2 * distinct && parked == 0,
+                few <= 2 * distinct + searched && parked == 0,
                 format!(
-                    "key {key}, {rows_per_key} per key: {few} reads against {distinct}, {parked} parked keys"
+                    "key {key}, {rows_per_key} per key: {few} reads against {distinct} and {searched} for searches, {parked} parked keys"
                 ),
             );
         }
