@@ -7,8 +7,8 @@ use outbox_store::{Claimed, QueuePolicy};
 use outbox_tests::contract::Relay;
 
 use super::Table;
+use super::database::Database;
 use super::database::Engine::{Postgres, Sqlite};
-use super::database::{Database, Engine};
 
 const BATCH: u32 = 20;
 const ROUNDS: u64 = 40;
@@ -51,12 +51,11 @@ async fn reads(db: &Database, key: &str, rows_per_key: u32) -> (u64, u64) {
     (reads, max_searches * BACKLOG_ROWS * reads_per_row)
 }
 
-async fn few_keys_take_at_most_twice_the_reads_of_distinct_keys(engine: Engine) {
-    let (db, mut table) = (Database::new(engine).await, Table::new(engine));
+async fn few_keys_take_at_most_twice_the_reads_of_distinct_keys(db: &Database, mut table: Table) {
     for rows_per_key in [BATCH, BATCH / 2] {
-        let (distinct, _) = reads(&db, "n", rows_per_key).await;
+        let (distinct, _) = reads(db, "n", rows_per_key).await;
         for key in ["'one'", "n % 3", "n % 16"] {
-            let (few, searched) = reads(&db, key, rows_per_key).await;
+            let (few, searched) = reads(db, key, rows_per_key).await;
             let parked = db.h.blocks().await.len();
             table.check(
                 few <= 2 * distinct + searched && parked == 0,
@@ -71,10 +70,24 @@ async fn few_keys_take_at_most_twice_the_reads_of_distinct_keys(engine: Engine) 
 
 #[tokio::test]
 async fn few_keys_take_bounded_row_reads_with_a_batch_in_flight() {
-    few_keys_take_at_most_twice_the_reads_of_distinct_keys(Postgres).await;
+    few_keys_take_at_most_twice_the_reads_of_distinct_keys(
+        &Database::new(Postgres).await,
+        Table::new(Postgres),
+    )
+    .await;
+}
+
+/// Claims leave their fast path once a writer has been open for a few batches.
+#[tokio::test]
+async fn few_keys_take_bounded_row_reads_beside_a_long_transaction() {
+    let db = Database::new(Postgres).await;
+    let mut writer = db.open_snapshot().await;
+    sqlx::raw_sql("SELECT pg_current_xact_id()").execute(&mut *writer).await.expect("take an id");
+    few_keys_take_at_most_twice_the_reads_of_distinct_keys(&db, Table::new(Postgres)).await;
 }
 
 #[tokio::test]
 async fn few_keys_take_bounded_sqlite_steps_with_a_batch_in_flight() {
-    few_keys_take_at_most_twice_the_reads_of_distinct_keys(Sqlite).await;
+    few_keys_take_at_most_twice_the_reads_of_distinct_keys(&Database::new(Sqlite).await, Table::new(Sqlite))
+        .await;
 }
