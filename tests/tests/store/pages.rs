@@ -35,7 +35,7 @@ pub(super) struct PageCounter {
     observer: PgConnection,
     /// The number of sessions that were open before counting started. A session's page counts are complete
     /// only after it exits, so the counter waits for all newer sessions to exit.
-    initial_sessions: i64,
+    initial_sessions: u64,
     counted: i64,
 }
 
@@ -47,7 +47,7 @@ impl PageCounter {
             h.edit(&format!("ALTER TABLE outbox_{table} SET (autovacuum_enabled = false)")).await;
         }
         let mut observer = PgConnection::connect(h.url()).await.expect("connect");
-        let initial_sessions = count_other_sessions(&mut observer).await;
+        let initial_sessions = count(&mut observer, COUNT_OTHER_SESSIONS).await;
         let mut pages = Self { tables, observer, initial_sessions, counted: 0 };
         pages.take_count().await;
         pages
@@ -55,23 +55,21 @@ impl PageCounter {
 
     /// Waits for the measured sessions to exit, then returns the number of page accesses since the last call.
     pub(super) async fn take_count(&mut self) -> i64 {
-        let ended = async {
-            while count_other_sessions(&mut self.observer).await > self.initial_sessions {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), ended)
-            .await
-            .expect("the measured sessions did not exit");
-        wait_for_statistics(&self.observer).await;
+        wait_for_statistics(&mut self.observer, COUNT_OTHER_SESSIONS, self.initial_sessions).await;
         let query = sqlx::query_scalar(COUNT_PAGE_ACCESSES).bind(self.tables);
         let counted: i64 = query.fetch_one(&mut self.observer).await.expect("pages");
         counted - std::mem::replace(&mut self.counted, counted)
     }
 }
 
-/// Waits until the statistics that `observer` reads include all sessions that have exited.
-pub(super) async fn wait_for_statistics(observer: &PgConnection) {
+/// Waits until the query `sessions` counts at most `remaining`, and the statistics include the sessions that have exited.
+pub(super) async fn wait_for_statistics(observer: &mut PgConnection, sessions: &'static str, remaining: u64) {
+    let ended = async {
+        while count(observer, sessions).await > remaining {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), ended).await.expect("the measured sessions did not exit");
     if observer.server_version_num().expect("server version") < 150_000 {
         tokio::time::sleep(STATISTICS_FILE_MAX_AGE).await;
     }
@@ -92,6 +90,6 @@ pub(super) async fn vacuum(db: &mut PgConnection) {
     tokio::time::timeout(Duration::from_secs(60), clean).await.expect("vacuum did not remove all dead rows");
 }
 
-async fn count_other_sessions(observer: &mut PgConnection) -> i64 {
-    sqlx::query_scalar(COUNT_OTHER_SESSIONS).fetch_one(observer).await.expect("sessions")
+pub(super) async fn count(observer: &mut PgConnection, sql: &'static str) -> u64 {
+    sqlx::query_scalar::<_, i64>(sql).fetch_one(observer).await.expect("count").cast_unsigned()
 }

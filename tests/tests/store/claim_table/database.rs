@@ -17,7 +17,7 @@ use rusqlite::ffi;
 use sqlx::{Connection, PgConnection, PgPool, PgTransaction};
 
 use crate::jobs::worker::HOUR;
-use crate::pages::wait_for_statistics;
+use crate::pages::{count, wait_for_statistics};
 
 /// PostgreSQL would compress a longer value in an index.
 const LONG_NAME: usize = 450;
@@ -149,10 +149,7 @@ impl Database {
         operation(store.clone()).await;
         // A session reports its last reads when it ends.
         store.close().await;
-        while count(&mut observer, sessions).await > 0 {
-            tokio::task::yield_now().await;
-        }
-        wait_for_statistics(&observer).await;
+        wait_for_statistics(&mut observer, sessions, 0).await;
         (count(&mut observer, rows).await - before, 1)
     }
 
@@ -166,10 +163,6 @@ impl Database {
             Counter::Sqlite(steps) => steps.load(Ordering::Relaxed),
         }
     }
-}
-
-async fn count(observer: &mut PgConnection, sql: &'static str) -> u64 {
-    sqlx::query_scalar::<_, i64>(sql).fetch_one(observer).await.expect("count").cast_unsigned()
 }
 
 static STEP_COUNTERS: LazyLock<Mutex<HashMap<PathBuf, &'static AtomicU64>>> = LazyLock::new(Default::default);
