@@ -18,6 +18,16 @@ _IN_TRANSACTION, _IN_FAILED_TRANSACTION = 2, 3
 # MySQL's ER_CANT_CHANGE_TX_CHARACTERISTICS.
 _TRANSACTION_IN_PROGRESS = 1568
 
+# The Django app adds its own, because only it knows which databases are read.
+enqueue_checks: set[Callable[[Any], None]] = set()
+
+
+def check_enqueue(conn: Any) -> None:
+    """Refuses an event or job that could outlive its transaction, or that nothing would read."""
+    require_no_other_atomic(conn)
+    for check in enqueue_checks:
+        check(conn)
+
 
 def require_no_other_atomic(conn: Any) -> None:
     """Refuses an enqueue that would commit by itself while another database of the thread is in `atomic`."""
