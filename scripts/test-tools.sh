@@ -237,6 +237,8 @@ install_client_tools() {
   local home=$client_tools/python wanted
   install_node
   install_python
+  # pip compiles mysqlclient.
+  { hash cc && pkg-config --exists libmariadb; } 2>/dev/null || apt_install build-essential pkg-config libmariadb-dev
   wanted=$(python3 --version; cat clients/tests/requirements.txt)
   if [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ]; then
     say "fetching the tools for the Python client"

@@ -10,7 +10,8 @@ import pytest
 
 from mock_relay import MockRelay
 from processes import Process
-from servers import TOKEN, Outbox, drop_test_databases, mariadb_server, postgres_server
+from servers import TOKEN, Outbox, drop_test_databases, mysql_server, postgres_server
+from sources import MySqlSource, SqliteSource
 
 # It has every character that a driver could mistake for a quote or a placeholder.
 SCHEMA = 'My "Out:box" %s ? $1'
@@ -22,10 +23,10 @@ def session_postgres():
         yield url
 
 
-@pytest.fixture(scope="module")
-def mariadb():
-    with mariadb_server() as socket:
-        yield socket
+@pytest.fixture(scope="session")
+def mysql():
+    with mysql_server() as server:
+        yield server
 
 
 @pytest.fixture(autouse=True)
@@ -73,6 +74,16 @@ def outbox(request, create_outbox):
 def sqlite(create_outbox):
     """For tests in which the database does not matter."""
     return create_outbox("sqlite")
+
+
+@pytest.fixture
+def mysql_source(mysql):
+    return MySqlSource(mysql)
+
+
+@pytest.fixture(params=["sqlite", "mysql"])
+def source(request, tmp_path):
+    return SqliteSource(tmp_path) if request.param == "sqlite" else request.getfixturevalue("mysql_source")
 
 
 @pytest.fixture

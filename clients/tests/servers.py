@@ -1,4 +1,4 @@
-"""Private PostgreSQL and MariaDB servers, and an outbox with its relay."""
+"""Private PostgreSQL and MySQL servers, and an outbox with its relay."""
 
 import functools
 import os
@@ -12,6 +12,7 @@ import tempfile
 import uuid
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import psycopg
 
@@ -52,22 +53,39 @@ def postgres_server():
                 server.wait()
 
 
+class MySqlServer(NamedTuple):
+    """The user root needs no password, neither on the socket nor on the port of 127.0.0.1."""
+
+    socket: str
+    port: int
+    is_mariadb: bool
+
+
 @contextmanager
-def mariadb_server():
-    """Yields the server's socket, on which the user root needs no password."""
+def mysql_server():
+    """Runs MariaDB, or the MySQL in the directory OUTBOX_TEST_MYSQL_BIN."""
+    programs = os.environ.get("OUTBOX_TEST_MYSQL_BIN")
     with tempfile.TemporaryDirectory() as directory:
         # A starting server deletes the temporary tables in its tmpdir, even those of another server.
         options = ["--no-defaults", f"--datadir={directory}/data", f"--tmpdir={directory}"]
         # Containers often forbid io_uring.
-        options += ["--innodb-use-native-aio=0", "--innodb-log-file-size=32M"]
+        options += ["--innodb-use-native-aio=0", "--performance-schema=OFF"]
         options += ["--innodb-flush-log-at-trx-commit=0", *["--user=root"] * (os.geteuid() == 0)]
-        install = ["mariadb-install-db", *options, "--auth-root-authentication-method=normal"]
+        if programs:
+            # The X Plugin would listen on a fixed port of every interface.
+            options += ["--innodb-redo-log-capacity=32M", "--sync-binlog=0", "--mysqlx=OFF"]
+            command = [f"{programs}/mysqld", *options]
+            install = [*command, "--initialize-insecure"]
+        else:
+            options.append("--innodb-log-file-size=32M")
+            command = ["/usr/sbin/mariadbd", *options]
+            install = ["mariadb-install-db", *options, "--auth-root-authentication-method=normal"]
         subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
-        path = f"{directory}/socket"
-        command = ["/usr/sbin/mariadbd", *options, "--skip-networking", f"--socket={path}"]
-        with closing(Process(command)) as server:
-            server.wait_for("ready for connections")
-            yield path
+        server = MySqlServer(f"{directory}/socket", free_port(), is_mariadb=not programs)
+        command += [f"--socket={server.socket}", "--bind-address=127.0.0.1", f"--port={server.port}"]
+        with closing(Process([*command, "--character-set-server=utf8mb4"])) as process:
+            process.wait_for("ready for connections")
+            yield server
 
 
 def create_database(server, name, template="template1"):

@@ -131,7 +131,7 @@ class MariaDb:
 def start_django(request, mock, start, tmp_path):
     def create_database(backend):
         if backend == "mysql":
-            database = MariaDb(request.getfixturevalue("mariadb"))
+            database = MariaDb(request.getfixturevalue("mysql").socket)
             return database, database.settings
         database = Database(
             tmp_path, request.getfixturevalue("postgres") if backend == "postgresql" else None

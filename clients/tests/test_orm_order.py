@@ -3,7 +3,6 @@
 import json
 import re
 import sys
-import uuid
 from contextlib import closing
 
 import pymysql
@@ -67,16 +66,13 @@ def test_on_postgresql_sqlalchemy_needs_no_flush(create_outbox, start):
 
 
 @pytest.fixture
-def source(mariadb):
+def source(mysql_source):
     """Returns the URL of a MySQL source, and a cursor for each of two connections."""
-    name = f"test_{uuid.uuid4().hex}"
-    options = {"unix_socket": mariadb, "user": "root", "client_flag": CLIENT.MULTI_STATEMENTS}
-    with closing(pymysql.connect(**options)) as first, closing(pymysql.connect(**options)) as second:
-        script = (ROOT / "migrations/mysql/0002_source.sql").read_text()
-        first.query(f"CREATE DATABASE {name}; USE {name}; {script} {ORDERS}")
+    first, second = (mysql_source.connect(client_flag=CLIENT.MULTI_STATEMENTS) for _ in range(2))
+    with closing(first), closing(second):
+        first.query(ORDERS)
         first.commit()
-        second.select_db(name)
-        yield f"mysql://root@localhost/{name}?unix_socket={mariadb}", first.cursor(), second.cursor()
+        yield mysql_source.url, first.cursor(), second.cursor()
 
 
 def test_on_mysql_the_guides_flush_keeps_the_order(source, start):

@@ -1,0 +1,1 @@
+{include migrations/mysql/0002_source.sql}

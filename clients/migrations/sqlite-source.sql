@@ -1,0 +1,1 @@
+{include migrations/sqlite-source/0002_source.sql}

@@ -1,0 +1,78 @@
+"""An application's database that has the tables of a source, on MySQL, MariaDB or SQLite."""
+
+import sqlite3
+import uuid
+from contextlib import closing
+
+import pymysql
+from pymysql.constants import CLIENT
+
+from servers import BUSY_TIMEOUT, ROOT
+
+
+class Source:
+    is_postgres = is_mysql = False
+    schema = None
+
+    def attach(self, store, url=None):
+        """Makes the commands of `store` read this source, and deliver the queue `default` to events.jsonl."""
+        with open(store.directory / "outbox.toml", "a") as config:
+            config.write(f"""
+                source.url = '{url or self.url}'
+                queues.default.sink = "out"
+                sinks.out = {{ type = "file", path = "events.jsonl" }}
+            """)
+        return self
+
+    def query(self, sql, *parameters):
+        """Commits at once. The placeholder is `?`."""
+        with closing(self.connect()) as conn, closing(conn.cursor()) as cursor:
+            if self.is_mysql and parameters:
+                sql = sql.replace("?", "%s")
+            cursor.execute(sql, *[parameters] * bool(parameters))
+            rows = list(cursor.fetchall()) if cursor.description else None
+            conn.commit()
+            return rows
+
+    def count(self, table="outbox_tasks"):
+        return self.query(f"SELECT count(*) FROM {table}")[0][0]
+
+
+class SqliteSource(Source):
+    def __init__(self, directory, name="shop", *, migrated=True):
+        self.name, self.path = name, directory / f"{name}.db"
+        self.url = f"sqlite://{self.path}"
+        with closing(self.connect()) as conn:
+            conn.execute("PRAGMA journal_mode = WAL")
+            if migrated:
+                conn.executescript((ROOT / "migrations/sqlite-source/0002_source.sql").read_text())
+
+    def connect(self, **options):
+        return sqlite3.connect(self.path, timeout=BUSY_TIMEOUT, **options)
+
+
+class MySqlSource(Source):
+    """A new database. If it is migrated, it also has the table `processed_events`."""
+
+    is_mysql = True
+
+    def __init__(self, server, name=None, *, migrated=True):
+        self.server, self.name = server, name or f"test_{uuid.uuid4().hex}"
+        self.url = f"mysql://root@127.0.0.1:{server.port}/{self.name}"
+        self.socket_url = f"mysql://root@localhost/{self.name}?socket={server.socket}"
+        # The arguments of `connect` in PyMySQL and mysqlclient.
+        self.options = {"unix_socket": server.socket, "user": "root", "database": self.name}
+        scripts = [
+            "migrations/mysql/0002_source.sql",
+            "crates/processed-events/migrations/mysql/0001_processed_events.sql",
+        ]
+        tables = "".join((ROOT / script).read_text() for script in scripts if migrated)
+        tables = tables.replace("{table}", "processed_events")
+        with closing(self.connect(database=None, client_flag=CLIENT.MULTI_STATEMENTS)) as conn:
+            conn.query(f"CREATE DATABASE `{self.name}`; USE `{self.name}`; {tables}")
+            conn.commit()
+
+    def connect(self, **options):
+        """Returns a PyMySQL connection, by default without autocommit."""
+        # Creating a TLS context would take longer than the rest of most tests.
+        return pymysql.connect(**self.options | {"ssl_disabled": True} | options)
