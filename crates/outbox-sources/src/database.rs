@@ -45,6 +45,12 @@ pub trait Catalog: Send + Sync {
     /// Fails if `names` may omit a match of the pattern, for lack of a privilege.
     async fn require_all_visible(&self) -> Result<(), SourceError>;
 
+    /// Returns whether that database is one of the sources.
+    async fn includes(&self, location: &Location) -> Result<bool, SourceError>;
+
+    /// Returns whether a source without rows may be written to. An application may be replacing such a SQLite file.
+    fn allows_idle_writes(&self) -> bool;
+
     /// Returns one of those sources, without connecting to it.
     fn source(&self, name: &str) -> Box<dyn SourceDatabase>;
 
@@ -61,6 +67,13 @@ pub fn for_each_source<F: Future>(
 ) -> impl Stream<Item = (String, F::Output)> {
     let run = move |name: String| operation(name.clone(), catalog.source(&name)).map(|output| (name, output));
     stream::iter(names).map(run).buffer_unordered(catalog.max_connections())
+}
+
+/// Identifies a database, whatever the address or path through which it was reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    File { device: u64, inode: u64 },
+    Server { server: String, database: String },
 }
 
 /// What `outbox check` reports about a usable source.
@@ -87,6 +100,9 @@ pub async fn inspect(name: &str, source: &mut dyn SourceDatabase) -> Result<Insp
 #[async_trait]
 pub trait SourceDatabase: Source {
     async fn schema_state(&mut self) -> Result<SchemaState, SourceError>;
+
+    /// Returns [`SourceError::Absent`] unless the database has `outbox_tasks`. Any privilege on that table is enough.
+    async fn locate(&mut self) -> Result<Location, SourceError>;
 
     /// Applies the pending migrations, and returns their versions.
     async fn migrate(&mut self) -> Result<Vec<i64>, SourceError>;

@@ -15,6 +15,7 @@ mod database;
 #[cfg(feature = "mysql")]
 mod mysql;
 pub mod names;
+mod presence;
 mod protocol;
 mod reader;
 mod readers;
@@ -26,10 +27,13 @@ mod sqlite;
 #[cfg(test)]
 mod test_support;
 mod used_tenant;
+pub mod writers;
 
 pub use database::{
-    Catalog, Inspection, SourceDatabase, UrlReader, for_each_source, inspect, is_mysql_url, is_sqlite_url,
+    Catalog, Inspection, Location, SourceDatabase, UrlReader, for_each_source, inspect, is_mysql_url,
+    is_sqlite_url,
 };
+pub use presence::{OtherStore, Presence};
 pub use readers::Readers;
 pub use source::{Source, SourceError};
 

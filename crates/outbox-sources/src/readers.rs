@@ -10,14 +10,15 @@ use futures_util::StreamExt;
 use futures_util::future::{abortable, join_all};
 use futures_util::stream::FuturesUnordered;
 use outbox_runtime::status::SourceStatus;
-use outbox_store::LogLimit;
 use outbox_store::sources::SourceStore;
+use outbox_store::{LogLimit, Store};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::database::Catalog;
 use crate::names::NO_TENANT;
+use crate::presence::Presence;
 use crate::protocol::{MAX_ROWS, Protocol, lease};
 use crate::reader::{DISCOVERY_INTERVAL, ONCE_RETRY_INTERVAL, ONCE_TIMEOUT, Reader, before, gave_up};
 use crate::scheduler::{Activity, Scheduler};
@@ -55,6 +56,11 @@ impl<'s> Readers<'s> {
         let scheduler = Arc::new(Scheduler::new(catalog.max_connections()));
         let (readers, copied, failure_log) = Default::default();
         Self { catalog, store, process, poll_interval, scheduler, status, readers, copied, failure_log }
+    }
+
+    /// Returns this process's watch for other stores. `catalog` must be another instance for the same URL.
+    pub fn presence(&self, catalog: Box<dyn Catalog>, store: &'s dyn Store) -> Presence<'s> {
+        Presence::new(catalog, store, self.process.clone(), Arc::clone(&self.status))
     }
 
     /// Copies rows until the future is dropped. It retries after any error.

@@ -21,8 +21,9 @@ pub fn collect(
     for url in urls {
         add_url(&mut secrets, url);
     }
-    // A framework's command passes the settings of its sinks in this variable, which is not meant for other programs.
+    // A framework's command passes the settings of its sinks and databases in these variables, which are not meant for other programs.
     secrets.hide_variable("OUTBOX_CLIENT_CONFIG".into());
+    secrets.hide_variable("_OUTBOX_WRITERS".into());
     for (variable, value) in environment {
         let (name, value) = (variable.to_string_lossy(), value.to_string_lossy());
         if !name.starts_with("OUTBOX_") && name != "PGPASSWORD" {

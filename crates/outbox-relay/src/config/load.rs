@@ -10,6 +10,7 @@ use super::format::FileConfig;
 use super::layers::{self, Layer, Origin};
 use super::misplaced_database::UnusedVariable;
 use super::secrets::read_secret_files;
+use super::source::{Writers, writers_in};
 use super::{read, spelling, underscores};
 
 /// A parsed configuration that has not been validated yet, with the origin of each value.
@@ -25,6 +26,7 @@ pub(crate) struct LoadedConfig {
     pub(super) secret_files: BTreeMap<String, PathBuf>,
     pub(super) sinks: Sinks,
     pub(super) unused_url_variable: Option<UnusedVariable>,
+    pub(super) writers: Option<Writers>,
 }
 
 /// Whether the `[sinks]` table is part of a [`LoadedConfig`].
@@ -56,21 +58,17 @@ impl LoadedConfig {
     }
 
     /// Reads the configuration of `outbox engine`, which comes only from its client.
-    pub(crate) fn from_client(dict: Dict) -> Result<Self, ConfigError> {
+    pub(crate) fn from_client(dict: Dict, writers: Writers) -> Result<Self, ConfigError> {
         let mut layer = Layer { origin: Origin::Client, dict };
         let [http, workers] = ["http", "workers"].map(|table| [table, "listen"].map(str::to_owned));
         if layer.get(&http).is_none() {
             layer.put(&http, "off".into());
         }
         layer.put(&workers, "127.0.0.1:0".into());
-        let loaded = Self::parse(vec![layer], Vec::new())?;
+        let loaded = Self { writers: Some(writers), ..Self::parse(vec![layer], Vec::new())? };
         let mut problems = Vec::new();
         if !loaded.is_set(&["store", "url"].map(str::to_owned)) {
             problems.push("store.url is missing: pass the database's URL to the worker".to_owned());
-        }
-        if loaded.config.source.is_some() {
-            let problem = "source: a worker's engine cannot read a source: start `outbox run` with [source] beside the worker";
-            problems.push(problem.to_owned());
         }
         for (name, sink) in &loaded.config.sinks {
             if sink
@@ -105,6 +103,7 @@ impl LoadedConfig {
             environment.iter().filter_map(|(name, value)| underscores::misspelt_setting(name, value)),
         );
         let unused_url_variable = UnusedVariable::find(&environment);
+        let writers = writers_in(&environment)?;
         let variables = layers::from_environment(environment.into_iter());
         found.push(found.iter().fold(variables, Layer::with_names_from));
         match layers::from_flags(sets) {
@@ -121,7 +120,7 @@ impl LoadedConfig {
                 layer.dict.remove("sinks");
             }
         }
-        Ok(Self { file, sinks, unused_url_variable, ..Self::parse(found, problems)? })
+        Ok(Self { file, sinks, unused_url_variable, writers, ..Self::parse(found, problems)? })
     }
 
     /// Parses the layers. `problems` are those that reading the layers has caused.
@@ -144,6 +143,7 @@ impl LoadedConfig {
             secret_files,
             sinks: Sinks::Loaded,
             unused_url_variable: None,
+            writers: None,
         };
         loaded.apply_dependent_defaults();
         Ok(loaded)

@@ -33,4 +33,4 @@ pub(crate) use error::ConfigError;
 pub(crate) use layers::CLIENT_VARIABLE;
 pub(crate) use outbox_runtime::settings::host_and_pid;
 pub(crate) use resolve::{ResolvedConfig, ResolvedStore};
-pub(crate) use source::ResolvedSource;
+pub(crate) use source::{ResolvedSource, Writers};

@@ -1,12 +1,14 @@
 //! Validates the `[source]` table, which names the outbox tables in the application's MySQL, MariaDB or SQLite databases.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::secret::SecretUrl;
-use outbox_sources::{Catalog, SourceError, UrlReader};
+use outbox_sources::{Catalog, SourceError, UrlReader, writers};
 
 use super::format::SourceOptions;
 use super::secrets;
@@ -17,10 +19,24 @@ const POLL_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(1)..=Dura
 /// The error for a MySQL URL in `store.url`.
 pub(super) const NOT_A_STORE: &str = r#"MySQL and MariaDB cannot be the store. Make that database the source, and add a store on a persistent disk: write `[source]` with `url = "mysql://USER:PASSWORD@HOST/DATABASE"`, and `[store]` with `url = "sqlite://outbox.db"`"#;
 
+/// The URLs of the databases to which a client's application enqueues, by the names that it has for them.
+pub(crate) type Writers = BTreeMap<String, SecretUrl>;
+
+/// The variable in which a framework's command passes the [`Writers`] as JSON.
+const WRITERS_VARIABLE: &str = "_OUTBOX_WRITERS";
+
+pub(super) fn writers_in(variables: &[(String, String)]) -> Result<Option<Writers>, String> {
+    let json = variables.iter().find(|(name, _)| name == WRITERS_VARIABLE);
+    let writers = json.map(|(_, json)| serde_json::from_str(json)).transpose();
+    writers.map_err(|_| format!("{WRITERS_VARIABLE} is not a JSON object of URLs: unset it"))
+}
+
 /// A validated `[source]` table.
 pub(crate) struct ResolvedSource {
     pub(crate) url: SecretUrl,
     pub(crate) poll_interval: Duration,
+    /// It is set if a client has started this process, which then manages the store.
+    pub(crate) writers: Option<Writers>,
     store_url: SecretUrl,
 }
 
@@ -30,6 +46,7 @@ impl SourceOptions {
         &self,
         origin: &str,
         store_url: &SecretUrl,
+        writers: Option<Writers>,
     ) -> Result<(ResolvedSource, Vec<String>), String> {
         let url = self.url.clone().ok_or(
             "source.url is missing: set it to the URL of a MySQL or SQLite database, or remove [source]",
@@ -40,7 +57,8 @@ impl SourceOptions {
             return Err(format!("source.poll_interval is {interval}: it must be from {min} to {max}"));
         }
         let about_url = |text: String| format!("source.url ({origin}): {text}");
-        let source = ResolvedSource { url, poll_interval: self.poll_interval, store_url: store_url.clone() };
+        let source =
+            ResolvedSource { url, poll_interval: self.poll_interval, writers, store_url: store_url.clone() };
         let warnings = source.open().map_err(|error| about_url(error.to_string()))?.warnings();
         Ok((source, warnings.into_iter().map(about_url).collect()))
     }
@@ -66,8 +84,29 @@ impl ResolvedSource {
         result
     }
 
+    /// Fails if the application enqueues to a database that the source does not include.
+    pub(crate) async fn require_writers_included(&self, catalog: &dyn Catalog) -> Result<(), String> {
+        let open = |(label, url): (&'_ String, &SecretUrl)| {
+            outbox_sources::open(url.expose(), None, self.store_url.expose())
+                .map_err(|error| format!("cannot compare the database {label:?} with source.url: {error}"))
+        };
+        let writers = self.writers.iter().flatten().map(|writer| Ok((writer.0.as_str(), open(writer)?)));
+        let uncovered = writers::uncovered(catalog, writers.collect::<Result<Vec<_>, String>>()?).await;
+        let Some(first) = uncovered.first() else { return Ok(()) };
+        let others = match uncovered.len() - 1 {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        Err(format!(
+            "the database {first:?}{others} has the table outbox_tasks, but the source {} does not include it, so its events and \
+             jobs would never be read. Set source.url to that database, or to a pattern that matches it on its server. If the \
+             application does not enqueue there, drop that table and outbox_reader",
+            self.url
+        ))
+    }
+
     /// Adds the URL to an error.
-    pub(crate) fn error(&self, error: &SourceError) -> anyhow::Error {
+    pub(crate) fn error(&self, error: &impl Display) -> anyhow::Error {
         anyhow::anyhow!("cannot use the source {}: {error}", self.url)
     }
 }

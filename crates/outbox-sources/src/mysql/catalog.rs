@@ -11,7 +11,7 @@ use super::connection::{ErrorKind, fill};
 use super::pool::Pool;
 use super::url::SourceUrl;
 use super::{MySqlSource, schema};
-use crate::database::{Catalog, SourceDatabase, UrlReader};
+use crate::database::{Catalog, Location, SourceDatabase, UrlReader};
 use crate::names::Pattern;
 use crate::row::Row;
 use crate::source::SourceError;
@@ -92,6 +92,21 @@ impl Catalog for MySqlCatalog {
         }
         let user = &url.user;
         Err(format!("the relay cannot see databases on which it has no privilege: run `GRANT SHOW DATABASES ON *.* TO {user}`").into())
+    }
+
+    async fn includes(&self, location: &Location) -> Result<bool, SourceError> {
+        let Location::Server { database, .. } = location else { return Ok(false) };
+        if self.pool.url().pattern.as_ref().is_some_and(|pattern| !pattern.matches(database)) {
+            return Ok(false);
+        }
+        match self.source(database).locate().await {
+            Err(SourceError::Absent(_)) => Ok(false),
+            own => Ok(own? == *location),
+        }
+    }
+
+    fn allows_idle_writes(&self) -> bool {
+        true
     }
 
     fn source(&self, name: &str) -> Box<dyn SourceDatabase> {

@@ -23,9 +23,9 @@ use sqlx::mysql::MySqlRow;
 pub(crate) use self::catalog::MySqlCatalog;
 use self::connection::{Values, fill, identifier};
 use self::pool::{Pool, PooledConnection};
-use crate::database::{Inspection, SourceDatabase};
+use crate::database::{Inspection, Location, SourceDatabase};
 use crate::row::{MAX_INLINE_BYTES, Row};
-use crate::schema::{VERSION, not_migrated};
+use crate::schema::{VERSION, absent, not_migrated};
 use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
 
 struct MySqlSource {
@@ -211,6 +211,12 @@ impl Source for MySqlSource {
 impl SourceDatabase for MySqlSource {
     async fn schema_state(&mut self) -> Result<SchemaState, SourceError> {
         schema::state(&mut *self.connect().await?).await
+    }
+
+    async fn locate(&mut self) -> Result<Location, SourceError> {
+        let row =
+            self.connect().await?.query(include_str!("sql/locate.sql")).await?.pop().ok_or_else(absent)?;
+        Ok(Location::Server { server: row.text("server")?, database: row.text("name")? })
     }
 
     async fn migrate(&mut self) -> Result<Vec<i64>, SourceError> {

@@ -11,18 +11,28 @@ use super::{Interruption, Protocol, Session, agrees, new_token};
 use crate::schema::not_migrated;
 use crate::source::{Extent, INITIAL_TOKEN, ReaderRow, SourceError};
 
-const LEASE_DURATION: Duration = Duration::from_secs(15);
-const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const LEASE_DURATION: Duration = Duration::from_secs(15);
+pub(crate) const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps the holder within its column, even with the longest name of a tenant.
 const MAX_PROCESS_NAME_BYTES: usize = 180;
 
 /// Returns the start of a holder, which differs between processes of the same name.
 pub(crate) fn unique_process(name: &str) -> String {
-    format!("{}#{:08x}", &name[..name.floor_char_boundary(MAX_PROCESS_NAME_BYTES)], rand::random::<u32>())
+    format!("{}#{:08x}", shortened(name), rand::random::<u32>())
 }
 
-pub(super) fn holder(process: &str, name: &str) -> String {
+/// Returns a process's name as it appears in a holder.
+pub(crate) fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(MAX_PROCESS_NAME_BYTES)]
+}
+
+/// Returns that name from a holder, or from its start.
+pub(crate) fn process_name(holder: &str) -> &str {
+    holder.rsplit_once('#').map_or(holder, |(name, _)| name)
+}
+
+pub(crate) fn holder(process: &str, name: &str) -> String {
     format!("{process}/{name}")
 }
 
@@ -192,7 +202,8 @@ mod tests {
     #[test]
     fn a_holder_keeps_its_name_whatever_the_process_is_called() {
         for process in ["relay", "pod/a#1/b", "", &"ü".repeat(200)] {
-            let process = unique_process(process);
+            let (name, process) = (shortened(process), unique_process(process));
+            assert_eq!([process_name(&process), process_name(&holder(&process, "acme"))], [name; 2]);
             assert_eq!(split(&process), (&*process, None));
             for name in ["", &"t".repeat(63)] {
                 let holder = holder(&process, name);

@@ -85,7 +85,7 @@ impl Session {
     }
 }
 
-fn agrees(store: SourceState, source_token: i64) -> bool {
+pub(crate) fn agrees(store: SourceState, source_token: i64) -> bool {
     source_token == store.token || source_token == store.seen
 }
 

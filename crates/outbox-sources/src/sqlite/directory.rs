@@ -10,7 +10,7 @@ use outbox_sqlite::file_of_url;
 
 use super::file::{FileId, unblock};
 use super::{SqliteSource, schema};
-use crate::database::{Catalog, SourceDatabase};
+use crate::database::{Catalog, Location, SourceDatabase};
 use crate::names::Pattern;
 use crate::source::SourceError;
 
@@ -48,6 +48,13 @@ impl Directory {
 
     fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
+    }
+
+    fn path_of(&self, name: &str) -> PathBuf {
+        match &self.pattern {
+            Some(pattern) => self.directory().join(format!("{name}{}", pattern.extension())),
+            None => self.path.clone(),
+        }
     }
 
     fn matches(&self, pattern: &Pattern) -> io::Result<Vec<String>> {
@@ -110,11 +117,18 @@ impl Catalog for Directory {
         Ok(())
     }
 
+    async fn includes(&self, location: &Location) -> Result<bool, SourceError> {
+        let names = self.names().await?;
+        let mut files = names.iter().filter_map(|name| FileId::at(&self.path_of(name)));
+        Ok(files.any(|file| Location::from(file) == *location))
+    }
+
+    fn allows_idle_writes(&self) -> bool {
+        false
+    }
+
     fn source(&self, name: &str) -> Box<dyn SourceDatabase> {
-        Box::new(SqliteSource::new(match &self.pattern {
-            Some(pattern) => self.directory().join(format!("{name}{}", pattern.extension())),
-            None => self.path.clone(),
-        }))
+        Box::new(SqliteSource::new(self.path_of(name)))
     }
 
     async fn close(&self) {}

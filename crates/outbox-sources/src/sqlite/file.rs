@@ -10,6 +10,7 @@ use std::time::Duration;
 use outbox_sqlite::{CHECKPOINT_PAGES, check_library};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
+use crate::database::Location;
 use crate::source::SourceError;
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,6 +31,12 @@ impl FileId {
 
     pub(super) fn at(path: &Path) -> Option<Self> {
         fs::metadata(path).ok().as_ref().map(Self::of)
+    }
+}
+
+impl From<FileId> for Location {
+    fn from(FileId { device, inode }: FileId) -> Self {
+        Self::File { device, inode }
     }
 }
 

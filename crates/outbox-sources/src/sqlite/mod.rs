@@ -16,12 +16,12 @@ use outbox_store::sources::RowKey;
 use rusqlite::{Connection, named_params, params};
 
 pub(crate) use self::directory::Directory;
-use self::file::{OpenFile, unblock, with_file};
+use self::file::{FileId, OpenFile, unblock, with_file};
 use self::fingerprint::Fingerprint;
 use self::row::query;
-use crate::database::{Inspection, SourceDatabase};
+use crate::database::{Inspection, Location, SourceDatabase};
 use crate::row::{MAX_INLINE_BYTES, Row};
-use crate::schema::not_migrated;
+use crate::schema::{absent, not_migrated};
 use crate::source::{Body, Contents, Extent, HeldRows, Source, SourceError, UnmarkedRows};
 
 /// Changing many large rows takes several transactions of this length, with pauses of the same length for the application's writes.
@@ -268,6 +268,11 @@ impl Source for SqliteSource {
 impl SourceDatabase for SqliteSource {
     async fn schema_state(&mut self) -> Result<SchemaState, SourceError> {
         self.open(|file| file.read(schema::state)).await
+    }
+
+    async fn locate(&mut self) -> Result<Location, SourceError> {
+        let has_table = self.open(|file| file.read(|file| schema::has_table(file, "outbox_tasks"))).await?;
+        FileId::at(&self.path).filter(|_| has_table).map(Location::from).ok_or_else(absent)
     }
 
     async fn migrate(&mut self) -> Result<Vec<i64>, SourceError> {

@@ -53,6 +53,6 @@ pub(crate) fn migrate(connection: &Connection) -> Result<Vec<i64>, SourceError> 
     Ok(vec![VERSION])
 }
 
-fn has_table(connection: &Connection, name: &str) -> Result<bool, SourceError> {
+pub(super) fn has_table(connection: &Connection, name: &str) -> Result<bool, SourceError> {
     Ok(connection.table_exists(Some("main"), name)?)
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::process::parent_id;
+use std::sync::Arc;
 use std::time::Duration;
 
 use figment::value::Dict;
@@ -18,7 +19,7 @@ use super::relay::{self, Owner};
 use crate::cli::shared::failure::Failure;
 use crate::cli::shared::{out, signals};
 use crate::config::load::LoadedConfig;
-use crate::config::{ConfigError, ResolvedConfig};
+use crate::config::{ConfigError, ResolvedConfig, Writers};
 use crate::pipeline::{DrainReport, Drains};
 
 const PROTOCOL: u64 = 1;
@@ -31,6 +32,8 @@ struct Request {
     token: String,
     application: Option<String>,
     config: Dict,
+    #[serde(default)]
+    writers: Writers,
     worker: Worker,
     /// The queues that only schedules use.
     schedule_queues: Option<Vec<String>>,
@@ -63,10 +66,10 @@ pub(crate) async fn engine() -> Result<(), Failure> {
 async fn serve() -> Result<(), Failure> {
     signals::ignore()?;
     let parent = parent_id();
-    let Request { token, application, config, worker, schedule_queues, once } = read_request()?;
+    let Request { token, application, config, writers, worker, schedule_queues, once } = read_request()?;
     let (drain_sender, requests) = watch::channel(None);
     let shutdown = watch_client(parent, drain_sender);
-    let mut loaded = LoadedConfig::from_client(config)?;
+    let mut loaded = LoadedConfig::from_client(config, writers)?;
     let mut settings = loaded.resolve()?;
     loaded.warnings.drain(..).for_each(out::warning);
     if settings.job_queues.is_empty() {
@@ -82,7 +85,7 @@ async fn serve() -> Result<(), Failure> {
     let console = loaded.config.console.settings().map_err(ConfigError::from)?;
     // The clients of 0.1.4 require `drains`.
     let on_ready = |address: SocketAddr| reply(json!({ "url": format!("http://{address}"), "drains": true }));
-    let drains = once.then_some(Drains { requests, on_drained });
+    let drains = once.then_some(Drains { requests, source_error: Arc::default(), on_drained });
     relay::run(settings, console, false, Some(Owner { token, client, shutdown, source, drains, on_ready }))
         .await
 }

@@ -84,8 +84,9 @@ pub(crate) async fn run(
     relay.waits_for_jobs = worker_api.is_some() && owner.is_none();
     relay.client_worker = owner.as_ref().map(|owner| owner.client.clone());
     relay.drains = owner.as_ref().and_then(|owner| owner.drains.clone());
-    let source_task = SourceTask::of(&settings);
-    if let Some(task) = &source_task {
+    let mut source_task = SourceTask::of(&settings);
+    if let Some(task) = &mut source_task {
+        relay.drains = relay.drains.map(|drains| task.copy_before(drains));
         relay.source = Some(Arc::clone(&task.status));
         relay.drain_gate = once.then(|| Arc::clone(&task.backlog_copied));
     }

@@ -10,8 +10,12 @@ use crate::config::ResolvedConfig;
 pub(crate) async fn findings(settings: &ResolvedConfig) -> Vec<Finding> {
     let Some(source) = &settings.source else { return Vec::new() };
     let (what, mut of_tenants) = (format!("source {}", source.url), Vec::new());
-    let inspected =
-        source.with_databases(async |catalog, names| inspect_all(catalog, names, &mut of_tenants).await);
+    let inspected = source.with_databases(async |catalog, names| {
+        let inspection = inspect_all(catalog, names, &mut of_tenants).await;
+        let uncovered = source.require_writers_included(catalog).await.err();
+        of_tenants.extend(uncovered.map(|problem| Finding::failed("the application's databases", problem)));
+        inspection
+    });
     let (finding, warnings) = match inspected.await.flatten() {
         Ok(found) => (Finding::passed(what, format!("connected to {}", found.server)), found.warnings),
         Err(error) => (Finding::failed(what, error.to_string()), Vec::new()),

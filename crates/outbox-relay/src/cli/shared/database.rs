@@ -50,7 +50,12 @@ impl WaitLimit {
 /// Creates the store without contacting the server, so that the relay can start before the database is up. A
 /// SQLite file is opened immediately.
 pub(crate) async fn open_lazily(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
-    Ok(store(settings, false).await?)
+    Ok(store(settings, manages_store(settings)).await?)
+}
+
+/// A client's migrations reach only the application's databases. If those are sources, the process creates and migrates the store.
+fn manages_store(settings: &ResolvedConfig) -> bool {
+    settings.source.as_ref().is_some_and(|source| source.writers.is_some())
 }
 
 /// Opens an existing database and checks that it responds.
@@ -171,6 +176,10 @@ pub(crate) async fn wait_until_ready(
     });
     if failures > 0 && logs_progress && state.is_ok() {
         tracing::info!(store = %url, "connected to the database");
+    }
+    if manages_store(settings) && matches!(state, Ok(SchemaState::Missing | SchemaState::Behind { .. })) {
+        let migrated = shutdown.run_until_cancelled(store.migrate()).await.transpose();
+        return Ok(migrated.with_context(|| format!("cannot migrate the store {url}"))?.is_some());
     }
     require_usable(settings, state).map(|()| true)
 }

@@ -1,7 +1,7 @@
 //! Defines [`Relay`]. It is constructed in `builder.rs` and run in `supervisor.rs`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use outbox_runtime::jobs::policy::Declaration;
@@ -44,6 +44,8 @@ pub(crate) struct DrainReport {
 pub(crate) struct Drains {
     /// The number of the latest request.
     pub(crate) requests: watch::Receiver<Option<u64>>,
+    /// Set if the rows of the source could not be copied before a request.
+    pub(crate) source_error: Arc<OnceLock<String>>,
     /// Receives the number of a request and its result.
     pub(crate) on_drained: fn(u64, anyhow::Result<DrainReport>),
 }

@@ -260,7 +260,9 @@ impl Tasks {
             self.drain(relay).await?;
             let swept = self.sweep(relay).await;
             let report = std::mem::take(&mut self.report);
-            let result = swept.and(schedule_error.map_or(Ok(report), |error| Err(anyhow!("{error}"))));
+            let error =
+                schedule_error.map(ToString::to_string).or_else(|| drains.source_error.get().cloned());
+            let result = swept.and(error.map_or(Ok(report), |error| Err(anyhow!(error))));
             (drains.on_drained)(request, result);
             self.start_queues(relay, Mode::UntilDrain);
         }

@@ -98,7 +98,7 @@ fn a_failed_start_is_reported_as_one_line_without_secrets() {
         ("/config/store", json!({}), "store.url is missing"),
         ("/config/store/url", json!("sqlite://empty.db"), "has no outbox tables"),
         ("/config/store/url", json!("oracle://app:hunter2@db"), "unknown scheme"),
-        ("/config", json!({"source": {"url": "mysql://app:hunter2@db/shop"}}), "cannot read a source"),
+        ("/config", json!({"source": {"url": "mysql://app:hunter2@db/shop"}}), "store.url is missing"),
         ("/config/workers", json!({"queus": []}), "did you mean"),
         ("/config/workers", json!({}), "no job queue"),
         ("/config", json!({"sinks": {"out": {"type": "stdout"}}}), "no standard output"),
