@@ -391,16 +391,17 @@ install_node_orms() {
 install_node_libraries() {
   local orms=$OUTBOX_TEST_WRITERS/orm/node sources=clients/typescript/tests/libraries wanted
   local home=$orms/libraries
-  wanted=$(cat "$sources/"{package.json,schema.prisma})
+  wanted=$(cat "$sources/"{package.json,*.prisma})
   [ "$wanted" != "$(cat "$home/complete" 2>/dev/null)" ] || return 0
   say "fetching what $sources/package.json names"
   rm -rf "$home"
   mkdir -p "$home"
-  cp "$sources/"{package.json,schema.prisma} "$home"
+  cp "$sources/"{package.json,*.prisma} "$home"
   npm install --prefix "$home" --no-audit --no-fund --no-package-lock --ignore-scripts --loglevel error
   # Prisma's adapter depends on better-sqlite3 12, which has no binary in its package. Without it, Node finds that of the ORMs.
   rm -r "$home/node_modules/better-sqlite3"
   generate_prisma_client "$home" >/dev/null
+  generate_prisma_client "$home" --schema mysql.prisma >/dev/null
   # Sequelize needs sqlite3. Linking it to the system's SQLite avoids most of its compile time.
   use_installed_node_headers
   (cd "$home/node_modules/sqlite3" && CXXFLAGS='-O0 -g0' ../.bin/node-gyp rebuild --sqlite=/usr) >"$home/build.log" 2>&1 ||
@@ -419,7 +420,7 @@ use_installed_node_headers() {
 # Given an engine, Prisma does not fetch its own, which comes from outside the registry and is not needed for this.
 generate_prisma_client() {
   (cd "$1" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) \
-    "$OUTBOX_TEST_WRITERS/orm/node/node_modules/.bin/prisma" generate)
+    "$OUTBOX_TEST_WRITERS/orm/node/node_modules/.bin/prisma" generate "${@:2}")
 }
 
 # SQLite is linked where its headers are, for compiling it takes longer than all the rest.
