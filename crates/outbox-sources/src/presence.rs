@@ -1,13 +1,13 @@
 //! Finds out whether another store is reading the source, and shows other stores that this one is.
 //!
 //! Two stores would both fire the schedules, and each would miss the other's jobs. A token that does not agree proves nothing,
-//! because its store may be lost. The proof of a living store is that one of its processes renews a lease.
+//! because its store may be lost. The proof of a living store is that one of its processes takes or renews a lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use outbox_runtime::status::SourceStatus;
 use outbox_store::Store;
 use tokio::time::{sleep, timeout};
@@ -43,8 +43,8 @@ pub struct Presence<'s> {
     /// The same as that of the process's readers, so that they share the lease.
     process: String,
     status: Arc<SourceStatus>,
-    /// The unexpired leases of other stores, by the source's name.
-    foreign_leases: BTreeMap<String, ReaderRow>,
+    /// The end of each source's lease when it was last read.
+    lease_ends: BTreeMap<String, i64>,
     /// The first source that this store has read. Its lease is kept even while it has no rows.
     anchor: Option<String>,
 }
@@ -56,16 +56,16 @@ impl<'s> Presence<'s> {
         process: String,
         status: Arc<SourceStatus>,
     ) -> Self {
-        Self { catalog, store, process, status, foreign_leases: BTreeMap::new(), anchor: None }
+        Self { catalog, store, process, status, lease_ends: BTreeMap::new(), anchor: None }
     }
 
     /// Fails if another store is reading the source. It waits for the end of any lease that a dead store has left.
     pub async fn check(&mut self) -> Result<(), OtherStore> {
         let names = timeout(SEARCH_TIMEOUT, self.catalog.names()).await;
-        self.search(names.ok().and_then(Result::ok).unwrap_or_default()).await?;
-        while !self.foreign_leases.is_empty() {
+        let mut foreign = self.search(names.ok().and_then(Result::ok).unwrap_or_default()).await?;
+        while !foreign.is_empty() {
             sleep(WATCH_INTERVAL).await;
-            self.search(self.foreign_leases.keys().cloned().collect()).await?;
+            foreign = self.search(foreign).await?;
         }
         Ok(())
     }
@@ -105,36 +105,37 @@ impl<'s> Presence<'s> {
         self.catalog.close().await;
     }
 
-    /// Replaces `foreign_leases` with those of the named sources, and fails if one has been renewed.
-    async fn search(&mut self, names: Vec<String>) -> Result<(), OtherStore> {
-        let leases = futures_util::stream::iter(names).filter_map(async |name| {
-            let lease = self.foreign_lease(&name).await.ok()??;
-            Some((name, lease))
+    /// Returns those of the named sources whose lease belongs to another store. Fails if such a lease has changed since it was last read.
+    async fn search(&mut self, names: Vec<String>) -> Result<Vec<String>, OtherStore> {
+        let leases = stream::iter(names).filter_map(async |name| {
+            let reader = self.catalog.source(&name).extent().await.ok()?.reader?;
+            let process = self.foreign_process(&name, &reader).await.ok()?;
+            Some((name, reader.lease_until, process))
         });
-        let leases: BTreeMap<_, _> = leases.take_until(sleep(SEARCH_TIMEOUT)).collect().await;
-        let earlier = std::mem::replace(&mut self.foreign_leases, leases);
-        for (name, lease) in &self.foreign_leases {
-            if earlier.get(name).is_some_and(|earlier| earlier.lease_until != lease.lease_until) {
-                let holder = lease.holder.as_deref().unwrap_or_default();
-                return Err(OtherStore { process: lease::process_name(holder).to_owned() });
+        let leases: Vec<_> = leases.take_until(sleep(SEARCH_TIMEOUT)).collect().await;
+        let mut foreign = Vec::new();
+        for (name, end, process) in leases {
+            let has_changed = self.lease_ends.insert(name.clone(), end).is_some_and(|earlier| earlier != end);
+            match process {
+                Some(process) if has_changed => return Err(OtherStore { process }),
+                Some(_) => foreign.push(name),
+                None => {}
             }
         }
-        Ok(())
+        Ok(foreign)
     }
 
-    /// Returns the source's lease if it is unexpired, and neither its token nor its holder belongs to this store.
-    async fn foreign_lease(&self, name: &str) -> Result<Option<ReaderRow>, SourceError> {
-        let reader = self.catalog.source(name).extent().await?.reader;
-        let Some(reader) = reader.filter(|reader| reader.is_leased) else { return Ok(None) };
-        let Some(holder) = reader.holder.as_deref() else { return Ok(None) };
-        if holder == lease::holder(&self.process, name) || self.has_read(name, &reader).await? {
+    /// Returns the process that has the lease, if neither it nor the source's token belongs to this store.
+    async fn foreign_process(&self, name: &str, reader: &ReaderRow) -> Result<Option<String>, SourceError> {
+        let Some(holder) = reader.holder.as_deref().filter(|_| reader.is_leased) else { return Ok(None) };
+        if holder == lease::holder(&self.process, name) || self.has_read(name, reader).await? {
             return Ok(None);
         }
         // This store's own processes also have a token that does not agree, during a reset or between two reads.
         let (process, own) = (lease::process_name(holder), lease::process_name(&self.process));
         let relays = self.store.admin().relays().await?;
         let is_peer = process != own && relays.iter().any(|peer| lease::shortened(&peer.relay) == process);
-        Ok((!is_peer).then_some(reader))
+        Ok((!is_peer).then(|| process.to_owned()))
     }
 
     async fn has_read(&self, name: &str, reader: &ReaderRow) -> Result<bool, SourceError> {
