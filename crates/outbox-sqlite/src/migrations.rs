@@ -173,6 +173,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0027_holds.sql"),
     },
+    Migration {
+        version: 28,
+        name: "rescheduled_jobs",
+        breaking: false,
+        sql: include_str!("../migrations/0028_rescheduled_jobs.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

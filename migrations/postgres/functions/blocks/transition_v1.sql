@@ -27,6 +27,8 @@ begin
       available_at = case
         when (last_error is null or p_keep_backoff) and isfinite(available_at) and available_at > v_now then available_at
         when (select not ordered from {schema}.outbox_queues q where q.queue = coalesce(p_queue, t.queue)) then v_now
+        -- An urgent job without a key has no order to keep, and a parked row has no priority.
+        when aggregate_type = 'outbox-job' and priority > 0 then v_now
         -- A dead letter that blocks its key is retried alone, like any other blocking event.
         when last_error is not null and (select hold_after = t.seq and not released from {schema}.outbox_blocked_keys b
           where b.queue = coalesce(p_queue, t.queue) and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id

@@ -11,7 +11,9 @@ begin
   if tg_op = 'TRUNCATE' then
     delete from {schema}.outbox_ages where true; -- The extension safeupdate requires a condition.
     return null;
-  elsif tg_op = 'DELETE' or new.status in ('PUBLISHED', 'FAILED') or old.settled_at is not null or new.queue <> old.queue then
+  elsif tg_op = 'DELETE' or new.status in ('PUBLISHED', 'FAILED') or new.queue <> old.queue
+      -- A PENDING row with a settled_at is being rescheduled.
+      or coalesce(old.settled_at, new.settled_at) is not null then
     delete from {schema}.outbox_ages where seq = old.seq;
     return null;
   end if;
