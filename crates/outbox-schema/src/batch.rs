@@ -32,6 +32,11 @@ impl Table {
         Ok(Self { schema: Some(schema.to_owned()) })
     }
 
+    #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
+    pub(crate) fn schema(&self) -> Option<&str> {
+        self.schema.as_deref()
+    }
+
     /// Replaces `{table}` in `sql` with this table's name, and `{qualifier}` with the prefix of its schema's other objects.
     pub(crate) fn render(&self, sql: &str) -> String {
         self.render_with_quote(sql, "\"")

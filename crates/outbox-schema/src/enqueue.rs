@@ -1,8 +1,9 @@
-//! The public API for enqueueing events through sqlx.
+//! The public API for enqueueing events and changing jobs through sqlx.
 
 use uuid::Uuid;
 
 use crate::batch::{self, Table};
+use crate::change::{Change, RunAt};
 use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// A sqlx transaction, connection or pooled connection that can enqueue events.
@@ -149,6 +150,31 @@ impl Outbox {
         };
         Ok(id_with_offset(queue, key, offset))
     }
+
+    /// Cancels a waiting job of this outbox. See [`cancel_job`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`cancel_job`].
+    pub async fn cancel_job<C: Connection + ?Sized>(
+        &self,
+        connection: &mut C,
+        id: Uuid,
+    ) -> Result<bool, EnqueueError> {
+        change_job(connection.engine(), &self.table, id, Change::Cancel).await
+    }
+
+    /// Changes when a waiting job of this outbox runs. See [`reschedule_job`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`reschedule_job`].
+    pub async fn reschedule_job<C: Connection + ?Sized>(
+        &self,
+        connection: &mut C,
+        id: Uuid,
+        run_at: impl Into<RunAt>,
+    ) -> Result<bool, EnqueueError> {
+        change_job(connection.engine(), &self.table, id, Change::Reschedule(run_at.into())).await
+    }
 }
 
 /// Inserts one event into the outbox as part of the caller's transaction.
@@ -202,6 +228,57 @@ pub async fn id_for_key<C: Connection + ?Sized>(
     key: &str,
 ) -> Result<Uuid, EnqueueError> {
     Outbox::default().id_for_key(connection, queue, key).await
+}
+
+/// Cancels a waiting job as part of the caller's transaction. Later jobs with its ordering key continue.
+///
+/// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
+///
+/// The PostgreSQL role needs `SELECT (id, status)` and `UPDATE (status, receipt)` on `outbox_tasks`.
+///
+/// # Errors
+/// Returns [`EnqueueError::JobInSource`] on a source, and otherwise the database's error.
+pub async fn cancel_job<C: Connection + ?Sized>(connection: &mut C, id: Uuid) -> Result<bool, EnqueueError> {
+    Outbox::default().cancel_job(connection, id).await
+}
+
+/// Changes when a waiting job runs, as part of the caller's transaction. `run_at` is a `Duration` or a `SystemTime`.
+///
+/// With a future time, the job is delayed, so later jobs with its ordering key pass it. Otherwise it runs as soon as the
+/// earlier jobs with its key allow. A job that has failed before gets all its attempts again.
+///
+/// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
+///
+/// The PostgreSQL role needs `SELECT (id, status)` and `UPDATE (status, settled_at, available_at, last_error)` on `outbox_tasks`.
+///
+/// # Errors
+/// Returns the same errors as [`cancel_job`], and [`EnqueueError::TooLarge`] for a time beyond [`MAX_DELAY`](crate::MAX_DELAY).
+pub async fn reschedule_job<C: Connection + ?Sized>(
+    connection: &mut C,
+    id: Uuid,
+    run_at: impl Into<RunAt>,
+) -> Result<bool, EnqueueError> {
+    Outbox::default().reschedule_job(connection, id, run_at).await
+}
+
+#[cfg_attr(
+    not(any(feature = "postgres", feature = "_sqlite")),
+    expect(unused_variables, clippy::unused_async, reason = "MySQL refuses every change")
+)]
+async fn change_job(
+    engine: Engine<'_>,
+    table: &Table,
+    id: Uuid,
+    change: Change,
+) -> Result<bool, EnqueueError> {
+    match engine {
+        #[cfg(feature = "postgres")]
+        Engine::Postgres(connection) => crate::postgres::change_job(connection, table, id, change).await,
+        #[cfg(feature = "mysql")]
+        Engine::MySql(_) => Err(EnqueueError::JobInSource),
+        #[cfg(feature = "_sqlite")]
+        Engine::Sqlite(connection) => crate::sqlite::change_job(connection, table, id, change).await,
+    }
 }
 
 async fn replace_keys(

@@ -1,9 +1,9 @@
 //! The error type of this crate.
 
-/// An error from building or inserting an event.
+/// An error from building or inserting an event, or from changing a job.
 ///
-/// `TooLarge`, `Invalid`, `Serialize` and `NotJson` are returned before any SQL is sent, so the transaction remains
-/// usable. After any other error, roll it back. Your own statements' errors convert into this type too.
+/// `TooLarge`, `Invalid`, `Serialize` and `NotJson` are returned before any SQL is sent, and `JobInSource` before any
+/// write, so the transaction remains usable. After any other error, roll it back. Your own statements' errors convert into this type too.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnqueueError {
@@ -52,6 +52,13 @@ pub enum EnqueueError {
         /// The cause and its fix.
         reason: String,
     },
+    /// The job cannot be cancelled or rescheduled, because it was enqueued to MySQL, MariaDB or a SQLite source.
+    #[error(
+        "cannot cancel or reschedule the job: this database is a source, and its transaction cannot change the copy \
+         that the relay keeps in its store; enqueue a new job instead, and let the handler compare its payload with \
+         the current row, so that an outdated job does nothing"
+    )]
+    JobInSource,
     /// The database skipped some events of a batch, although none had an explicit id or an idempotency key.
     #[error(
         "only {inserted} of {expected} events were inserted, because the others conflict with rows in outbox_tasks; \

@@ -43,7 +43,8 @@
 //! # Background jobs
 //!
 //! A job is an event that a worker runs. Implement [`JobArgs`], build the event with [`NewEvent::job`], and
-//! enqueue it like any other event. The `outbox-worker` crate runs it.
+//! enqueue it like any other event. The `outbox-worker` crate runs it. While the job waits, `cancel_job` and
+//! `reschedule_job` change it in your transaction.
 //!
 //! # MySQL and MariaDB
 //!
@@ -53,6 +54,7 @@
 //! * The result is never [`Enqueued::Duplicate`]. The relay drops a repeated id when it copies the row.
 //! * An event with an idempotency key also needs `SELECT (id_offset)` on `outbox_reader`, if that column exists.
 //! * A failed insert does not abort the transaction. Roll it back, or your data commits without its event.
+//! * `cancel_job` and `reschedule_job` return [`EnqueueError::JobInSource`].
 //! * A delay is rounded up to whole seconds.
 //! * An event must fit the server's `max_allowed_packet`, which is 16 MiB by default on MariaDB.
 //! * The table does not distinguish JSON from bytes. [Bytes](NewEvent::bytes) that are valid JSON keep their content type,
@@ -84,6 +86,11 @@
     expect(dead_code, reason = "only the drivers for PostgreSQL and SQLite use all of it")
 )]
 mod batch;
+#[cfg_attr(
+    not(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite")),
+    expect(dead_code, reason = "only the drivers for PostgreSQL and SQLite change jobs")
+)]
+mod change;
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 mod columns;
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
@@ -112,8 +119,9 @@ mod trace;
 #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
 mod values;
 
+pub use change::RunAt;
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "_sqlite"))]
-pub use enqueue::{Connection, Outbox, enqueue, enqueue_all, id_for_key};
+pub use enqueue::{Connection, Outbox, cancel_job, enqueue, enqueue_all, id_for_key, reschedule_job};
 pub use enqueued::Enqueued;
 pub use error::EnqueueError;
 pub use event::NewEvent;

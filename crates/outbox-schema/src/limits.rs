@@ -63,13 +63,18 @@ fn check(event: &NewEvent) -> Result<(), EnqueueError> {
     for (name, value) in &event.headers {
         check_header(name, value)?;
     }
-    if let Some(delay) = event.delay.filter(|delay| *delay > MAX_DELAY) {
-        return Err(too_large("delay", delay.as_secs(), MAX_DELAY.as_secs(), "seconds"));
-    }
+    check_delay(event.delay.unwrap_or_default())?;
     if let Some(retries) = event.max_retries.filter(|retries| *retries > MAX_RETRIES) {
         return Err(too_large("max_retries", retries.into(), MAX_RETRIES.into(), "retries"));
     }
     check_payload(&event.payload)
+}
+
+pub(crate) fn check_delay(delay: Duration) -> Result<(), EnqueueError> {
+    if delay > MAX_DELAY {
+        return Err(too_large("delay", delay.as_secs(), MAX_DELAY.as_secs(), "seconds"));
+    }
+    Ok(())
 }
 
 fn check_unique_key(event: &NewEvent) -> Result<(), EnqueueError> {

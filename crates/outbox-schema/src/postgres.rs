@@ -1,12 +1,14 @@
-//! Inserts events into PostgreSQL through sqlx.
+//! Inserts events and changes jobs on PostgreSQL through sqlx.
 
 use std::collections::HashSet;
 
 use sqlx::postgres::PgArguments;
+use sqlx::query::Query;
 use sqlx::{Arguments, AssertSqlSafe, Encode, PgConnection, Postgres, Type};
 use uuid::Uuid;
 
 use crate::batch::{self, Table};
+use crate::change::Change;
 use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, SELECT_SAMPLE_ID};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
@@ -52,6 +54,17 @@ pub(crate) async fn insert_key(
 pub(crate) async fn offset(connection: &mut PgConnection, table: &Table) -> Result<i64, EnqueueError> {
     let query = sqlx::query_scalar(AssertSqlSafe(table.render(SELECT_SAMPLE_ID)));
     query.fetch_one(connection).await.map(columns::offset).map_err(key_error)
+}
+
+pub(crate) async fn change_job(
+    connection: &mut PgConnection,
+    table: &Table,
+    id: Uuid,
+    change: Change,
+) -> Result<bool, EnqueueError> {
+    let update = change.on_postgres()?;
+    let query = sqlx::query(AssertSqlSafe(table.render(update.sql))).bind(id);
+    Ok(update.times.into_iter().fold(query, Query::bind).execute(connection).await?.rows_affected() == 1)
 }
 
 fn key_error(error: sqlx::Error) -> EnqueueError {

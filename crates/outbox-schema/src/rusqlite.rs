@@ -34,7 +34,8 @@ use rusqlite::{Connection, Statement};
 use uuid::Uuid;
 
 use crate::batch::{self, Table};
-use crate::values::{self, LOCK, SELECT_OFFSET, Value};
+use crate::change::{Change, RunAt};
+use crate::values::{self, IS_SOURCE, LOCK, SELECT_OFFSET, Value};
 use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
 /// A handle for enqueueing into an outbox in an attached database.
@@ -102,6 +103,27 @@ impl Outbox {
     pub fn id_for_key(&self, connection: &Connection, queue: &str, key: &str) -> Result<Uuid, EnqueueError> {
         Ok(id_with_offset(queue, key, offset(connection, &self.table)?))
     }
+
+    /// Cancels a waiting job of this outbox. See [`cancel_job`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`cancel_job`].
+    pub fn cancel_job(&self, connection: &Connection, id: Uuid) -> Result<bool, EnqueueError> {
+        change_job(connection, &self.table, id, Change::Cancel)
+    }
+
+    /// Changes when a waiting job of this outbox runs. See [`reschedule_job`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`reschedule_job`].
+    pub fn reschedule_job(
+        &self,
+        connection: &Connection,
+        id: Uuid,
+        run_at: impl Into<RunAt>,
+    ) -> Result<bool, EnqueueError> {
+        change_job(connection, &self.table, id, Change::Reschedule(run_at.into()))
+    }
 }
 
 /// Inserts one event into the outbox as part of the caller's transaction. Outside a transaction, the event
@@ -136,6 +158,52 @@ pub fn enqueue_all(
 /// Returns the database's error.
 pub fn id_for_key(connection: &Connection, queue: &str, key: &str) -> Result<Uuid, EnqueueError> {
     Outbox::default().id_for_key(connection, queue, key)
+}
+
+/// Cancels a waiting job as part of the caller's transaction. Later jobs with its ordering key continue.
+///
+/// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
+///
+/// # Errors
+/// Returns [`EnqueueError::JobInSource`] on a source, and otherwise the database's error.
+pub fn cancel_job(connection: &Connection, id: Uuid) -> Result<bool, EnqueueError> {
+    Outbox::default().cancel_job(connection, id)
+}
+
+/// Changes when a waiting job runs, as part of the caller's transaction. `run_at` is a `Duration` or a `SystemTime`.
+///
+/// With a future time, the job is delayed, so later jobs with its ordering key pass it. Otherwise it runs as soon as the
+/// earlier jobs with its key allow. A job that has failed before gets all its attempts again.
+///
+/// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
+///
+/// # Errors
+/// Returns the same errors as [`cancel_job`], and [`EnqueueError::TooLarge`] for a time beyond [`MAX_DELAY`](crate::MAX_DELAY).
+pub fn reschedule_job(
+    connection: &Connection,
+    id: Uuid,
+    run_at: impl Into<RunAt>,
+) -> Result<bool, EnqueueError> {
+    Outbox::default().reschedule_job(connection, id, run_at)
+}
+
+fn change_job(
+    connection: &Connection,
+    table: &Table,
+    id: Uuid,
+    change: Change,
+) -> Result<bool, EnqueueError> {
+    let update = change.on_sqlite()?;
+    let is_source = || connection.query_row(IS_SOURCE, [table.schema()], |row| row.get(0)).unwrap_or(false);
+    let mut statement = match connection.prepare_cached(&table.render(update.sql)) {
+        Err(_) if is_source() => return Err(EnqueueError::JobInSource),
+        statement => statement?,
+    };
+    statement.raw_bind_parameter(1, id.to_string())?;
+    for (position, time) in (2..).zip(update.times) {
+        statement.raw_bind_parameter(position, time)?;
+    }
+    Ok(statement.raw_execute()? == 1)
 }
 
 fn offset(connection: &Connection, table: &Table) -> rusqlite::Result<i64> {

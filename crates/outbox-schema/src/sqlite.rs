@@ -1,13 +1,15 @@
-//! Inserts events into SQLite through sqlx.
+//! Inserts events and changes jobs on SQLite through sqlx.
 
 use std::collections::HashSet;
 
+use sqlx::query::Query;
 use sqlx::sqlite::SqliteArguments;
 use sqlx::{Arguments, AssertSqlSafe, SqliteConnection};
 use uuid::Uuid;
 
 use crate::batch::Table;
-use crate::values::{self, LOCK, SELECT_OFFSET, Value};
+use crate::change::Change;
+use crate::values::{self, IS_SOURCE, LOCK, SELECT_OFFSET, Value};
 use crate::{EnqueueError, NewEvent};
 
 /// Inserts the events and returns the number of new rows.
@@ -48,6 +50,23 @@ pub(crate) async fn offset_for_insert(
 ) -> Result<i64, EnqueueError> {
     let sql = table.render(&format!("{LOCK}; {SELECT_OFFSET}"));
     Ok(sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(connection).await?)
+}
+
+pub(crate) async fn change_job(
+    connection: &mut SqliteConnection,
+    table: &Table,
+    id: Uuid,
+    change: Change,
+) -> Result<bool, EnqueueError> {
+    let update = change.on_sqlite()?;
+    let query = sqlx::query(AssertSqlSafe(table.render(update.sql))).bind(id.to_string());
+    match update.times.into_iter().fold(query, Query::bind).execute(&mut *connection).await {
+        Ok(result) => Ok(result.rows_affected() == 1),
+        Err(error) => {
+            let is_source = sqlx::query_scalar(IS_SOURCE).bind(table.schema()).fetch_one(connection).await;
+            Err(if is_source.unwrap_or(false) { EnqueueError::JobInSource } else { error.into() })
+        }
+    }
 }
 
 fn arguments(events: &[NewEvent]) -> Result<SqliteArguments, EnqueueError> {

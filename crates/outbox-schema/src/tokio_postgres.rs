@@ -25,6 +25,7 @@ use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
 use crate::batch::{self, Table};
+use crate::change::{Change, RunAt};
 use crate::columns::{self, Columns, Fields, INSERT, INSERT_RETURNING, SELECT_SAMPLE_ID};
 use crate::{EnqueueError, Enqueued, NewEvent, id_with_offset};
 
@@ -102,6 +103,31 @@ impl Outbox {
     ) -> Result<Uuid, EnqueueError> {
         Ok(id_with_offset(queue, key, offset(client, &self.table).await?))
     }
+
+    /// Cancels a waiting job of this outbox. See [`cancel_job`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`cancel_job`].
+    pub async fn cancel_job<C: GenericClient + Sync + ?Sized>(
+        &self,
+        client: &C,
+        id: Uuid,
+    ) -> Result<bool, EnqueueError> {
+        change_job(client, &self.table, id, Change::Cancel).await
+    }
+
+    /// Changes when a waiting job of this outbox runs. See [`reschedule_job`].
+    ///
+    /// # Errors
+    /// Returns the same errors as [`reschedule_job`].
+    pub async fn reschedule_job<C: GenericClient + Sync + ?Sized>(
+        &self,
+        client: &C,
+        id: Uuid,
+        run_at: impl Into<RunAt>,
+    ) -> Result<bool, EnqueueError> {
+        change_job(client, &self.table, id, Change::Reschedule(run_at.into())).await
+    }
 }
 
 /// Inserts one event into the outbox as part of the caller's transaction. Outside a transaction, the event
@@ -151,6 +177,54 @@ pub async fn id_for_key<C: GenericClient + Sync + ?Sized>(
     key: &str,
 ) -> Result<Uuid, EnqueueError> {
     Outbox::default().id_for_key(client, queue, key).await
+}
+
+/// Cancels a waiting job as part of the caller's transaction. Later jobs with its ordering key continue.
+///
+/// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
+///
+/// The PostgreSQL role needs `SELECT (id, status)` and `UPDATE (status, receipt)` on `outbox_tasks`.
+///
+/// # Errors
+/// Returns the database's error.
+pub async fn cancel_job<C: GenericClient + Sync + ?Sized>(
+    client: &C,
+    id: Uuid,
+) -> Result<bool, EnqueueError> {
+    Outbox::default().cancel_job(client, id).await
+}
+
+/// Changes when a waiting job runs, as part of the caller's transaction. `run_at` is a `Duration` or a `SystemTime`.
+///
+/// With a future time, the job is delayed, so later jobs with its ordering key pass it. Otherwise it runs as soon as the
+/// earlier jobs with its key allow. A job that has failed before gets all its attempts again.
+///
+/// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
+///
+/// The PostgreSQL role needs `SELECT (id, status)` and `UPDATE (status, settled_at, available_at, last_error)` on `outbox_tasks`.
+///
+/// # Errors
+/// Returns the same errors as [`cancel_job`], and [`EnqueueError::TooLarge`] for a time beyond [`MAX_DELAY`](crate::MAX_DELAY).
+pub async fn reschedule_job<C: GenericClient + Sync + ?Sized>(
+    client: &C,
+    id: Uuid,
+    run_at: impl Into<RunAt>,
+) -> Result<bool, EnqueueError> {
+    Outbox::default().reschedule_job(client, id, run_at).await
+}
+
+async fn change_job<C: GenericClient + Sync + ?Sized>(
+    client: &C,
+    table: &Table,
+    id: Uuid,
+    change: Change,
+) -> Result<bool, EnqueueError> {
+    let update = change.on_postgres()?;
+    let mut arguments: Vec<Argument<'_>> = vec![(&id, Type::UUID)];
+    for time in &update.times {
+        arguments.push((time, Type::INT8));
+    }
+    Ok(client.execute_typed(&table.render(update.sql), &arguments).await? == 1)
 }
 
 async fn offset<C: GenericClient + Sync + ?Sized>(client: &C, table: &Table) -> Result<i64, EnqueueError> {

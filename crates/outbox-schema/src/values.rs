@@ -18,6 +18,9 @@ const BATCH: &str = include_str!("sql/sqlite_batch.sql");
 
 pub(crate) const SELECT_OFFSET: &str = concat!("SELECT ", include_str!("sql/sqlite_offset.sql"));
 
+/// Run this only after a write has failed, for the reason that [`LOCK`] gives.
+pub(crate) const IS_SOURCE: &str = include_str!("sql/sqlite_is_source.sql");
+
 /// Waits for the write lock, and inserts nothing. A deferred transaction that read the offset first could not wait for that lock,
 /// and would fail with `SQLITE_BUSY`.
 pub(crate) const LOCK: &str = "INSERT INTO {table} (id) SELECT NULL WHERE 0";

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_schema::RunAt;
+use uuid::Uuid;
 
 use super::row::{Block, NewRow, Row, When};
 use outbox_store::Store;
@@ -71,6 +73,12 @@ pub trait Harness: Send + Sync {
 pub trait Writer: Send {
     /// Inserts a row and returns its `seq`, which the commit can replace if transactions overlap.
     async fn insert(&mut self, row: &NewRow) -> i64;
+
+    /// Cancels a waiting job, and returns whether there was one.
+    async fn cancel_job(&mut self, id: Uuid) -> bool;
+
+    /// Reschedules a waiting job, and returns whether there was one.
+    async fn reschedule_job(&mut self, id: Uuid, run_at: RunAt) -> bool;
 
     /// Makes the rows keep their `seq`, as those of a bulk load do.
     async fn keep_seqs(&mut self);

@@ -7,9 +7,11 @@ use std::time::Duration;
 use crate::contract::{Block, Harness, NewRow, Row, When, Writer};
 use async_trait::async_trait;
 use outbox_postgres::{PostgresOptions, PostgresStore};
+use outbox_schema::RunAt;
 use outbox_store::{Payload, Store};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgExecutor, Row as _};
 use tokio::sync::Mutex;
+use uuid::Uuid;
 
 use super::{RESET_QUEUES, SqlHarness, available, delay_ms};
 use crate::postgres::Postgres;
@@ -295,6 +297,14 @@ impl Writer for PostgresWriter {
             park.bind(row.id).execute(&mut self.conn).await.expect("park");
         }
         seq
+    }
+
+    async fn cancel_job(&mut self, id: Uuid) -> bool {
+        outbox_schema::cancel_job(&mut self.conn, id).await.expect("cancel")
+    }
+
+    async fn reschedule_job(&mut self, id: Uuid, run_at: RunAt) -> bool {
+        outbox_schema::reschedule_job(&mut self.conn, id, run_at).await.expect("reschedule")
     }
 
     async fn keep_seqs(&mut self) {

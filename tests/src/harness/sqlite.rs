@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::contract::{Block, Harness, NewRow, Row, When, Writer};
 use async_trait::async_trait;
+use outbox_schema::RunAt;
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{Payload, Store};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
@@ -306,6 +307,14 @@ impl Writer for SqliteWriter {
             .await;
         }
         seq
+    }
+
+    async fn cancel_job(&mut self, id: Uuid) -> bool {
+        outbox_schema::cancel_job(&mut self.conn, id).await.expect("cancel")
+    }
+
+    async fn reschedule_job(&mut self, id: Uuid, run_at: RunAt) -> bool {
+        outbox_schema::reschedule_job(&mut self.conn, id, run_at).await.expect("reschedule")
     }
 
     async fn keep_seqs(&mut self) {}

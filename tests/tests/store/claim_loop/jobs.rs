@@ -136,6 +136,23 @@ async fn an_isolated_job_costs_one_claim() {
 }
 
 #[tokio::test]
+async fn a_job_that_is_brought_forward_wakes_a_waiting_request() {
+    on_each_queue(async |f| {
+        for job in [keyless("urgent").priority(1), row("A", "keyed")] {
+            let (id, label) = (job.id, job.event_type.clone().unwrap());
+            insert(f.h, &[job.when(When::In(HOUR))]).await;
+            let bring_forward = async {
+                let mut transaction = f.h.begin().await;
+                assert!(transaction.reschedule_job(id, Duration::ZERO.into()).await);
+                transaction.commit().await;
+            };
+            f.expect_after(&label, bring_forward).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_job_that_commits_between_two_requests_is_claimed() {
     on_each_queue(async |f| {
         f.start_isolated_job().await;

@@ -2,6 +2,7 @@
 //! contract, because a store does not have to support jobs.
 
 mod ack_and_claim;
+mod application_changes;
 mod backlog;
 mod cancel;
 mod claims;

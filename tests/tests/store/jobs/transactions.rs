@@ -21,7 +21,7 @@ async fn worker_with(h: &PostgresHarness, published: Published) -> Worker {
     Worker::declare(h.store().await, "default", &policy).await
 }
 
-async fn until_a_session_waits(h: &PostgresHarness) {
+pub(super) async fn until_a_session_waits(h: &PostgresHarness) {
     const WAITING: &str =
         "SELECT query FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
     let mut observer = connect(h).await;

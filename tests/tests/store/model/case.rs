@@ -50,6 +50,8 @@ pub(super) struct Case<'a> {
     /// Whether the first relay or worker keeps up with an ordered queue that starts without limits. PostgreSQL then claims
     /// most rows with its shortcuts for a few events and for one job.
     pub(super) is_steady: bool,
+    /// Whether the application cancels and reschedules rows.
+    pub(super) changes_jobs: bool,
     open: Vec<OpenTransaction>,
     pub(super) paused: bool,
     /// The keys of the waiting rows that another transaction has locked.
@@ -103,6 +105,7 @@ impl<'a> Case<'a> {
             has_jobs,
             has_plain_jobs,
             is_steady,
+            changes_jobs: !seed.is_multiple_of(2),
             open: Vec::new(),
             paused: false,
             locked_keys: Vec::new(),

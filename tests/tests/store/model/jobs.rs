@@ -99,7 +99,21 @@ impl JobCase<'_> {
         self.finish().await;
     }
 
+    /// Sometimes lets the application cancel or reschedule jobs, and claims both before and after its transaction ends.
+    async fn change_jobs(&mut self) {
+        let Some(changes) = self.case.begin_job_changes().await else { return };
+        let worker = self.case.rng.random_range(0..self.workers.len());
+        if !self.case.locked_keys.is_empty() {
+            self.claim(worker, 20, false).await;
+        }
+        self.case.end_job_changes(changes).await;
+        if self.case.rng.random() {
+            while self.claim(worker, 20, false).await {}
+        }
+    }
+
     async fn step(&mut self) {
+        self.change_jobs().await;
         match self.case.rng.random_range(0..100) {
             0..2 if self.open_acks.is_empty() => self.case.fan_out().await,
             2..7 if !self.case.has_plain_jobs => {

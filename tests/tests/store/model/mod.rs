@@ -6,6 +6,7 @@
 
 mod action;
 mod ages;
+mod application;
 mod case;
 mod jobs;
 mod leases;

@@ -93,6 +93,9 @@ fn endpoint_of(seq: i64) -> String {
 
 impl PushCase<'_> {
     async fn step(&mut self) {
+        if let Some(changes) = self.case.begin_job_changes().await {
+            self.case.end_job_changes(changes).await;
+        }
         match self.case.rng.random_range(0..100) {
             0..20 => self.case.insert().await,
             20..23 => self.case.fan_out().await,

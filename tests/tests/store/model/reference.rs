@@ -72,6 +72,7 @@ pub(super) struct Entry {
     delayed: bool,
     /// Whether the row is still waiting for its initial delay to end. Manual changes preserve this delay.
     pub(super) delay_left: bool,
+    was_rescheduled: bool,
     /// Whether later events with the same key may be delivered first. Set for delayed and manually changed
     /// rows.
     pub(super) out_of_order: bool,
@@ -93,6 +94,13 @@ impl Entry {
 
     pub(super) fn cancel(&mut self) {
         self.state = if self.was_replayed { State::Published } else { State::Cancelled };
+    }
+
+    /// Makes a waiting row a new one at its `seq`. Unless it is postponed, it is part of its key's order.
+    pub(super) fn reschedule(&mut self, is_postponed: bool) {
+        (self.delayed, self.delay_left, self.was_rescheduled) = (is_postponed, is_postponed, true);
+        (self.retry_count, self.lost_count, self.ages, self.is_in_line) = (0, 0, Ages::default(), false);
+        self.requeue();
     }
 
     pub(super) fn move_to(&mut self, queue: &str) {
@@ -151,6 +159,7 @@ impl Reference {
                 state,
                 delayed,
                 delay_left: delayed,
+                was_rescheduled: false,
                 out_of_order: delayed,
                 is_in_line: false,
                 delivered: false,
@@ -209,6 +218,11 @@ impl Reference {
         let entry = &self.rows[&seq];
         for (earlier, other) in self.rows.range(..seq).filter(|(_, other)| other.shares_key(entry)) {
             let skipped = other.state == State::Failed && !failed_blocks(self.on_failed, &other.key);
+            let holds_key = other.state == State::Waiting && !other.delay_left;
+            assert!(
+                !(entry.was_rescheduled && holds_key),
+                "the rescheduled row {seq} passed {earlier}: {other:?}"
+            );
             assert!(
                 entry.delayed || other.delayed || other.state.is_done() || skipped || claim.contains(earlier),
                 "row {seq} was claimed before row {earlier}: {other:?}"

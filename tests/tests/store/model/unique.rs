@@ -17,7 +17,7 @@ use super::reference::UNIQUE_PREFIX;
 pub(super) const SMALL_BATCH_BYTES: u64 = 3000;
 
 /// The delay of a request that is no part of a burst. The others have one hour.
-const LONG_DELAY: Duration = Duration::from_hours(3);
+pub(super) const LONG_DELAY: Duration = Duration::from_hours(3);
 
 /// What the model knows about the requests for unique jobs. They are numbered, and have their number in the payload and in a header.
 #[derive(Default)]
