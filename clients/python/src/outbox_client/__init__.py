@@ -7,6 +7,7 @@ from ._enqueue import enqueue, enqueue_async, enqueue_job, enqueue_job_async
 from ._job import Job, Permanent, Snooze
 from ._job_info import JobInfo, get_job, get_job_async
 from ._once import once, once_async
+from ._sources import SourceError
 from ._worker import Worker
 
 __all__ = [
@@ -16,6 +17,7 @@ __all__ = [
     "Outbox",
     "Permanent",
     "Snooze",
+    "SourceError",
     "Worker",
     "WorkerError",
     "enqueue",

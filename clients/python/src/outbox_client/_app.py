@@ -30,6 +30,8 @@ class Connection:
     schema: str | None
     config: Mapping[str, Any] | None = field(repr=False)
     engine: str | os.PathLike[str] | None
+    # The relay's URLs of the sources to which the application enqueues, by a name for errors.
+    writers: Mapping[str, str] | None = field(default=None, repr=False)
 
 
 class Outbox:
@@ -39,6 +41,8 @@ class Outbox:
     `schema` is the PostgreSQL schema of the tables. `config` has further tables of outbox.toml, and `engine`
     is the path of the binary. `name` identifies the application's schedules, and defaults to the module that
     creates this object.
+
+    If `config` has `store.url`, then `database` is a source. A MySQL or MariaDB database is always one.
     """
 
     def __init__(
@@ -187,6 +191,10 @@ class Outbox:
     def _import_jobs(self) -> None:
         """A framework overrides this to import the modules that define jobs."""
 
+    def _default_tenant(self, conn: object) -> str | None:
+        """A framework overrides this to tell `drain` whose database `conn` is."""
+        return None
+
     def _fallback(self, queue: str, job_type: str) -> Handler | None:
         """A framework overrides this to find handlers that were not registered."""
         return None
@@ -252,6 +260,7 @@ class Outbox:
             schema=connection.schema,
             config=connection.config if connection.url else _merge(connection.config or {}, tables),
             engine=connection.engine,
+            writers=connection.writers,
             application=self._name,
             schedule_queues=self._schedule_queues(selected),
             snoozes_unknown_types=True,

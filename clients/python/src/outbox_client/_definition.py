@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, update_wrapper
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Protocol, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Protocol, Unpack, overload
 from uuid import UUID
 
 from . import _codec as codec
@@ -14,21 +14,14 @@ from . import _signature as signature
 from . import _unset_header as unset_header
 from . import _validate as validate
 from ._codec_pydantic import is_same
-from ._drivers import dialect, dialect_async, execute, execute_async
-from ._enqueue import CommonOptions, SharedOptions, run_insert, run_insert_async
-from ._event import (
-    KEYLESS_JOB_TYPE,
-    UNIQUE_JOB_TYPE,
-    Insert,
-    KeyedInsert,
-    insert_all,
-    insert_event,
-    insert_job,
-)
+from ._drivers import dialect, dialect_async
+from ._enqueue import CommonOptions, SharedOptions
+from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE, Event, Insert, insert_event, insert_job
+from ._insert import insert_all, insert_one
 from ._job import Job
 from ._payload_tree import classes, is_model, without_root
 from ._payload_type import PayloadType
-from ._statement import Statement
+from ._session import AsyncSession, BlockingSession, run_blocking
 
 # Differs from None, which is a payload.
 _OMITTED: Any = object()
@@ -112,13 +105,14 @@ class JobDefinition[Payload, Result]:
         and `headers`.
 
         Returns the job's id, or `None` if a job with the same queue and `idempotency_key` exists.
+        On MySQL, a duplicate returns the same id again, and the relay drops it.
         An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable. So does a
         payload that the handler would receive with other values.
         """
         if payload is _OMITTED:
             # If the connection is what is missing, the error must not be about the payload.
             dialect(conn)
-        return run_insert(conn, self._insert(payload, options))
+        return run_blocking(insert_one(BlockingSession(conn), self._insert(payload, options)))
 
     @overload
     async def enqueue_async(
@@ -134,28 +128,23 @@ class JobDefinition[Payload, Result]:
         """Like `enqueue`, for an async connection or session."""
         if payload is _OMITTED:
             await dialect_async(conn)
-        return await run_insert_async(conn, self._insert(payload, options))
+        return await insert_one(AsyncSession(conn), self._insert(payload, options))
 
     def enqueue_many(
         self, conn: object, payloads: Iterable[Payload], **options: Unpack[BatchOptions]
     ) -> list[str]:
-        """Inserts a job for each payload with one statement, and returns their ids.
+        """Inserts a job for each payload, and returns their ids. After an error, none is inserted.
 
         The options of `enqueue` apply to every job, except for `idempotency_key` and `unique_key`.
         """
-        job_ids, statement = self._insert_many(payloads, options)
-        if job_ids:
-            execute(conn, statement)
-        return job_ids
+        events = self._events(payloads, options)
+        return run_blocking(insert_all(BlockingSession(conn), events, self._schema()))
 
     async def enqueue_many_async(
         self, conn: object, payloads: Iterable[Payload], **options: Unpack[BatchOptions]
     ) -> list[str]:
         """Like `enqueue_many`, for an async connection or session."""
-        job_ids, statement = self._insert_many(payloads, options)
-        if job_ids:
-            await execute_async(conn, statement)
-        return job_ids
+        return await insert_all(AsyncSession(conn), self._events(payloads, options), self._schema())
 
     def _handle(self, job: Job) -> Result:
         if not self._payload:
@@ -194,22 +183,16 @@ class JobDefinition[Payload, Result]:
                 return data, record
         return None, {"omitted": True}
 
-    def _insert_many(self, payloads: Iterable[Payload], options: BatchOptions) -> tuple[list[str], Statement]:
+    def _events(self, payloads: Iterable[Payload], options: BatchOptions) -> list[Event]:
         validate.known_options(options, BatchOptions.__annotations__)
         # These are single payloads, although they can be iterated.
         is_single = isinstance(payloads, str | bytes | bytearray | Mapping)
         if is_single or is_model(type(without_root(payloads))):
             raise TypeError(f"payloads: must be a list of payloads, not {type(payloads).__name__}")
         # The options of a batch have no idempotency key.
-        inserts = [
-            cast(Insert, self._insert(each, options, f"payloads[{index}]"))
-            for index, each in enumerate(payloads)
-        ]
-        return [job_id for job_id, _ in inserts], insert_all([each for _, each in inserts], self._schema())
+        return [self._insert(each, options, f"payloads[{n}]").event for n, each in enumerate(payloads)]
 
-    def _insert(
-        self, payload: Payload, options: Mapping[str, Any], field: str = "payload"
-    ) -> Insert | KeyedInsert:
+    def _insert(self, payload: Payload, options: Mapping[str, Any], field: str = "payload") -> Insert:
         validate.known_options(options, DefinitionOptions.__annotations__)
         merged: dict[str, Any] = {**self._defaults, **options, "schema": self._schema()}
         key, unique_key = merged.pop("key", None), merged.pop("unique_key", None)

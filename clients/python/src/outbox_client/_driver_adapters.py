@@ -5,9 +5,12 @@ from abc import ABC, abstractmethod
 from contextlib import closing
 from typing import Any, NamedTuple
 
-from ._statement import Parameters, Style
+from ._statement import Dialect, Parameters, Style, supported_dialect
 
 type Row = tuple[Any, ...]
+
+# MySQL's ER_SP_DOES_NOT_EXIST.
+_MISSING_SAVEPOINT = 1305
 
 
 class Result(NamedTuple):
@@ -16,7 +19,7 @@ class Result(NamedTuple):
 
 
 class _Adapter(ABC):  # noqa: B024
-    dialect = "postgresql"
+    dialect: Dialect = "postgresql"
     style: Style = "%s"
 
     def __init__(self, conn: Any) -> None:
@@ -121,12 +124,29 @@ class Asyncpg(AsyncDriver):
         return Result(len(rows), rows)
 
 
+class MySql(Driver):
+    """PyMySQL or mysqlclient. `cursor_class` is the driver's plain one, which returns tuples."""
+
+    dialect = "mysql"
+
+    def __init__(self, conn: Any, cursor_class: type) -> None:
+        super().__init__(conn)
+        self._cursor_class = cursor_class
+
+    def has_transaction(self) -> bool:
+        return _mysql_has_transaction(self)
+
+    def run(self, sql: str, parameters: Parameters | None) -> Result:
+        with closing(self.conn.cursor(self._cursor_class)) as cursor:
+            return _run_on_cursor(cursor, sql, parameters)
+
+
 class SqlAlchemy(Driver):
     style = ":name"
 
     def __init__(self, conn: Any) -> None:
         super().__init__(conn)
-        self.dialect = conn.dialect.name
+        self.dialect = supported_dialect(conn.dialect.name)
 
     def has_transaction(self) -> bool:
         # `execute` would do this too, but the application's "begin" listener must run before the check.
@@ -135,6 +155,8 @@ class SqlAlchemy(Driver):
         # Only the driver knows whether there is a real transaction. SQLAlchemy reports one for AUTOCOMMIT.
         if self.dialect == "sqlite":
             return Sqlite(self.conn.connection.driver_connection).has_transaction()
+        if self.dialect == "mysql":
+            return _mysql_has_transaction(self)
         return not self.conn.connection.dbapi_connection.autocommit
 
     def run(self, sql: str, parameters: Parameters | None) -> Result:
@@ -165,19 +187,36 @@ class AsyncSqlAlchemy(AsyncDriver):
 class Django(Driver):
     def __init__(self, conn: Any) -> None:
         super().__init__(conn)
-        self.dialect = conn.vendor
+        self.dialect = supported_dialect(conn.vendor)
 
     def has_transaction(self) -> bool:
-        return not self.conn.get_autocommit()
+        return _mysql_has_transaction(self) if self.dialect == "mysql" else not self.conn.get_autocommit()
 
     def run(self, sql: str, parameters: Parameters | None) -> Result:
         with self.conn.cursor() as cursor:
             return _run_on_cursor(cursor, sql, parameters)
 
 
+def is_mysql_error(error: Exception, *numbers: int) -> bool:
+    """SQLAlchemy wraps the driver's error, and Django copies its arguments."""
+    return any(getattr(error, "orig", error).args[:1] == (number,) for number in numbers)
+
+
 def _run_on_cursor(cursor: Any, sql: str, parameters: Parameters | None) -> Result:
     cursor.execute(sql, parameters)
-    return Result(cursor.rowcount, cursor.fetchall() if cursor.description else [])
+    return Result(cursor.rowcount, list(cursor.fetchall()) if cursor.description else [])
+
+
+def _mysql_has_transaction(driver: Driver) -> bool:
+    """Only the server knows that a deadlock has ended the transaction. Without one, a savepoint vanishes."""
+    driver.run("SAVEPOINT outbox_check", None)
+    try:
+        driver.run("RELEASE SAVEPOINT outbox_check", None)
+    except Exception as error:
+        if is_mysql_error(error, _MISSING_SAVEPOINT):
+            return False
+        raise
+    return True
 
 
 def _psycopg_has_transaction(conn: Any) -> bool:

@@ -1,11 +1,11 @@
 """Runs SQL on the caller's connection, whichever driver it belongs to. Nothing here commits."""
 
+import importlib
 import inspect
 import sys
 from collections.abc import Iterator
 from typing import Any
 
-from ._django_connections import require_no_other_atomic
 from ._driver_adapters import (
     AsyncDriver,
     Asyncpg,
@@ -13,6 +13,7 @@ from ._driver_adapters import (
     AsyncSqlAlchemy,
     Django,
     Driver,
+    MySql,
     Psycopg,
     Psycopg2,
     Result,
@@ -20,50 +21,50 @@ from ._driver_adapters import (
     SqlAlchemy,
     Sqlite,
 )
-from ._statement import Dialect, Parameters, Statement, supported_dialect
+from ._statement import Dialect, Parameters, Statement
+
+# The packages of PyMySQL and mysqlclient.
+_MYSQL_PACKAGES = ("pymysql", "MySQLdb")
 
 
-def execute(conn: object, statement: Statement, *, may_commit_alone: bool = False) -> int:
-    """Returns the number of rows that the statement changed.
-
-    Set `may_commit_alone` for a statement that is unrelated to the application's own writes.
-    """
-    return (_run if may_commit_alone else write)(conn, statement).changed
-
-
-def write(conn: object, statement: Statement) -> Result:
-    """Runs a statement that belongs to the application's own writes."""
-    if not statement.autocommit_error and is_django(conn):
-        require_no_other_atomic(conn)
-    return _run(conn, statement)
-
-
-async def execute_async(conn: object, statement: Statement) -> int:
-    driver, rendered = await _prepare_async(conn, statement)
-    return (await driver.run(*rendered)).changed
+def fetch(conn: object, statement: Statement) -> Result:
+    """Returns the number of changed rows, and the rows as tuples, whatever the row factory of `conn` is."""
+    driver = _driver(conn)
+    rendered = statement.render(driver.dialect, driver.style)
+    if statement.autocommit_error and not driver.has_transaction():
+        raise _autocommit_error(statement, driver.dialect)
+    return driver.run(*rendered)
 
 
 async def fetch_async(conn: object, statement: Statement) -> Result:
-    """Like `execute_async`, and also returns the rows."""
     driver, rendered = await _prepare_async(conn, statement)
     return await driver.query(*rendered)
 
 
+async def execute_async(conn: object, statement: Statement) -> int:
+    """Returns the number of rows that the statement changed."""
+    driver, rendered = await _prepare_async(conn, statement)
+    return (await driver.run(*rendered)).changed
+
+
 def query(conn: object, statement: Statement) -> list[Row]:
-    """Returns tuples, whatever the connection's row factory is."""
-    return _run(conn, statement).rows
-
-
-async def query_async(conn: object, statement: Statement) -> list[Row]:
-    return (await fetch_async(conn, statement)).rows
+    return fetch(conn, statement).rows
 
 
 def dialect(conn: object) -> Dialect:
-    return supported_dialect(_driver(conn).dialect)
+    return _driver(conn).dialect
 
 
 async def dialect_async(conn: object) -> Dialect:
-    return supported_dialect((await _async_driver(conn)).dialect)
+    return (await _async_driver(conn)).dialect
+
+
+def has_transaction(conn: object) -> bool:
+    return _driver(conn).has_transaction()
+
+
+async def has_transaction_async(conn: object) -> bool:
+    return await (await _async_driver(conn)).has_transaction()
 
 
 def execute_script(conn: object, script: str) -> None:
@@ -85,19 +86,11 @@ def is_django(conn: object) -> bool:
     )
 
 
-def _run(conn: object, statement: Statement) -> Result:
-    driver = _driver(conn)
-    rendered = statement.render(driver.dialect, driver.style)
-    if statement.autocommit_error and not driver.has_transaction():
-        raise _autocommit_error(statement)
-    return driver.run(*rendered)
-
-
 async def _prepare_async(conn: object, statement: Statement) -> tuple[AsyncDriver, tuple[str, Parameters]]:
     driver = await _async_driver(conn)
     rendered = statement.render(driver.dialect, driver.style)
     if statement.autocommit_error and not await driver.has_transaction():
-        raise _autocommit_error(statement)
+        raise _autocommit_error(statement, driver.dialect)
     return driver, rendered
 
 
@@ -106,6 +99,8 @@ def _driver(conn: Any) -> Driver:
         _is(conn, "sqlite3", "Cursor")
         or _is(conn, "psycopg", "Cursor")
         or _is(conn, "psycopg2.extensions", "cursor")
+        or _is(conn, "pymysql.cursors", "Cursor")
+        or _is(conn, "MySQLdb.cursors", "BaseCursor")
     ):
         conn = conn.connection
     if _is(conn, "sqlite3", "Connection"):
@@ -114,6 +109,9 @@ def _driver(conn: Any) -> Driver:
         return Psycopg(conn)
     if _is(conn, "psycopg2.extensions", "connection"):
         return Psycopg2(conn)
+    for package in _MYSQL_PACKAGES:
+        if _is(conn, f"{package}.connections", "Connection"):
+            return MySql(conn, importlib.import_module(f"{package}.cursors").Cursor)
     if _is(conn, "sqlalchemy.orm", "scoped_session"):
         conn = conn()
     if _is(conn, "sqlalchemy.orm", "Session"):
@@ -127,8 +125,8 @@ def _driver(conn: Any) -> Driver:
         return Django(conn)
     raise _unsupported(
         conn,
-        "pass a sqlite3, psycopg, psycopg2, SQLAlchemy or Django connection, or a SQLAlchemy session. "
-        "With an async connection, await the function whose name ends in _async",
+        "pass a sqlite3, psycopg, psycopg2, PyMySQL, mysqlclient, SQLAlchemy or Django connection, or a "
+        "SQLAlchemy session. With an async connection, await the function whose name ends in _async",
     )
 
 
@@ -157,10 +155,13 @@ def _is(conn: object, module: str, *classes: str) -> bool:
     return any(isinstance(conn, getattr(loaded, name, ())) for name in classes)
 
 
-def _split(dialect: str, script: str) -> Iterator[str]:
-    """Splits a script for SQLite, because `executescript` would commit the caller's transaction."""
+def _split(dialect: Dialect, script: str) -> Iterator[str]:
+    """SQLite's `executescript` would commit the transaction, and MySQL may reject several statements."""
+    if dialect == "mysql":
+        yield from filter(str.strip, script.split(";\n"))
+        return
     start = 0
-    if supported_dialect(dialect) == "sqlite":
+    if dialect == "sqlite":
         from sqlite3 import complete_statement  # Python can be built without this module.
 
         end = 0
@@ -172,8 +173,11 @@ def _split(dialect: str, script: str) -> Iterator[str]:
         yield script[start:]
 
 
-def _autocommit_error(statement: Statement) -> ValueError:
-    return ValueError(f"conn: is in autocommit mode, {statement.autocommit_error}")
+def _autocommit_error(statement: Statement, dialect: Dialect) -> ValueError:
+    ended = ", or the server has ended its transaction after an error such as a deadlock"
+    return ValueError(
+        f"conn: is in autocommit mode{ended if dialect == 'mysql' else ''}, {statement.autocommit_error}"
+    )
 
 
 def _unsupported(conn: object, fix: str) -> TypeError:

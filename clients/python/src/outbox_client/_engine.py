@@ -128,6 +128,8 @@ class Engine:
                     if not failed_probes and probed_at - ready_at >= _STABLE_TIME:
                         self._failures = 0
         self._failures += 1
+        if refusal := process.refusal():
+            self._on_error(WorkerError(f"the engine cannot continue: {refusal}"))
         return "it does not respond" if process.exit_code is None else process.describe_exit()
 
 

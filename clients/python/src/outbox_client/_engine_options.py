@@ -20,7 +20,11 @@ type Database = str | os.PathLike[str] | Callable[[], str | os.PathLike[str]]
 
 
 class EngineOptions:
-    """The binary and the database need to exist only when the worker starts."""
+    """The binary and the database need to exist only when the worker starts.
+
+    `database` is the application's. It is the store, unless `config` names one and so makes it a source.
+    `writers` has the URLs of the sources to which the application enqueues, by default only `database`.
+    """
 
     def __init__(
         self,
@@ -32,9 +36,10 @@ class EngineOptions:
         metrics: str | None = None,
         once: bool = False,
         schedule_queues: list[str] | None = None,
+        writers: Mapping[str, str] | None = None,
     ) -> None:
-        self._database, self.binary = database, binary
-        is_sqlite = self._url().startswith("sqlite:")
+        self._database, self.binary, self._writers = database, binary, writers
+        scheme = self._url().partition(":")[0]
         if binary is not None and not isinstance(binary, str | os.PathLike):
             raise TypeError(f"engine: must be the path of the outbox binary, not {type(binary).__name__}")
         self._fields = {
@@ -44,10 +49,23 @@ class EngineOptions:
         }
         self._config = _copy(config)
         store = _table(self._config, "store")
-        if "url" in store or "url_file" in store:
-            raise ValueError("config: must not set store.url or store.url_file; pass the URL as database")
+        self._is_source = _has_url(store)
+        if self._is_source and scheme == "postgres":
+            raise ValueError(
+                "config: must not set store.url or store.url_file, because a PostgreSQL database is its own "
+                "store; pass the URL as database"
+            )
+        if scheme == "mysql" and not self._is_source:
+            raise ValueError(
+                "config: store.url is missing; MySQL is a source, so the jobs' state needs a store: pass "
+                'config={"store": {"url": "postgres://..."}}, or "sqlite://outbox.db" on a single machine'
+            )
         if schema is not None:
-            if is_sqlite:
+            if self._is_source:
+                raise ValueError(
+                    "schema: applies only if database is PostgreSQL; set store.postgres.schema in config"
+                )
+            if scheme == "sqlite":
                 raise ValueError("schema: applies only to PostgreSQL; omit it for SQLite")
             _table(store, "postgres")["schema"] = validate.text("schema", schema, 63)
         if metrics is not None:
@@ -55,7 +73,9 @@ class EngineOptions:
 
     def config(self) -> dict[str, Any]:
         config = _copy(self._config)
-        config["store"]["url"] = self._url()
+        table = _table(config, "source" if self._is_source else "store")
+        if not _has_url(table):
+            table["url"] = self._url()
         return config
 
     def request(self, queues: list[str], token: str | None, worker: Mapping[str, str]) -> bytes:
@@ -66,6 +86,9 @@ class EngineOptions:
             if "queues" in config and queue in _table(config, "queues"):
                 _table(config["queues"], queue).setdefault("workers", True)
         request = {"protocol": PROTOCOL, "token": token, "worker": worker, "config": config}
+        if "source" in config:
+            own = {"database": self._url()} if self._is_source else {}
+            request["writers"] = own if self._writers is None else dict(self._writers)
         return json.dumps({**request, **self._fields}).encode() + b"\n"
 
     def _url(self) -> str:
@@ -76,6 +99,10 @@ def describe_worker(name: str) -> dict[str, str]:
     """Call this once per worker, because each worker of a process needs its own heartbeat."""
     worker, number = {"name": name, "language": "Python"}, next(_worker_numbers)
     return worker if number == 1 else {**worker, "instance": str(number)}
+
+
+def _has_url(table: Mapping[str, object]) -> bool:
+    return "url" in table or "url_file" in table
 
 
 def _program_name() -> str:

@@ -38,9 +38,11 @@ class EngineProcess:
         self._stdin = cast(IO[bytes], self._popen.stdin)
         self._response = b""
         self.last_log_line = ""
+        self._refusal: str | None = None
         self._has_responded = threading.Event()
         self._logger = threading.Thread(target=self._forward_log, daemon=True)
-        threading.Thread(target=self._exchange, args=[request, on_drained], daemon=True).start()
+        self._reader = threading.Thread(target=self._exchange, args=[request, on_drained], daemon=True)
+        self._reader.start()
         self._logger.start()
 
     @property
@@ -68,6 +70,12 @@ class EngineProcess:
 
     def request_drain(self, request: int) -> None:
         self._send(json.dumps({"drain": request}))
+
+    def refusal(self) -> str | None:
+        """Returns the error with which the running engine has exited, if a restart would not help."""
+        if (self.exit_code or 0) > 0:
+            self._reader.join(_OUTPUT_TIMEOUT)
+        return self._refusal
 
     def describe_exit(self) -> str:
         self._wait_for_log()
@@ -110,7 +118,10 @@ class EngineProcess:
             for line in stdout:
                 with suppress(LookupError, TypeError, ValueError):  # The log also has any other reply.
                     reply = json.loads(line)
-                    on_drained(reply["drained"], reply["error"] and reply["error"]["message"])
+                    if "drained" in reply:
+                        on_drained(reply["drained"], reply["error"] and reply["error"]["message"])
+                    elif reply["error"]["code"] == "configuration":
+                        self._refusal = reply["error"]["message"]
 
     def _forward_log(self) -> None:
         with cast(IO[bytes], self._popen.stderr) as stderr:

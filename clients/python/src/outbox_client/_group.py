@@ -38,6 +38,7 @@ class WorkerGroup:
         engine: str | os.PathLike[str] | None = None,
         application: str | None = None,
         schedule_queues: list[str] | None = None,
+        writers: Mapping[str, str] | None = None,
         concurrency: int | Mapping[str, int] = 1,
         name: str | None = None,
         lease: float | timedelta | None = None,
@@ -61,7 +62,7 @@ class WorkerGroup:
             _reject("with database, because the worker generates a token for its engine", token=token)
             relay = Relay(None, secrets.token_urlsafe(32))
             options = EngineOptions(
-                database, schema, config, engine, application, metrics, once, schedule_queues
+                database, schema, config, engine, application, metrics, once, schedule_queues, writers
             )
         else:
             raise ValueError("database: is missing; pass your database's URL, or a shared relay's as url")

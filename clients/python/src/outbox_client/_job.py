@@ -2,19 +2,24 @@
 
 import base64
 import uuid
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from . import _unset_header as unset_header
 from . import _validate as validate
-from ._drivers import execute, execute_async
 from ._receipt import EncodeResult, to_json, to_receipt
+from ._session import AsyncSession, BlockingSession, Session, run_blocking
+from ._sources import run_on_store
 from ._statement import Parameters, Statement, qualified
 
 TENANT_HEADER = "x-outbox-source"
+
+_ACK_ON_SOURCE_FIX = (
+    "return from the handler instead, and make its writes idempotent, "
+    'for example with `if once(conn, "jobs", job.id):` in their transaction'
+)
 
 ACK_AUTOCOMMIT_ERROR = (
     "so the ack would not commit together with your writes; "
@@ -141,32 +146,34 @@ class Job:
 
         Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
         idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after
-        SQLSTATE 40001.
+        SQLSTATE 40001. On a source, such as MySQL, this raises `SourceError`.
         """
-        with self._acking():
-            if not self._control.is_test:
-                execute(conn, self._ack_statement(result, schema))
+        run_blocking(self._ack(BlockingSession(conn), result, schema))
 
     async def ack_async(self, conn: object, *, result: object = None, schema: str | None = None) -> None:
         """Like `ack`, for an async connection or session."""
-        with self._acking():
-            if not self._control.is_test:
-                await execute_async(conn, self._ack_statement(result, schema))
+        await self._ack(AsyncSession(conn), result, schema)
 
-    def _ack_statement(self, result: object, schema: str | None) -> Statement:
-        values: Parameters = [self.token, to_receipt(result, self._control.encode_result)]
+    async def _ack(self, db: Session, result: object, schema: str | None) -> None:
+        self._control.ack_attempted = self._control.acked = True
+        try:
+            if not self._control.is_test:
+                schema = self._control.schema if schema is None else schema
+                statement = self._ack_statement(to_receipt(result, self._control.encode_result), schema)
+                action = "ack the job in your transaction"
+                self._on_ack(await run_on_store(db, db.execute, statement, action, _ACK_ON_SOURCE_FIX))
+        except BaseException:
+            self._control.acked = False
+            raise
+
+    def _ack_statement(self, receipt: str | None, schema: str | None) -> Statement:
+        values: Parameters = [self.token, receipt]
         return Statement(
-            qualified(self._control.schema if schema is None else schema, "outbox_ack"),
+            qualified(schema, "outbox_ack"),
             ("SELECT {target}(?, ?)", values),
             ("INSERT INTO {target} (token, result) VALUES (?, ?)", values),
             autocommit_error=ACK_AUTOCOMMIT_ERROR,
         )
 
-    @contextmanager
-    def _acking(self) -> Iterator[None]:
-        self._control.ack_attempted = self._control.acked = True
-        try:
-            yield
-        except BaseException:
-            self._control.acked = False
-            raise
+    def _on_ack(self, changed_rows: int) -> None:
+        """`drain` overrides this to learn whether the ack has found the job's row."""

@@ -7,10 +7,11 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
-from ._driver_adapters import Row
+from . import _validate as validate
 from ._event import KEYLESS_JOB_TYPE, UNIQUE_JOB_TYPE
 from ._receipt import NotStored, not_stored
 from ._session import AsyncSession, BlockingSession, Session, run_blocking
+from ._sources import run_on_store
 from ._statement import Parameters, Statement, qualified
 from ._unset_header import application_headers
 
@@ -25,7 +26,7 @@ MERGED_INTO = "merged into "
 _MERGE_RECEIPT = re.compile(MERGED_INTO + "([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_TIMES = ("available_at", "created_at", "settled_at")
+_TIMES = ("available_at", "created_at", "updated_at", "settled_at")
 
 # Drivers can be set up to convert JSON, UUIDs and times, so the query returns only text, integers and bytes.
 _COLUMNS = """CAST(id AS text), queue, event_type, aggregate_type, aggregate_id, CAST(headers AS text),
@@ -39,7 +40,9 @@ _SQLITE_COLUMNS = f"{_COLUMNS}, payload, NULL, " + ", ".join(
 )
 
 
-class _Columns(NamedTuple):
+class StoredJob(NamedTuple):
+    """A row of a store. Its times are milliseconds since 1970, or `None` if they are infinite."""
+
     id: str
     queue: str
     event_type: str | None
@@ -57,6 +60,7 @@ class _Columns(NamedTuple):
     payload_bytes: bytes | None
     available_at: int | None
     created_at: int
+    updated_at: int
     settled_at: int | None
 
 
@@ -103,6 +107,7 @@ def get_job(conn: object, job_id: str | UUID, *, schema: str | None = None) -> J
     """Returns the job's state and result, or `None` if the job does not exist or is no longer retained.
 
     A merged unique job has the state and result of the job that runs in its place.
+    On a source, such as MySQL, this raises `SourceError`.
     """
     return run_blocking(_get_job(BlockingSession(conn), job_id, schema))
 
@@ -113,40 +118,39 @@ async def get_job_async(conn: object, job_id: str | UUID, *, schema: str | None 
 
 
 async def _get_job(db: Session, job_id: str | UUID, schema: str | None) -> JobInfo | None:
-    rows = runs = await db.query(select_job(job_id, schema))
-    if rows and (run_id := _merged_into(_Columns(*rows[0]))):
+    job = run = await read_job(db, validate.job_id(job_id), schema)
+    if job and (run_id := _merged_into(job)):
         # A job that has started is never merged, so one step is enough.
-        runs = await db.query(select_job(run_id, schema))
-    return job_info(rows[0], runs[0]) if runs else None
+        run = await read_job(db, run_id, schema)
+    return job_info(job, run) if job and run else None
 
 
-def _merged_into(job: _Columns) -> str | None:
+def _merged_into(job: StoredJob) -> str | None:
     match = _MERGE_RECEIPT.fullmatch(job.receipt or "")
     return match[1] if match and (job.key_type, job.status) == (UNIQUE_JOB_TYPE, "PUBLISHED") else None
 
 
-def select_job(job_id: str | UUID, schema: str | None) -> Statement:
-    if not isinstance(job_id, str | UUID):
-        raise TypeError(f"job_id: must be a str or a UUID, not {type(job_id).__name__}")
-    try:
-        text = str(UUID(str(job_id)))
-    except ValueError:
-        raise ValueError("job_id: is not a UUID; pass the id that enqueue returned") from None
-    return select_jobs(schema, "id = CAST(? AS text)::uuid", "id = ?", [text])
+async def read_job(db: Session, job_id: str, schema: str | None) -> StoredJob | None:
+    jobs = await read_jobs(db, schema, "id = CAST(? AS text)::uuid", "id = ?", [job_id])
+    return jobs[0] if jobs else None
 
 
-def select_jobs(schema: str | None, postgresql: str, sqlite: str, parameters: Parameters) -> Statement:
-    """Selects the rows for `job_info` that meet a condition, which is given for each database."""
-    return Statement(
+async def read_jobs(
+    db: Session, schema: str | None, postgresql: str, sqlite: str, parameters: Parameters
+) -> list[StoredJob]:
+    """Returns the rows that meet a condition, which is given for each database."""
+    select = Statement(
         qualified(schema, "outbox_tasks"),
         (f"SELECT {_POSTGRESQL_COLUMNS} FROM {{target}} WHERE {postgresql} ORDER BY seq", parameters),
         (f"SELECT {_SQLITE_COLUMNS} FROM {{target}} WHERE {sqlite} ORDER BY seq", parameters),
     )
+    fix = "let the handler save its result in your own tables, or pass a connection to the store"
+    return [StoredJob(*row) for row in await run_on_store(db, db.query, select, "read the job", fix)]
 
 
-def job_info(row: Row, run_row: Row | None = None) -> JobInfo:
-    """If the job was merged, `run_row` belongs to the job that runs in its place."""
-    job, run = _Columns(*row), _Columns(*(run_row or row))
+def job_info(job: StoredJob, run: StoredJob | None = None) -> JobInfo:
+    """If the job was merged, `run` is the job that runs in its place."""
+    run = run or job
     error = None if run.last_error in (SNOOZED, _CLAIMED) else run.last_error
     states: dict[str, State] = {
         "PENDING": "waiting" if error is None else "retrying",
@@ -169,14 +173,14 @@ def job_info(row: Row, run_row: Row | None = None) -> JobInfo:
         created_at=_time(job.created_at),
         finished_at=None if run.settled_at is None else _time(run.settled_at),
         payload=_payload(job.payload) if job.payload_bytes is None else bytes(job.payload_bytes),
-        headers=application_headers(stored_headers(row)),
+        headers=application_headers(stored_headers(job)),
         result=_result(run.receipt) if state == "completed" and run.receipt is not None else None,
     )
 
 
-def stored_headers(row: Row) -> dict[str, str]:
+def stored_headers(job: StoredJob) -> dict[str, str]:
     # A plain INSERT can store any JSON value.
-    headers = json.loads(_Columns(*row).headers or "{}")
+    headers = json.loads(job.headers or "{}")
     return headers if isinstance(headers, dict) else {}
 
 

@@ -16,7 +16,7 @@ def load() -> dict[str, Script]:
         scripts: dict[str, Script] = json.loads(BUNDLE.read_bytes())
         return scripts
     root = Path(__file__).resolve().parents[4]
-    return {dialect: _expand(root, dialect) for dialect in ("postgres", "sqlite")}
+    return {dialect: _expand(root, dialect) for dialect in ("postgres", "sqlite", "mysql", "sqlite-source")}
 
 
 def _expand(root: Path, dialect: str) -> Script:

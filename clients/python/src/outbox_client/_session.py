@@ -4,7 +4,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 from . import _drivers as drivers
-from ._driver_adapters import Row
+from ._driver_adapters import Result, Row
 from ._statement import Dialect, Statement
 
 
@@ -18,7 +18,13 @@ class BlockingSession:
         return drivers.dialect(self.conn)
 
     async def execute(self, statement: Statement) -> int:
-        return drivers.execute(self.conn, statement, may_commit_alone=True)
+        return drivers.fetch(self.conn, statement).changed
+
+    async def fetch(self, statement: Statement) -> Result:
+        return drivers.fetch(self.conn, statement)
+
+    async def has_transaction(self) -> bool:
+        return drivers.has_transaction(self.conn)
 
     async def query(self, statement: Statement) -> list[Row]:
         return drivers.query(self.conn, statement)
@@ -37,8 +43,14 @@ class AsyncSession:
     async def execute(self, statement: Statement) -> int:
         return await drivers.execute_async(self.conn, statement)
 
+    async def fetch(self, statement: Statement) -> Result:
+        return await drivers.fetch_async(self.conn, statement)
+
+    async def has_transaction(self) -> bool:
+        return await drivers.has_transaction_async(self.conn)
+
     async def query(self, statement: Statement) -> list[Row]:
-        return await drivers.query_async(self.conn, statement)
+        return (await self.fetch(statement)).rows
 
     async def execute_script(self, script: str) -> None:
         await drivers.execute_script_async(self.conn, script)

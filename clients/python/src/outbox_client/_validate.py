@@ -58,6 +58,15 @@ def identifier(field: str, value: object, max_bytes: int) -> str:
     return text(field, value, max_bytes)
 
 
+def job_id(value: object) -> str:
+    if not isinstance(value, str | UUID):
+        raise TypeError(f"job_id: must be a str or a UUID, not {type(value).__name__}")
+    try:
+        return str(UUID(str(value)))
+    except ValueError:
+        raise ValueError("job_id: is not a UUID; pass the id that enqueue returned") from None
+
+
 def integer(field: str, value: object, minimum: int, maximum: int) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(f"{field}: must be an int, not {type(value).__name__}")

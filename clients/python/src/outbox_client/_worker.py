@@ -14,10 +14,11 @@ from ._receipt import to_json
 class Worker(WorkerGroup):
     """Runs the jobs of one queue.
 
-    With `database`, a PostgreSQL URL or a SQLite path, the worker starts a private relay, called its engine.
+    With `database`, a database's URL or a SQLite path, the worker starts a private relay, called its engine.
     `config` has the tables of outbox.toml, and `engine` is the path of the `outbox` binary. With `url`, the
     worker uses the worker API of `outbox run`, and `token` is the API's bearer token. `schema` is the
-    PostgreSQL schema of the outbox tables, for the engine and for `Job.ack`.
+    PostgreSQL schema of the outbox tables, for the engine and for `Job.ack`. If `config` has `store.url`,
+    then `database` is a source. A MySQL or MariaDB database is always one.
 
     `name` is the name that operators see. `lease` overrides the queue's lease. `timeout` limits each run of a
     job. `grace` is how long jobs may continue after a shutdown begins. Durations are seconds or timedeltas.

@@ -10,13 +10,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 from ._app import Outbox
-from ._drain import Drain, select_unfinished
+from ._drain import Drain, job_table
 from ._drivers import is_django
 from ._handler import Handler, call, call_async
 from ._job import Job
 from ._job_info import JobInfo, job_info
 from ._session import AsyncSession, BlockingSession, Session, run_blocking
-from ._statement import Statement, qualified
 
 __all__ = ["drain", "drain_async", "enqueued", "enqueued_async", "reset", "reset_async"]
 
@@ -36,7 +35,13 @@ async def enqueued_async(
 
 
 def drain(
-    app: Outbox, conn: object, *, queue: str | None = None, delayed: bool = False, raise_errors: bool = True
+    app: Outbox,
+    conn: object,
+    *,
+    queue: str | None = None,
+    delayed: bool = False,
+    raise_errors: bool = True,
+    tenant: str | None = None,
 ) -> list[JobInfo]:
     """Runs the ready jobs of `app`, including those that they enqueue, and returns their new states.
 
@@ -44,6 +49,7 @@ def drain(
     delayed, snoozed or waiting for a retry. A handler's exception is recorded, and then raised unless
     `raise_errors` is false. Ordering keys, priorities, limits and timeouts have no effect, so a dead letter
     does not block its key. Unique jobs are merged as by a relay, and only those that ran are returned.
+    `tenant` becomes each job's `tenant`. On a source, the row of a finished job is deleted.
     """
     with closing(asyncio.new_event_loop()) as loop:
 
@@ -61,16 +67,24 @@ def drain(
 
         if _has_running_loop():
             raise RuntimeError("drain would block the running event loop; await drain_async")
-        return run_blocking(Drain(app, BlockingSession(conn), run_job, raise_errors).run(queue, delayed))
+        return run_blocking(
+            Drain(app, BlockingSession(conn), run_job, raise_errors, tenant).run(queue, delayed)
+        )
 
 
 async def drain_async(
-    app: Outbox, conn: object, *, queue: str | None = None, delayed: bool = False, raise_errors: bool = True
+    app: Outbox,
+    conn: object,
+    *,
+    queue: str | None = None,
+    delayed: bool = False,
+    raise_errors: bool = True,
+    tenant: str | None = None,
 ) -> list[JobInfo]:
     """Like `drain`, for an async connection or session, or for Django's connection in an async test."""
     if is_django(conn):
         return await _sync_to_async(
-            lambda: drain(app, conn, queue=queue, delayed=delayed, raise_errors=raise_errors)
+            lambda: drain(app, conn, queue=queue, delayed=delayed, raise_errors=raise_errors, tenant=tenant)
         )
     loop = asyncio.get_running_loop()
 
@@ -86,7 +100,7 @@ async def drain_async(
         # As in a worker, a plain handler runs on a thread that has no event loop.
         return await asyncio.to_thread(call, handler, job, app._middleware, wait)
 
-    return await Drain(app, AsyncSession(conn), run_job, raise_errors).run(queue, delayed)
+    return await Drain(app, AsyncSession(conn), run_job, raise_errors, tenant).run(queue, delayed)
 
 
 def reset(conn: object, *, schema: str | None = None) -> None:
@@ -102,15 +116,12 @@ async def reset_async(conn: object, *, schema: str | None = None) -> None:
 
 
 async def _enqueued(db: Session, queue: str | None, schema: str | None) -> list[JobInfo]:
-    rows = await db.query(select_unfinished(schema, None if queue is None else [queue], delayed=True))
-    return [job_info(row) for row in rows]
+    table = await job_table(db, schema)
+    return [job_info(job) for job in await table.unfinished(None if queue is None else [queue])]
 
 
 async def _reset(db: Session, schema: str | None) -> None:
-    # A claim or a blocked key that an earlier test has left would hold up the next jobs with the same key.
-    for table in ("outbox_tasks", "outbox_claims", "outbox_blocked_keys"):
-        sql = "DELETE FROM {target}"
-        await db.execute(Statement(qualified(schema, table), (sql, []), (sql, [])))
+    await (await job_table(db, schema)).reset()
 
 
 async def _sync_to_async[T](function: Callable[[], T]) -> T:

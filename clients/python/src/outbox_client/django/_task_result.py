@@ -96,7 +96,7 @@ def _errors(conn: object, job: JobInfo) -> list[str]:
         WHERE job.id = CAST(? AS text)::uuid ORDER BY tried.at"""
     sqlite = """SELECT tried.error FROM outbox_tasks AS job JOIN outbox_tries AS tried USING (seq)
         WHERE job.id = ? ORDER BY tried.at"""
-    rows = query(conn, Statement("", (postgresql, [job.id]), (sqlite, [job.id])))
+    rows = query(conn, Statement((), (postgresql, [job.id]), (sqlite, [job.id])))
     return [error or "" for (error,) in rows] or ([job.error] if job.error else [])
 
 
