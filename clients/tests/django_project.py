@@ -33,9 +33,9 @@ class Project:
         with open(self.directory / path, "a") as file:
             file.write(code)
 
-    def manage(self, *arguments, code=0):
-        options = {"cwd": self.directory, "env": self.environment, "timeout": TIMEOUT}
-        command = [sys.executable, "manage.py", *arguments]
+    def manage(self, *arguments, code=0, cwd=None):
+        options = {"cwd": cwd or self.directory, "env": self.environment, "timeout": TIMEOUT}
+        command = [sys.executable, self.directory / "manage.py" if cwd else "manage.py", *arguments]
         process = subprocess.run(command, capture_output=True, text=True, **options)
         output = process.stdout + process.stderr
         assert process.returncode == code, output

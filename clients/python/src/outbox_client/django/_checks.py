@@ -6,8 +6,8 @@ from django.conf import settings
 from django.core import checks
 from django.db import connections
 
-from ._database import has_outbox
-from ._outbox import SETTINGS
+from ._config import SETTINGS
+from ._sources import has_outbox
 
 
 def check_settings(**_: object) -> list[object]:

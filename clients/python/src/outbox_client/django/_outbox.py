@@ -7,9 +7,9 @@ from django.apps import apps
 from django.utils.module_loading import autodiscover_modules
 
 from .._app import Connection, Outbox
+from .._drivers import is_django
 from .._handler import Handler
-
-SETTINGS = ("CONFIG", "ENGINE", "TOKEN", "URL")
+from ._sources import tenant_name
 
 # Tasks get queues of their own, because their stored policies have `ordering = "none"`.
 TASK_QUEUE_PREFIX = "tasks-"
@@ -31,6 +31,9 @@ class ProjectOutbox(Outbox):
         from ._task_handler import find_handler
 
         return find_handler(job_type)
+
+    def _default_tenant(self, conn: object) -> str | None:
+        return tenant_name(conn) if is_django(conn) else None
 
     def _for_worker(self, name: str | None, connection: Connection, task_queues: list[str]) -> Outbox:
         """Returns a copy. The original has no schema, so that producers use their `search_path`."""

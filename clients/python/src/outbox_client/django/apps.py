@@ -3,8 +3,10 @@ from django.core import checks
 from django.db import connections
 from django.db.models.signals import pre_migrate
 
+from .._django_connections import enqueue_checks
 from ._checks import check_settings, check_sqlite
-from ._database import APP_LABEL, create_tables
+from ._database import create_tables
+from ._sources import APP_LABEL, remember_names, require_reader
 
 
 class OutboxConfig(AppConfig):
@@ -13,6 +15,8 @@ class OutboxConfig(AppConfig):
     verbose_name = "Outbox"
 
     def ready(self) -> None:
+        remember_names()
+        enqueue_checks.add(require_reader)
         checks.register(check_settings)
         checks.register(check_sqlite)
         pre_migrate.connect(_create_tables_without_migrations, sender=self)

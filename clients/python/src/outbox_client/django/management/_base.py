@@ -5,7 +5,8 @@ from argparse import ArgumentParser
 from django.core.management.base import CommandError
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from .._database import has_outbox
+from .. import _config as config
+from .._sources import has_outbox, is_source
 
 
 def add_database_argument(parser: ArgumentParser) -> None:
@@ -18,8 +19,15 @@ def add_database_argument(parser: ArgumentParser) -> None:
 
 
 def require_outbox(alias: str) -> None:
-    if not has_outbox(connections[alias]):
+    if config.has_url("store") and config.has_url("source"):
+        return
+    if not has_outbox(conn := connections[alias]):
         raise CommandError(
-            f"the database {alias!r} has no outbox, because it is not PostgreSQL or SQLite, or a router "
-            "does not allow outbox_client's migrations; choose another with --database"
+            f"the database {alias!r} has no outbox, because it is not PostgreSQL, MySQL or SQLite, or a "
+            "router does not allow outbox_client's migrations; choose another with --database"
+        )
+    if is_source(conn) and not config.has_url("store"):
+        raise CommandError(
+            f"the jobs and events of the database {alias!r} need a store, but store.url is not set; "
+            + config.ADD_STORE
         )

@@ -3,7 +3,8 @@
 from django.db import migrations
 
 from ..._packaged_sql import load
-from .._database import APP_LABEL, apply_migrations
+from .._database import apply_migrations
+from .._sources import APP_LABEL
 
 _VERSIONS = "_".join(f"{dialect}_{max(script)[0]}" for dialect, script in load().items())
 

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DEFAULT_DB_ALIAS, OperationalError
@@ -17,7 +16,8 @@ from django.db import DEFAULT_DB_ALIAS, OperationalError
 from ...._api import WorkerError
 from ...._engine_binary import find_binary
 from ...._engine_options import EngineOptions
-from ..._database import engine_database
+from ..._config import engine_config, option
+from ..._database import engine_database, writers
 from .._base import add_database_argument, require_outbox
 
 
@@ -41,19 +41,19 @@ class Command(BaseCommand):
         super().run_from_argv(argv)
 
     def handle(self, *args: str, database: str, version: bool, **flags: Any) -> None:
-        options, environment = getattr(settings, "OUTBOX", {}), dict(os.environ)
+        environment = dict(os.environ)
         try:
             if version:
                 args = ("--version",)
             else:
                 require_outbox(database)
-                engine = EngineOptions(
-                    *engine_database(database), options.get("CONFIG"), options.get("ENGINE")
-                )
+                engine = EngineOptions(*engine_database(database), engine_config(), option("ENGINE"))
                 # Other users can read a process's arguments, but not its environment.
                 environment |= _configuration(engine.config())
+                if (urls := writers()) is not None:
+                    environment["_OUTBOX_WRITERS"] = json.dumps(urls)
                 environment["_OUTBOX_PROGRAM"] = self._program(database, flags)
-            command = [find_binary(options.get("ENGINE")), *args]
+            command = [find_binary(option("ENGINE")), *args]
         except (ImproperlyConfigured, OperationalError, TypeError, ValueError, WorkerError) as error:
             raise CommandError(error) from None
         if self._owns_process:
@@ -76,8 +76,9 @@ class Command(BaseCommand):
 
 
 def _configuration(config: dict[str, Any]) -> dict[str, str]:
-    """Separate variables let `store` override an outbox.toml, but cannot spell the names in other tables."""
+    """Separate variables let the databases override an outbox.toml, but cannot spell the names of queues."""
     variables = dict(_variables("OUTBOX_STORE", config.pop("store")))
+    variables |= _variables("OUTBOX_SOURCE", config.pop("source", {}))
     # A running worker has the console's address.
     config.pop("console", None)
     queues = config.get("queues")

@@ -21,7 +21,8 @@ from ...._cli import add_worker_arguments, configure_logging, create_worker
 from ...._engine_options import Database
 from ...._outage import MAX_OUTAGE
 from ...._reload import run_with_reload
-from ..._database import engine_database
+from ..._config import engine_config, has_source, has_url, option
+from ..._database import engine_database, writers
 from ..._outbox import outbox
 from .._base import add_database_argument, require_outbox
 
@@ -67,20 +68,32 @@ class Command(BaseCommand):
         try:
             worker.run()
         except WorkerError as error:
-            fix = (
-                f"; in Django, run manage.py migrate --database {database}" if "migrate" in str(error) else ""
-            )
-            raise CommandError(f"{error}{fix}") from None
+            raise CommandError(f"{error}{_django_fix(str(error), database)}") from None
+
+
+def _django_fix(error: str, database: str) -> str:
+    """The engine's errors have one code for all problems of the configuration."""
+    if "does not include it" in error:
+        return (
+            "; in Django, you can also let a router's allow_migrate keep outbox_client out of that database"
+        )
+    if "migrate" not in error:
+        return ""
+    return f"; in Django, run manage.py migrate --database {'ALIAS' if has_url('source') else database}"
 
 
 def _connection(alias: str, once: bool) -> Connection:
+    config, token, engine = engine_config(), option("TOKEN"), option("ENGINE")
+    if url := option("URL"):
+        if has_source():
+            # Enqueue calls and manage.py outbox need these tables, although the shared relay has its own.
+            config = {
+                name: table for name, table in config.items() if name not in ("store", "source")
+            } or None
+        return Connection(None, url, token, None, config, engine)
     require_outbox(alias)
-    options = getattr(settings, "OUTBOX", {})
-    url = options.get("URL") or None
-    database, schema = (None, None) if url else _wait_for_database(alias, once)
-    return Connection(
-        database, url, options.get("TOKEN"), schema, options.get("CONFIG"), options.get("ENGINE")
-    )
+    database, schema = _wait_for_database(alias, once)
+    return Connection(database, None, token, schema, config, engine, writers())
 
 
 def _wait_for_database(alias: str, once: bool) -> tuple[Database, str | None]:
