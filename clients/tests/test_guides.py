@@ -15,6 +15,7 @@ import pytest
 
 from processes import TIMEOUT, free_port
 from servers import RELAY_ENVIRONMENT, ROOT, postgres_server
+from sources import MySqlSource
 
 DOCS = ROOT / "docs"
 GUIDES = re.findall(r"- \[.*\]\((.*)\)", (DOCS / "SUMMARY.md").read_text().split("\n# Languages\n")[0])
@@ -22,7 +23,7 @@ GUIDES = re.findall(r"- \[.*\]\((.*)\)", (DOCS / "SUMMARY.md").read_text().split
 NOT_RUN = ["install.md", "kubernetes.md", "comparison.md", "databases/mysql.md"]
 # The other pages for languages have tests of their own.
 PAGES = [page for page in GUIDES if page not in NOT_RUN]
-PAGES += ["jobs/django.md", "jobs/http.md", "reference/security.md", "sinks/other.md"]
+PAGES += ["jobs/http.md", "reference/security.md", "sinks/other.md"]
 
 PORT = re.compile(r"\b(6380|80\d\d|946[4-9])\b")
 STEP = re.compile(
@@ -80,6 +81,25 @@ def kill_group(process):
 
 @pytest.mark.parametrize("page", PAGES)
 def test_the_first_example_of_the_guide_runs(page, tmp_path, start):
+    run_example(first_example(page), tmp_path, start)
+
+
+@pytest.mark.parametrize("database", ["sqlite", "mysql"])
+def test_the_django_guide_runs(request, database, tmp_path, start):
+    other = "SQLite" if database == "mysql" else "MySQL and MariaDB"
+    example, count = re.subn(rf"(?ms)^### {other}\n.*?(?=^##)", "", first_example("jobs/django.md"))
+    assert count == 1
+    if database == "mysql":
+        source = MySqlSource(request.getfixturevalue("mysql"), migrated=False)
+        source.query("CREATE USER guide@'127.0.0.1' IDENTIFIED BY 'secret'")
+        source.query("GRANT ALL ON *.* TO guide@'127.0.0.1'")
+        example = example.replace('"shop", "USER": "shop"', f'"{source.name}", "USER": "guide"')
+        example = example.replace('"PORT": 3306', f'"PORT": {source.server.port}')
+        assert "3306" not in example
+    run_example(example, tmp_path, start)
+
+
+def run_example(example, tmp_path, start):
     directory, programs = tmp_path / "empty", tmp_path / "bin"
     directory.mkdir()
     programs.mkdir()
@@ -89,7 +109,7 @@ def test_the_first_example_of_the_guide_runs(page, tmp_path, start):
     (programs / "sqlite3").write_text(sqlite)
     (programs / "sqlite3").chmod(0o755)
     ports = defaultdict(lambda: str(free_port()))
-    example = PORT.sub(lambda port: ports[port[0]], first_example(page))
+    example = PORT.sub(lambda port: ports[port[0]], example)
     example = example.replace("/usr/share/doc/outbox", str(ROOT))
     environment = RELAY_ENVIRONMENT | {
         "PATH": f"{programs}:{Path(sys.executable).parent}:{os.environ['PATH']}",
