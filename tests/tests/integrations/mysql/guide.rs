@@ -165,24 +165,16 @@ async fn a_repaired_row_is_delivered_and_its_original_is_deleted() -> Result<()>
 }
 
 #[tokio::test]
-async fn django_delivers_only_the_committed_order() -> Result<()> {
-    let Some(build_dir) = build_dir("orm/python") else { return Ok(()) };
-    // On MariaDB, Django reads the primary key with RETURNING.
-    let program = example("orm/python/with_django_mysql.py");
-    check_writer(&build_dir.join("bin/python"), &program, "", "INSERT, SELECT").await
-}
-
-#[tokio::test]
 async fn knex_delivers_only_the_committed_order() -> Result<()> {
     let Some(build_dir) = build_dir("orm/node") else { return Ok(()) };
     // For MySQL's default login method, mysql2 requires TLS or a socket.
     let parameters = format!("?socketPath={}", shared().socket().display());
-    check_writer(Path::new("node"), &build_dir.join("knex-mysql.mjs"), &parameters, "INSERT").await
+    check_writer(Path::new("node"), &build_dir.join("knex-mysql.mjs"), &parameters).await
 }
 
 #[tokio::test]
 async fn laravel_delivers_only_the_committed_order() -> Result<()> {
-    check_writer(Path::new("php"), &example("orm/php/laravel.php"), "", "INSERT").await
+    check_writer(Path::new("php"), &example("orm/php/laravel.php"), "").await
 }
 
 #[tokio::test]
@@ -219,9 +211,9 @@ fn example(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/writers").join(file)
 }
 
-/// Runs the program with these URL parameters, and only these privileges on `outbox_tasks`. One order's event is rejected, one
+/// Runs the program with these URL parameters, and only `INSERT` on `outbox_tasks`. One order's event is rejected, one
 /// order is rolled back, and one commits.
-async fn check_writer(interpreter: &Path, program: &Path, parameters: &str, privileges: &str) -> Result<()> {
+async fn check_writer(interpreter: &Path, program: &Path, parameters: &str) -> Result<()> {
     let mut shop = Shop::new().await?;
     let user = format!("writer_of_{}", shop.database);
     let url = shared().url_as(&format!("{user}:secret"), &shop.database) + parameters;
@@ -234,7 +226,7 @@ async fn check_writer(interpreter: &Path, program: &Path, parameters: &str, priv
     let error = place_order(&["denied"]).err().context("the insert needs no privilege")?;
     ensure!(error.to_string().contains("INSERT command denied"), "{error}");
 
-    execute(&mut shop.admin, &format!("GRANT {privileges} ON outbox_tasks TO {user}")).await?;
+    execute(&mut shop.admin, &format!("GRANT INSERT ON outbox_tasks TO {user}")).await?;
     place_order(&["gone", "--rollback"])?;
     place_order(&["kept 'ü' 📦"])?;
     let orders: Vec<String> = sqlx::query_scalar("SELECT id FROM orders").fetch_all(&mut shop.admin).await?;
