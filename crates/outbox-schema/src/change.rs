@@ -33,7 +33,7 @@ pub(crate) enum Change {
 }
 
 /// A statement whose first parameter is the job's id.
-pub(crate) struct Update {
+pub(crate) struct ChangeStatement {
     pub(crate) sql: &'static str,
     /// The other parameters, in bind order.
     pub(crate) times: Vec<Option<i64>>,
@@ -41,20 +41,29 @@ pub(crate) struct Update {
 
 impl Change {
     #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
-    pub(crate) fn on_postgres(self) -> Result<Update, EnqueueError> {
-        self.update(include_str!("sql/postgres_reschedule.sql"), Duration::from_micros(1))
+    pub(crate) fn on_postgres(self) -> Result<ChangeStatement, EnqueueError> {
+        let (cancel, reschedule) =
+            (include_str!("sql/postgres_cancel.sql"), include_str!("sql/postgres_reschedule.sql"));
+        self.statement(cancel, reschedule, Duration::from_micros(1))
     }
 
     #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
-    pub(crate) fn on_sqlite(self) -> Result<Update, EnqueueError> {
-        self.update(include_str!("sql/sqlite_reschedule.sql"), Duration::from_millis(1))
+    pub(crate) fn on_sqlite(self) -> Result<ChangeStatement, EnqueueError> {
+        let (cancel, reschedule) =
+            (include_str!("sql/sqlite_cancel.sql"), include_str!("sql/sqlite_reschedule.sql"));
+        self.statement(cancel, reschedule, Duration::from_millis(1))
     }
 
-    fn update(self, reschedule: &'static str, resolution: Duration) -> Result<Update, EnqueueError> {
+    fn statement(
+        self,
+        cancel: &'static str,
+        reschedule: &'static str,
+        resolution: Duration,
+    ) -> Result<ChangeStatement, EnqueueError> {
         // The cast cannot overflow for a checked delay.
         let units = |duration: Duration| Some(duration.as_nanos().div_ceil(resolution.as_nanos()) as i64);
         let times = match self {
-            Self::Cancel => return Ok(Update { sql: include_str!("sql/cancel.sql"), times: Vec::new() }),
+            Self::Cancel => return Ok(ChangeStatement { sql: cancel, times: Vec::new() }),
             Self::Reschedule(RunAt::Delay(delay)) => {
                 limits::check_delay(delay)?;
                 vec![None, units(delay)]
@@ -64,6 +73,6 @@ impl Change {
                 vec![units(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()), None]
             }
         };
-        Ok(Update { sql: reschedule, times })
+        Ok(ChangeStatement { sql: reschedule, times })
     }
 }

@@ -245,7 +245,7 @@ pub async fn cancel_job<C: Connection + ?Sized>(connection: &mut C, id: Uuid) ->
 /// Changes when a waiting job runs, as part of the caller's transaction. `run_at` is a `Duration` or a `SystemTime`.
 ///
 /// With a future time, the job is delayed, so later jobs with its ordering key pass it. Otherwise it runs as soon as the
-/// earlier jobs with its key allow. A job that has failed before gets all its attempts again.
+/// earlier jobs with its key allow. The attempts that it has used still count.
 ///
 /// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
 ///

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use sqlx::postgres::PgArguments;
-use sqlx::query::Query;
+use sqlx::query::QueryScalar;
 use sqlx::{Arguments, AssertSqlSafe, Encode, PgConnection, Postgres, Type};
 use uuid::Uuid;
 
@@ -62,9 +62,10 @@ pub(crate) async fn change_job(
     id: Uuid,
     change: Change,
 ) -> Result<bool, EnqueueError> {
-    let update = change.on_postgres()?;
-    let query = sqlx::query(AssertSqlSafe(table.render(update.sql))).bind(id);
-    Ok(update.times.into_iter().fold(query, Query::bind).execute(connection).await?.rows_affected() == 1)
+    let change = change.on_postgres()?;
+    let query = sqlx::query_scalar(AssertSqlSafe(table.render(change.sql))).bind(id);
+    // Read the whole response, as in `insert_key`.
+    Ok(change.times.into_iter().fold(query, QueryScalar::bind).fetch_all(connection).await?.contains(&true))
 }
 
 fn key_error(error: sqlx::Error) -> EnqueueError {

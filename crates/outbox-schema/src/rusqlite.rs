@@ -173,7 +173,7 @@ pub fn cancel_job(connection: &Connection, id: Uuid) -> Result<bool, EnqueueErro
 /// Changes when a waiting job runs, as part of the caller's transaction. `run_at` is a `Duration` or a `SystemTime`.
 ///
 /// With a future time, the job is delayed, so later jobs with its ordering key pass it. Otherwise it runs as soon as the
-/// earlier jobs with its key allow. A job that has failed before gets all its attempts again.
+/// earlier jobs with its key allow. The attempts that it has used still count.
 ///
 /// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
 ///
@@ -193,17 +193,19 @@ fn change_job(
     id: Uuid,
     change: Change,
 ) -> Result<bool, EnqueueError> {
-    let update = change.on_sqlite()?;
+    let change = change.on_sqlite()?;
     let is_source = || connection.query_row(IS_SOURCE, [table.schema()], |row| row.get(0)).unwrap_or(false);
-    let mut statement = match connection.prepare_cached(&table.render(update.sql)) {
+    let mut statement = match connection.prepare_cached(&table.render(change.sql)) {
         Err(_) if is_source() => return Err(EnqueueError::JobInSource),
         statement => statement?,
     };
     statement.raw_bind_parameter(1, id.to_string())?;
-    for (position, time) in (2..).zip(update.times) {
+    for (position, time) in (2..).zip(change.times) {
         statement.raw_bind_parameter(position, time)?;
     }
-    Ok(statement.raw_execute()? == 1)
+    // Outside a transaction, the commit happens after the last row, and can fail.
+    let ids = statement.raw_query().mapped(|row| row.get(0)).collect::<Result<Vec<String>, _>>()?;
+    Ok(!ids.is_empty())
 }
 
 fn offset(connection: &Connection, table: &Table) -> rusqlite::Result<i64> {

@@ -58,10 +58,10 @@ pub(crate) async fn change_job(
     id: Uuid,
     change: Change,
 ) -> Result<bool, EnqueueError> {
-    let update = change.on_sqlite()?;
-    let query = sqlx::query(AssertSqlSafe(table.render(update.sql))).bind(id.to_string());
-    match update.times.into_iter().fold(query, Query::bind).execute(&mut *connection).await {
-        Ok(result) => Ok(result.rows_affected() == 1),
+    let change = change.on_sqlite()?;
+    let query = sqlx::query(AssertSqlSafe(table.render(change.sql))).bind(id.to_string());
+    match change.times.into_iter().fold(query, Query::bind).fetch_all(&mut *connection).await {
+        Ok(rows) => Ok(!rows.is_empty()),
         Err(error) => {
             let is_source = sqlx::query_scalar(IS_SOURCE).bind(table.schema()).fetch_one(connection).await;
             Err(if is_source.unwrap_or(false) { EnqueueError::JobInSource } else { error.into() })

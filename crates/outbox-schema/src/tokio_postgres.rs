@@ -197,7 +197,7 @@ pub async fn cancel_job<C: GenericClient + Sync + ?Sized>(
 /// Changes when a waiting job runs, as part of the caller's transaction. `run_at` is a `Duration` or a `SystemTime`.
 ///
 /// With a future time, the job is delayed, so later jobs with its ordering key pass it. Otherwise it runs as soon as the
-/// earlier jobs with its key allow. A job that has failed before gets all its attempts again.
+/// earlier jobs with its key allow. The attempts that it has used still count.
 ///
 /// Returns `false` and changes nothing if the job is running, finished, a dead letter or unknown.
 ///
@@ -219,12 +219,12 @@ async fn change_job<C: GenericClient + Sync + ?Sized>(
     id: Uuid,
     change: Change,
 ) -> Result<bool, EnqueueError> {
-    let update = change.on_postgres()?;
+    let change = change.on_postgres()?;
     let mut arguments: Vec<Argument<'_>> = vec![(&id, Type::UUID)];
-    for time in &update.times {
+    for time in &change.times {
         arguments.push((time, Type::INT8));
     }
-    Ok(client.execute_typed(&table.render(update.sql), &arguments).await? == 1)
+    Ok(client.query_typed_one(&table.render(change.sql), &arguments).await?.try_get(0)?)
 }
 
 async fn offset<C: GenericClient + Sync + ?Sized>(client: &C, table: &Table) -> Result<i64, EnqueueError> {

@@ -122,12 +122,13 @@ impl Store for SqliteStore {
     }
 
     async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
+        // The writer's connection would not wait while another process switches a new file to WAL mode.
+        self.read(migrations::reject_foreign_table).await?;
         let (busy_timeout, identity) = (self.shared.options.busy_timeout, Arc::clone(&self.shared.identity));
         self.shared
             .writer
             .run(move |writer| {
                 let conn = writer.conn()?;
-                migrations::reject_foreign_table(conn)?;
                 migrations::check_wal(&retry_while_busy(busy_timeout, || migrations::set_wal(conn))?)?;
                 identity.record_wal();
                 Ok(())

@@ -13,7 +13,7 @@ begin
       select 'failed' as kind, least(min(at), updated_at) as first_at, coalesce(max(at), updated_at) as last_at
       from (select at from (select at from {schema}.outbox_tries where seq = t.seq offset 0) attempts
         where at >= created_at order by at desc limit greatest(retry_count, 0)) latest
-      having retry_count > 0 or lost_count > 0
+      having (retry_count > 0 or lost_count > 0) and last_error is not null -- A rescheduled job has no age.
       union all
       select 'snoozed', first_at, last_at
       from {schema}.outbox_snoozes where seq = t.seq and last_error = 'snoozed by the worker') history

@@ -12,7 +12,9 @@ begin
 
   if new.status <> old.status or new.settled_at is null or new.status in ('PENDING', 'PROCESSING') then
     perform {schema}.outbox_transition_v1(array[ctid], new.status, null, new.receipt,
-      p_reset_counts => new.settled_at is not null, p_settled_at => case when old.settled_at is not null then now() end,
+      -- outbox_reschedule_job gives a waiting row a settled_at, and that row keeps its counts.
+      p_reset_counts => new.settled_at is not null and (old.status <> 'PENDING' or old.settled_at is not null),
+      p_settled_at => case when old.settled_at is not null then now() end,
       p_keep_backoff => new.available_at is distinct from old.available_at)
     from {schema}.outbox_tasks where id = new.id;
   end if;

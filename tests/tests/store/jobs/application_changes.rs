@@ -12,7 +12,7 @@ use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, SqliteConnection};
 use uuid::Uuid;
 
-use super::postgres::run;
+use super::postgres::{error_code, run};
 use super::transactions::until_a_session_waits;
 use super::worker::{ACK, HOUR, Worker, keyless, labels, nack};
 use crate::engines::{on_each_engine, on_each_postgres};
@@ -48,7 +48,7 @@ async fn a_postponed_retry_lets_later_jobs_pass_and_waits_for_them_when_it_is_br
         worker.expect([]).await;
         worker.report(second, ACK).await;
         let jobs = worker.claim(2).await;
-        assert_eq!((labels(&jobs), jobs[0].event.retry_count), (vec!["A1"], 0));
+        assert_eq!((labels(&jobs), jobs[0].event.retry_count), (vec!["A1"], 1));
     })
     .await;
 }
@@ -149,9 +149,10 @@ async fn the_documented_statements_change_jobs_and_a_cancelled_one_can_be_restor
     on_each_engine(async |h| {
         let jobs = [row("A", "A1"), row("A", "A2"), row("A", "A3")];
         insert(h, &jobs).await;
-        let reschedule = if h.concurrent_writers() { "-- Reschedule on P" } else { "-- Reschedule on S" };
-        for (statement, job) in ["-- Cancel", reschedule].into_iter().zip(&jobs) {
-            h.sql(&documented(statement).replace("'ID'", &format!("'{}'", job.id))).await;
+        let start =
+            if h.concurrent_writers() { "-- PostgreSQL\nSELECT outbox_cancel" } else { "-- SQLite\nDELETE" };
+        for (statement, job) in documented(start).split(';').zip(&jobs[..2]) {
+            h.sql(&statement.replace("'ID'", &format!("'{}'", job.id))).await;
         }
         let mut worker = Worker::new(h).await;
         let [third] = worker.expect(["A3"]).await;
@@ -222,4 +223,39 @@ async fn a_sqlite_source_refuses_both_changes_and_keeps_the_transaction() -> Res
     let outbox = outbox_schema::rusqlite::Outbox::in_schema("main")?;
     assert!(outbox.cancel_job(&source, id).unwrap_err().to_string().contains("enqueue a new job instead"));
     Ok(())
+}
+
+#[tokio::test]
+async fn sql_rejects_a_time_that_is_missing_too_late_or_in_another_unit() {
+    on_each_postgres(async |h| {
+        let mut db = PgConnection::connect(h.url()).await.unwrap();
+        for times in ["NULL", "'1 h', now()", "'3651 days'", "available_at => 'infinity'"] {
+            let call = format!("SELECT outbox_reschedule_job(gen_random_uuid(), {times})");
+            assert_eq!(error_code(&mut db, &call).await, "22023", "{times}");
+        }
+    })
+    .await;
+    let h = SqliteHarness::new().await;
+    insert(&h, &[keyless("A")]).await;
+    let connection = rusqlite::Connection::open(h.path()).unwrap();
+    for time in ["NULL", "datetime('now')", "unixepoch() + 60", "9223372036854775807", "0, id = 'x'"] {
+        let update = format!("UPDATE outbox_waiting_jobs SET available_at = {time}");
+        assert!(
+            connection.execute(&update, []).unwrap_err().to_string().starts_with("outbox_waiting_jobs: "),
+            "{time}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn sqlite_finds_the_job_by_its_index() {
+    let h = SqliteHarness::new().await;
+    insert(&h, &Vec::from_iter((0..50).map(|n| keyless(&n.to_string())))).await;
+    let (connection, rows) = (rusqlite::Connection::open(h.path()).unwrap(), h.rows().await);
+    for (sql, job) in documented("-- SQLite\nDELETE").split(';').zip(&rows[..2]) {
+        let mut statement = connection.prepare(&sql.replace("'ID'", "?")).unwrap();
+        assert!(statement.exists([job.id.to_string()]).unwrap());
+        let scanned = statement.get_status(rusqlite::StatementStatus::FullscanStep);
+        assert!(scanned < 10, "{sql} scanned {scanned} rows");
+    }
 }

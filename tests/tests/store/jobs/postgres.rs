@@ -20,7 +20,7 @@ pub(crate) async fn run(db: &mut PgConnection, sql: &str) {
 }
 
 /// Runs statements that must fail, and returns the SQLSTATE.
-async fn error_code(db: &mut PgConnection, sql: &str) -> String {
+pub(super) async fn error_code(db: &mut PgConnection, sql: &str) -> String {
     let error = raw_sql(AssertSqlSafe(sql)).execute(db).await.expect_err(sql);
     error.as_database_error().unwrap().code().unwrap().into_owned()
 }

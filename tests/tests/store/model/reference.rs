@@ -96,10 +96,10 @@ impl Entry {
         self.state = if self.was_replayed { State::Published } else { State::Cancelled };
     }
 
-    /// Makes a waiting row a new one at its `seq`. Unless it is postponed, it is part of its key's order.
+    /// Returns a waiting row to its queue, with its counts. Unless it is postponed, it is part of its key's order.
     pub(super) fn reschedule(&mut self, is_postponed: bool) {
         (self.delayed, self.delay_left, self.was_rescheduled) = (is_postponed, is_postponed, true);
-        (self.retry_count, self.lost_count, self.ages, self.is_in_line) = (0, 0, Ages::default(), false);
+        (self.ages, self.is_in_line) = (Ages::default(), false);
         self.requeue();
     }
 

@@ -13,7 +13,8 @@ begin
       union all
       select oid, proname, proowner, proacl, format('function %s', oid::regprocedure)
       from pg_catalog.pg_proc
-      where pronamespace = v_schema and not starts_with(proname, 'outbox_enqueue') and proname <> 'outbox_id_for_key') objects,
+      where pronamespace = v_schema and not starts_with(proname, 'outbox_enqueue')
+        and proname not in ('outbox_id_for_key', 'outbox_cancel_job', 'outbox_reschedule_job')) objects,
       pg_catalog.aclexplode(privileges)
     where starts_with(name, 'outbox_') and oid <> all(current_setting('outbox.existing_objects')::oid[])
       and grantee = any(current_setting('outbox.api_roles')::oid[]) and grantee <> owner

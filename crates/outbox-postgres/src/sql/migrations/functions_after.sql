@@ -31,7 +31,8 @@ begin
     end if;
     continue when not v_function.is_new;
     -- Producers call these functions. A database can revoke the default that lets everyone do so.
-    if v_function.proname in ('outbox_enqueue', 'outbox_enqueue_job', 'outbox_enqueue_unique_job', 'outbox_id_for_key') then
+    if v_function.proname in ('outbox_enqueue', 'outbox_enqueue_job', 'outbox_enqueue_unique_job', 'outbox_id_for_key',
+        'outbox_cancel_job', 'outbox_reschedule_job') then
       execute format('grant execute on function %s to public', v_function.signature);
       continue;
     end if;

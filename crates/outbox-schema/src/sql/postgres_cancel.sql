@@ -1,0 +1,1 @@
+SELECT {qualifier}outbox_cancel_job($1)

@@ -1,0 +1,1 @@
+DELETE FROM {qualifier}outbox_waiting_jobs WHERE id = ?1 RETURNING id
