@@ -1,6 +1,7 @@
 """Runs the tests in typescript/tests."""
 
 import os
+import re
 import subprocess
 import time
 
@@ -8,6 +9,7 @@ import pytest
 
 from processes import TIMEOUT, free_port
 from servers import LONG_LOCK_SECONDS, ROOT
+from sources import MySqlSource
 
 # TIMEOUT is meant for one step. On a loaded machine, a whole file of passing tests uses half of it.
 PROGRAM_TIMEOUT = 3 * TIMEOUT
@@ -24,6 +26,23 @@ def test_the_typescript_library(name, outbox, node_app, start):
         "VECTORS": str(ROOT / "tests/vectors/enqueue.json"),
     }
     tests = start(["node", node_app / "tests" / name], env=os.environ | environment)
+    assert tests.wait(PROGRAM_TIMEOUT) == 0, tests.output
+
+
+@pytest.mark.parametrize("name", ["source/libraries", "source/worker", "payloads"])
+def test_the_typescript_library_on_a_source(name, source, node_app, start, tmp_path):
+    environment = {
+        "DATABASE_URL": source.url,
+        "FREE_PORT": str(free_port()),
+        "STORE_URL": f"sqlite://{tmp_path}/store.db",
+    }
+    tests = start(["node", node_app / f"tests/{name}.test.js"], env=os.environ | environment, cwd=tmp_path)
+    assert tests.wait(PROGRAM_TIMEOUT) == 0, tests.output
+
+
+def test_the_typescript_library_on_mysql(mysql_source, node_app, start):
+    environment = {"DATABASE_URL": mysql_source.url}
+    tests = start(["node", node_app / "tests/source/mysql.test.js"], env=os.environ | environment)
     assert tests.wait(PROGRAM_TIMEOUT) == 0, tests.output
 
 
@@ -50,6 +69,28 @@ def test_the_commonjs_build_runs_a_job(node_app, start, tmp_path):
     )
     assert program.wait() == 0, program.output
     assert "Hello, CommonJS" in program.output
+
+
+def test_the_readme_examples_for_mysql_run(mysql, node_app, start, tmp_path):
+    source = MySqlSource(mysql, migrated=False)
+    section = (ROOT / "clients/typescript/README.md").read_text().split("\n## MySQL and MariaDB\n")[1]
+    files = dict(re.findall(r"```js\n// (\S+)\n(.*?)```", section.split("\n## ")[0], re.S))
+    (tmp_path / "node_modules").symlink_to(node_app / "node_modules")
+    for name, code in files.items():
+        (tmp_path / name).write_text(code)
+
+    def run(*arguments):
+        return start(["node", *arguments], cwd=tmp_path, env=os.environ | {"DATABASE_URL": source.url})
+
+    for name in ["setup.mjs", "jobs.test.mjs", "order.mjs"]:
+        program = run(name)
+        assert program.wait() == 0, program.output
+    worker = run("worker.mjs")
+    worker.wait_for("Receipt for order 101")
+    worker.wait_until(lambda: source.count() == 0)
+    for _ in range(2):
+        assert run("consumer.mjs").wait() == 0
+    assert source.query("SELECT cents FROM revenue") == [(4200,)]
 
 
 def test_the_readme_example_delivers_an_event(node_app, start, tmp_path):

@@ -36,7 +36,8 @@ export interface JobDefinition<Input = unknown, Payload = Input> extends Readonl
   /**
    * Validates the payload and inserts a job in the transaction of `conn`, without committing.
    *
-   * @returns The job's id, or `null` if a job with the same queue and `idempotencyKey` exists.
+   * @returns The job's id, or `null` if a job with the same queue and `idempotencyKey` exists. On MySQL, the result
+   * is always the id, and the relay drops the duplicate.
    */
   readonly enqueue: DatabaseCall<[payload: Input, options?: EnqueueOptions], string | null>;
 }
@@ -44,7 +45,7 @@ export interface JobDefinition<Input = unknown, Payload = Input> extends Readonl
 /** What `defineJob` returns. `JobDefinition` gains no members, because applications may implement it, as in a mock. */
 export interface DefinedJob<Input = unknown, Payload = Input> extends JobDefinition<Input, Payload> {
   /**
-   * Validates all payloads, and then inserts a job for each with one statement. The options apply to every job.
+   * Validates all payloads, and then inserts a job for each. The options apply to every job.
    *
    * @returns The jobs' ids, in the order of the payloads.
    */

@@ -1,8 +1,10 @@
 // Runs statements on the caller's connection: synchronously on better-sqlite3, whose transactions cannot await.
 
-import type { AsyncConnection, Connection, Executor, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
-import { detailsOf, postgresExecutor, type SqliteStatement, withDetails } from "./executor.js";
+import type { AsyncConnection, Connection, Executor, MysqlPool, PgClient, PgPool, Row, SqliteDatabase } from "./executor.js";
+import { detailsOf, noTransactionError, postgresExecutor, type SqliteStatement, withDetails } from "./executor.js";
 import { andThen, attempt, type MaybePromise } from "./maybe-promise.js";
+import { fromMysqlConnection, fromMysqlPool } from "./mysql/mysql2.js";
+import { MysqlSession } from "./mysql/session.js";
 import type { Parameter, Statement, Written } from "./statement.js";
 import { runInTransaction } from "./transaction-guard.js";
 import { unsupportedConnection } from "./unsupported.js";
@@ -17,14 +19,20 @@ export interface Driver {
   readonly schema?: string | undefined;
   run(sql: string, values: Parameter[]): MaybePromise<number>;
   query(sql: string, values: Parameter[]): MaybePromise<Row[]>;
-  /** If this is undefined on PostgreSQL, only the server knows. */
+  /** If this is undefined on PostgreSQL or MySQL, only the server knows. */
   inTransaction(): boolean | undefined;
 }
 
-const TRANSACTION_ENDED = "conn: the transaction has ended, so nothing was written; await this call inside the transaction";
+const WRITE_NEEDS_TRANSACTION =
+  "so the call would commit without your writes; begin a transaction first, or pass fromPool(pool) if it needs none";
 
-const ENQUEUE_NEEDS_TRANSACTION =
-  "so the event would commit without your writes; begin a transaction first, or pass fromPool(pool) if it needs none";
+/** Each library stores the SQLSTATE elsewhere, but only that error has a function's signature, in any language. */
+const MISSING_OBJECTS: [pattern: RegExp, failure: string][] = [
+  [/outbox_id_for_key\(text, text\)/, "cannot enqueue with an idempotency key: the function outbox_id_for_key"],
+  [/outbox_cancel_job\(uuid\)/, "cannot cancel the job: the function outbox_cancel_job"],
+  [/outbox_reschedule_job\(uuid, /, "cannot reschedule the job: the function outbox_reschedule_job"],
+  [/no such table: .*outbox_waiting_jobs/, "cannot change the job: the view outbox_waiting_jobs"],
+];
 
 // Preparing an insert compiles the table's triggers, which takes longer than running it.
 const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
@@ -41,7 +49,11 @@ export function withDriver<T>(conn: Connection, action: (driver: Driver) => Mayb
 }
 
 export function runStatement<T>(driver: Driver, statement: Statement<T>): MaybePromise<T> {
-  return andThen(attempt(() => write(driver, statement), explainMissingFunction), statement.result);
+  const { executor } = driver;
+  if (executor?.dialect === "mysql" && statement.mysql) {
+    return statement.mysql(new MysqlSession(executor, statement.autocommitError ?? detailsOf(executor).autocommitError));
+  }
+  return andThen(attempt(() => write(driver, statement), explainMissingObject), statement.result);
 }
 
 function write(driver: Driver, statement: Statement<unknown>): MaybePromise<Written> {
@@ -49,20 +61,19 @@ function write(driver: Driver, statement: Statement<unknown>): MaybePromise<Writ
   const { postgres, sqlite, selectSqliteId } = statement;
   const details = executor ? detailsOf(executor) : {};
   const autocommitError = statement.autocommitError ?? details.autocommitError;
-  const autocommit = () => new Error(`conn: is in autocommit mode, ${autocommitError}`);
   const inTransaction = driver.inTransaction();
   if (executor && dialect === "postgres" && inTransaction === undefined && (details.transaction || autocommitError)) {
     return runInTransaction(executor, statement).then((written) => {
-      if (written === null) throw details.transaction ? new Error(TRANSACTION_ENDED) : autocommit();
+      if (written === null) throw noTransactionError(details.transaction, autocommitError);
       return written;
     });
   }
-  if (autocommitError && !inTransaction) throw autocommit();
-  if (dialect === "postgres" && selectSqliteId) {
-    return andThen(driver.query(postgres[0]("true"), postgres[1]), (rows) => ({ changedRows: rows.length, id: rows[0]?.id }));
+  if (autocommitError && !inTransaction) throw noTransactionError(undefined, autocommitError);
+  const [sql, values] = dialect === "postgres" ? [postgres[0]("true"), postgres[1]] : sqlite;
+  if (statement.returnsChangedRows || (dialect === "postgres" && selectSqliteId)) {
+    return andThen(driver.query(sql, values), (rows) => ({ changedRows: rows.length, id: rows[0]?.id }));
   }
-  const running = dialect === "postgres" ? driver.run(postgres[0]("true"), postgres[1]) : driver.run(...sqlite);
-  return andThen(running, (changedRows): MaybePromise<Written> => {
+  return andThen(driver.run(sql, values), (changedRows): MaybePromise<Written> => {
     // A missing count would make `once` skip every event.
     if (!Number.isInteger(changedRows)) {
       throw new TypeError("conn: run did not return a count; make it resolve to the number of changed rows");
@@ -73,22 +84,19 @@ function write(driver: Driver, statement: Statement<unknown>): MaybePromise<Writ
   });
 }
 
-function explainMissingFunction(error: unknown): never {
-  // Each library stores the SQLSTATE elsewhere, but only that error has this signature, in any language.
-  if (!String(error).includes("outbox_id_for_key(text, text)")) throw error;
-  throw new Error(
-    "cannot enqueue with an idempotency key: the function outbox_id_for_key does not exist; " +
-      "run `outbox migrate up` or your application's migrations, and check the option `schema`",
-    { cause: error },
-  );
+function explainMissingObject(error: unknown): never {
+  const [, failure] = MISSING_OBJECTS.find(([pattern]) => pattern.test(String(error))) ?? [];
+  if (failure === undefined) throw error;
+  const fix = "run `outbox migrate up` or your application's migrations, and check the option `schema`";
+  throw new Error(`${failure} does not exist; ${fix}`, { cause: error });
 }
 
-/** Returns a connection on which all functions of this package use the tables in this PostgreSQL schema. */
+/** Returns a connection on which all functions of this package use the tables in this PostgreSQL schema or MySQL database. */
 export function withSchema(conn: AsyncConnection, schema: string): Executor {
   const { executor } = driverFor(conn);
-  if (executor?.dialect !== "postgres") throw new TypeError("conn: SQLite has no schemas; use it without withSchema");
+  if (!executor || executor.dialect === "sqlite") throw new TypeError("conn: SQLite has no schemas; use it without withSchema");
   const copy: Executor = {
-    dialect: "postgres",
+    dialect: executor.dialect,
     get inTransaction() {
       return executor.inTransaction;
     },
@@ -98,10 +106,14 @@ export function withSchema(conn: AsyncConnection, schema: string): Executor {
   return withDetails(copy, { ...detailsOf(executor), schema: validate.text("schema", schema, 63) });
 }
 
-/** Adapts a pg `Pool`, for calls that need no transaction. Each job or event then commits on its own. */
-export function fromPool(pool: PgPool): Executor {
-  if (typeof pool?.totalCount !== "number") throw new TypeError("pool: must be a pg Pool; pass a client without fromPool");
-  return { ...postgresExecutor((sql, values) => pool.query(sql, values)), inTransaction: false };
+/** Adapts a `Pool` of pg or mysql2, for calls that need no transaction. Each job or event then commits on its own. */
+export function fromPool(pool: PgPool | MysqlPool): Executor {
+  const mysql = fromMysqlPool(pool);
+  if (mysql) return mysql;
+  if (typeof (pool as Partial<PgPool> | undefined)?.totalCount !== "number") {
+    throw new TypeError("pool: must be a pg Pool or a mysql2 Pool; pass a client or a connection without fromPool");
+  }
+  return { ...postgresExecutor((sql, values) => (pool as PgPool).query(sql, values)), inTransaction: false };
 }
 
 export function driverFor(conn: Connection): Driver {
@@ -109,9 +121,11 @@ export function driverFor(conn: Connection): Driver {
   if (typeof shape.query === "function") {
     if (typeof shape.escapeIdentifier === "function") {
       const executor = postgresExecutor((sql, values) => (conn as PgClient).query(sql, values));
-      return executorDriver(withDetails(executor, { keepsOrder: true, autocommitError: ENQUEUE_NEEDS_TRANSACTION }));
+      return executorDriver(withDetails(executor, { keepsOrder: true, autocommitError: WRITE_NEEDS_TRANSACTION }));
     }
-    const hasDialect = shape.dialect === "postgres" || shape.dialect === "sqlite";
+    const mysql = fromMysqlConnection(conn);
+    if (mysql) return executorDriver(withDetails(mysql, { ...detailsOf(mysql), autocommitError: WRITE_NEEDS_TRANSACTION }));
+    const hasDialect = shape.dialect === "postgres" || shape.dialect === "mysql" || shape.dialect === "sqlite";
     if (hasDialect && typeof shape.run === "function") return executorDriver(conn as Executor);
   }
   if (typeof shape.prepare === "function" && typeof shape.inTransaction === "boolean") {

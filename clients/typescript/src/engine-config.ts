@@ -8,6 +8,7 @@ import { threadId } from "node:worker_threads";
 import { findBinary } from "./engine-binary.js";
 import { parseObject } from "./json.js";
 import type { EngineSettings } from "./messages.js";
+import { mysqlUrl } from "./mysql/url.js";
 import { toJson } from "./payload.js";
 import { shared } from "./shared.js";
 import * as validate from "./validate.js";
@@ -21,6 +22,7 @@ export interface EngineOptions {
   application: string;
   schema: string | undefined;
   config: Table;
+  writers: EngineSettings["writers"];
 }
 
 export function checkEngineOptions(
@@ -30,9 +32,9 @@ export function checkEngineOptions(
   const config = copyTable("config", options.config ?? {});
   const { url, schema: schemaInUrl } = parseDatabase(options.database);
   const schema = validate.optionalText("schema", options.schema, 63) ?? (schemaInUrl || undefined);
-  setOnce(config, ["store", "url"], url, "database");
+  const writers = placeDatabase(config, url);
   if (schema) {
-    if (url.startsWith("sqlite:")) throw new TypeError("schema: is only for PostgreSQL; remove it");
+    if (/^sqlite:/i.test(String(tableAt(config, ["store"]).url))) throw new TypeError("schema: is only for PostgreSQL; remove it");
     setOnce(config, ["store", "postgres", "schema"], schema, "schema");
   }
   const metrics = validate.optionalText("metrics", options.metrics, 255);
@@ -46,7 +48,25 @@ export function checkEngineOptions(
     application: validate.optionalText("application", options.application, 4096) ?? defaultApplication(),
     schema,
     config,
+    writers,
   };
+}
+
+/** The application's database is the store, unless the configuration names one. It is then a source. */
+function placeDatabase(config: Table, url: string): EngineSettings["writers"] {
+  const hasUrl = (name: string) => config[name] != null && ["url", "url_file"].some((key) => tableAt(config, [name])[key] != null);
+  if (url.startsWith("postgres:") || !hasUrl("store")) {
+    if (url.startsWith("mysql:")) {
+      throw new TypeError(
+        "config.store.url: is missing; MySQL is a source, so the jobs need a separate store, which all workers share; " +
+          'pass config: { store: { url: "postgres://…" } }, or "sqlite://outbox.db" on a single machine',
+      );
+    }
+    setOnce(config, ["store", "url"], url, "database");
+    return undefined;
+  }
+  if (!hasUrl("source")) tableAt(config, ["source"]).url = url;
+  return { database: url };
 }
 
 /** The path alone is not enough, because the containers of different services often run the same one. */
@@ -69,7 +89,7 @@ export function engineSettings(
 ): Omit<EngineSettings, "scheduleQueues" | "once"> {
   const config = copyTable("config", options.config);
   // The constructor accepts it, so that a test can pass the application's worker to `drain`.
-  if (tableAt(config, ["store"]).url === IN_MEMORY_URL) {
+  if ([tableAt(config, ["store"]).url, options.writers?.database].includes(IN_MEMORY_URL)) {
     throw new TypeError("database: the engine cannot open an in-memory database; use a file");
   }
   setOnce(config, ["workers", "queues"], queues, "Worker.handle");
@@ -98,6 +118,10 @@ function parseDatabase(value: unknown): { url: string; schema?: string | null } 
     case "postgres":
     case "postgresql":
       return withoutSchema(`postgres:${rest}`);
+    case "mariadb":
+    case "mysql":
+    case "mysql2":
+      return { url: mysqlUrl(rest) };
     case "socket": {
       // pg's form is socket://USER:PASSWORD@/DIRECTORY?db=DATABASE, with optional credentials.
       const [, login = "", directory, query] = /^(?:\/\/([^/]*@)?[^/]*)?(\/[^?]*)\??(.*)$/.exec(rest) ?? [];
@@ -123,7 +147,7 @@ function parseDatabase(value: unknown): { url: string; schema?: string | null } 
       if (!/:.*@|\b(password|host|dbname)\s*=/i.test(database)) return { url: sqliteUrl(database) };
     }
   }
-  throw new TypeError("database: must be like postgres://USER:PASSWORD@HOST/DATABASE, or the path of a SQLite file");
+  throw new TypeError("database: must be like postgres://USER:PASSWORD@HOST/DATABASE or mysql://…, or the path of a SQLite file");
 }
 
 /** Prisma's URLs name the schema in a parameter that PostgreSQL does not have. */

@@ -32,6 +32,11 @@ export class WorkerError extends Error {
   override name = "WorkerError";
 }
 
+/** The call needs a store, but the connection is to a source, such as any MySQL database. Nothing was written. */
+export class SourceError extends Error {
+  override name = "SourceError";
+}
+
 /** Makes `instanceof` work across the ES module and CommonJS builds, because an application can load both. */
 function shareBetweenBuilds(type: { prototype: Error }, name: string): void {
   const brand = Symbol.for(`outbox-client.${name}`);
@@ -45,4 +50,4 @@ function shareBetweenBuilds(type: { prototype: Error }, name: string): void {
   });
 }
 
-for (const [name, type] of Object.entries({ Permanent, Snooze, WorkerError })) shareBetweenBuilds(type, name);
+for (const [name, type] of Object.entries({ Permanent, Snooze, SourceError, WorkerError })) shareBetweenBuilds(type, name);

@@ -1,19 +1,17 @@
 // Builds the statement that inserts an event. The row and its limits match the outbox-schema crate.
 
 import { createHash, randomUUID, randomUUIDv7 } from "node:crypto";
-import { types } from "node:util";
 
+import { availableAtSql, checkDue, type DueOptions } from "./due.js";
+import { insertRows, type NewRow, readOffset } from "./mysql/insert.js";
+import type { MysqlSession } from "./mysql/session.js";
 import type { StoredPayload } from "./payload.js";
-import { qualified, type SchemaOption, SQLITE_NOW, type Statement } from "./statement.js";
+import { qualified, type SchemaOption, type Statement } from "./statement.js";
 import { encodeWithContext } from "./tracing.js";
 import * as validate from "./validate.js";
 
-interface CommonOptions extends SchemaOption {
+interface CommonOptions extends SchemaOption, DueOptions {
   headers?: Readonly<Record<string, string>> | undefined;
-  /** The delay in seconds, measured by the database's clock. With a negative delay, the job is ready at once. */
-  delay?: number | undefined;
-  /** The earliest time of delivery, instead of a `delay`. With a time in the past, the job is ready at once. */
-  runAt?: Date | undefined;
   /** A priority above 0 goes first, for jobs without a key and in queues with `ordering = "none"`. */
   priority?: number | undefined;
   /** Overrides the queue's retry limit. */
@@ -45,8 +43,6 @@ const EVENT_OPTIONS = [...COMMON_OPTIONS, "eventType", "queue", "destination", "
 
 /** The aggregate type of unique jobs. Their aggregate id is the job's type, a slash and the unique key. */
 export const UNIQUE_JOB_TYPE = "outbox-unique";
-
-const MAX_DELAY = 3650 * validate.DAY;
 
 /** The aggregate type of jobs without an ordering key. Each has a random aggregate id. */
 export const UNKEYED_JOB_TYPE = "outbox-job";
@@ -84,9 +80,11 @@ export function insertEvent(
   options: EventOptions,
   defaultSchema?: string,
 ): Statement<string | null> {
-  const { queue, postgres, sqlite, values } = sharedColumns(aggregateType, options, defaultSchema);
+  const { queue, postgres, sqlite, mysql, values } = sharedColumns(aggregateType, options, defaultSchema);
   const key = validate.optionalText("idempotencyKey", options.idempotencyKey, 1024);
-  values.push(validate.id("aggregateId", aggregateId));
+  const row = { aggregateId: validate.id("aggregateId", aggregateId), payload };
+  values.push(row.aggregateId);
+  const mysqlInsert = (session: MysqlSession, id: string) => mysql(session, [{ ...row, id }]).then(() => id);
   const postgresValues = [...values, ...(Buffer.isBuffer(payload) ? [null, payload] : [payload, null])];
   // A conflict target would need the SELECT privilege.
   const postgresInsert = (id: string, condition: string) =>
@@ -97,6 +95,7 @@ export function insertEvent(
     return {
       postgres: [(condition) => postgresInsert("$13::text::uuid", condition), [...postgresValues, id]],
       sqlite: [sqliteInsert("?"), [...values, payload, id]],
+      mysql: (session) => mysqlInsert(session, id),
       result: ({ changedRows }) => (changedRows > 0 ? id : null),
     };
   }
@@ -108,7 +107,8 @@ export function insertEvent(
   const offset = `coalesce((SELECT seq FROM ${counters} WHERE name = 'outbox_identity'), 0)`;
   const sqliteId = `? || printf('%012x', (CAST(? AS INTEGER) + ${offset}) & 281474976710655)`;
   const hash = uuidV8(createHash("sha256").update(`${queue}\0${key}`).digest());
-  const hashParts = [hash.slice(0, 24), String(parseInt(hash.slice(24), 16))];
+  const [prefix, lastBits] = [hash.slice(0, 24), parseInt(hash.slice(24), 16)];
+  const hashParts = [prefix, String(lastBits)];
   return {
     // Returning the column `id` would need the SELECT privilege.
     postgres: [
@@ -118,6 +118,11 @@ export function insertEvent(
     ],
     sqlite: [sqliteInsert(sqliteId), [...values, payload, ...hashParts]],
     selectSqliteId: [`SELECT ${sqliteId} AS id`, hashParts],
+    // The source accepts a repeated id, and the relay drops that row.
+    async mysql(session) {
+      const sum = (lastBits + (await readOffset(session, schema))) % 2 ** 48;
+      return mysqlInsert(session, prefix + sum.toString(16).padStart(12, "0"));
+    },
     result({ changedRows, id }) {
       if (changedRows === 0) return null;
       if (typeof id === "string") return id;
@@ -126,26 +131,27 @@ export function insertEvent(
   };
 }
 
-/** Builds one statement that inserts a job for each payload, in order. */
+/** Builds the statement that inserts a job for each payload, in order. */
 export function insertJobs(
   key: [aggregateType: string, aggregateId: string] | undefined,
   payloads: StoredPayload[],
   options: EventOptions,
   defaultSchema?: string,
 ): Statement<string[]> {
-  const { postgres, sqlite, values } = sharedColumns(key?.[0] ?? UNKEYED_JOB_TYPE, options, defaultSchema);
+  const { postgres, sqlite, mysql, values } = sharedColumns(key?.[0] ?? UNKEYED_JOB_TYPE, options, defaultSchema);
+  const rows = payloads.map((payload) => ({ id: randomUUIDv7(), aggregateId: key?.[1] ?? randomUUID(), payload }));
+  const ids = rows.map(({ id }) => id);
   // Binary payloads are slices of one parameter, because SQLite before 3.41 cannot decode them from text. Its first
   // byte is unused, because the slice of an empty blob is NULL.
   const chunks: Buffer[] = [Buffer.alloc(1)];
   let position = 2;
-  const rows = payloads.map((payload) => {
-    const ids = [randomUUIDv7(), key?.[1] ?? randomUUID()] as const;
-    if (!Buffer.isBuffer(payload)) return [...ids, payload] as const;
+  const items = rows.map(({ id, aggregateId, payload }) => {
+    if (!Buffer.isBuffer(payload)) return [id, aggregateId, payload];
     chunks.push(payload);
     position += payload.length;
-    return [...ids, null, position - payload.length, payload.length] as const;
+    return [id, aggregateId, null, position - payload.length, payload.length];
   });
-  const parameters = [...values, Buffer.concat(chunks), JSON.stringify(rows)];
+  const parameters = [...values, Buffer.concat(chunks), JSON.stringify(items)];
   const field = (index: number) => `json_extract(value, '$[${index}]')`;
   return {
     postgres: [
@@ -159,61 +165,38 @@ export function insertJobs(
         FROM json_each(?) ORDER BY key`,
       parameters,
     ],
-    result: () => rows.map(([id]) => id),
+    mysql: (session) => mysql(session, rows).then(() => ids),
+    result: () => ids,
   };
 }
 
-/** Returns each database's statement up to the column `aggregate_id`, and the parameters of that part. */
+/** Returns each store's statement up to the column `aggregate_id`, the parameters of that part, and MySQL's insert. */
 function sharedColumns(aggregateType: string, options: EventOptions, defaultSchema: string | undefined) {
   validate.options(options, EVENT_OPTIONS);
   const queue = validate.text("queue", options.queue ?? "default", 128);
-  const due = availableAt(options, aggregateType === UNIQUE_JOB_TYPE);
-  const values = [
+  const due = checkDue(options);
+  const availableAt = availableAtSql(due, aggregateType === UNIQUE_JOB_TYPE, "$9");
+  // The order is that of COLUMNS.
+  const shared = {
     queue,
-    validate.text("aggregateType", aggregateType, 255),
-    validate.optionalText("eventType", options.eventType, 255),
-    validate.optionalText("contentType", options.contentType, 255),
-    encodeWithContext(options.headers ?? {}),
-    validate.optionalText("destination", options.destination, 1024),
-    options.maxRetries == null ? null : String(validate.maxRetries(options.maxRetries)),
-    String(validate.priority(options.priority ?? 0)),
-    due.value,
-  ];
-  const insert = `INSERT INTO ${qualified(options.schema ?? defaultSchema, "outbox_tasks")}`;
+    aggregateType: validate.text("aggregateType", aggregateType, 255),
+    eventType: validate.optionalText("eventType", options.eventType, 255),
+    contentType: validate.optionalText("contentType", options.contentType, 255),
+    headers: encodeWithContext(options.headers ?? {}),
+    destination: validate.optionalText("destination", options.destination, 1024),
+    maxRetries: options.maxRetries == null ? null : String(validate.maxRetries(options.maxRetries)),
+    priority: String(validate.priority(options.priority ?? 0)),
+  };
+  const schema = options.schema ?? defaultSchema;
+  const insert = `INSERT INTO ${qualified(schema, "outbox_tasks")}`;
   return {
     queue,
-    values,
+    values: [...Object.values(shared), availableAt.value],
+    mysql: (session: MysqlSession, rows: NewRow[]) => insertRows(session, schema, shared, due, rows),
     // Every parameter is cast from text. Otherwise, drivers such as postgres.js would encode the JSON a second time.
     postgres: `${insert} (${COLUMNS}, payload_bytes, id) SELECT $1::text, $2::text, $3::text, $4::text, $5::text::json,
-      $6::text, $7::text::int, $8::text::smallint, ${due.postgres}`,
-    sqlite: `${insert} (${COLUMNS}, id) SELECT ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${due.sqlite}`,
-  };
-}
-
-/**
- * Returns the SQL for `available_at` on each database, and its parameter. A job that is due gets NULL, which means ready.
- * A unique job gets the current time instead, because the database finds duplicates only among the rows that have a time.
- */
-function availableAt({ delay, runAt }: CommonOptions, isUnique: boolean) {
-  const milliseconds = "$9::text::bigint * interval '1 millisecond'";
-  if (runAt == null) {
-    // A delay is often the difference of two times, and is negative if the later one has just passed.
-    const seconds = validate.seconds("delay", delay ?? 0, -MAX_DELAY, MAX_DELAY);
-    return {
-      postgres: `clock_timestamp() + ${milliseconds}`,
-      sqlite: `${SQLITE_NOW} + CAST(? AS INTEGER)`,
-      value: seconds > 0 || isUnique ? String(Math.ceil(Math.max(seconds, 0) * 1000)) : null,
-    };
-  }
-  if (delay != null) throw new TypeError("runAt: cannot be combined with delay; pass only one of them");
-  if (!types.isDate(runAt) || Number.isNaN(runAt.getTime())) throw new TypeError("runAt: must be a valid Date");
-  if (runAt.getTime() > Date.now() + MAX_DELAY * 1000) throw new RangeError("runAt: must be within the next 3650 days");
-  const postgres = `greatest(to_timestamp(0) + ${milliseconds}, statement_timestamp())`;
-  const sqlite = `max(CAST(? AS INTEGER), ${SQLITE_NOW})`;
-  return {
-    postgres: isUnique ? postgres : `nullif(${postgres}, statement_timestamp())`,
-    sqlite: isUnique ? sqlite : `nullif(${sqlite}, ${SQLITE_NOW})`,
-    value: String(Math.max(runAt.getTime(), 0)),
+      $6::text, $7::text::int, $8::text::smallint, ${availableAt.postgres}`,
+    sqlite: `${insert} (${COLUMNS}, id) SELECT ?, ?, ?, ?, ?, ?, CAST(? AS INTEGER), CAST(? AS INTEGER), ${availableAt.sqlite}`,
   };
 }
 

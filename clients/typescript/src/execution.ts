@@ -1,6 +1,6 @@
 // Runs the handler of one job, and turns its result into an outcome.
 
-import { execute } from "./drivers.js";
+import { type Driver, runStatement, withDriver } from "./drivers.js";
 import { Permanent, Snooze } from "./errors.js";
 import type { Connection } from "./executor.js";
 import { failure } from "./failure.js";
@@ -11,6 +11,7 @@ import type { Log } from "./log.js";
 import { attempt } from "./maybe-promise.js";
 import { ACK, type ClaimedJob, nack, type Outcome, REQUEUE, snooze } from "./messages.js";
 import { encodeResult } from "./result.js";
+import { onStore } from "./source.js";
 import { qualified, type Statement } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -105,15 +106,16 @@ export class Execution {
     const { token, payload, payload_base64: binary } = claimed;
     const ack = (conn: Connection, options: AckOptions = {}) => {
       this.#ackAttempted = flags.isAcked = true;
-      const build = (defaultSchema: string | undefined) => {
+      const write = (driver: Driver) => {
         validate.options(options, ["result", "schema"]);
-        return ackStatement(token, toReceipt(options.result), options.schema ?? defaultSchema ?? this.schema);
+        const schema = options.schema ?? driver.schema ?? this.schema;
+        return onStore(driver, "ack", options.schema, () => runStatement(driver, ackStatement(token, toReceipt(options.result), schema)));
       };
       const onError = (error: unknown) => {
         flags.isAcked = false;
         throw error;
       };
-      return attempt(() => execute(conn, build), onError);
+      return attempt(() => withDriver(conn, write), onError);
     };
     const job: Omit<Job, "cancelled" | "signal"> = {
       id: claimed.id,

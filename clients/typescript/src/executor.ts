@@ -7,14 +7,14 @@ export type Row = Record<string, unknown>;
 /**
  * Runs SQL in a transaction of any database library. The adapters, such as `fromDrizzle`, return one.
  *
- * Each call has one statement. Its placeholders are `$1`, `$2` and so on for PostgreSQL, and `?` for SQLite.
+ * Each call has one statement. Its placeholders are `$1`, `$2` and so on for PostgreSQL, and `?` for MySQL and SQLite.
  * After the transaction has ended, `run` and `query` must reject.
  */
 export interface Executor {
-  readonly dialect: "postgres" | "sqlite";
+  readonly dialect: "postgres" | "mysql" | "sqlite";
   /**
    * Whether the statements run in an open transaction, which `once` and `job.ack` need. If you omit it, the client
-   * tests for a transaction in SQL on PostgreSQL, and assumes that there is none on SQLite.
+   * tests for a transaction in SQL on PostgreSQL and MySQL, and assumes that there is none on SQLite.
    */
   readonly inTransaction?: boolean | undefined;
   /** Resolves to the number of rows that the statement changed. */
@@ -31,6 +31,8 @@ export interface Details {
   schema?: string;
   /** The library runs statements in the order of the calls, even after the end of their transaction. */
   keepsOrder?: boolean;
+  /** The library prepares every statement, which MySQL does not allow for a savepoint. */
+  preparesStatements?: boolean;
   /** The library's transaction object, if the executor belongs to one. */
   transaction?: object | undefined;
   /** If set, even an enqueue needs a transaction, and this explains why. */
@@ -43,6 +45,11 @@ export function withDetails(executor: Executor, details: Details): Executor {
 
 export function detailsOf(executor: Executor): Details {
   return (executor as { [DETAILS]?: Details })[DETAILS] ?? {};
+}
+
+export function noTransactionError(transaction: Details["transaction"], autocommitError: string | undefined): Error {
+  if (!transaction) return new Error(`conn: is in autocommit mode, ${autocommitError}`);
+  return new Error("conn: the transaction has ended, so nothing was written; await this call inside the transaction");
 }
 
 /** postgres.js returns an array with `count`, and pg returns an object. */
@@ -62,6 +69,15 @@ export function postgresExecutor(execute: (sql: string, values: Parameter[]) => 
   };
 }
 
+/** Creates the executor of a library that returns the result of mysql2, which is the rows or a count, and the fields. */
+export function mysqlExecutor(execute: (sql: string, values: Parameter[]) => PromiseLike<unknown>): Executor {
+  return {
+    dialect: "mysql",
+    run: async (sql, values) => ((await execute(sql, values)) as [{ affectedRows: number }])[0].affectedRows,
+    query: async (sql, values) => ((await execute(sql, values)) as [Row[]])[0],
+  };
+}
+
 /** A `Client` or `PoolClient` of pg. A `Pool` does not match, because it would not use your transaction. */
 export interface PgClient {
   query(text: string, values?: unknown[]): Promise<{ rowCount: number | null }>;
@@ -71,6 +87,19 @@ export interface PgClient {
 /** A `Pool` of pg. */
 export interface PgPool extends Pick<PgClient, "query"> {
   readonly totalCount: number;
+}
+
+/** A `Connection` or `PoolConnection` of mysql2. A `Pool` does not match, because it would not use your transaction. */
+export interface MysqlConnection {
+  readonly threadId: number;
+  beginTransaction(callback: never): unknown;
+  readonly getConnection?: never;
+}
+
+/** A `Pool` of mysql2. */
+export interface MysqlPool {
+  getConnection(callback: never): unknown;
+  releaseConnection(connection: never): unknown;
 }
 
 /** A `Database` of better-sqlite3. */
@@ -84,7 +113,7 @@ export interface SqliteStatement {
   all(parameters: unknown[]): Row[];
 }
 
-export type AsyncConnection = PgClient | Executor;
+export type AsyncConnection = PgClient | MysqlConnection | Executor;
 
 export type Connection = AsyncConnection | SqliteDatabase;
 

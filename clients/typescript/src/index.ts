@@ -1,9 +1,9 @@
 export { type DefinedJob, defineJob, type EnqueueOptions, type JobDefinition } from "./definition.js";
 export { fromPool, withSchema } from "./drivers.js";
 export { enqueue, enqueueJob } from "./enqueue.js";
-export { Permanent, Snooze, WorkerError } from "./errors.js";
+export { Permanent, Snooze, SourceError, WorkerError } from "./errors.js";
 export type { EventOptions, JobOptions } from "./event.js";
-export type { Executor, PgClient, PgPool, SqliteDatabase } from "./executor.js";
+export type { Executor, MysqlConnection, MysqlPool, PgClient, PgPool, SqliteDatabase } from "./executor.js";
 export { getJob, type JobInfo } from "./job-info.js";
 export type { Job, Middleware } from "./job.js";
 export { migrate, migrationSql } from "./migrations.js";
@@ -11,4 +11,5 @@ export { once } from "./once.js";
 export type { WorkerConfig, WorkerOptions } from "./options.js";
 export type { JsonForm } from "./payload.js";
 export type { ScheduleOptions } from "./schedule.js";
+export { cancelJob, rescheduleJob, type RescheduleOptions } from "./waiting-job.js";
 export { Worker } from "./worker.js";

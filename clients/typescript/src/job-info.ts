@@ -6,7 +6,8 @@ import type { Connection, DatabaseCall } from "./executor.js";
 import { andThen, type MaybePromise } from "./maybe-promise.js";
 import { decodePayload } from "./payload.js";
 import { withResult } from "./result.js";
-import { DIALECTS, qualified, type SchemaOption } from "./statement.js";
+import { onStore } from "./source.js";
+import { DIALECTS, qualified, type SchemaOption, type StoreDialect } from "./statement.js";
 import * as validate from "./validate.js";
 
 /** The stored state of a job. Later releases may add properties. */
@@ -35,12 +36,9 @@ export interface JobInfo {
   readonly finishedAt: Date | null;
 }
 
-/** Selects one job, or those that match a condition in SQL. */
-type Filter = { id: string } | { where: string };
-
 type Texts<Name extends string, Nullable extends string> = Record<Name, string> & Record<Nullable, string | null>;
 
-type JobRow = Texts<
+export type JobRow = Texts<
   "id" | "queue" | "keytype" | "keyid" | "status" | "failures" | "priority" | "created",
   "type" | "headers" | "retries" | "error" | "receipt" | "json" | "hex" | "due" | "settled" | "failed"
 >;
@@ -59,17 +57,10 @@ const COLUMNS = `CAST(id AS text) AS id, queue, event_type AS type, aggregate_ty
 
 const TIMES = Object.entries({ due: "available_at", created: "created_at", settled: "settled_at", failed: "failed_at" });
 
-const DIALECT_COLUMNS = {
-  postgres: [
-    "CAST(payload AS text) AS json, encode(payload_bytes, 'hex') AS hex",
-    ...TIMES.map(([alias, time]) => `CAST(floor(extract(epoch FROM nullif(${time}, 'infinity')) * 1000) AS text) AS ${alias}`),
-  ].join(", "),
-  sqlite: [
-    "CASE typeof(payload) WHEN 'text' THEN payload END AS json",
-    "CASE typeof(payload) WHEN 'blob' THEN hex(payload) END AS hex",
-    ...TIMES.map(([alias, time]) => `CAST(nullif(${time}, ${DIALECTS.sqlite.never}) AS text) AS ${alias}`),
-  ].join(", "),
-};
+export const SQLITE_PAYLOAD =
+  "CASE typeof(payload) WHEN 'text' THEN payload END AS json, CASE typeof(payload) WHEN 'blob' THEN hex(payload) END AS hex";
+
+const PAYLOADS = { postgres: "CAST(payload AS text) AS json, encode(payload_bytes, 'hex') AS hex", sqlite: SQLITE_PAYLOAD };
 
 /**
  * Returns the job's state and result, or `null` if the job does not exist or is no longer retained. A merged unique job
@@ -78,11 +69,9 @@ const DIALECT_COLUMNS = {
 export const getJob = ((conn: Connection, id: string, options: SchemaOption = {}) => {
   return withDriver(conn, (driver) => {
     validate.options(options, ["schema"]);
-    if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(validate.text("id", id, 1024))) {
-      throw new RangeError("id: is not a UUID; pass the id that enqueue returned");
-    }
-    const select = (jobId: string) => selectRows(driver, options.schema ?? driver.schema, { id: jobId });
-    return andThen(select(id), ([row]) => {
+    const schema = options.schema ?? driver.schema;
+    const select = (jobId: string) => onStore(driver, "read", schema, () => selectJobRows(driver, schema, jobId));
+    return andThen(select(validate.jobId(id)), ([row]) => {
       if (!row) return null;
       const isMerged = row.keytype === UNIQUE_JOB_TYPE && row.status === "PUBLISHED";
       if (!isMerged || !row.receipt?.startsWith(MERGED)) return toJobInfo(row);
@@ -92,21 +81,24 @@ export const getJob = ((conn: Connection, id: string, options: SchemaOption = {}
   });
 }) as DatabaseCall<[id: string, options?: SchemaOption], JobInfo | null>;
 
-/** Returns the matching jobs, oldest first. */
-export function selectJobs(driver: Driver, schema: string | undefined, filter: Filter): MaybePromise<JobInfo[]> {
-  return andThen(selectRows(driver, schema, filter), (rows) => rows.map((row) => toJobInfo(row)));
+export function selectJobRows(driver: Driver, schema: string | undefined, id: string): MaybePromise<JobRow[]> {
+  const dialect = driver.dialect as StoreDialect;
+  const sql = `SELECT ${jobColumns(dialect)} FROM ${qualified(schema, "outbox_tasks")} WHERE id = ${DIALECTS[dialect].id}`;
+  return driver.query(sql, [id]) as MaybePromise<JobRow[]>;
 }
 
-function selectRows(driver: Driver, schema: string | undefined, filter: Filter): MaybePromise<JobRow[]> {
-  const { dialect } = driver;
-  const [where, values] = "id" in filter ? [`id = ${DIALECTS[dialect].id}`, [filter.id]] : [filter.where, []];
-  const sql = `SELECT ${COLUMNS}, ${DIALECT_COLUMNS[dialect]}
-    FROM ${qualified(schema, "outbox_tasks")} WHERE ${where} ORDER BY seq`;
-  return driver.query(sql, values) as MaybePromise<JobRow[]>;
+/** Returns the columns of a `JobRow`. */
+export function jobColumns(dialect: StoreDialect): string {
+  return [COLUMNS, PAYLOADS[dialect], ...TIMES.map(([alias, time]) => `${millisecondsOf(dialect, time)} AS ${alias}`)].join(", ");
+}
+
+export function millisecondsOf(dialect: StoreDialect, column: string): string {
+  const time = `nullif(${column}, ${DIALECTS[dialect].never})`;
+  return `CAST(${dialect === "postgres" ? `floor(extract(epoch FROM ${time}) * 1000)` : time} AS text)`;
 }
 
 /** Takes what was enqueued from `row`, and the progress from `run`. */
-function toJobInfo(row: JobRow, run = row): JobInfo {
+export function toJobInfo(row: JobRow, run = row): JobInfo {
   const error = run.error === SNOOZED || run.error === CLAIMED ? null : run.error;
   const state = stateOf(run, error);
   const time = (milliseconds: string | null) => (milliseconds === null ? null : new Date(Number(milliseconds)));

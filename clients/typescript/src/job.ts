@@ -44,6 +44,8 @@ export interface Job<Payload = unknown> {
    *
    * Ack last. On PostgreSQL, an earlier ack can deadlock with a transaction that enqueues the job's
    * idempotency key again. Under REPEATABLE READ or SERIALIZABLE, retry the transaction after SQLSTATE 40001.
+   *
+   * On a source, such as a MySQL database, it fails with a `SourceError`. Use `once` with the job's id there.
    */
   ack: DatabaseCall<[options?: AckOptions], void>;
 }
@@ -51,8 +53,10 @@ export interface Job<Payload = unknown> {
 /** Wraps every handler. It must call `next`. It can replace the handler's result or error, but cannot remove the error. */
 export type Middleware = (job: Job, next: () => Promise<unknown>) => unknown;
 
+export const TENANT_HEADER = "x-outbox-source";
+
 export function tenantOf(headers: Job["headers"]): string | null {
-  return headers["x-outbox-source"] ?? null;
+  return headers[TENANT_HEADER] ?? null;
 }
 
 /** Returns a job to pass to a handler in a unit test. Unless you replace `ack`, it does nothing. */

@@ -13,7 +13,7 @@ export function andThen<T, U>(value: MaybePromise<T>, next: (value: T) => MaybeP
 }
 
 /** Like `try` and `catch`, for an action that may return a promise. */
-export function attempt<T>(action: () => MaybePromise<T>, onError: (error: unknown) => T): MaybePromise<T> {
+export function attempt<T>(action: () => MaybePromise<T>, onError: (error: unknown) => MaybePromise<T>): MaybePromise<T> {
   try {
     const result = action();
     return isPromise(result) ? result.then(undefined, onError) : result;

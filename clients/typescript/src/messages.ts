@@ -34,6 +34,8 @@ export interface EngineSettings {
   worker: { name: string; language: string; instance: string | undefined };
   /** The tables of outbox.toml. */
   config: Record<string, unknown>;
+  /** The URLs of the sources to which the application enqueues, by label. The engine checks that it reads them. */
+  writers: Record<string, string> | undefined;
   /** The queues in which every job type has a schedule. */
   scheduleQueues: string[];
   once: boolean;

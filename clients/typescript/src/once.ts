@@ -2,6 +2,8 @@
 
 import { execute } from "./drivers.js";
 import type { Connection, DatabaseCall } from "./executor.js";
+import type { MysqlSession } from "./mysql/session.js";
+import { BYTES, encodeBytes, failsWith, mysqlTable } from "./mysql/sql.js";
 import { qualified, SQLITE_NOW } from "./statement.js";
 import * as validate from "./validate.js";
 
@@ -10,7 +12,7 @@ interface OnceOptions {
   store?: string | null | undefined;
   /** The default is `processed_events`. */
   table?: string | undefined;
-  /** The table's PostgreSQL schema. The default is that of `withSchema`, and then the `search_path`. */
+  /** The table's PostgreSQL schema or MySQL database. The default is that of `withSchema`, and then the connection's. */
   schema?: string | undefined;
 }
 
@@ -32,7 +34,8 @@ export const once = ((conn: Connection, ...[consumer, eventId, options = {}]: On
       throw new TypeError(`consumer: must have 1 to 63 of the characters A-Za-z0-9_.-; ${USAGE}`);
     }
     validate.options(options, ["store", "table", "schema"]);
-    const table = qualified(options.schema ?? defaultSchema, validate.text("table", options.table ?? "processed_events", 50));
+    const [schema, name] = [options.schema ?? defaultSchema, validate.text("table", options.table ?? "processed_events", 50)];
+    const table = qualified(schema, name);
     const store = options.store == null ? "" : `${validate.text("store", options.store, 63)}:`;
     const id = store + validate.id("eventId", eventId, { lines: true });
     const key = `${consumer}/${id}`;
@@ -44,8 +47,23 @@ export const once = ((conn: Connection, ...[consumer, eventId, options = {}]: On
     return {
       postgres: [(condition) => insert("$1::text, now()", "$2::text", condition), [key, id]],
       sqlite: [insert(`?, ${SQLITE_NOW}`, "?", "true"), [key, id]],
+      mysql: (session) => onceOnMysql(session, mysqlTable(schema, name), key, id),
       autocommitError: "so the event would count as processed even if applying it failed; begin a transaction first",
       result: ({ changedRows }) => changedRows === 1,
     };
   });
 }) as DatabaseCall<OnceArguments, boolean>;
+
+async function onceOnMysql(session: MysqlSession, table: string, key: string, id: string): Promise<boolean> {
+  // This read takes no locks. As a part of the INSERT, it would lock the gap in which other consumers insert.
+  const unnamed = await session.query(`SELECT 1 AS found FROM ${table} WHERE event_id = ${BYTES}`, [encodeBytes(id)]);
+  if (unnamed.length > 0) {
+    // This only tests for the transaction.
+    await session.write(() => "DO 0", []);
+    return false;
+  }
+  // INSERT IGNORE would also hide other errors. A rejected duplicate does not abort the transaction.
+  const insert = (guard: string) =>
+    `INSERT INTO ${table} (processed_at, event_id) VALUES (UTC_TIMESTAMP(6) + INTERVAL ${guard} SECOND, ${BYTES})`;
+  return !(await failsWith("duplicateKey", session.write(insert, [encodeBytes(key)])));
+}

@@ -29,7 +29,10 @@ export interface WorkerOptions {
 
 /** Set either `database` or `url`. */
 export interface WorkerConfig extends WorkerOptions {
-  /** A PostgreSQL URL, or the path or URL of a SQLite file. The worker starts a private relay for it, the engine. */
+  /**
+   * Your application's database: a PostgreSQL or MySQL URL, or the path or URL of a SQLite file. The worker starts a
+   * private relay for it, the engine. With `config.store.url`, which MySQL needs, the database is a source.
+   */
   database?: string | undefined;
   /** The address of a shared relay's worker API. */
   url?: string | undefined;

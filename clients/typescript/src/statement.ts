@@ -1,5 +1,6 @@
 // A SQL statement in a form that does not depend on the database.
 
+import type { MysqlSession } from "./mysql/session.js";
 import * as validate from "./validate.js";
 
 export type Parameter = string | Buffer | null;
@@ -8,6 +9,8 @@ export interface Statement<T> {
   /** The SQL must have no effect unless the condition is true. */
   postgres: [sql: (condition: string) => string, parameters: Parameter[]];
   sqlite: [sql: string, parameters: Parameter[]];
+  /** A statement without it must run inside `onStore`. */
+  mysql?: (session: MysqlSession) => Promise<T>;
   /** If set, the statement needs a transaction, and this explains why. */
   autocommitError?: string;
   /**
@@ -15,6 +18,8 @@ export interface Statement<T> {
    * selects it on SQLite, which has no RETURNING before 3.35.
    */
   selectSqliteId?: [sql: string, parameters: Parameter[]];
+  /** The statement returns a row for each change, because the database does not count them. */
+  returnsChangedRows?: boolean;
   result: (written: Written) => T;
 }
 
@@ -25,17 +30,19 @@ export interface Written {
 }
 
 export interface SchemaOption {
-  /** The PostgreSQL schema of the outbox. The default is that of `withSchema`, and then the `search_path`. */
+  /** The outbox's PostgreSQL schema or MySQL database. The default is that of `withSchema`, and then the connection's. */
   schema?: string | undefined;
 }
 
 export const SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
 
-/** The expressions that differ between the databases. `never` is the time of a job that waits for its key. */
+/** The expressions that differ between the stores. `never` is the time of a job that waits for its key. */
 export const DIALECTS = {
   postgres: { now: "clock_timestamp()", never: "'infinity'", millisecond: "interval '1 millisecond'", id: "$1::text::uuid" },
   sqlite: { now: SQLITE_NOW, never: "9223372036854775807", millisecond: "1", id: "?" },
 };
+
+export type StoreDialect = keyof typeof DIALECTS;
 
 export function qualified(schema: string | undefined, name: string): string {
   const names = schema == null ? [name] : [validate.text("schema", schema, 63), name];

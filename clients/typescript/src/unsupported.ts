@@ -25,14 +25,18 @@ export function unsupportedConnection(conn: unknown): TypeError {
     const fix = "pass the client from pool.connect(), or fromPool(pool) if you need no transaction";
     return new TypeError(`conn: is a pool, which would not use your transaction; ${fix}`);
   }
+  if (hasMethod("getConnection")(shape) && hasMethod("end")(shape)) {
+    const fix = "pass the connection from pool.getConnection(), or fromPool(pool) if you need no transaction";
+    return new TypeError(`conn: is a pool, which would not use your transaction; ${fix}`);
+  }
   for (const [library, { adapter, path, matches }] of Object.entries(LIBRARIES)) {
     if (matches(shape)) {
       return new TypeError(`conn: belongs to ${library}; pass ${adapter}(tx) from "outbox-client/${path}" instead`);
     }
   }
   return new TypeError(
-    "conn: is not supported; pass a pg Client or PoolClient, a better-sqlite3 Database, the result of an adapter " +
-      'such as fromDrizzle, or an Executor with run, query and the dialect "postgres" or "sqlite"',
+    "conn: is not supported; pass a pg Client or PoolClient, a mysql2 connection, a better-sqlite3 Database, the result " +
+      'of an adapter such as fromDrizzle, or an Executor with run, query and the dialect "postgres", "mysql" or "sqlite"',
   );
 }
 
@@ -45,5 +49,5 @@ export function checkLibrary(library: keyof typeof LIBRARIES, tx: unknown): void
 }
 
 export function unsupportedDatabase(library: keyof typeof LIBRARIES): TypeError {
-  return new TypeError(`tx: ${library} is connected to an unsupported database; use PostgreSQL or SQLite`);
+  return new TypeError(`tx: ${library} is connected to an unsupported database; use PostgreSQL, MySQL, MariaDB or SQLite`);
 }

@@ -33,6 +33,12 @@ export function id(field: string, value: unknown, { lines = false, maxBytes = MA
   throw new TypeError(`${field}: must be a string or an integer, not ${actual}`);
 }
 
+export function jobId(value: unknown): string {
+  const given = text("id", value, 1024);
+  if (/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(given)) return given;
+  throw new RangeError("id: is not a UUID; pass the id that enqueue returned");
+}
+
 export function maxRetries(value: unknown): number {
   return integer("maxRetries", value, 0, 2 ** 31 - 1);
 }

@@ -229,7 +229,7 @@ test("with a pg client, no enqueue survives the rollback that overtakes it", { s
   ];
   await query("BEGIN");
   const tasks = writes.map((write) => query("SELECT 1").then(write));
-  const refusals = tasks.map((task) => assert.rejects(task, /autocommit mode, so the event would commit .*fromPool\(pool\)/));
+  const refusals = tasks.map((task) => assert.rejects(task, /autocommit mode, so the call would commit .*fromPool\(pool\)/));
   await Promise.all([query("ROLLBACK"), ...refusals]);
   assert.deepEqual(await enqueued(conn, { schema }), []);
   await query("BEGIN");
@@ -377,5 +377,5 @@ test("an executor must return a count, and on SQLite must declare its transactio
   await fails(() => once(executor, "billing", "a"), /autocommit mode/);
   await fails(() => once({ ...executor, inTransaction: true }, "billing", "a"), /run did not return a count/);
   await fails(() => enqueue({ ...executor, run: async () => 1 }, "Order", 7, {}, { idempotencyKey: "a" }), /did not return the id/);
-  await fails(() => once({ ...executor, dialect: "mysql" }, "billing", "a"), /is not supported/);
+  await fails(() => once({ ...executor, dialect: "oracle" }, "billing", "a"), /is not supported/);
 });

@@ -1,10 +1,13 @@
 // Opens a database with each library that has an adapter. `transaction` commits unless its callback rejects.
 
 import { PrismaBetterSqlite3 } from "@prisma/adapter-better-sqlite3";
+import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { PrismaPg } from "@prisma/adapter-pg";
 import Database from "better-sqlite3";
 import knex from "knex";
-import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect, SqliteDialect } from "kysely";
+import { CamelCasePlugin, Kysely, MysqlDialect, ParseJSONResultsPlugin, PostgresDialect, SqliteDialect } from "kysely";
+import mysql from "mysql2";
+import { fromPool } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { fromKnex } from "outbox-client/knex";
 import { fromKysely } from "outbox-client/kysely";
@@ -14,6 +17,8 @@ import { fromSequelize } from "outbox-client/sequelize";
 import pg from "pg";
 import postgres from "postgres";
 import { Sequelize } from "sequelize";
+
+import { mysqlOptions } from "./database.js";
 
 const library = (adapt, transaction, close) => (db) => ({
   db,
@@ -61,6 +66,58 @@ export const POSTGRES = {
     withKysely(new Kysely({ dialect: new PostgresDialect({ pool: new pg.Pool({ connectionString: url }) }), plugins })),
   Sequelize: (url) => withSequelize(new Sequelize(url, { logging: false })),
   "postgres.js": (url) => withPostgres(postgresJs(url)),
+};
+
+/** Takes a pool, and a function that turns one of its connections into the argument for the client. */
+function withMysql2(pool, unwrap) {
+  const transaction = async (callback) => {
+    const conn = await pool.getConnection();
+    await conn.beginTransaction();
+    try {
+      const result = await callback(unwrap(conn));
+      await conn.commit();
+      return result;
+    } catch (error) {
+      await conn.rollback();
+      throw error;
+    } finally {
+      conn.release();
+    }
+  };
+  return { db: fromPool(pool), adapt: (conn) => conn, transaction, close: () => pool.end() };
+}
+
+const mysqlPool = (url, options) => mysql.createPool({ ...mysqlOptions(url), ...options });
+
+// Each of these changes how mysql2 sends a statement or returns its rows.
+const UNUSUAL = {
+  charset: "latin1",
+  rowsAsArray: true,
+  nestTables: true,
+  namedPlaceholders: true,
+  supportBigNumbers: true,
+  bigNumberStrings: true,
+  typeCast: (field) => `cast ${field.string()}`,
+  queryFormat: (sql) => sql,
+  flags: ["-FOUND_ROWS"],
+};
+
+function sequelizeOnMysql(url) {
+  const { user: username, socketPath, ...options } = mysqlOptions(url);
+  return withSequelize(new Sequelize({ ...options, dialect: "mysql", username, dialectOptions: { socketPath }, logging: false }));
+}
+
+export const MYSQL = {
+  mysql2: (url) => withMysql2(mysqlPool(url).promise(), (conn) => conn),
+  "mysql2 with callbacks and unusual options": (url) => withMysql2(mysqlPool(url, UNUSUAL).promise(), (conn) => conn.connection),
+  Drizzle: async (url) => withDrizzle(await drizzle("mysql2", mysqlPool(url, { rowsAsArray: true }).promise())),
+  Prisma: async (url) => withPrisma(await prisma("prisma-mysql-client", new PrismaMariaDb(mysqlOptions(url)))),
+  Knex: (url) => withKnex(knex({ client: "mysql2", version: "8.4.0", connection: { ...mysqlOptions(url), ...UNUSUAL, queryFormat: undefined } })),
+  Kysely: (url) => {
+    const pool = mysqlPool(url, { charset: "latin1", typeCast: false });
+    return withKysely(new Kysely({ dialect: new MysqlDialect({ pool }), plugins }));
+  },
+  Sequelize: sequelizeOnMysql,
 };
 
 // The settings are those under "SQLite busy timeout" in the README.

@@ -25,6 +25,8 @@ env.TZ = "Europe/Berlin";
 const REPEATED_HOUR = ["2026-10-25T00:30:00.000Z", "2026-10-25T01:30:00.000Z"];
 
 const database = env.DATABASE_URL;
+// A source needs a separate store.
+const config = env.STORE_URL && { store: { url: env.STORE_URL } };
 const schema = env.OUTBOX_SCHEMA || undefined;
 const { conn, isPostgres, query, close } = await connect(database);
 
@@ -118,12 +120,12 @@ test(`a payload arrives in its JSON form or is refused, with the seed ${SEED}`, 
   }
   await query("COMMIT");
   const record = (job) => void actual.set(job.id, job.payload);
-  const { worker } = createWorker(t, { database, schema, concurrency: 100 });
+  const { worker } = createWorker(t, { database, schema, config, concurrency: 100 });
   await worker.handle(plain, record).handle(timed, record).run({ once: true, handleSignals: false });
   for (const [id, received] of expected) assert.deepEqual(actual.get(id), received);
 });
 
-test(`that form has the type JsonForm, with the seed ${SEED}`, { skip: isPostgres }, () => {
+test(`that form has the type JsonForm, with the seed ${SEED}`, { skip: isPostgres || !!config }, () => {
   const literal = (value) => {
     if (Buffer.isBuffer(value)) return "Buffer.alloc(0)";
     if (Array.isArray(value)) return `[${value.map(literal)}]`;

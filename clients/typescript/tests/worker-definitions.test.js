@@ -315,13 +315,14 @@ test("a wrong option is rejected with its name and without secrets", async (t) =
   const [url, job] = ["http://127.0.0.1:9466", defineJob({ queue: "mail", type: "welcome" })];
   for (const [config, pattern] of [
     [{ database: undefined }, /database: is missing/],
-    [{ database: "mysql://user:s3cret@127.0.0.1/shop" }, /database: must be like/],
+    [{ database: "oracle://user:s3cret@127.0.0.1/shop" }, /database: must be like/],
+    [{ database: "mysql://user:s3cret@127.0.0.1/shop" }, /config\.store\.url: is missing/],
     [{ database: "host=127.0.0.1 password=s3cret" }, /database: must be like/],
     [{ url, metrics: "127.0.0.1:9467" }, /metrics: needs the option database/],
     [{ database, url }, /url: cannot be combined/],
     [{ database, token: "s3cret" }, /token: /],
     [{ database: "app.db", schema: "jobs" }, /schema: is only for PostgreSQL/],
-    [{ database, config: { store: { url: "s3cret" } } }, /config\.store\.url: is already set by database/],
+    [{ database: "postgres:///shop", config: { store: { url: "s3cret" } } }, /config\.store\.url: is already set by database/],
     [{ database, queues: { mail: { concurrency: 0 } } }, /queues\.mail\.concurrency: /],
     [{ url, queues: { mail: { policy: {} } } }, /policy: needs the option database/],
   ]) {

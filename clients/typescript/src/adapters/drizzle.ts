@@ -1,11 +1,17 @@
 // The adapter for Drizzle ORM.
 
-import { type Executor, postgresExecutor, type SqliteDatabase, type SqliteStatement, withDetails } from "../executor.js";
+import { detailsOf, type Executor, postgresExecutor, type SqliteDatabase, type SqliteStatement, withDetails } from "../executor.js";
+import { fromMysqlConnection, fromMysqlPool } from "../mysql/mysql2.js";
 import { checkLibrary } from "../unsupported.js";
 
 interface DrizzlePostgres {
   execute(query: never): PromiseLike<unknown>;
   selectDistinctOn: unknown;
+}
+
+interface DrizzleMysql {
+  execute(query: never): PromiseLike<unknown>;
+  selectDistinct: unknown;
 }
 
 interface DrizzleSqlite {
@@ -16,17 +22,19 @@ interface DrizzleSqlite {
 // The statement cache belongs to the object that `fromDrizzle` returns, so each database keeps the same one.
 const guarded = new WeakMap<SqliteDatabase, SqliteDatabase>();
 
-/** Adapts a Drizzle transaction or database that uses pg or postgres.js. */
-export function fromDrizzle(tx: DrizzlePostgres): Executor;
+/** Adapts a Drizzle transaction or database that uses pg, postgres.js or mysql2. */
+export function fromDrizzle(tx: DrizzlePostgres | DrizzleMysql): Executor;
 /** Adapts a Drizzle transaction or database that uses better-sqlite3. Calls with the result are synchronous. */
 export function fromDrizzle(tx: DrizzleSqlite): SqliteDatabase;
-export function fromDrizzle(tx: DrizzlePostgres | DrizzleSqlite): Executor | SqliteDatabase {
+export function fromDrizzle(tx: DrizzlePostgres | DrizzleMysql | DrizzleSqlite): Executor | SqliteDatabase {
   checkLibrary("Drizzle", tx);
   if ("selectDistinctOn" in tx) return fromPostgres(tx);
   // Only the driver knows whether the transaction is still open.
   const database = (tx as { session?: { client?: SqliteDatabase } }).session?.client;
+  const mysql = fromMysqlConnection(database) ?? fromMysqlPool(database);
+  if (mysql) return withDetails(mysql, { ...detailsOf(mysql), transaction: "rollback" in tx ? tx : undefined });
   if (typeof database?.inTransaction !== "boolean") {
-    throw new TypeError("tx: fromDrizzle supports pg, postgres.js and better-sqlite3; for others, write an Executor");
+    throw new TypeError("tx: fromDrizzle supports pg, postgres.js, mysql2 and better-sqlite3; for others, write an Executor");
   }
   if (!("rollback" in tx)) return database;
   const guard = guarded.get(database) ?? onlyInTransaction(database);

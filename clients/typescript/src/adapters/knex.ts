@@ -1,6 +1,7 @@
 // The adapter for Knex.
 
-import { type Executor, postgresExecutor, type Row } from "../executor.js";
+import { type Executor, mysqlExecutor, postgresExecutor, type Row, withDetails } from "../executor.js";
+import { PLAIN_ROWS } from "../mysql/mysql2.js";
 import type { Parameter } from "../statement.js";
 import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
 import { convertPlaceholders } from "./placeholders.js";
@@ -8,7 +9,7 @@ import { convertPlaceholders } from "./placeholders.js";
 interface KnexTransaction {
   readonly client: { dialect: string; driverName?: string; acquireConnection?(): Promise<{ serialize(): void }> };
   readonly isTransaction?: boolean | undefined;
-  raw(sql: string, bindings?: never): PromiseLike<unknown>;
+  raw(sql: string, bindings?: never): PromiseLike<unknown> & { options?(options: never): unknown };
 }
 
 /** Adapts a Knex transaction, or a Knex instance. */
@@ -32,6 +33,11 @@ export function fromKnex(tx: KnexTransaction): Executor {
     };
     return { dialect: "sqlite", inTransaction, run, query };
   }
+  if (tx.client.dialect === "mysql" || tx.client.dialect === "mariadb") {
+    const options = tx.client.driverName === "mysql2" ? PLAIN_ROWS : undefined;
+    const executor = { ...mysqlExecutor((sql, values) => raw(tx, sql, values, options)), inTransaction };
+    return withDetails(executor, { transaction: inTransaction ? tx : undefined });
+  }
   if (tx.client.dialect !== "postgresql") throw unsupportedDatabase("Knex");
   const escape = (text: string) => text.replaceAll("?", "\\?");
   const execute = (sql: string, values: Parameter[]) =>
@@ -39,11 +45,13 @@ export function fromKnex(tx: KnexTransaction): Executor {
   return { ...postgresExecutor(execute), inTransaction };
 }
 
-async function raw(tx: KnexTransaction, sql: string, values: Parameter[]): Promise<unknown> {
+async function raw(tx: KnexTransaction, sql: string, values: Parameter[], options?: object): Promise<unknown> {
   try {
-    return await (values.length > 0 ? tx.raw(sql, values as never) : tx.raw(sql));
+    const query = values.length > 0 ? tx.raw(sql, values as never) : tx.raw(sql);
+    if (options) query.options?.(options as never);
+    return await query;
   } catch (error) {
-    // Knex puts the statement before the driver's message. On SQLite, that text includes the payload.
+    // Knex puts the statement before the driver's message. On MySQL and SQLite, that text includes the payload.
     if (error instanceof Error && "code" in error) {
       const { message, stack } = error;
       error.message = message.replace(/^.* - /s, "");

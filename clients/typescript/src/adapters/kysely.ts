@@ -2,7 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 
-import type { Executor, Row } from "../executor.js";
+import { type Executor, type Row, withDetails } from "../executor.js";
 import type { Parameter } from "../statement.js";
 import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
 
@@ -22,6 +22,7 @@ interface QueryBuilder {
 /** Kysely does not name its dialect, but each dialect compiles the same query differently. */
 const DIALECTS = new Map<string, Executor["dialect"]>([
   ['select $1 as "a"', "postgres"],
+  ["select ? as `a`", "mysql"],
   ['select ? as "a"', "sqlite"],
 ]);
 
@@ -37,7 +38,7 @@ export function fromKysely(tx: KyselyTransaction): Executor {
     // Plugins can change the values in a result, for example by parsing JSON.
     return tx.withoutPlugins().executeQuery({ sql, parameters, query, queryId: { queryId: randomUUID() } } as never);
   };
-  return {
+  const executor: Executor = {
     dialect,
     // Some versions of Kysely run the queries of a transaction that has ended, so the server's answer is better where
     // there is one.
@@ -45,4 +46,5 @@ export function fromKysely(tx: KyselyTransaction): Executor {
     run: async (sql, values) => Number((await execute(sql, values)).numAffectedRows ?? 0),
     query: async (sql, values) => (await execute(sql, values)).rows as Row[],
   };
+  return withDetails(executor, { transaction: dialect === "mysql" && tx.isTransaction ? tx : undefined });
 }

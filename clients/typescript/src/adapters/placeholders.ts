@@ -7,7 +7,7 @@ export function convertPlaceholders(
   escape: (quoted: string) => string,
 ): string {
   let position = 0;
-  return sql.replace(/("[^"]*"|'[^']*')|\$\d+|\?/g, (_, quoted?: string) =>
+  return sql.replace(/("[^"]*"|'[^']*'|`[^`]*`)|\$\d+|\?/g, (_, quoted?: string) =>
     quoted === undefined ? placeholder(++position) : escape(quoted),
   );
 }

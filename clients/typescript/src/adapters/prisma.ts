@@ -1,6 +1,8 @@
 // The adapter for Prisma.
 
-import type { Executor, Row } from "../executor.js";
+import { setImmediate } from "node:timers/promises";
+
+import { type Executor, type Row, withDetails } from "../executor.js";
 import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
 
 interface PrismaTransaction {
@@ -8,17 +10,32 @@ interface PrismaTransaction {
   $queryRawUnsafe(sql: string, ...values: unknown[]): PromiseLike<unknown>;
 }
 
+const DIALECTS = new Map<string, Executor["dialect"]>([
+  ["postgresql", "postgres"],
+  ["postgres", "postgres"],
+  ["mysql", "mysql"],
+  ["sqlite", "sqlite"],
+]);
+
 /** Adapts the argument of an interactive `$transaction`, or a `PrismaClient`. */
 export function fromPrisma(tx: PrismaTransaction): Executor {
   checkLibrary("Prisma", tx);
   // Prisma has no public way to identify its database.
   const { _activeProvider: provider = "postgresql", $connect } = tx as { _activeProvider?: string; $connect?: unknown };
-  if (!["postgresql", "postgres", "sqlite"].includes(provider)) throw unsupportedDatabase("Prisma");
-  return {
-    dialect: provider === "sqlite" ? "sqlite" : "postgres",
+  const dialect = DIALECTS.get(provider);
+  if (!dialect) throw unsupportedDatabase("Prisma");
+  // Prisma batches the statements of one tick, and silently skips those that follow an error. On MySQL, the client
+  // expects some errors, so each of its statements gets a tick of its own.
+  const send = async <T>(statement: () => PromiseLike<T>) => {
+    if (dialect === "mysql") await setImmediate();
+    return statement();
+  };
+  const executor: Executor = {
+    dialect,
     // Prisma removes `$connect` from a transaction's client, and rejects its queries after the transaction has ended.
     inTransaction: $connect === undefined,
-    run: async (sql, values) => tx.$executeRawUnsafe(sql, ...values),
-    query: async (sql, values) => (await tx.$queryRawUnsafe(sql, ...values)) as Row[],
+    run: (sql, values) => send(() => tx.$executeRawUnsafe(sql, ...values)),
+    query: (sql, values) => send(() => tx.$queryRawUnsafe(sql, ...values)) as Promise<Row[]>,
   };
+  return withDetails(executor, { preparesStatements: true, transaction: executor.inTransaction ? tx : undefined });
 }

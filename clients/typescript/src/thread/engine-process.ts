@@ -28,7 +28,7 @@ interface Reply {
   protocol?: unknown;
   url?: unknown;
   drained?: unknown;
-  error?: { message?: string } | null;
+  error?: { code?: string; message?: string } | null;
 }
 
 export class EngineProcess {
@@ -40,10 +40,13 @@ export class EngineProcess {
   cause: string | undefined;
   /** Ctrl-C or a supervisor can reach a new engine before it has begun to ignore signals. */
   wasInterrupted = false;
+  /** Another engine would refuse the configuration too, for example because another store reads its source. */
+  hasRefused = false;
   loggedLines = 0;
   readonly #child: ChildProcessWithoutNullStreams;
 
-  constructor({ binary, application, worker, config, scheduleQueues, once }: EngineSettings, log: Log, onDrained: OnDrained) {
+  constructor(settings: EngineSettings, log: Log, onDrained: OnDrained) {
+    const { binary, application, worker, config, writers, scheduleQueues, once } = settings;
     const token = randomBytes(32).toString("hex");
     // The pipe closes when this thread or process ends in any way, and the engine then stops.
     const child = (this.#child = spawn(binary, ["engine"]));
@@ -65,9 +68,13 @@ export class EngineProcess {
     });
     // A write fails if the engine has exited, which is reported above.
     child.stdin.on("error", () => undefined);
-    this.#send({ protocol: PROTOCOL, token, application, worker, config, schedule_queues: scheduleQueues, once });
+    this.#send({ protocol: PROTOCOL, token, application, worker, config, writers, schedule_queues: scheduleQueues, once });
     createInterface(child.stdout).on("line", (line) => {
       const reply = parseObject(line) as Reply;
+      if (reply.drained === undefined && reply.error?.code === "configuration") {
+        this.hasRefused = true;
+        this.cause ??= reply.error.message;
+      }
       if (!this.endpoint) this.#readGreeting(binary, reply, token);
       else if (typeof reply.drained === "number") onDrained(reply.drained, reply.error?.message);
     });

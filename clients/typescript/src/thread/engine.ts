@@ -68,6 +68,7 @@ export class Engine {
       const child = (this.#process = new EngineProcess(this.settings, this.log, this.onDrained));
       const isStable = await this.#watch(child);
       if (this.#stopping.isSet) return;
+      if (child.hasRefused && this.#ready.isSet) throw new WorkerError(`the engine cannot continue: ${child.cause}`);
       if (isStable) failedRuns = 1;
       else if (!this.#ready.isSet && !child.wasInterrupted) {
         throw new WorkerError(`cannot start the engine: ${child.cause}`);

@@ -3,10 +3,14 @@
 import type { PrismaClient } from "@prisma/client";
 import type { Database } from "better-sqlite3";
 import type { BetterSQLite3Database } from "drizzle-orm/better-sqlite3";
+import type { MySql2Database } from "drizzle-orm/mysql2";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { PostgresJsDatabase } from "drizzle-orm/postgres-js";
 import type { Knex } from "knex";
 import type { Kysely } from "kysely";
+import type * as callbacks from "mysql2";
+import type * as mysql from "mysql2/promise";
+import { cancelJob, rescheduleJob } from "outbox-client";
 import { defineJob, enqueue, fromPool, getJob, type Job, type JobDefinition, type JobInfo, type JsonForm, migrate, once, withSchema, Worker } from "outbox-client";
 import { fromDrizzle } from "outbox-client/drizzle";
 import { fromKnex } from "outbox-client/knex";
@@ -45,6 +49,28 @@ sql.begin((tx) => job.ack(fromPostgres(tx)));
 count.enqueue(fromPool(pool), 1) satisfies Promise<string | null>;
 job.ack(client, { result: { booked: 7 } });
 once(database, "billing", "a", { store: null }) satisfies boolean;
+
+declare const mysqlPool: mysql.Pool, mysqlConnection: mysql.Connection, pooled: mysql.PoolConnection, drizzleMysql: MySql2Database;
+declare const callbackPool: callbacks.Pool, callbackConnection: callbacks.Connection;
+count.enqueue(mysqlConnection, 1) satisfies Promise<string | null>;
+count.enqueueMany(withSchema(pooled, "shop"), [1]) satisfies Promise<string[]>;
+once(callbackConnection, "billing", "a") satisfies Promise<boolean>;
+[fromPool(mysqlPool), fromPool(callbackPool), fromDrizzle(drizzleMysql)].map((conn) => migrate(conn));
+drizzleMysql.transaction((tx) => count.enqueue(fromDrizzle(tx), 1) satisfies Promise<string | null>);
+migrate(database, { source: true });
+// @ts-expect-error A pool would not use the transaction.
+count.enqueue(mysqlPool, 1);
+// @ts-expect-error A pool would not use the transaction.
+count.enqueue(callbackPool, 1);
+// @ts-expect-error A connection is not a pool.
+fromPool(pooled);
+
+cancelJob(client, "a") satisfies Promise<boolean>;
+rescheduleJob(database, "a", { delay: 60 }) satisfies boolean;
+// @ts-expect-error The new time is missing.
+rescheduleJob(client, "a", {});
+// @ts-expect-error Only one of them is allowed.
+rescheduleJob(client, "a", { delay: 60, runAt: new Date() });
 
 // @ts-expect-error A client is not a pool.
 fromPool(client);
