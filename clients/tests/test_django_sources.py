@@ -283,8 +283,18 @@ def test_a_database_that_the_source_does_not_cover_is_refused(mysql, mysql_sourc
     assert "allow_migrate" in output
     assert 'the database "other"' in project.manage("outbox", "work", "mail", "--once", "--", "cat", code=78)
     project.append("mysite/routers.py", ROUTER.replace('"default"', '"other"'))
-    project.append("mysite/settings.py", 'DATABASE_ROUTERS = ["mysite.routers.Router"]')
+    project.append("mysite/settings.py", 'DATABASE_ROUTERS = ["mysite.routers.Router"]\n')
+    # An alias that cannot be opened does not keep the worker from starting.
+    project.append("mysite/settings.py", 'DATABASES["gone"] = DATABASES["default"] | {"NAME": "gone"}')
     project.manage("outbox_worker", "--once")
+
+
+def test_a_file_that_was_migrated_as_a_store_is_refused_as_a_source(tmp_path, start):
+    project = Project(tmp_path, start)
+    project.manage("migrate")
+    project.append("mysite/settings.py", STORE)
+    for command in ["migrate", "outbox_worker"]:
+        assert "it was migrated as a store" in project.manage(command, code=1)
 
 
 def test_an_enqueue_on_postgresql_is_refused_if_another_database_is_the_store(postgres, tmp_path, start):

@@ -40,6 +40,17 @@ def create_tables(conn: Any) -> None:
         migrate(conn, schema=find_schema(conn), source=is_source(conn))
 
 
+def require_not_a_store(conn: Any) -> None:
+    """Refuses a SQLite file that was migrated before the settings made it a source."""
+    is_sqlite_source = conn.vendor == "sqlite" and is_source(conn)
+    if is_sqlite_source and "_outbox_migrations" in conn.introspection.table_names():
+        raise ImproperlyConfigured(
+            f"cannot use the database {conn.alias!r} as a source: it was migrated as a store; remove the "
+            'store and source from OUTBOX["CONFIG"], or for a development database, delete the file '
+            "and run manage.py migrate"
+        )
+
+
 def find_schema(conn: Any) -> str | None:
     """Returns the schema in which the connection finds the outbox tables, or else would create them."""
     if conn.vendor != "postgresql":
@@ -61,6 +72,7 @@ def engine_database(alias: str) -> tuple[str | Path, str | None]:
             return _postgres_url(conn), find_schema(conn)
         if config.has_url("store") and (url := config.source_url()):
             return config.sqlite_file(url) or url, None
+        require_not_a_store(conn)
         return _sqlite_path(conn) if conn.vendor == "sqlite" else mysql.mysql_url(conn), None
 
 

@@ -5,8 +5,8 @@ from django.db.models.signals import pre_migrate
 
 from .._django_connections import enqueue_checks
 from ._checks import check_settings, check_sqlite
-from ._database import create_tables
-from ._sources import APP_LABEL, remember_names, require_reader
+from ._database import create_tables, require_not_a_store
+from ._sources import APP_LABEL, has_outbox, remember_names, require_reader
 
 
 class OutboxConfig(AppConfig):
@@ -19,7 +19,14 @@ class OutboxConfig(AppConfig):
         enqueue_checks.add(require_reader)
         checks.register(check_settings)
         checks.register(check_sqlite)
+        pre_migrate.connect(_check_database, sender=self)
         pre_migrate.connect(_create_tables_without_migrations, sender=self)
+
+
+def _check_database(*, using: str, **_: object) -> None:
+    """Django would skip the migrations, because it has recorded them."""
+    if has_outbox(conn := connections[using]):
+        require_not_a_store(conn)
 
 
 def _create_tables_without_migrations(*, using: str, **_: object) -> None:

@@ -48,7 +48,8 @@ class Command(BaseCommand):
             sys.exit(
                 run_with_reload([sys.executable, *(arg for arg in sys.orig_argv[1:] if arg != "--reload")])
             )
-        self.check()
+        # On MySQL, the checks of models would connect to every alias, so one broken tenant would stop all.
+        self.check(databases=[])
         outbox._import_jobs()
         task_queues = _task_queues(database)
         configure_logging()
