@@ -95,6 +95,7 @@ fn valid_event(name: &str, row: &SourceRow) -> Result<ImportedEvent, String> {
     let body = row.body.as_ref();
     let mut headers = parse_headers(body.and_then(|body| body.headers.as_deref()))?;
     let own_id = own_id(row)?;
+    let content_type = owned("content_type", &row.content_type)?;
     let mut event = ImportedEvent {
         row: row.key,
         id: own_id.unwrap_or_else(|| generated_id(name, row.key)),
@@ -102,8 +103,8 @@ fn valid_event(name: &str, row: &SourceRow) -> Result<ImportedEvent, String> {
         aggregate_type: owned("aggregate_type", &row.aggregate_type)?.unwrap_or_default(),
         aggregate_id: owned("aggregate_id", &row.aggregate_id)?.unwrap_or_default(),
         event_type: owned("event_type", &row.event_type)?,
-        payload: body.map_or(Payload::Tombstone, payload),
-        content_type: owned("content_type", &row.content_type)?,
+        payload: body.map_or(Payload::Tombstone, |body| payload(body, content_type.as_deref())),
+        content_type,
         headers: String::new(),
         destination: owned("destination", &row.destination)?,
         max_retries: in_range("max_retries", row.max_retries, 0, i32::MAX)?,
@@ -155,11 +156,13 @@ fn parse_headers(json: Option<&[u8]>) -> Result<BTreeMap<String, String>, String
     Ok(headers.unwrap_or_default())
 }
 
-fn payload(body: &Body) -> Payload {
+fn payload(body: &Body, content_type: Option<&str>) -> Payload {
     let Some(bytes) = body.payload.clone() else { return Payload::Tombstone };
     let is_json =
         || str::from_utf8(&bytes).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
     match body.payload_type {
+        // On MySQL, only the content type tells JSON from bytes that happen to parse.
+        PayloadType::Untyped if !content_type.is_none_or(outbox_store::is_json) => Payload::Binary(bytes),
         PayloadType::Untyped | PayloadType::Text if is_json() => Payload::Json(bytes),
         PayloadType::Text => Payload::Text(bytes),
         PayloadType::Untyped | PayloadType::Binary => Payload::Binary(bytes),

@@ -86,6 +86,14 @@ fn a_typed_payload_keeps_its_type() {
 }
 
 #[test]
+fn an_untyped_payload_is_binary_if_its_content_type_is_not_json() {
+    for (content_type, is_json) in [("", true), ("application/ld+json", true), ("image/png", false)] {
+        let converted = to_event("", &row(|row| row.content_type = bytes(content_type))).payload;
+        assert_eq!(matches!(converted, Payload::Json(_)), is_json, "{content_type}");
+    }
+}
+
+#[test]
 fn a_payload_is_json_only_if_it_parses() {
     for (payload, is_json) in
         [(&b" {\"b\":1, \"b\":1e999} "[..], true), (b"{not json", false), (b"\"\xff\"", false), (b"", false)]
