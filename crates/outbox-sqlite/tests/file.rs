@@ -655,3 +655,16 @@ async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
     assert!(wal_bytes().await > 0, "a small WAL is kept");
     assert!(matches!(claim_batch(&mut store.claimer(policy())).await, Ok(Claimed::Rows(_))));
 }
+
+#[tokio::test]
+async fn a_migration_waits_while_another_process_prepares_the_new_file() {
+    let database = Database::new();
+    let options = SqliteOptions { busy_timeout: Duration::from_mins(2), ..database.options() };
+    let store = SqliteStore::open(options).await.expect("open");
+    let other = database.application();
+    other.execute_batch("BEGIN EXCLUSIVE").expect("lock");
+    let mut migration = std::pin::pin!(store.migrate());
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut migration).await.is_err());
+    other.execute_batch("COMMIT").expect("unlock");
+    migration.await.expect("migrate");
+}
