@@ -16,6 +16,8 @@ from servers import RELAY_ENVIRONMENT, ROOT, create_database
 
 
 class Database:
+    is_mysql = False
+
     def __init__(self, directory, server, release=None, name=None):
         name, self.is_postgres = name or f"test_{uuid.uuid4().hex}", server is not None
         self.path = directory / f"{name}.db"

@@ -8,6 +8,7 @@ from ._job import Job, Permanent, Snooze
 from ._job_info import JobInfo, get_job, get_job_async
 from ._once import once, once_async
 from ._sources import SourceError
+from ._waiting_job import cancel_job, cancel_job_async, reschedule_job, reschedule_job_async
 from ._worker import Worker
 
 __all__ = [
@@ -20,6 +21,8 @@ __all__ = [
     "SourceError",
     "Worker",
     "WorkerError",
+    "cancel_job",
+    "cancel_job_async",
     "enqueue",
     "enqueue_async",
     "enqueue_job",
@@ -28,4 +31,6 @@ __all__ = [
     "get_job_async",
     "once",
     "once_async",
+    "reschedule_job",
+    "reschedule_job_async",
 ]

@@ -17,6 +17,7 @@ from ._source_table import SourceTable
 from ._sources import is_source
 from ._statement import Statement
 from ._store_table import COMPLETE, StoreTable, update_job
+from ._waiting_job import drained_jobs
 
 # The defaults of a queue's policy.
 _MAX_RETRIES = 5
@@ -68,7 +69,11 @@ class Drain:
                 if job.key_type == UNIQUE_JOB_TYPE:
                     await merge_duplicates(table, job)
                     job = await table.read(job) or job
-                states[job.id] = await self._run_one(job)
+                drained_jobs.add(job.id)
+                try:
+                    states[job.id] = await self._run_one(job)
+                finally:
+                    drained_jobs.discard(job.id)
         raise RuntimeError(
             f"cannot drain the jobs: after {_MAX_GENERATIONS} rounds, they still enqueue further jobs; "
             "end the chain, or give the next job a delay and drain without delayed=True"
