@@ -86,6 +86,13 @@ def source(request, tmp_path):
     return SqliteSource(tmp_path) if request.param == "sqlite" else request.getfixturevalue("mysql_source")
 
 
+@pytest.fixture(params=["sqlite", "mysql_source"])
+def store_or_source(request):
+    """A connection."""
+    with closing(request.getfixturevalue(request.param).connect()) as conn:
+        yield conn
+
+
 @pytest.fixture
 def mock():
     with closing(MockRelay()) as relay:

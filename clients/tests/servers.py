@@ -80,6 +80,8 @@ def mysql_server():
             options.append("--innodb-log-file-size=32M")
             command = ["/usr/sbin/mariadbd", *options]
             install = ["mariadb-install-db", *options, "--auth-root-authentication-method=normal"]
+            # Otherwise every user has all privileges on the databases whose names start with test_.
+            install.append("--skip-test-db")
         subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
         server = MySqlServer(f"{directory}/socket", free_port(), is_mariadb=not programs)
         command += [f"--socket={server.socket}", "--bind-address=127.0.0.1", f"--port={server.port}"]
@@ -136,6 +138,8 @@ def _sqlite_template():
 
 class Outbox:
     """A migrated database with the table `processed_events`. It uses SQLite unless a server is given."""
+
+    is_mysql = False
 
     def __init__(self, directory, start, server=None, schema=None):
         self.directory, self.schema, self._start = directory, schema, start

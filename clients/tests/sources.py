@@ -1,5 +1,6 @@
 """An application's database that has the tables of a source, on MySQL, MariaDB or SQLite."""
 
+import re
 import sqlite3
 import uuid
 from contextlib import closing
@@ -62,14 +63,15 @@ class MySqlSource(Source):
         self.socket_url = f"mysql://root@localhost/{self.name}?socket={server.socket}"
         # The arguments of `connect` in PyMySQL and mysqlclient.
         self.options = {"unix_socket": server.socket, "user": "root", "database": self.name}
-        scripts = [
-            "migrations/mysql/0002_source.sql",
-            "crates/processed-events/migrations/mysql/0001_processed_events.sql",
-        ]
-        tables = "".join((ROOT / script).read_text() for script in scripts if migrated)
-        tables = tables.replace("{table}", "processed_events")
-        with closing(self.connect(database=None, client_flag=CLIENT.MULTI_STATEMENTS)) as conn:
-            conn.query(f"CREATE DATABASE `{self.name}`; USE `{self.name}`; {tables}")
+        self.run_script(f"CREATE DATABASE `{self.name}`", database=None)
+        if migrated:
+            guide = (ROOT / "docs/reference/messages.md").read_text()
+            processed_events = re.search(r"-- MySQL\n(CREATE TABLE .*?;)", guide, re.S)[1]
+            self.run_script((ROOT / "migrations/mysql/0002_source.sql").read_text() + processed_events)
+
+    def run_script(self, script, **options):
+        with closing(self.connect(client_flag=CLIENT.MULTI_STATEMENTS, **options)) as conn:
+            conn.query(script)
             conn.commit()
 
     def connect(self, **options):

@@ -11,6 +11,7 @@ from databases import Database
 from outbox_client.migrations import migrate
 from processes import TIMEOUT
 from servers import ROOT
+from sources import MySqlSource
 
 RELEASE = "477eae71"
 # This client has the same code for ids as that of 0.1.4.
@@ -19,12 +20,19 @@ ARCHIVE = Path(__file__).with_name("released") / "python-c840a1a1.zip"
 # Each program enqueues an event with a key, and prints its id or "duplicate".
 PYTHON_PROGRAM = """
 import importlib, os, sys
+from urllib.parse import urlsplit
 import outbox_client
 
 url, key = sys.argv[1:]
 assert outbox_client.__file__.startswith(os.environ.get("PYTHONPATH", ""))
-driver = importlib.import_module("sqlite3" if url.startswith("sqlite") else "psycopg")
-with driver.connect(url.removeprefix("sqlite://")) as conn:
+if url.startswith("mysql"):
+    parts = urlsplit(url)
+    options = {"host": parts.hostname, "port": parts.port, "user": parts.username, "database": parts.path[1:]}
+    conn = importlib.import_module("MySQLdb").connect(**options, autocommit=True)
+else:
+    driver = importlib.import_module("sqlite3" if url.startswith("sqlite") else "psycopg")
+    conn = driver.connect(url.removeprefix("sqlite://"))
+with conn:
     print(outbox_client.enqueue(conn, "Order", key, idempotency_key=key) or "duplicate")
 """
 
@@ -33,8 +41,10 @@ import { enqueue } from "outbox-client";
 import { connect } from "./tests/database.js";
 
 const [url, key] = process.argv.slice(1);
-const { conn, close } = await connect(url, { pooled: true });
+const { conn, query, close } = await connect(url, { pooled: true });
+if (url.startsWith("mysql")) await query("BEGIN");
 console.log((await enqueue(conn, "Order", key, null, { idempotencyKey: key })) ?? "duplicate");
+if (url.startsWith("mysql")) await query("COMMIT");
 await close();
 """
 
@@ -108,3 +118,14 @@ def test_a_key_needs_the_migration_on_postgresql_and_the_error_says_so(postgres,
     with pytest.raises(subprocess.CalledProcessError):
         enqueue(Database(tmp_path, postgres, RELEASE), "created:42")
     assert "outbox_id_for_key does not exist; run `outbox migrate up`" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("script", ["0001_source.sql", "0002_source.sql"])
+def test_on_mysql_the_clients_and_the_relay_give_a_key_the_same_id(mysql, sqlite, enqueue, script):
+    source = MySqlSource(mysql, migrated=False).attach(sqlite)
+    source.run_script((ROOT / "migrations/mysql" / script).read_text())
+    columns = "aggregate_type, aggregate_id, idempotency_key"
+    source.query(f"INSERT INTO outbox_tasks ({columns}) VALUES ('Order', 'plain SQL', 'créé:42')")
+    event_id = enqueue(source, "créé:42")
+    sqlite.run("run", "--once")
+    assert sqlite.query("SELECT id, aggregate_id FROM outbox_tasks") == [(event_id, "plain SQL")]

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import re
-import sqlite3
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,6 +16,7 @@ from databases import Database
 from outbox_client.migrations import migrate, migrate_async, migration_sql
 from processes import TIMEOUT, wait_until
 from servers import ROOT
+from sources import SqliteSource
 
 RELEASES = sorted(path.parent.name for path in ROOT.glob("tests/released/*/postgres.sql"))
 ODD_SCHEMA = 'O\'dd "Out:box" %s ? $1 {after}.'
@@ -96,7 +96,8 @@ def test_packaged_migrations_revoke_the_default_privileges_of_a_data_api(create,
     accessible = """
         SELECT relname::text FROM pg_class, aclexplode(relacl) WHERE grantee = 'anon'::regrole
         UNION SELECT proname FROM pg_proc, aclexplode(proacl)
-        WHERE grantee = 'anon'::regrole AND proname !~ '^outbox_(enqueue|id_for_key)'"""
+        WHERE grantee = 'anon'::regrole
+            AND proname !~ '^outbox_(enqueue|id_for_key|cancel_job$|reschedule_job$)'"""
     create().query("CREATE ROLE anon")
     for client in clients:
         database = create()
@@ -114,13 +115,29 @@ def test_migrating_a_source_fails_and_keeps_its_tables_and_rows(create, clients,
         conn.executescript((ROOT / "migrations/sqlite-source/0001_source.sql").read_text())
         conn.executescript("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '1')")
         expected = list(conn.iterdump())
-    with pytest.raises(sqlite3.OperationalError, match="outbox_tasks already exists"):
+    with pytest.raises(ValueError, match=r"is a source, .* pass source=True"):
         python(source)
     with pytest.raises(subprocess.CalledProcessError):
         typescript(source)
-    assert "outbox_tasks already exists" in capfd.readouterr().err
+    assert "it is a source; pass source: true" in capfd.readouterr().err
     with source.connect() as conn:
         assert list(conn.iterdump()) == expected
+
+
+@pytest.mark.parametrize("dialect", ["sqlite"])
+def test_the_option_source_creates_a_source_but_leaves_a_store_alone(create, clients, tmp_path):
+    objects = "SELECT name FROM sqlite_master ORDER BY name"
+    store = create()
+    expected = migrated_by_binary(store)
+    for client in clients:
+        source = create()
+        for _ in range(2):
+            client(source, source=True)
+        assert source.query(objects) == SqliteSource(tmp_path).query(objects)
+        assert source.query("SELECT count(*) FROM outbox_reader") == [(1,)]
+        with pytest.raises((ValueError, subprocess.CalledProcessError)):
+            client(store, source=True)
+    assert store.describe() == expected
 
 
 @pytest.mark.parametrize("dialect", ["postgres"])
@@ -218,7 +235,9 @@ def test_an_upgrade_script_needs_its_predecessors_and_skips_what_is_applied(crea
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"dialect": "mysql"}, "dialect: "),
+        ({"dialect": "oracle"}, "dialect: "),
+        ({"dialect": "mysql", "schema": "jobs"}, "schema: "),
+        ({"dialect": "postgresql", "source": True}, "source: "),
         ({"dialect": "sqlite", "after": -1}, "after: "),
         ({"dialect": "sqlite", "schema": "jobs"}, "schema: "),
         ({"dialect": "postgresql", "schema": "a$outbox_sql$"}, "schema: "),

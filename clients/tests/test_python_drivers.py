@@ -12,9 +12,11 @@ from urllib.parse import urlsplit
 import asyncpg
 import django.conf
 import django.db
+import MySQLdb.cursors
 import psycopg
 import psycopg2.extras
 import psycopg_pool
+import pymysql.cursors
 import pytest
 import sqlalchemy
 from sqlalchemy import orm
@@ -34,7 +36,9 @@ from processes import TIMEOUT
 from servers import BUSY_TIMEOUT, LONG_LOCK_SECONDS, TOKEN
 
 
-def sqlalchemy_url(outbox, sqlite="pysqlite", postgres="psycopg"):
+def sqlalchemy_url(outbox, sqlite="pysqlite", postgres="psycopg", mysql="mysql+pymysql"):
+    if outbox.is_mysql:
+        return f"{mysql}://root@/{outbox.name}?unix_socket={outbox.server.socket}"
     if outbox.is_postgres:
         return outbox.url.replace("postgresql:", f"postgresql+{postgres}:")
     return f"sqlite+{sqlite}:///{outbox.path}?timeout={BUSY_TIMEOUT}"
@@ -43,7 +47,9 @@ def sqlalchemy_url(outbox, sqlite="pysqlite", postgres="psycopg"):
 @contextmanager
 def plain(outbox, autocommit):
     with closing(outbox.connect()) as conn:
-        if autocommit and outbox.is_postgres:
+        if outbox.is_mysql:
+            conn.autocommit(autocommit)
+        elif autocommit and outbox.is_postgres:
             conn.autocommit = True
         elif autocommit:
             conn.isolation_level = None
@@ -72,9 +78,30 @@ def psycopg2_cursor(outbox, autocommit):
 
 
 @contextmanager
+def pymysql_dict_cursor(source, autocommit):
+    with closing(source.connect(autocommit=autocommit, cursorclass=pymysql.cursors.SSDictCursor)) as conn:
+        yield conn.cursor(), conn
+
+
+@contextmanager
+def mysqlclient(source, autocommit, **options):
+    with closing(MySQLdb.connect(**source.options, autocommit=autocommit, **options)) as conn:
+        yield conn, conn
+
+
+@contextmanager
+def mysqlclient_dict_cursor(source, autocommit):
+    with mysqlclient(source, autocommit, cursorclass=MySQLdb.cursors.SSDictCursor) as (conn, _):
+        yield conn.cursor(), conn
+
+
+@contextmanager
 def sqlalchemy_connection(outbox, autocommit):
     options = {"isolation_level": "AUTOCOMMIT"} if autocommit else {}
-    with sqlalchemy.create_engine(sqlalchemy_url(outbox), poolclass=sqlalchemy.NullPool).connect() as conn:
+    # The dialect mariadb refuses a MySQL server.
+    is_mariadb = outbox.is_mysql and outbox.server.is_mariadb
+    url = sqlalchemy_url(outbox, mysql="mariadb+mysqldb" if is_mariadb else "mysql+mysqldb")
+    with sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool).connect() as conn:
         yield conn.execution_options(**options), conn
 
 
@@ -92,14 +119,15 @@ def django_connection(outbox, autocommit):
         django.conf.settings.configure()
         django.setup()
     url = urlsplit(outbox.url)
-    database = {
-        "ENGINE": "django.db.backends.sqlite3",
-        "NAME": outbox.path,
-        "OPTIONS": {"timeout": BUSY_TIMEOUT},
-    }
-    if outbox.is_postgres:
+    if outbox.is_mysql:
+        database = {"ENGINE": "django.db.backends.mysql", "NAME": outbox.name, "USER": url.username}
+        database |= {"HOST": outbox.server.socket}
+    elif outbox.is_postgres:
         database = {"ENGINE": "django.db.backends.postgresql", "NAME": url.path[1:], "USER": url.username}
         database |= {"HOST": url.hostname, "PORT": url.port}
+    else:
+        database = {"ENGINE": "django.db.backends.sqlite3", "NAME": outbox.path}
+        database |= {"OPTIONS": {"timeout": BUSY_TIMEOUT}}
     django.db.connections["default"] = django.db.ConnectionHandler({"default": database})["default"]
     with closing(django.db.connection) as conn:
         conn.set_autocommit(autocommit)
@@ -107,6 +135,7 @@ def django_connection(outbox, autocommit):
 
 
 PORTABLE_DRIVERS = [plain, cursor, sqlalchemy_connection, sqlalchemy_session, django_connection]
+MYSQL_DRIVERS = [*PORTABLE_DRIVERS, pymysql_dict_cursor, mysqlclient, mysqlclient_dict_cursor]
 each_driver = pytest.mark.parametrize(
     ("engine", "open_"),
     [

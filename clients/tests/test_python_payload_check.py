@@ -31,7 +31,8 @@ def conn(sqlite):
         yield connection
 
 
-def test_a_random_payload_arrives_as_declared_or_is_refused_only_if_it_could_change(conn):
+def test_a_random_payload_arrives_as_declared_or_is_refused_only_if_it_could_change(store_or_source):
+    conn = store_or_source
     refused = repeated_hours = 0
     for seed in SEEDS:
         print(f"OUTBOX_TEST_SEED={seed} OUTBOX_TEST_CASES=1")

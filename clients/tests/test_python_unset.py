@@ -41,8 +41,8 @@ def survives_json(annotation, value):
     return repr(adapter.validate_json(adapter.dump_json(value, by_alias=True))) == repr(value)
 
 
-def test_random_payloads_keep_their_values_and_set_fields_or_are_refused(conn):
-    delivered = 0
+def test_random_payloads_keep_their_values_and_set_fields_or_are_refused(store_or_source):
+    conn, delivered = store_or_source, 0
     for seed in SEEDS:
         annotation, draw = Generator(seed, "first").payload()
         producer, later = Deployment(annotation), Deployment(Generator(seed, "second").payload()[0])
@@ -259,6 +259,18 @@ def test_a_header_above_the_limit_of_other_headers_reaches_the_worker(outbox, mo
     worker = Deployment(list[LaterCharge], **settings)
     worker.app.run(once=True)
     assert describe(worker.received) == describe([[first(cents=1)], values])
+
+
+def test_a_large_header_passes_through_a_mysql_source(mysql_source, tmp_path):
+    first = charge_class(random.Random(1).randbytes(50_000).hex())
+    with closing(mysql_source.connect(autocommit=True)) as conn:
+        Deployment(first).job.enqueue_many(conn, [first(cents=1)])
+    config = {"store": {"url": f"sqlite://{tmp_path}/store.db"}}
+    worker = Deployment(
+        LaterCharge, database=mysql_source.url, config=config, engine=os.environ["OUTBOX_BIN"]
+    )
+    worker.app.run(once=True)
+    assert describe(worker.received) == describe([first(cents=1)])
 
 
 def test_a_payload_is_refused_if_its_header_does_not_fit(conn):

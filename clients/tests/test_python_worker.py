@@ -330,7 +330,12 @@ def test_the_urls_of_applications_are_converted(tmp_path, monkeypatch):
 
 
 def test_wrong_engine_options_name_the_option_without_revealing_secrets():
-    urls = ["mysql://me:s3cret@db/shop", "host=db password=s3cret", "me:s3cret@db/shop", "sqlite:///:memory:"]
+    urls = [
+        "oracle://me:s3cret@db/shop",
+        "host=db password=s3cret",
+        "me:s3cret@db/shop",
+        "sqlite:///:memory:",
+    ]
     for options, name in [
         *(({"database": url}, "database") for url in [*urls, "", 7, None]),
         ({"url": "postgres://me:s3cret@db/shop", "database": None}, "url"),
@@ -339,7 +344,10 @@ def test_wrong_engine_options_name_the_option_without_revealing_secrets():
         ({"token": "s3cret"}, "token"),
         ({"schema": "jobs"}, "schema"),
         ({"config": "outbox.toml"}, "config"),
-        ({"config": {"store": {"url": "s3cret"}}}, "config"),
+        ({"database": "postgres://db/shop", "config": {"store": {"url": "s3cret"}}}, "config"),
+        ({"database": "mysql://me:s3cret@db/shop"}, "config"),
+        ({"database": "mysql://db/shop?password=s3cret"}, "database"),
+        ({"database": "mysql://db/shop", "schema": "jobs", "config": {"store": {"url": "s3cret"}}}, "schema"),
         ({"config": {"sinks": {"s3cret"}}}, "config"),
     ]:
         with pytest.raises((TypeError, ValueError), match=f"^{name}: ") as raised:

@@ -10,6 +10,7 @@ from contextlib import closing
 
 from processes import TIMEOUT
 from servers import RELAY_ENVIRONMENT, ROOT
+from sources import MySqlSource
 
 ENVIRONMENT = RELAY_ENVIRONMENT | {"PYTHONUNBUFFERED": "1"}
 
@@ -50,6 +51,19 @@ def test_the_python_readme_delivers_an_event_with_a_relay_and_with_a_worker(tmp_
     for events, script in enumerate([commands, with_worker], 1):
         shell = start(["bash", "-ec", script], cwd=tmp_path, env=environment)
         assert (shell.wait(), shell.output.count('{"total_cents":4200}')) == (0, events)
+
+
+def test_the_python_readme_runs_a_job_on_mysql(mysql, tmp_path, start):
+    source = MySqlSource(mysql, migrated=False)
+    user = "readme@localhost"
+    source.run_script(f"CREATE USER {user} IDENTIFIED BY 'secret'; GRANT ALL ON {source.name}.* TO {user}")
+    section = (ROOT / "clients/python/README.md").read_text().split("\n## MySQL and MariaDB\n")[1]
+    program, commands = re.findall(r"^```\w+\n(.*?)^```", section, re.S | re.M)[:2]
+    program = re.sub(r'app(?=[:"])', "readme", program).replace("3306", str(mysql.port))
+    (tmp_path / "shop.py").write_text(program.replace('shop"', f'{source.name}"'))
+    environment = ENVIRONMENT | {"PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"}
+    shell = start(["bash", "-ec", commands], cwd=tmp_path, env=environment)
+    assert (shell.wait(), shell.output.count("Welcome, a@example.org"), source.count()) == (0, 1, 0)
 
 
 def test_the_python_client_installs_and_runs_from_a_git_url(tmp_path, start):

@@ -66,9 +66,10 @@ async def insert_all(db: Session, events: list[Event], schema: str | None) -> li
 
 
 async def _check_connection(db: Session) -> Dialect:
+    dialect = await db.dialect()
     if is_django(db.conn):
         check_enqueue(db.conn)
-    return await db.dialect()
+    return dialect
 
 
 async def _insert_with_key(db: Session, event: Event, key: str, schema: str | None) -> str | None:

@@ -8,7 +8,7 @@ from ._event import MAX_DELAY, Event, key_hash
 from ._session import Session
 from ._statement import MYSQL_NOW_US, Parameters, Statement, qualified, quoted
 
-BINARY_CONTENT_TYPE = "application/octet-stream"
+_BINARY_CONTENT_TYPE = "application/octet-stream"
 
 # The errors for a missing privilege on a table and on a column.
 _ACCESS_DENIED = (1142, 1143)
@@ -80,7 +80,7 @@ async def read_offset(db: Session, schema: str | None) -> int:
 def _row(event_id: str, event: Event) -> Parameters:
     if isinstance(event.payload, bytes) and event.content_type is None:
         # Without a content type, the relay would label bytes that happen to parse as application/json.
-        event = event._replace(content_type=BINARY_CONTENT_TYPE)
+        event = event._replace(content_type=_BINARY_CONTENT_TYPE)
     return [event_id, *(value.encode() if isinstance(value, str) else value for value in event)]
 
 

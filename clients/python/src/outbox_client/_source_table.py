@@ -6,18 +6,22 @@ header, so that a rollback undoes both.
 
 import hashlib
 import json
+import re
 from contextlib import suppress
 from typing import Any, NamedTuple
 from uuid import UUID
 
 from ._job_info import StoredJob, stored_headers
 from ._job_table import JobTable
-from ._mysql_insert import BINARY_CONTENT_TYPE, id_for_key, read_offset
+from ._mysql_insert import id_for_key, read_offset
 from ._session import Session
 from ._statement import Parameters, Statement
 
 # Its value is a JSON object with some fields of `StoredJob`.
 _STATE_HEADER = "x-outbox-drain"
+
+# On MySQL, a payload with any other content type is binary.
+_JSON_TYPE = re.compile(r"[^;]*[/+]json\s*(;|$)", re.IGNORECASE)
 
 _TEXTS = ("id", "queue", "event_type", "aggregate_type", "aggregate_id", "content_type", "headers")
 _SHARED_COLUMNS = "seq, inserted_us, max_retries, priority, payload"
@@ -140,7 +144,7 @@ def _decode_mysql(row: _Row) -> _Row:
         if isinstance(value, bytes) and name != "payload"
     }
     row = row._replace(**fields)
-    if isinstance(row.payload, bytes) and row.content_type != BINARY_CONTENT_TYPE:
+    if isinstance(row.payload, bytes) and (not row.content_type or _JSON_TYPE.match(row.content_type)):
         with suppress(UnicodeDecodeError):
             return row._replace(payload=row.payload.decode())
     return row
