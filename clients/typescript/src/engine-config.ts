@@ -34,7 +34,8 @@ export function checkEngineOptions(
   const schema = validate.optionalText("schema", options.schema, 63) ?? (schemaInUrl || undefined);
   const writers = placeDatabase(config, url);
   if (schema) {
-    if (/^sqlite:/i.test(String(tableAt(config, ["store"]).url))) throw new TypeError("schema: is only for PostgreSQL; remove it");
+    const store = tableAt(config, ["store"]);
+    if (/^sqlite:/i.test(String(store.url))) throw new TypeError("schema: is only for PostgreSQL; remove it");
     setOnce(config, ["store", "postgres", "schema"], schema, "schema");
   }
   const metrics = validate.optionalText("metrics", options.metrics, 255);
@@ -54,7 +55,8 @@ export function checkEngineOptions(
 
 /** The application's database is the store, unless the configuration names one. It is then a source. */
 function placeDatabase(config: Table, url: string): EngineSettings["writers"] {
-  const hasUrl = (name: string) => config[name] != null && ["url", "url_file"].some((key) => tableAt(config, [name])[key] != null);
+  const hasUrl = (name: string) =>
+    config[name] != null && ["url", "url_file"].some((key) => tableAt(config, [name])[key] != null);
   if (url.startsWith("postgres:") || !hasUrl("store")) {
     if (url.startsWith("mysql:")) {
       throw new TypeError(

@@ -109,7 +109,8 @@ export class Execution {
       const write = (driver: Driver) => {
         validate.options(options, ["result", "schema"]);
         const schema = options.schema ?? driver.schema ?? this.schema;
-        return onStore(driver, "ack", options.schema, () => runStatement(driver, ackStatement(token, toReceipt(options.result), schema)));
+        const statement = ackStatement(token, toReceipt(options.result), schema);
+        return onStore(driver, "ack", options.schema, () => runStatement(driver, statement));
       };
       const onError = (error: unknown) => {
         flags.isAcked = false;

@@ -31,8 +31,6 @@ export interface Details {
   schema?: string;
   /** The library runs statements in the order of the calls, even after the end of their transaction. */
   keepsOrder?: boolean;
-  /** The library prepares every statement, which MySQL does not allow for a savepoint. */
-  preparesStatements?: boolean;
   /** The library's transaction object, if the executor belongs to one. */
   transaction?: object | undefined;
   /** If set, even an enqueue needs a transaction, and this explains why. */

@@ -2,7 +2,7 @@
 
 import { type Driver, driverFor } from "./drivers.js";
 import type { Connection, Executor } from "./executor.js";
-import { hasOpenTransaction } from "./mysql/session.js";
+import { failsWith } from "./mysql/sql.js";
 import { SCRIPTS } from "./packaged-sql.js";
 import { isSource } from "./source.js";
 import { qualified, type SchemaOption } from "./statement.js";
@@ -74,7 +74,8 @@ export async function migrate(conn: Connection, options: MigrateOptions = {}): P
 }
 
 async function migrateMysql(executor: Executor, statements: string[]): Promise<void> {
-  if (executor.inTransaction || (await hasOpenTransaction(executor))) {
+  // Unlike a savepoint, this statement tells an open transaction from the setting `autocommit = 0`.
+  if (executor.inTransaction || (await failsWith("transactionInProgress", executor.run("SET TRANSACTION READ WRITE", [])))) {
     throw new Error(
       "cannot migrate in an open transaction, because MySQL would commit it; call migrate before the transaction begins, " +
         "or turn off the transaction of your migration",

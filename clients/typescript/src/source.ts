@@ -31,7 +31,12 @@ export function isSource(driver: Driver, schema?: string): MaybePromise<boolean>
  * Calls `run`, unless the database is a source. On a SQLite source, its first statement must be invalid. A test before
  * that statement would be a read, which can make the transaction's first write fail with SQLITE_BUSY.
  */
-export function onStore<T>(driver: Driver, action: StoreAction, schema: string | undefined, run: () => MaybePromise<T>): MaybePromise<T> {
+export function onStore<T>(
+  driver: Driver,
+  action: StoreAction,
+  schema: string | undefined,
+  run: () => MaybePromise<T>,
+): MaybePromise<T> {
   if (driver.dialect === "mysql") throw sourceError(action);
   return attempt(run, (error) =>
     andThen(

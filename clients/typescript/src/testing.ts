@@ -89,7 +89,8 @@ export async function reset(conn: Connection, options: SchemaOption = {}): Promi
 
 async function tableOf(driver: Driver, schema: string | undefined): Promise<TestTable> {
   const { dialect } = driver;
-  return dialect === "mysql" || (await isSource(driver, schema)) ? sourceTable(driver, schema) : storeTable(driver, dialect, schema);
+  if (dialect === "mysql" || (await isSource(driver, schema))) return sourceTable(driver, schema);
+  return storeTable(driver, dialect, schema);
 }
 
 /** Returns the schema if it has the tables. A test's database can differ from the one that its worker names. */
@@ -100,7 +101,7 @@ async function ifMigrated(driver: Driver, schema: string | undefined): Promise<s
 }
 
 /** Returns the handler's `Snooze`, or the receipt. */
-async function runJob(handlers: Handlers, info: JobInfo, tenant: string | null, onSource: boolean): Promise<Snooze | string | null> {
+async function runJob(handlers: Handlers, info: JobInfo, tenant: string | null, onSource: boolean) {
   const { id, queue, aggregateType, aggregateId, payload, createdAt } = info;
   const headers = tenant === null ? info.headers : { ...info.headers, [TENANT_HEADER]: tenant };
   const maxRetries = info.maxRetries ?? handlers.policies[queue]?.max_retries;

@@ -21,7 +21,8 @@ export const cancelJob = ((conn: Connection, id: string, options: SchemaOption =
     return change(driver, "cancel", schema, {
       postgres: `${qualified(schema, "outbox_cancel_job")}($1::text::uuid)`,
       sqlite: `DELETE FROM ${qualified(schema, "outbox_waiting_jobs")}`,
-      values: [validate.jobId(id)],
+      id,
+      values: [],
     });
   });
 }) as DatabaseCall<[id: string, options?: SchemaOption], boolean>;
@@ -38,26 +39,28 @@ export const rescheduleJob = ((conn: Connection, id: string, options: SchemaOpti
       throw new TypeError("options: needs runAt or delay; pass delay: 0 to make the job ready now");
     }
     const schema = options.schema ?? driver.schema;
-    const time = availableAtSql(checkDue(options), true, "$1");
+    const time = availableAtSql(checkDue(options), true, "$2");
     return change(driver, "reschedule", schema, {
-      postgres: `${qualified(schema, "outbox_reschedule_job")}($2::text::uuid, available_at => ${time.postgres})`,
+      postgres: `${qualified(schema, "outbox_reschedule_job")}($1::text::uuid, available_at => ${time.postgres})`,
       sqlite: `UPDATE ${qualified(schema, "outbox_waiting_jobs")} SET available_at = ${time.sqlite}`,
-      values: [time.value, validate.jobId(id)],
+      id,
+      values: [time.value],
     });
   });
 }) as DatabaseCall<[id: string, options: RescheduleOptions], boolean>;
 
-/** Takes the call of a PostgreSQL function, and a statement on SQLite's view. The last value is the job's id. */
+/** Takes the call of a PostgreSQL function, and a statement on SQLite's view. The function takes the id first. */
 function change(
   driver: Driver,
   action: StoreAction,
   schema: string | undefined,
-  { postgres, sqlite, values }: { postgres: string; sqlite: string; values: Parameter[] },
+  { postgres, sqlite, id, values }: { postgres: string; sqlite: string; id: string; values: Parameter[] },
 ) {
+  validate.jobId(id);
   const statement: Statement<boolean> = {
     // Only CASE guarantees that the condition is tested first.
-    postgres: [(condition) => `SELECT 1 AS changed WHERE CASE WHEN ${condition} THEN ${postgres} END`, values],
-    sqlite: [`${sqlite} WHERE id = ? RETURNING id`, values],
+    postgres: [(condition) => `SELECT 1 AS changed WHERE CASE WHEN ${condition} THEN ${postgres} END`, [id, ...values]],
+    sqlite: [`${sqlite} WHERE id = ? RETURNING id`, [...values, id]],
     returnsChangedRows: true,
     result: ({ changedRows }) => changedRows > 0,
   };

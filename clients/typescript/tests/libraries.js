@@ -111,7 +111,8 @@ export const MYSQL = {
   mysql2: (url) => withMysql2(mysqlPool(url).promise(), (conn) => conn),
   "mysql2 with callbacks and unusual options": (url) => withMysql2(mysqlPool(url, UNUSUAL).promise(), (conn) => conn.connection),
   Drizzle: async (url) => withDrizzle(await drizzle("mysql2", mysqlPool(url, { rowsAsArray: true }).promise())),
-  Prisma: async (url) => withPrisma(await prisma("prisma-mysql-client", new PrismaMariaDb(mysqlOptions(url)))),
+  Prisma: async (url, useTextProtocol = true) =>
+    withPrisma(await prisma("prisma-mysql-client", new PrismaMariaDb(mysqlOptions(url), { useTextProtocol }))),
   Knex: (url) => withKnex(knex({ client: "mysql2", version: "8.4.0", connection: { ...mysqlOptions(url), ...UNUSUAL, queryFormat: undefined } })),
   Kysely: (url) => {
     const pool = mysqlPool(url, { charset: "latin1", typeCast: false });

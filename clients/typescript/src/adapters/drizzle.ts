@@ -1,6 +1,7 @@
 // The adapter for Drizzle ORM.
 
-import { detailsOf, type Executor, postgresExecutor, type SqliteDatabase, type SqliteStatement, withDetails } from "../executor.js";
+import type { Executor, SqliteDatabase, SqliteStatement } from "../executor.js";
+import { detailsOf, postgresExecutor, withDetails } from "../executor.js";
 import { fromMysqlConnection, fromMysqlPool } from "../mysql/mysql2.js";
 import { checkLibrary } from "../unsupported.js";
 

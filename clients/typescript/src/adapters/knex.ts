@@ -33,7 +33,7 @@ export function fromKnex(tx: KnexTransaction): Executor {
     };
     return { dialect: "sqlite", inTransaction, run, query };
   }
-  if (tx.client.dialect === "mysql" || tx.client.dialect === "mariadb") {
+  if (tx.client.dialect === "mysql") {
     const options = tx.client.driverName === "mysql2" ? PLAIN_ROWS : undefined;
     const executor = { ...mysqlExecutor((sql, values) => raw(tx, sql, values, options)), inTransaction };
     return withDetails(executor, { transaction: inTransaction ? tx : undefined });

@@ -3,6 +3,7 @@
 import { setImmediate } from "node:timers/promises";
 
 import { type Executor, type Row, withDetails } from "../executor.js";
+import { isMysqlError } from "../mysql/sql.js";
 import { checkLibrary, unsupportedDatabase } from "../unsupported.js";
 
 interface PrismaTransaction {
@@ -34,8 +35,18 @@ export function fromPrisma(tx: PrismaTransaction): Executor {
     dialect,
     // Prisma removes `$connect` from a transaction's client, and rejects its queries after the transaction has ended.
     inTransaction: $connect === undefined,
-    run: (sql, values) => send(() => tx.$executeRawUnsafe(sql, ...values)),
+    run: (sql, values) => send(() => tx.$executeRawUnsafe(sql, ...values)).catch(explainPreparedSavepoint),
     query: (sql, values) => send(() => tx.$queryRawUnsafe(sql, ...values)) as Promise<Row[]>,
   };
-  return withDetails(executor, { preparesStatements: true, transaction: executor.inTransaction ? tx : undefined });
+  return withDetails(executor, { transaction: executor.inTransaction ? tx : undefined });
+}
+
+/** Another test would not be enough. On MySQL, a ROLLBACK can overtake a statement while the driver prepares it. */
+function explainPreparedSavepoint(error: unknown): never {
+  if (!isMysqlError(error, "cannotPrepare")) throw error;
+  throw new Error(
+    "tx: cannot test for the transaction, because Prisma prepares every statement, and MySQL cannot prepare a savepoint; " +
+      "create the client with new PrismaMariaDb(url, { useTextProtocol: true })",
+    { cause: error },
+  );
 }

@@ -33,7 +33,7 @@ export class MysqlSession {
 
   async write(sql: GuardedSql, values: (string | null)[], autocommitError = this.autocommitError): Promise<void> {
     const { executor } = this;
-    const { transaction, keepsOrder, preparesStatements } = detailsOf(executor);
+    const { transaction, keepsOrder } = detailsOf(executor);
     const run = (guard: string) => executor.run(sql(guard), values).catch(withoutStatement);
     const refuse = () => noTransactionError(transaction, autocommitError);
     if (!autocommitError && !transaction) return void (await run("0"));
@@ -45,16 +45,9 @@ export class MysqlSession {
       if (await isAutocommit) throw refuse();
       return void (await written);
     }
-    // Without savepoints, the test causes an error that the application may log. Only `once` is worth that.
-    if (preparesStatements && transaction && !this.autocommitError) return void (await run("0"));
-    if (preparesStatements ? !(await hasOpenTransaction(executor)) : await testInTurn(executor)) throw refuse();
+    if (await testInTurn(executor)) throw refuse();
     await run("0");
   }
-}
-
-/** Unlike a savepoint, this also works as a prepared statement on MySQL, and ignores the setting `autocommit`. */
-export function hasOpenTransaction(executor: Executor): Promise<boolean> {
-  return failsWith("transactionInProgress", executor.run("SET TRANSACTION READ WRITE", []));
 }
 
 /** Resolves to whether the next statement would commit on its own. */

@@ -25,6 +25,7 @@ export const MYSQL_ERRORS = {
   duplicateKey: 1062,
   tableAccessDenied: 1142,
   columnAccessDenied: 1143,
+  cannotPrepare: 1295,
   missingSavepoint: 1305,
   transactionInProgress: 1568,
 };

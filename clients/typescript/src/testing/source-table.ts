@@ -15,13 +15,12 @@ import type { TestRow, TestTable } from "./table.js";
 /** The parts that differ between the databases. */
 interface SourceDialect {
   table: string;
-  select(where: string): Promise<TextRow[]>;
+  columns: string;
+  query(sql: string): Promise<TextRow[]>;
   /** Returns the assignment that makes a job due in this many seconds. */
   postpone(seconds: number): string;
   copyPayload(fromSeq: string, toSeq: string): string;
 }
-
-const NOT_STARTED = { status: "PENDING", failures: "0", receipt: null, settled: null, failed: null };
 
 const JSON_MEDIA_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i;
 
@@ -30,21 +29,22 @@ export function sourceTable(driver: Driver, schema: string | undefined): TestTab
   const dialect = executor?.dialect === "mysql" ? mysqlDialect(executor, schema) : sqliteDialect(driver, schema);
   const { table } = dialect;
   const run = async (sql: string) => driver.run(sql, []);
+  const hasSame = (column: string, row: TestRow) => `${column} = (SELECT ${column} FROM ${table} WHERE seq = ${row.seq})`;
   const select = async (where: string) => {
-    const toRow = ({ held, ...row }: TextRow) => ({ ...NOT_STARTED, ...row, updated: row.created, error: held === "0" ? null : SNOOZED });
-    return (await dialect.select(where)).map(toRow) as unknown as TestRow[];
+    const sql = `SELECT ${dialect.columns} FROM ${table} AS task WHERE ${where} ORDER BY task.seq`;
+    return (await dialect.query(sql)).map(toTestRow);
   };
   return {
     isSource: true,
     async select(filter) {
       if (filter && "sameAs" in filter) return select(`seq = ${filter.sameAs.seq}`);
-      const rows = await select(filter ? `aggregate_id = (SELECT aggregate_id FROM ${table} WHERE seq = ${filter.sameKeyAs.seq})` : "true");
+      const rows = await select(filter ? hasSame("aggregate_id", filter.sameKeyAs) : "true");
       // MySQL accepts a repeated id, and the relay drops that row.
       return [...Map.groupBy(rows, (row) => row.id).values()].flatMap((copies) => copies.slice(0, 1));
     },
     async complete(row, receipt) {
       // The rows are found first, because a DELETE that scans the table would wait for those of other tests.
-      const copies = await select(`seq = ${row.seq} OR id = (SELECT id FROM ${table} WHERE seq = ${row.seq})`);
+      const copies = await select(`seq = ${row.seq} OR ${hasSame("id", row)}`);
       for (const { seq } of copies) await run(`DELETE FROM ${table} WHERE seq = ${seq}`);
       return [toJobInfo({ ...row, status: "PUBLISHED", receipt, settled: String(Date.now()) })];
     },
@@ -53,6 +53,11 @@ export function sourceTable(driver: Driver, schema: string | undefined): TestTab
     // MySQL's option sql_safe_updates needs a condition on a key.
     deleteAll: () => run(`DELETE FROM ${table} WHERE seq > 0`),
   };
+}
+
+function toTestRow({ held, ...row }: TextRow): TestRow {
+  const state = { status: "PENDING", failures: "0", receipt: null, settled: null, failed: null };
+  return { ...row, ...state, updated: row.created, error: held === "0" ? null : SNOOZED } as TestRow;
 }
 
 function sqliteDialect(driver: Driver, schema: string | undefined): SourceDialect {
@@ -71,9 +76,11 @@ function sqliteDialect(driver: Driver, schema: string | undefined): SourceDialec
   const payload = "payload, content_type, headers";
   return {
     table,
-    select: async (where) => (await driver.query(`SELECT ${columns} FROM ${table} AS task WHERE ${where} ORDER BY task.seq`, [])) as TextRow[],
+    columns,
+    query: async (sql) => (await driver.query(sql, [])) as TextRow[],
     postpone: (seconds) => `available_at = ${SQLITE_NOW} + ${Math.ceil(seconds * 1000)}`,
-    copyPayload: (from, to) => `UPDATE ${table} SET (${payload}) = (SELECT ${payload} FROM ${table} WHERE seq = ${from}) WHERE seq = ${to}`,
+    copyPayload: (from, to) =>
+      `UPDATE ${table} SET (${payload}) = (SELECT ${payload} FROM ${table} WHERE seq = ${from}) WHERE seq = ${to}`,
   };
 }
 
@@ -123,10 +130,14 @@ function mysqlDialect(executor: Executor, database: string | undefined): SourceD
   const session = new MysqlSession(executor);
   return {
     table,
-    select: async (where) => (await session.query(`SELECT ${columns} FROM ${table} AS task WHERE ${where} ORDER BY task.seq`)).map(decode),
-    postpone: (seconds) =>
-      `delay_seconds = ${seconds === 0 ? "NULL" : `(${MYSQL_NOW_US} - inserted_us + ${Math.ceil(seconds * 1e6)} + 999999) DIV 1000000`}`,
+    columns,
+    query: async (sql) => (await session.query(sql)).map(decode),
+    postpone(seconds) {
+      const roundedUp = `(${MYSQL_NOW_US} - inserted_us + ${Math.ceil(seconds * 1e6)} + 999999) DIV 1000000`;
+      return `delay_seconds = ${seconds === 0 ? "NULL" : roundedUp}`;
+    },
     copyPayload: (from, to) => `UPDATE ${table} AS job JOIN ${table} AS newest ON newest.seq = ${from}
-      SET job.payload = newest.payload, job.content_type = newest.content_type, job.headers = newest.headers WHERE job.seq = ${to}`,
+      SET job.payload = newest.payload, job.content_type = newest.content_type, job.headers = newest.headers
+      WHERE job.seq = ${to}`,
   };
 }

@@ -29,7 +29,11 @@ await query(`INSERT INTO accounts VALUES ${Array.from({ length: 50 }, (_, id) =>
 
 const runOn = (tx, sql) => (tx.run ? tx.run(sql, []) : (tx.promise?.() ?? tx).query(sql));
 
-for (const [name, open] of Object.entries(MYSQL)) {
+const isMariaDb = version.includes("MariaDB");
+const preparingPrisma = (url) => MYSQL.Prisma(url, false);
+const libraries = { ...MYSQL, ...(isMariaDb && { "Prisma with prepared statements": preparingPrisma }) };
+
+for (const [name, open] of Object.entries(libraries)) {
   const { db, adapt, transaction, close } = await open(url);
   after(close);
 
@@ -77,7 +81,7 @@ for (const [name, open] of Object.entries(MYSQL)) {
       await fails(() => runOn(adapt(tx), "UPDATE accounts SET cents = cents + 1 WHERE id = 1"), /deadlock/i);
       await winner;
       await fails(() => once(adapt(tx), "billing", "after a deadlock"), NO_TRANSACTION);
-      if (name !== "Prisma") await fails(() => job.enqueue(adapt(tx), {}), NO_TRANSACTION);
+      await fails(() => job.enqueue(adapt(tx), {}), NO_TRANSACTION);
       throw rollback;
     };
     await fails(() => transaction(apply), rollback);
@@ -113,7 +117,7 @@ for (const [name, open] of Object.entries(MYSQL)) {
     const own = await open(url);
     t.after(own.close);
     const text = `é😀 ' " \\ \\n`;
-    const modes = `ANSI,NO_BACKSLASH_ESCAPES${version.includes("MariaDB") ? ",EMPTY_STRING_IS_NULL" : ""}`;
+    const modes = `ANSI,NO_BACKSLASH_ESCAPES${isMariaDb ? ",EMPTY_STRING_IS_NULL" : ""}`;
     const seen = await own.transaction(async (tx) => {
       await runOn(adapt(tx), `SET NAMES latin1, time_zone = '+13:00', sql_mode = '${modes}', sql_safe_updates = 1`);
       await enqueue(adapt(tx), text, text, text, { headers: { text }, idempotencyKey: text, runAt: new Date() });
@@ -146,6 +150,14 @@ for (const [name, open] of Object.entries(MYSQL)) {
     assert.deepEqual((await enqueued(adapt(db), { schema })).map(({ id }) => id), ids);
   });
 }
+
+test("on MySQL, Prisma's prepared statements are refused with the fix", { skip: isMariaDb }, async (t) => {
+  await reset(conn);
+  const { adapt, transaction, close } = await preparingPrisma(url);
+  t.after(close);
+  await transaction((tx) => fails(() => job.enqueue(adapt(tx), {}), /useTextProtocol: true/));
+  assert.equal(await count("outbox_tasks"), 0);
+});
 
 test("a connection needs a transaction, and a pool needs fromPool", async (t) => {
   await reset(conn);
