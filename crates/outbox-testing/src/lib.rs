@@ -1,6 +1,6 @@
 //! Creates the outbox tables in a test database, and reads the events that your code has enqueued.
 //!
-//! Add this crate as a dev-dependency, with the feature `postgres` or `sqlite`. It works with any pool of sqlx 0.9,
+//! Add this crate as a dev-dependency, with the feature `postgres`, `mysql` or `sqlite`. It works with any pool of sqlx 0.9,
 //! such as the one that `#[sqlx::test]` passes to your test.
 //!
 //! ```
@@ -21,7 +21,8 @@
 //! # }
 //! ```
 //!
-//! On SQLite, omit `create_tables` if your own migrations already create the outbox.
+//! On SQLite, omit `create_tables` if your own migrations already create the outbox. If the file is a source, such as a
+//! tenant's, call `create_source_tables` instead.
 //!
 //! On PostgreSQL, both functions follow the `search_path`. For an outbox in a separate schema, create that
 //! schema, and connect with `PgConnectOptions::options([("search_path", "messaging,public")])`.
@@ -43,13 +44,23 @@ pub use engine::Database;
 
 /// Creates the outbox tables with the migrations of `outbox migrate up`.
 ///
-/// On PostgreSQL, they go into the first schema of the `search_path`. A SQLite file is switched to WAL mode.
+/// On PostgreSQL, they go into the first schema of the `search_path`. A SQLite file is switched to WAL mode. MySQL and
+/// MariaDB get the tables of a source.
 ///
 /// # Errors
-/// Returns the database's error, for example if a SQLite database already has the tables. On PostgreSQL,
+/// Returns the database's error, for example if a SQLite database already has the tables. On PostgreSQL and MySQL,
 /// applied migrations are skipped.
 pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
     DB::create_tables(pool).await
+}
+
+/// Creates the tables of a source in a SQLite database, and switches it to WAL mode. Existing tables of a source stay.
+///
+/// # Errors
+/// Returns the database's error, or [`sqlx::Error::Configuration`] if the database is a store.
+#[cfg(feature = "sqlite")]
+pub async fn create_source_tables(pool: &sqlx::SqlitePool) -> sqlx::Result<()> {
+    engine::create_sqlite_source(pool).await
 }
 
 /// Returns the events and jobs in the outbox in insertion order, whatever their state.
@@ -58,7 +69,8 @@ pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 ///
 /// The table stores neither idempotency keys nor delays. To check a key, compare [`NewEvent::event_id`] with
 /// the result of `outbox_schema::id_for_key`. [`NewEvent::get_delay`] is the time from the row's creation until it is due. On
-/// PostgreSQL, that includes the time since the start of its transaction, so compare it with `>=`.
+/// PostgreSQL, that includes the time since the start of its transaction, so compare it with `>=`. On MySQL, it is rounded up to
+/// whole seconds, and a repeated id has several rows, because only the relay drops duplicates.
 ///
 /// # Errors
 /// Returns the database's error, for example if the tables are missing.

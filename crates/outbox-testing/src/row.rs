@@ -9,7 +9,9 @@ use uuid::Uuid;
 
 #[derive(Deserialize)]
 struct Row {
-    id: Uuid,
+    /// On MySQL, a plain `INSERT` can leave the id to the relay.
+    id: Option<Uuid>,
+    idempotency_key: Option<String>,
     queue: String,
     aggregate_type: String,
     aggregate_id: String,
@@ -30,10 +32,12 @@ impl Row {
     }
 }
 
-pub(crate) fn event(columns: &str, bytes: Option<Vec<u8>>) -> serde_json::Result<NewEvent> {
-    let row: Row = serde_json::from_str(columns)?;
-    let mut event = NewEvent::new(&row.aggregate_type, &row.aggregate_id).id(row.id);
+pub(crate) fn event(columns: &[u8], bytes: Option<Vec<u8>>) -> serde_json::Result<NewEvent> {
+    let row: Row = serde_json::from_slice(columns)?;
+    let mut event = NewEvent::new(&row.aggregate_type, &row.aggregate_id);
     event = set_if_some(event, row.unique_key(), NewEvent::unique_key);
+    event = set_if_some(event, row.id, NewEvent::id);
+    event = set_if_some(event, row.idempotency_key, NewEvent::idempotency_key);
     event = set_if_some(event, row.event_type, NewEvent::event_type);
     event = set_if_some(event, row.json_text, NewEvent::json_text);
     event = set_if_some(event, bytes, NewEvent::bytes);

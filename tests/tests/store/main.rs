@@ -57,5 +57,6 @@ mod sources;
 mod sqlite_watcher;
 mod stalled_clients;
 mod testing_crate;
+mod testing_round_trip;
 mod vectors;
 mod wake_up;

@@ -21,7 +21,8 @@ use std::error::Error;
 ///
 /// This trait is sealed. It is implemented for each driver whose Cargo feature is enabled.
 #[diagnostic::on_unimplemented(
-    note = "pass the transaction itself, as `&mut tx`, and enable its driver's feature of outbox-worker; with rusqlite, call `ack_blocking`"
+    note = "pass the transaction itself, as `&mut tx`, and enable its driver's feature of outbox-worker; with rusqlite, call `ack_blocking`",
+    note = "a MySQL transaction cannot ack, because the job is in the relay's store: use `processed_events::once` with the job's id instead"
 )]
 pub trait Transaction: sealed::Sealed {}
 
@@ -58,6 +59,13 @@ impl AckError {
         let source = "the database has already rolled back this transaction; begin a new one".into();
         Self { is_lease_lost: false, source }
     }
+
+    #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
+    fn in_source() -> Self {
+        let source = "this database is a source, and its transaction cannot change the job in the relay's store; \
+                      make the writes idempotent with `processed_events::once` and the job's id, commit, and return Ok";
+        Self { is_lease_lost: false, source: source.into() }
+    }
 }
 
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
@@ -67,6 +75,11 @@ fn postgres_statement(schema: Option<&str>) -> String {
 
 #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
 const SQLITE_STATEMENT: &str = "INSERT INTO outbox_ack (token) VALUES (?1)";
+
+/// Only the table of a source has the column `held`.
+#[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
+const SQLITE_IS_SOURCE: &str =
+    "SELECT EXISTS (SELECT 1 FROM pragma_table_info('outbox_tasks') WHERE name = 'held')";
 
 /// The start of the database's error message for a stale token, on both engines.
 #[cfg(any(feature = "_postgres-store", feature = "_sqlite-store"))]

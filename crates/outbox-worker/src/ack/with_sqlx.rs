@@ -23,12 +23,11 @@ impl Sealed for sqlx::SqliteTransaction<'_> {
             sqlx::query("ROLLBACK").execute(&mut **self).await.map_err(ack_error)?;
             return Err(AckError::transaction_ended());
         }
-        sqlx::query(super::SQLITE_STATEMENT)
-            .bind(token)
-            .execute(&mut **self)
-            .await
-            .map(drop)
-            .map_err(ack_error)
+        let Err(error) = sqlx::query(super::SQLITE_STATEMENT).bind(token).execute(&mut **self).await else {
+            return Ok(());
+        };
+        let is_source = sqlx::query_scalar(super::SQLITE_IS_SOURCE).fetch_one(&mut **self).await;
+        Err(if is_source.unwrap_or(false) { AckError::in_source() } else { ack_error(error) })
     }
 }
 

@@ -138,3 +138,25 @@ async fn an_ack_is_refused_after_sqlite_has_rolled_back_the_transaction() {
     let refused = "PENDING 1 cannot ack the job: the database has already rolled back this transaction; begin a new one";
     assert_eq!(db.jobs().await, [refused; 2]);
 }
+
+#[tokio::test]
+async fn an_ack_in_a_sqlite_source_gives_the_reason_and_the_way_out() {
+    const SOURCE: &str = include_str!("../../../../migrations/sqlite-source/0002_source.sql");
+    let db = Db::sqlite().await;
+    db.enqueue(["sqlx", "rusqlite"].map(step)).await;
+    let queue = queue().handle(async |job: Job<Step>, _: Db| {
+        if job.args.0 == "rusqlite" {
+            let mut connection = rusqlite::Connection::open_in_memory()?;
+            connection.execute_batch(SOURCE)?;
+            return Ok(job.ack_blocking(&connection.transaction()?)?);
+        }
+        let pool = sqlx::SqlitePool::connect("sqlite::memory:").await?;
+        sqlx::raw_sql(SOURCE).execute(&pool).await?;
+        Ok(job.ack(&mut pool.begin().await?).await?)
+    });
+    db.worker().await.queue(queue).run_once().await.unwrap();
+    let refused = "PENDING 1 cannot ack the job: this database is a source, and its transaction cannot change the job in \
+                   the relay's store; make the writes idempotent with `processed_events::once` and the job's id, commit, \
+                   and return Ok";
+    assert_eq!(db.jobs().await, [refused; 2]);
+}

@@ -1,4 +1,4 @@
-//! Tests the feature `mysql` of `outbox-schema` and `processed-events`.
+//! Tests the feature `mysql` of `outbox-schema`, `outbox-testing` and `processed-events`.
 
 #[path = "../../../store/processed/batches.rs"]
 mod batches;
@@ -8,3 +8,5 @@ mod consumer;
 mod contract;
 mod delivery;
 mod producer;
+#[path = "../../../store/testing_round_trip.rs"]
+mod testing_round_trip;

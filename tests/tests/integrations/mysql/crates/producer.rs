@@ -1,15 +1,18 @@
 //! Tests the rows that `outbox-schema` writes to a source.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use outbox_schema::{EnqueueError, MAX_DELAY, MAX_PAYLOAD_BYTES, NewEvent, Outbox, enqueue, enqueue_all};
+use outbox_schema::{
+    EnqueueError, MAX_DELAY, MAX_PAYLOAD_BYTES, NewEvent, Outbox, cancel_job, enqueue, enqueue_all,
+    reschedule_job,
+};
+use outbox_testing::{create_tables, enqueued};
 use outbox_tests::mysql::{Flavor, MySql, execute, number, shared};
-use sqlx::mysql::MySqlRow;
-use sqlx::{Connection, MySqlConnection, Row};
+use sqlx::{Connection, MySqlConnection, MySqlPool};
 
 use super::client::UNUSUAL_SESSION;
+use super::testing_round_trip::check_round_trip;
 
 const TABLES: &str = include_str!("../../../../../migrations/mysql/0002_source.sql");
 
@@ -20,35 +23,6 @@ async fn source(server: &MySql) -> Result<(MySqlConnection, MySqlConnection)> {
     execute(&mut admin, &format!("{TABLES} CREATE USER {name}; GRANT INSERT ON outbox_tasks TO {name}"))
         .await?;
     Ok((admin, MySqlConnection::connect(&server.url_as(&name, &name)).await?))
-}
-
-async fn stored(admin: &mut MySqlConnection) -> Result<Vec<NewEvent>> {
-    sqlx::query("SELECT * FROM outbox_tasks ORDER BY seq").fetch_all(admin).await?.iter().map(event).collect()
-}
-
-fn event(row: &MySqlRow) -> Result<NewEvent> {
-    type Setter = fn(NewEvent, String) -> NewEvent;
-    let text = |column| row.get_unchecked::<Option<String>, _>(column);
-    let required = |column| text(column).unwrap();
-    let headers: BTreeMap<String, String> = serde_json::from_str(text("headers").as_deref().unwrap_or("{}"))?;
-    let mut event = NewEvent::new(required("aggregate_type"), required("aggregate_id"))
-        .id(required("id").parse()?)
-        .queue(required("queue"))
-        .headers(headers)
-        .priority(row.get::<i64, _>("priority").try_into()?)
-        .delay(Duration::from_secs(row.get::<Option<i64>, _>("delay_seconds").unwrap_or(0).try_into()?));
-    let content_type = text("content_type").filter(|name| name != "application/octet-stream");
-    let optional: [(_, Setter); 3] = [
-        (text("event_type"), NewEvent::event_type),
-        (text("destination"), NewEvent::destination),
-        (content_type, NewEvent::content_type),
-    ];
-    for (value, set) in optional {
-        event = value.into_iter().fold(event, set);
-    }
-    let retries = row.get::<Option<i64>, _>("max_retries").map(u32::try_from).transpose()?;
-    event = retries.into_iter().fold(event, NewEvent::max_retries);
-    Ok(row.get::<Option<Vec<u8>>, _>("payload").into_iter().fold(event, NewEvent::bytes))
 }
 
 fn order() -> NewEvent {
@@ -94,7 +68,8 @@ async fn values_are_stored_unchanged_in_any_session() -> Result<()> {
         enqueue(&mut producer, event).await?;
     }
     let expected = events().into_iter().chain(events().into_iter().rev()).chain(events());
-    let found: Vec<_> = stored(&mut admin).await?.iter().map(content).collect();
+    execute(&mut admin, UNUSUAL_SESSION).await?;
+    let found: Vec<_> = enqueued(&mut admin).await?.iter().map(content).collect();
     assert_eq!(found, expected.map(|event| content(&event)).collect::<Vec<_>>());
     Ok(())
 }
@@ -105,7 +80,8 @@ async fn a_delay_is_rounded_up_to_seconds() -> Result<()> {
     let delays =
         [0, 1, 1_000_000_000, 1_000_000_001].map(Duration::from_nanos).into_iter().chain([MAX_DELAY]);
     enqueue_all(&mut producer, delays.map(|delay| order().delay(delay))).await?;
-    let seconds: Vec<_> = stored(&mut admin).await?.iter().map(|event| event.get_delay().as_secs()).collect();
+    let seconds: Vec<_> =
+        enqueued(&mut admin).await?.iter().map(|event| event.get_delay().as_secs()).collect();
     assert_eq!(seconds, [0, 1, 1, 2, MAX_DELAY.as_secs()]);
     Ok(())
 }
@@ -154,5 +130,31 @@ async fn the_largest_payload_is_stored_whole() -> Result<()> {
     enqueue(&mut producer, order().bytes(vec![b'x'; MAX_PAYLOAD_BYTES])).await?;
     let whole = format!("SELECT count(*) FROM outbox_tasks WHERE payload = REPEAT('x', {MAX_PAYLOAD_BYTES})");
     assert_eq!(number(&mut admin, &whole).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_testing_crate_reads_back_every_field_and_plain_inserts() -> Result<()> {
+    let pool = MySqlPool::connect(&shared().url(&shared().create_database().await?)).await?;
+    create_tables(&pool).await?;
+    create_tables(&pool).await?;
+    check_round_trip(&pool).await?;
+    let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, idempotency_key, queue, priority)
+                  VALUES ('Order', '7', 'paid', NULL, NULL)";
+    sqlx::query(insert).execute(&pool).await?;
+    let event = enqueued(&pool).await?.pop().unwrap();
+    assert_eq!((event.get_queue(), event.get_idempotency_key()), ("default", Some("paid")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_job_can_be_neither_cancelled_nor_rescheduled() -> Result<()> {
+    let (mut admin, mut producer) = source(shared()).await?;
+    let mut tx = producer.begin().await?;
+    let id = enqueue(&mut tx, NewEvent::keyless().event_type("remind")).await?.id();
+    assert!(matches!(cancel_job(&mut tx, id).await, Err(EnqueueError::JobInSource)));
+    assert!(matches!(reschedule_job(&mut tx, id, MAX_DELAY).await, Err(EnqueueError::JobInSource)));
+    tx.commit().await?;
+    assert_eq!(enqueued(&mut admin).await?[0].get_delay(), Duration::ZERO);
     Ok(())
 }
