@@ -86,7 +86,6 @@ declare
     , (76, '0076_functions', false, '', null)
     , (77, '0077_functions', false, '', null)
     , (78, '0078_functions', false, '', null)
-    , (79, '0079_functions', false, '', null)
   ) m (version, name, breaking, locks, sql) where version is not null and version <> all(applied) order by version;
   v_functions_sql text := $outbox_sql${include migrations/postgres/functions/**/*.sql}$outbox_sql$;
   v_schema_version_sql text := $outbox_sql${include crates/outbox-postgres/src/sql/migrations/schema_version.sql}$outbox_sql$;

@@ -27,4 +27,3 @@
 {include migrations/sqlite/0026_forms_and_failed_at.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (26, 'forms_and_failed_at', 0);
 {include migrations/sqlite/0027_holds.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (27, 'holds', 0);
 {include migrations/sqlite/0028_rescheduled_jobs.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (28, 'rescheduled_jobs', 0);
-{include migrations/sqlite/0029_waiting_jobs.sql}INSERT INTO _outbox_migrations (version, name, breaking) VALUES (29, 'waiting_jobs', 0);

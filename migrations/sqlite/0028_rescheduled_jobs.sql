@@ -1,4 +1,4 @@
--- Prepares two triggers for jobs that an application reschedules.
+-- Lets an application cancel or reschedule a waiting job in its own transaction.
 
 -- An urgent job without a key now becomes due instead of parked.
 DROP TRIGGER IF EXISTS outbox_complete_change;
@@ -50,29 +50,28 @@ BEGIN
         OR available_at > NEW.now AND last_error IS NOT NULL);
 END;
 
--- A rescheduled job now loses its ages, even if it has only been snoozed.
-DROP TRIGGER IF EXISTS outbox_store_age;
-CREATE TRIGGER outbox_store_age AFTER UPDATE OF queue, settled_at, retry_count, lost_count ON outbox_tasks
-    WHEN coalesce(NEW.last_error, OLD.last_error) <> 'no answer yet'
-        OR max(OLD.retry_count, NEW.retry_count, OLD.lost_count, NEW.lost_count) > 0
+-- SQLite counts no changes for a view, so RETURNING tells whether the job was waiting:
+--   DELETE FROM outbox_waiting_jobs WHERE id = ? RETURNING id
+--   UPDATE outbox_waiting_jobs SET available_at = ? WHERE id = ? RETURNING id
+CREATE VIEW outbox_waiting_jobs AS SELECT id, available_at FROM outbox_tasks WHERE status = 'PENDING';
+
+CREATE TRIGGER outbox_cancel_job INSTEAD OF DELETE ON outbox_waiting_jobs
 BEGIN
-    INSERT INTO outbox_ages (seq, kind, queue)
-    SELECT NEW.seq, kind, NEW.queue FROM (SELECT CASE
-        WHEN NEW.retry_count > OLD.retry_count OR NEW.lost_count > OLD.lost_count THEN 'failed'
-        WHEN NEW.last_error = 'snoozed by the worker' AND OLD.held_since IS NULL AND NEW.held_since IS NOT NULL THEN 'snoozed'
-        END AS kind)
-    WHERE kind IS NOT NULL AND NEW.settled_at IS NULL
-    ON CONFLICT (seq, kind) DO UPDATE SET last_at = excluded.last_at, span = excluded.last_at - first_at;
+    UPDATE outbox_tasks SET status = 'FAILED', receipt = 'cancelled' WHERE id = OLD.id;
+END;
 
-    DELETE FROM outbox_ages WHERE seq = NEW.seq AND (
-        NEW.status IN ('PUBLISHED', 'FAILED') OR NEW.queue <> OLD.queue
-        -- A PENDING row with a settled_at is being rescheduled.
-        OR coalesce(OLD.settled_at, NEW.settled_at) IS NOT NULL
-        -- A job that snoozes itself resets its lost leases, and plain SQL can reset everything.
-        OR kind = 'failed' AND NEW.retry_count = 0 AND NEW.lost_count = 0 AND (OLD.lost_count > 0 OR NEW.last_error IS NULL));
+CREATE TRIGGER outbox_reschedule_job INSTEAD OF UPDATE ON outbox_waiting_jobs
+BEGIN
+    SELECT RAISE(ABORT, 'outbox_waiting_jobs: id cannot be changed: set only available_at') WHERE NEW.id IS NOT OLD.id;
+    -- A future time in seconds would otherwise run the job at once.
+    SELECT RAISE(ABORT, 'outbox_waiting_jobs: available_at must be an integer of milliseconds since 1970 UTC, at most 3650 days from now')
+    WHERE typeof(NEW.available_at) <> 'integer' OR NEW.available_at > (julianday('now', '+3651 days') - 2440587.5) * 86400000
+        OR NEW.available_at BETWEEN CAST(strftime('%s', 'now') AS INTEGER) + 1 AND CAST(strftime('%s', 'now', '+3651 days') AS INTEGER);
 
-    -- A job that has lost leases is failing even while it is snoozed, because claims snooze suspected poison jobs.
-    UPDATE outbox_ages SET is_current = NOT is_current WHERE seq = NEW.seq AND is_current <> CASE
-        WHEN NEW.last_error = 'snoozed by the worker' THEN kind = 'snoozed' OR NEW.lost_count > 0
-        ELSE kind = 'failed' AND NEW.held_since IS NULL END;
+    -- With an error, the row would hold its key.
+    UPDATE outbox_tasks SET available_at = NEW.available_at, last_error = NULL WHERE id = OLD.id;
+    DELETE FROM outbox_ages WHERE seq = (SELECT seq FROM outbox_tasks WHERE id = OLD.id);
+    INSERT INTO _outbox_changed_rows
+    SELECT seq, status, queue, aggregate_type, aggregate_id, OLD.available_at, CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)
+    FROM outbox_tasks WHERE id = OLD.id;
 END;

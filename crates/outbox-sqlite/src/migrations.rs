@@ -179,12 +179,6 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0028_rescheduled_jobs.sql"),
     },
-    Migration {
-        version: 29,
-        name: "waiting_jobs",
-        breaking: false,
-        sql: include_str!("../migrations/0029_waiting_jobs.sql"),
-    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations/migrations_table.sql");

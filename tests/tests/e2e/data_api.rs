@@ -14,7 +14,8 @@ const PROJECT: &str = "create role anon; create role authenticated; create role 
 
 const GRANTED: &str = "select coalesce(string_agg(distinct name::text, ' '), '') from (
     select relname as name, relacl as privileges from pg_class union all select proname, proacl from pg_proc) objects,
-    aclexplode(privileges) where grantee in ('anon'::regrole, 'authenticated'::regrole) and name !~ '^outbox_(enqueue|id_for_key)'";
+    aclexplode(privileges) where grantee in ('anon'::regrole, 'authenticated'::regrole)
+    and name !~ '^outbox_(enqueue|id_for_key|cancel_job|reschedule_job)'";
 
 const TRIGGER: &str = "create table orders (id int);
     create function on_order() returns trigger language plpgsql

@@ -109,7 +109,7 @@ macro_rules! migration {
 }
 
 /// The version of the newest migration. To change a function, edit its file and raise this number.
-pub(super) const NEWEST: i64 = 79;
+pub(super) const NEWEST: i64 = 78;
 
 /// All migrations, in order. They cannot be reverted. Each version that [`LISTED`] lacks installs the functions.
 /// Every version gets a row in `outbox_migrations`, because binaries and clients apply a version that has none.

@@ -20,12 +20,14 @@ const REPLACED_HELPERS: [&str; 2] = [
 /// Parts of the names of an adopted table, and of the objects that `outbox adopt` has created for it.
 const ADOPTION_NAMES: [&str; 2] = ["app_outbox", "outbox_adopt"];
 
-const PUBLIC_FUNCTIONS: [&str; 5] = [
+const PUBLIC_FUNCTIONS: [&str; 7] = [
+    "outbox_cancel_job",
     "outbox_enqueue",
     "outbox_enqueue_job",
     "outbox_enqueue_unique_job",
     "outbox_id_for_key",
     "outbox_is_visible",
+    "outbox_reschedule_job",
 ];
 
 fn migrate(url: &str) -> Result<String> {
