@@ -32,8 +32,8 @@ fn stall_reason(
     let error = error.as_deref().map(|error| format!(" Last error: {}", sentence(error)));
     let (severity, title, cause, command) = match stall.as_ref()? {
         SourceStall::NoReader => {
-            let cause = "No running process has [source] in its configuration. Start `outbox run` or `outbox work` with it. \
-                         Rust, Python and Node workers do not read it.";
+            let cause = "No running process has [source] in its configuration. Start your Python, Django or Node.js worker, or \
+                         `outbox run` or `outbox work` with it. Rust workers do not read it.";
             (Severity::Stopped, unread, format!("{cause}{}", error.unwrap_or_default()), "run")
         }
         SourceStall::Failing => {

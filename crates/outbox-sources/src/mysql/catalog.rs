@@ -90,7 +90,8 @@ impl Catalog for MySqlCatalog {
         if sees_all {
             return Ok(());
         }
-        let user = &url.user;
+        let rows = self.pool.acquire(None).await?.query(include_str!("sql/account.sql")).await?;
+        let user = rows.first().ok_or("the server does not report the user")?.text("account")?;
         Err(format!("the relay cannot see databases on which it has no privilege: run `GRANT SHOW DATABASES ON *.* TO {user}`").into())
     }
 

@@ -32,7 +32,7 @@ enum SslMode {
 
 /// It does not implement `Debug`, so that the password cannot be logged.
 pub(super) struct SourceUrl {
-    pub(super) user: String,
+    user: String,
     password: Option<String>,
     host: String,
     port: u16,

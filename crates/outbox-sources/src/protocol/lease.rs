@@ -5,7 +5,7 @@ use std::time::Duration;
 use outbox_store::StoreError;
 use outbox_store::sources::{Batch, SourceState, SourceStore};
 use tokio::time::Instant;
-use tracing::info;
+use tracing::warn;
 
 use super::{Interruption, Protocol, Session, agrees, new_token};
 use crate::schema::not_migrated;
@@ -144,8 +144,9 @@ impl Protocol<'_> {
         let Some(holder) = self.other_holder(reader) else { return Ok(()) };
         // A living store renews its lease within this time, even if all rows are held.
         let wait = LEASE_DURATION + self.sweep_interval;
-        if earlier.is_none() {
-            info!(
+        // A busy process of this store can change the token twice between the two reads.
+        if earlier.is_none() && (state.is_none() || !reader.is_leased) {
+            warn!(
                 tenant = self.tenant(),
                 holder,
                 seconds = wait.as_secs(),

@@ -186,13 +186,14 @@ async fn a_tenant_without_a_grant_is_reported(mut setup: Setup<'_>) -> Result<()
     mysql::execute(&mut setup.application, &revoke).await?;
     setup.insert(&[]).await?;
     setup.exits(&["migrate", "up"], 0, &["warning", FIX]).await?;
-    setup.exits(RUN_ONCE, 1, &[FIX]).await?;
+    let fix = format!("{FIX} ON *.* TO '{user}'@'%'");
+    setup.exits(RUN_ONCE, 1, &[&fix]).await?;
     assert_eq!(setup.sink.delivered().len(), 1);
     let monitored = Monitored::start(&mut setup, "reader", true).await?;
     monitored.reports(&setup, FIX).await?;
     stop(monitored.relay).await?;
 
-    mysql::execute(&mut setup.application, &format!("{FIX} ON *.* TO {user}")).await?;
+    mysql::execute(&mut setup.application, &fix).await?;
     let monitored = Monitored::start(&mut setup, "successor", true).await?;
     until_named(&setup, &monitored, &forgotten).await?;
     mysql::execute(&mut setup.application, &grant(&forgotten)).await?;
