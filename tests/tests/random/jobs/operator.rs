@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
-use outbox_tests::fixture::Fixture;
+use outbox_tests::fixture::{Engine, Fixture};
 use outbox_tests::scripted_job::ScriptedJob;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -28,9 +28,11 @@ const COUNT_BACKLOG: &str =
     "SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED' AND aggregate_type <> 'Failing'";
 
 const RETRY: &str = "failed retry --all";
+/// Stands for an application that cancels the waiting jobs of one account, and reschedules those of another.
+const APPLICATION_CHANGES: &str = "application changes";
 
 /// Each action is a sequence of commands or SQL statements that leaves no job cancelled, moved or paused, and no override.
-const ACTIONS: [&[&str]; 8] = [
+const ACTIONS: [&[&str]; 9] = [
     &["pause jobs", "resume jobs"],
     // A higher `max_in_flight` would defeat the checks for overlapping runs.
     &["limit jobs --rate 20/s", "limit jobs --max-in-flight 1", "limit jobs --reset"],
@@ -42,6 +44,7 @@ const ACTIONS: [&[&str]; 8] = [
         "move --queue aside --to jobs --allow-reordering",
     ],
     &["UPDATE outbox_tasks SET status = 'PENDING' WHERE status = 'PROCESSING' AND seq % 2 = 0"],
+    &[APPLICATION_CHANGES, "failed restore --all"],
     &[RETRY],
     &[RETRY],
 ];
@@ -111,10 +114,35 @@ async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     if step.starts_with("UPDATE") {
         return fixture.execute(step).await;
     }
+    if step == APPLICATION_CHANGES {
+        return change_jobs(fixture).await;
+    }
     let mut command = fixture.start(&step.split(' ').collect::<Vec<_>>())?;
     let status = block_in_place(|| command.wait(Duration::from_secs(60)))?;
     // A cancel fails if one of its jobs is running, or has just finished.
     ensure!(status.success() || command.log().contains("already completed or running"), "{}", command.log());
+    Ok(())
+}
+
+async fn change_jobs(fixture: &mut Fixture) -> Result<()> {
+    let waiting =
+        |account| format!("FROM outbox_tasks WHERE aggregate_id = '{account}' AND status = 'PENDING'");
+    let statements = match fixture.engine() {
+        Engine::Sqlite => [
+            format!("DELETE FROM outbox_waiting_jobs WHERE id IN (SELECT id {})", waiting(0)),
+            format!(
+                "UPDATE outbox_waiting_jobs SET available_at = unixepoch() * 1000 + 500 WHERE id IN (SELECT id {})",
+                waiting(1)
+            ),
+        ],
+        Engine::Postgres => [
+            format!("SELECT outbox_cancel_job(id) {}", waiting(0)),
+            format!("SELECT outbox_reschedule_job(id, seq % 2 * interval '500 ms') {}", waiting(1)),
+        ],
+    };
+    for statement in statements {
+        fixture.execute(&statement).await?;
+    }
     Ok(())
 }
 
