@@ -1,6 +1,7 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
 use outbox_runtime::status::SinkReport;
+use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::stored_error::StoredError;
 use outbox_store::{
     Action, AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, StoreError, StoredEvent,
@@ -329,7 +330,9 @@ impl EventDetails {
         }
         if event.is_behind {
             let parked = why_held(view, event, name).or_else(|| self.job(view)?.why_parked(name));
-            return Some(parked.unwrap_or_else(|| self.why_behind(view, name)));
+            // A job without a key is parked after a manual change, but follows no other job.
+            let has_key = event.aggregate_type != KEYLESS_JOB_TYPE || self.head().is_some();
+            return parked.or_else(|| has_key.then(|| self.why_behind(view, name)));
         }
         if let Some(due) = due {
             let text = format!("The {noun} was scheduled to {be_handled} at that time.");

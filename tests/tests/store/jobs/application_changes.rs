@@ -72,6 +72,19 @@ async fn a_job_that_is_brought_forward_waits_for_the_retry_that_holds_its_key() 
 }
 
 #[tokio::test]
+async fn a_job_that_is_brought_forward_counts_as_waiting_before_any_claim() {
+    on_each_engine(async |h| {
+        let job = row("A", "A1").when(When::In(HOUR));
+        insert(h, std::slice::from_ref(&job)).await;
+        let worker = Worker::new(h).await;
+        assert!(reschedule(h, job.id, Duration::ZERO).await);
+        let work = worker.store.admin().outstanding("default", &[]).await.unwrap();
+        assert_eq!((work.unblocked.and_then(|row| row.id), work.stranded), (Some(job.id), None));
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn an_urgent_job_that_is_brought_forward_passes_the_backlog() {
     on_each_engine(async |h| {
         let mut jobs: Vec<_> = (0..100).map(|n| keyless(&n.to_string())).collect();

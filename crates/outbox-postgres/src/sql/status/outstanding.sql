@@ -89,7 +89,9 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
     union select id, seq, aggregate_type, aggregate_id, claim_token, updated_at from parked where status = 'PROCESSING') claimed
   where (select true from {schema}.outbox_claims where token = claim_token) is null
   union all
-  select 'stranded', updated_at, id, seq, aggregate_type, aggregate_id from parked p
+  -- The rows of a manual change have no blocks until a claim or a sweep processes that change.
+  select case when (select {schema}.outbox_has_changed_keys_v1(name, '-infinity') from this) then 'unblocked' else 'stranded' end,
+    updated_at, id, seq, aggregate_type, aggregate_id from parked p
   where status = 'PENDING' and available_at = 'infinity' and (
     select true from {schema}.outbox_blocked_keys b
     where b.queue = /*unescape*/($1) and b.aggregate_type = p.aggregate_type and b.aggregate_id = p.aggregate_id
