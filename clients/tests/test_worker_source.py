@@ -206,3 +206,13 @@ def test_the_server_counts_and_not_its_address(mysql_source, work):
 @only_python
 def test_a_source_without_tables_is_refused(mysql, work):
     assert_refused(work(MySqlSource(mysql, migrated=False)), "migrate")
+
+
+@only_python
+def test_a_wrong_password_or_a_missing_privilege_is_refused(mysql_source, work):
+    user = f"u{uuid.uuid4().hex[:16]}"
+    mysql_source.query(f"CREATE USER {user} IDENTIFIED BY 'secret'")
+    mysql_source.query(f"GRANT SELECT, INSERT ON {mysql_source.name}.* TO {user}")
+    for password, reason in [("wrong", "Access denied"), ("secret", "command denied")]:
+        url = mysql_source.url.replace("root@", f"{user}:{password}@")
+        assert_refused(work(mysql_source, source_url=url), reason)

@@ -20,6 +20,9 @@ pub enum SourceError {
     /// The database or its `outbox_tasks` does not exist, so no event can wait there.
     #[error("{0}")]
     Absent(String),
+    /// The server has rejected the user, or the user lacks a privilege.
+    #[error("{0}")]
+    Denied(String),
     #[error("cannot copy into the store: {0}")]
     Store(#[from] StoreError),
 }

@@ -155,6 +155,9 @@ impl From<MySqlError> for SourceError {
     fn from(error: MySqlError) -> Self {
         match error.kind {
             ErrorKind::UnknownDatabase => Self::Absent(error.to_string()),
+            ErrorKind::Login | ErrorKind::DeniedDatabase | ErrorKind::MissingPrivilege => {
+                Self::Denied(error.to_string())
+            }
             _ => Self::Source(error.to_string()),
         }
     }

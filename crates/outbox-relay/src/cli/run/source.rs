@@ -17,7 +17,7 @@ use crate::config::{ConfigError, ResolvedConfig, ResolvedSource};
 use crate::pipeline::Drains;
 
 /// A source that does not respond must not prevent a start.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The source of a process that reads one.
 pub(crate) struct SourceTask<'a> {
@@ -73,13 +73,19 @@ impl<'a> SourceTask<'a> {
 
     /// Fails if a client's application has a setup in which its work would not be run. An unreachable source passes.
     async fn check_setup(&self, catalog: &dyn Catalog, presence: &mut Presence<'_>) -> Result<(), String> {
-        self.source.require_writers_included(catalog).await?;
-        if !catalog.is_pattern()
-            && let Ok(Err(absent @ SourceError::Absent(_))) =
-                timeout(LOOK_TIMEOUT, catalog.source("").look()).await
+        // One broken tenant must not stop the others.
+        let probe = async {
+            match catalog.is_pattern() {
+                true => catalog.names().await.map(drop),
+                false => catalog.source("").try_privileges().await.map(drop),
+            }
+        };
+        if let Ok(Err(error @ (SourceError::Absent(_) | SourceError::Denied(_)))) =
+            timeout(PROBE_TIMEOUT, probe).await
         {
-            return Err(self.source.error(&absent).to_string());
+            return Err(self.source.error(&error).to_string());
         }
+        self.source.require_writers_included(catalog).await?;
         presence.check().await.map_err(|other_store| self.source.error(&other_store).to_string())
     }
 }
